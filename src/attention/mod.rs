@@ -5,6 +5,7 @@
 
 mod finding;
 mod of_database;
+mod of_endpoints;
 mod of_handlers;
 mod of_intake;
 mod of_process;
@@ -48,12 +49,15 @@ pub(crate) async fn find(conn: &mut PgConnection, receiving: &Receiving) -> sqlx
     check!("queues", of_handlers::queues);
     check!("breakers", of_handlers::breakers);
     check!("pauses", of_handlers::pauses);
+    let of_sources = found.len();
     check!("refusals", of_sources::refusals);
     check!("conflicts", of_sources::conflicts);
     check!("parked deliveries", of_sources::parked);
     check!("silent sources", of_sources::silent);
     check!("repair", of_repair::repair);
     check!("secrets", of_sources::unused_secrets);
+    let of_sources = found.split_off(of_sources);
+    found.extend(of_endpoints::by_template(of_sources));
     Ok(found)
 }
 

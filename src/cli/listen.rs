@@ -34,7 +34,7 @@ use crate::terminal::{Invocation, print_stderr};
 )]
 pub(super) struct Args {
     /// The source whose deliveries to get
-    #[arg(long)]
+    #[arg(long, value_parser = Name::of_source)]
     source: Name,
     /// The URL to post the deliveries to
     #[arg(long, value_name = "URL")]

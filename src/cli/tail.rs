@@ -16,7 +16,7 @@ use crate::terminal::exit::{Exit, Failure};
 )]
 pub(super) struct Args {
     /// Only events of this source
-    #[arg(long)]
+    #[arg(long, value_parser = Name::of_source)]
     source: Option<Name>,
     #[command(flatten)]
     api: Api,

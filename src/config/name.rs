@@ -27,9 +27,24 @@ impl Name {
         &self.0
     }
 
-    /// Parses a source name. Also accepts `@outbox`, the source of published messages.
+    /// Parses a source name. Also accepts that of an endpoint, and `@outbox`, the source of published messages.
     pub(crate) fn of_source(text: &str) -> Result<Self, String> {
-        if text == OUTBOX { Ok(Self(text.to_owned())) } else { text.parse() }
+        match text {
+            OUTBOX => Ok(Self(text.to_owned())),
+            _ if text.contains('.') => Self::of_endpoint(text).map_err(str::to_owned),
+            _ => text.parse(),
+        }
+    }
+
+    /// Parses `TEMPLATE.ID`.
+    pub(crate) fn of_endpoint(text: &str) -> Result<Self, &'static str> {
+        let allowed = |b: u8| b.is_ascii_alphanumeric() || b"._-".contains(&b);
+        let is_id = |id: &str| (1..=100).contains(&id.len()) && id.bytes().all(allowed);
+        match text.split_once('.') {
+            Some((template, id)) if template.parse::<Self>().is_ok() && is_id(id) => Ok(Self(text.to_owned())),
+            _ => Err("an endpoint's name is TEMPLATE.ID, such as shopify.acme; the ID has 1 to 100 of A-Z, a-z, 0-9, \
+                      `.`, `_` and `-`"),
+        }
     }
 }
 

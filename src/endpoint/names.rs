@@ -32,13 +32,7 @@ impl FromStr for EndpointName {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match text.split_once('.') {
-            Some((template, id)) if template.parse::<Name>().is_ok() && is_word(id, 100, b"._-") => {
-                Ok(Self(text.to_owned()))
-            }
-            _ => Err("an endpoint's name is TEMPLATE.ID, such as shopify.acme; the ID has 1 to 100 of A-Z, a-z, 0-9, \
-                      `.`, `_` and `-`"),
-        }
+        Name::of_endpoint(text).map(|name| Self(name.into()))
     }
 }
 

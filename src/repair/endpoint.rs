@@ -20,6 +20,8 @@ const REMEMBERED: TimeDelta = TimeDelta::days(100);
 pub(crate) struct SourceUrl {
     base: Option<String>,
     path: String,
+    /// The paths with an endpoint's former keys that still work.
+    former_paths: Vec<String>,
     has_subpaths: bool,
 }
 
@@ -27,7 +29,12 @@ impl SourceUrl {
     pub(crate) fn of(source: &Source, server: &Server) -> Self {
         let base = source.public_url.as_ref().or(server.public_url.as_ref());
         let base = base.map(|base| base.trim_end_matches('/').to_owned());
-        Self { base, path: source.ingest_path(), has_subpaths: source.subpaths }
+        Self { base, path: source.ingest_path(), former_paths: Vec::new(), has_subpaths: source.subpaths }
+    }
+
+    /// Lets these keys of the source `name` match too.
+    pub(super) fn with_former_keys<'a>(self, name: &str, keys: impl Iterator<Item = &'a str>) -> Self {
+        Self { former_paths: keys.map(|key| format!("/in/{name}/{key}")).collect(), ..self }
     }
 
     /// The URL with its `url_key`, if a `public_url` is set.
@@ -43,14 +50,19 @@ impl SourceUrl {
     /// Whether a webhook to `url` reaches the source. Credentials and a query make no difference. Without a
     /// `public_url`, only the path can be judged.
     pub(crate) fn matches(&self, url: &str) -> bool {
+        [&self.path].into_iter().chain(&self.former_paths).any(|path| self.matches_at(path, url))
+    }
+
+    fn matches_at(&self, path: &str, url: &str) -> bool {
+        let whole = self.base.as_ref().map(|base| format!("{base}{path}"));
         if let Some(masked) = masked(url) {
-            return self.whole().is_none_or(|own| masked.matches(&own));
+            return whole.is_none_or(|own| masked.matches(&own));
         }
         let Ok(url) = Url::parse(url.trim()) else { return false };
         let is_end = |rest: &str| rest.is_empty() || rest == "/" || (self.has_subpaths && rest.starts_with('/'));
-        match self.whole().and_then(|own| Url::parse(&own).ok()) {
+        match whole.and_then(|own| Url::parse(&own).ok()) {
             Some(own) => own.origin() == url.origin() && url.path().strip_prefix(own.path()).is_some_and(is_end),
-            None => url.path().split_once(&self.path).is_some_and(|(_, rest)| is_end(rest)),
+            None => url.path().split_once(path).is_some_and(|(_, rest)| is_end(rest)),
         }
     }
 

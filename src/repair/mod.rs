@@ -19,6 +19,7 @@ pub(crate) mod scheduler;
 mod sql;
 pub(crate) mod state;
 mod survey;
+mod target;
 mod ties;
 mod timestamp;
 mod turn;

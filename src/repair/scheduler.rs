@@ -4,21 +4,20 @@
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use sqlx::{PgConnection, PgPool};
 use tokio::task::JoinSet;
-use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use super::api::ProviderApi;
 use super::endpoint::SourceUrl;
-use super::sql::sources;
 pub(crate) use super::sql::sources::enrol_endpoints;
-use super::{open, turn};
-use crate::config::{ProcessRole, RepairSettings, Settings, SourceSettings};
+use super::sql::sources::{self, Claim};
+use super::target::Target;
+use super::turn;
+use crate::config::{ProcessRole, RepairSettings, Settings, SourceSettings, declared_name};
 use crate::database::{polled, query};
 use crate::lock::locked;
 use crate::outbound::Resolver;
@@ -30,28 +29,6 @@ const POLL: Duration = Duration::from_millis(500);
 const TURNS: usize = 16;
 /// The longest time for which a crashed gateway keeps its sources. A shorter `worker.lease` applies too.
 const LEASE: Duration = Duration::from_secs(8);
-
-/// A source with `repair`, as this process's file has it.
-pub(super) struct Target {
-    pub(super) source: SourceSettings,
-    pub(super) repair: RepairSettings,
-    pub(super) url: SourceUrl,
-    /// Cancelled when a reload changes or removes the source.
-    pub(super) replaced: CancellationToken,
-    settings: Arc<Settings>,
-    resolver: Resolver,
-    api: OnceLock<Result<Box<dyn ProviderApi>, String>>,
-}
-
-impl Target {
-    /// It outlives the turns, because it holds the rate and temporary tokens.
-    pub(super) fn api(&self) -> Result<&dyn ProviderApi, String> {
-        match self.api.get_or_init(|| open(&self.source, &self.settings, self.resolver.clone())) {
-            Ok(api) => Ok(api.as_ref()),
-            Err(why) => Err(why.clone()),
-        }
-    }
-}
 
 /// What every turn uses.
 pub(super) struct Tools {
@@ -135,19 +112,10 @@ impl Scheduler {
         let mut targets = HashMap::new();
         for source in received(settings) {
             let (name, Some(repair)) = (source.name.to_string(), repair_of(source)) else { continue };
-            let is_same = |target: &&Arc<Target>| {
-                !changed.contains(&name) && target.settings.outbound.allow == settings.outbound.allow
-            };
+            let is_same = |target: &&Arc<Target>| !changed.contains(&name) && target.agrees_with(settings);
             let target = before.get(&name).filter(is_same).cloned().unwrap_or_else(|| {
-                Arc::new(Target {
-                    source: source.clone(),
-                    repair: repair.clone(),
-                    url: SourceUrl::of(source, &settings.server),
-                    replaced: CancellationToken::new(),
-                    settings: Arc::clone(shared.get_or_insert_with(|| Arc::new(settings.clone()))),
-                    resolver: resolver.clone(),
-                    api: OnceLock::new(),
-                })
+                let shared = Arc::clone(shared.get_or_insert_with(|| Arc::new(settings.clone())));
+                Arc::new(Target::new(source.clone(), repair.clone(), shared, resolver.clone()))
             });
             targets.insert(name, target);
         }
@@ -195,9 +163,9 @@ impl Scheduler {
         let claims = polled(query(&self.pool, async |conn| sources::claim(conn, &names, lease, free).await)).await?;
         for claim in claims {
             // If a reload has just removed the source, its lease runs out.
-            let Some(target) = self.targets.load().get(&claim.name).cloned() else { continue };
+            let Some(target) = self.targets.load().get(declared_name(&claim.name)).cloned() else { continue };
             let tools = Arc::clone(tools);
-            turns.spawn(async move { turn::run(&tools, &target, &claim).await });
+            turns.spawn(async move { take_turn(&tools, &target, &claim).await });
         }
         Ok(())
     }
@@ -208,5 +176,25 @@ impl Scheduler {
             return Ok(());
         }
         query(&self.pool, async |conn| sources::leave(conn, self.id).await).await
+    }
+}
+
+/// `declared` is what the file has for the claimed source: the source itself, or its template.
+async fn take_turn(tools: &Tools, declared: &Target, claim: &Claim) {
+    if !declared.source.template {
+        return turn::run(tools, declared, claim).await;
+    }
+    let taken = async {
+        if declared.source.name == claim.name.as_str() {
+            return query(&tools.pool, async |conn| sources::set_aside(conn, claim).await).await;
+        }
+        if let Some(target) = declared.of_endpoint(&tools.pool, &claim.name).await? {
+            turn::run(tools, &target, claim).await;
+        }
+        Ok(())
+    };
+    // After an error, the lease runs out.
+    if let Err(error) = taken.await {
+        outage::failed("repair", &error);
     }
 }

@@ -41,17 +41,19 @@ pub(crate) struct UseRow {
     pub(crate) used_at: Option<Stamp>,
 }
 
-/// Returns when each secret was last used. Deleted paired secrets are left out. The query tells configured secrets from
+/// Returns when each secret of these sources was last used. Deleted paired secrets are left out. The query tells configured secrets from
 /// paired ones by their usage id. A configured secret's id is at least 2^24. A paired secret's id is its secret number,
 /// which is always below 2^24.
-pub(crate) async fn all(conn: &mut PgConnection) -> sqlx::Result<Vec<UseRow>> {
+pub(crate) async fn of(conn: &mut PgConnection, sources: &[&str]) -> sqlx::Result<Vec<UseRow>> {
     let query = "\
-         select s.name as source, w.mark as usage_id, u.used_at
-           from (select source, mark from hookgate.secret_uses where mark >= 1 << 24
-                  union all
-                 select source, number::int from hookgate.paired_secrets where sealed is not null) w
-           join hookgate.sources s on s.id = w.source
-           left join hookgate.secret_uses u on u.source = w.source and u.mark = w.mark
+         select s.name as source, w.mark as usage_id, w.used_at
+           from hookgate.sources s
+          cross join lateral (
+                select mark, used_at from hookgate.secret_uses where source = s.id and mark >= 1 << 24
+                 union all
+                select p.number::int, (select used_at from hookgate.secret_uses where source = s.id and mark = p.number)
+                  from hookgate.paired_secrets p where p.source = s.id and p.sealed is not null) w
+          where s.name = any($1)
           order by s.name, w.mark";
-    sql!(query).all(conn).await
+    sql!(query, sources).all(conn).await
 }

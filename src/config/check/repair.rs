@@ -21,6 +21,15 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
             continue;
         };
         options(&table, repair, &rules, found);
+        // What a template lacks, each endpoint may bring.
+        if !source.template
+            && let Err(why) = (rules.check)(repair)
+        {
+            found.error(format!("`{table}`: {why}"));
+        }
+        if source.template && repair.endpoint.is_some() {
+            found.error(format!("`{table}.endpoint` is set in a template: remove it, and give it to each endpoint"));
+        }
         identity(&table, source, found);
         connection(&table, repair, config, found);
     }
@@ -35,9 +44,6 @@ fn options(table: &str, repair: &RepairSettings, rules: &RepairRules, found: &mu
             rules.provider,
             rules.options.join("`, `")
         ));
-    }
-    if let Err(why) = (rules.check)(repair) {
-        found.error(format!("`{table}`: {why}"));
     }
 }
 

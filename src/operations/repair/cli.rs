@@ -33,6 +33,7 @@ const FIRST: usize = 20;
 )]
 pub(super) struct Start {
     /// The source to compare with its provider's events. Without it, the state of every source is shown
+    #[arg(value_parser = Name::of_source)]
     source: Option<Name>,
     /// From this long ago, such as 12h or 2d, or from this time [default: where a regular comparison would begin]
     #[arg(long, value_name = "WHEN", value_parser = moment, requires = "source")]
@@ -91,6 +92,7 @@ pub(super) enum Command {
     /// List a source's events that are missing or lost
     Missing {
         /// The source's name
+        #[arg(value_parser = Name::of_source)]
         source: Name,
         /// List all events, not only the oldest 20
         #[arg(long)]
@@ -101,6 +103,7 @@ pub(super) enum Command {
     /// Stop reporting a source's gaps, once you have dealt with them
     Dismiss {
         /// The source's name
+        #[arg(value_parser = Name::of_source)]
         source: Name,
         /// Only this gap, by the number that `hookgate sources show` prints
         #[arg(long, value_name = "NUMBER")]

@@ -53,6 +53,9 @@ async fn must_have_repair(
     let provider = sql::provider(conn, source).await?.ok_or(NO_SOURCE)?;
     let providers: Vec<&str> = KINDS.iter().map(|kind| kind.provider).collect();
     Err(error(match providers.contains(&provider.as_str()) {
+        true if source.contains('.') => format!(
+            "the endpoint {source} has no repair: it must be enabled and have `repair`, and so must its template"
+        ),
         true => format!(
             "no running gateway has `repair` for the source {source}: put the credentials for its provider's API into \
              [source.{source}.repair], and reload"

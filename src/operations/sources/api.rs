@@ -16,6 +16,9 @@ use crate::store::pairing::{SecretRow, WindowRow};
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, FromRow, JsonSchema)]
 pub(crate) struct DeclaredSource {
     pub(crate) name: String,
+    /// Whether it is a template for endpoints, and receives nothing itself.
+    #[serde(default)]
+    pub(crate) template: bool,
     pub(crate) provider: String,
     pub(crate) tenant: Option<String>,
     pub(crate) retention: String,

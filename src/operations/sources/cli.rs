@@ -26,6 +26,7 @@ pub(crate) enum Command {
     /// Show a source and its paired secrets, but never their values
     Show {
         /// The source's name
+        #[arg(value_parser = Name::of_source)]
         name: Name,
         #[command(flatten)]
         api: Api,
@@ -35,6 +36,7 @@ pub(crate) enum Command {
     /// Stop accepting a paired secret, and wipe it
     Forget {
         /// The source's name
+        #[arg(value_parser = Name::of_source)]
         name: Name,
         /// The secret's number, as `show` prints it
         #[arg(long, value_name = "NUMBER")]
@@ -51,6 +53,7 @@ pub(crate) enum Command {
 )]
 pub(crate) struct Pair {
     /// The source's name
+    #[arg(value_parser = Name::of_source)]
     name: Name,
     /// How long the source accepts a secret
     #[arg(long = "for", value_name = "DURATION", default_value = "10m", value_parser = parse_duration)]
@@ -122,7 +125,10 @@ fn table(items: &[ApiResponse<Source>]) -> Table {
     Columns::of(items)
         .column("SOURCE", |source| text(&source.row.name))
         .column("PROVIDER", |source| text(&source.row.provider))
-        .column("SECRETS", |source| live(source).to_string())
+        .column("SECRETS", |source| match source.row.template {
+            true => "of each endpoint".to_owned(),
+            false => live(source).to_string(),
+        })
         .column("PAIRED", |source| text(&source.row.paired_at))
         .column("SIGNED", |source| signed(source))
         .column("PAIRING", |source| pairing(source))
@@ -155,7 +161,7 @@ fn signed(source: &Source) -> String {
 }
 
 fn pairing(source: &Source) -> String {
-    match (source.row.pairing_until, source.offers_secrets && live(source) == 0) {
+    match (source.row.pairing_until, source.offers_secrets && !source.row.template && live(source) == 0) {
         (Some(until), _) => format!("open until {}", text(&until)),
         (None, true) => "waits for `hookgate sources pair`".to_owned(),
         (None, false) => String::new(),
@@ -167,7 +173,16 @@ fn details(SourceDetail { source, secrets, .. }: &SourceDetail) -> Vec<String> {
         format!("source     {}", text(&source.row.name)),
         format!("provider   {}", text(&source.row.provider)),
         format!("signed     {}", signed(source)),
-        format!("secrets    {} configured, {} paired", json!(source.configured_secrets), source.row.paired_secrets),
+        match source.row.template {
+            true => format!("template   see `hookgate endpoints list --template {}`", text(&source.row.name)),
+            false => {
+                format!(
+                    "secrets    {} configured, {} paired",
+                    json!(source.configured_secrets),
+                    source.row.paired_secrets
+                )
+            }
+        },
     ];
     let pairing = pairing(source);
     if !pairing.is_empty() {

@@ -13,9 +13,10 @@ use super::api::{
 };
 use super::sql;
 use crate::api::configured::Configured;
+use crate::api::parameters::{CURSOR, LIMIT, Parameter, Parameters};
 use crate::api::path::Path;
 use crate::api::{ApiError, Body, Caller, Json, JsonResult, OperatorState, Page, Role, Routes, Stamp};
-use crate::config::{RetentionClass, parse_duration};
+use crate::config::{RetentionClass, declared_name, parse_duration};
 use crate::receive::pairing_window;
 use crate::repair::report::{self, Completeness, Which};
 use crate::store::configuration::{self, Limits};
@@ -25,11 +26,13 @@ use crate::store::secret_uses::{self, UseRow};
 #[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {
     routes
-        .get("/sources", "Lists the sources", &[], list)
+        .get("/sources", "Lists the sources and templates of the file; all of them, unless a limit is given", &[SEARCH, LIMIT, CURSOR], list)
         .get("/sources/{name}", "Shows a source with its pairing window and paired secrets, never a secret itself", &[], show)
         .post(Role::Operate, "/sources/{name}/pair", "Lets a source accept one secret from its provider's handshake", pair)
         .post(Role::Operate, "/sources/{name}/forget", "Wipes a paired secret", forget)
 }
+
+const SEARCH: Parameter = Parameter::text("search", "A part of the name");
 
 /// How long a pairing window stays open if the request specifies no duration.
 const WINDOW: Duration = Duration::from_secs(600);
@@ -38,18 +41,22 @@ const LONGEST: Duration = Duration::from_secs(86_400);
 
 const NO_SOURCE: ApiError = ApiError::NotFound("there is no such source");
 
-async fn list(operator: OperatorState) -> JsonResult<Page<Source>> {
+async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<Source>> {
+    let limit = parameters.get("limit").map(|_| parameters.limit()).transpose()?;
+    let [after, part] = ["cursor", "search"].map(|name| parameters.get(name).unwrap_or_default());
     let mut reading = operator.read().await?;
-    let rows = sql::sources(&mut reading).await?;
-    let uses = secret_uses::all(&mut reading).await?;
+    let rows = sql::in_file(&mut reading, after, &part.to_lowercase(), limit.map(|limit| limit + 1)).await?;
+    let names: Vec<&str> = rows.iter().map(|row| row.name.as_str()).collect();
+    let uses = secret_uses::of(&mut reading, &names).await?;
+    let uses: HashMap<_, _> = uses.chunk_by(|a, b| a.source == b.source).map(|of| (&of[0].source, of)).collect();
     let (settings, limits) = (operator.settings(), configuration::limits(&mut reading).await?);
     let repairs = report::read(&mut reading, Which::All).await?;
     let mut repairs: HashMap<_, _> = repairs.into_iter().map(|state| (state.source.clone(), state)).collect();
     let items = rows.into_iter().map(|row| {
-        let repair = repairs.remove(&row.name);
-        shown(&settings.configured, row, &uses, &limits, repair)
+        let (repair, uses) = (repairs.remove(&row.name), uses.get(&row.name).copied().unwrap_or_default());
+        shown(&settings.configured, row, uses, &limits, repair)
     });
-    Ok(Json(Page { items: items.collect(), next: None }))
+    Ok(Json(Page::cut(items.collect(), limit.unwrap_or(i32::MAX.into()), |last| last.row.name.clone())))
 }
 
 async fn show(operator: OperatorState, Path(name): Path<String>) -> JsonResult<SourceDetail> {
@@ -57,7 +64,7 @@ async fn show(operator: OperatorState, Path(name): Path<String>) -> JsonResult<S
     let row = find(&mut reading, &name).await?;
     let window = pairing::window(&mut reading, &name).await?;
     let rows = pairing::secrets(&mut reading, &name).await?;
-    let uses = secret_uses::all(&mut reading).await?;
+    let uses = secret_uses::of(&mut reading, &[name.as_str()]).await?;
     let (settings, limits) = (operator.settings(), configuration::limits(&mut reading).await?);
     let secrets = rows.into_iter().map(|row| {
         let sealed_with = settings.configured.sealing.age_of(&row.key_id);
@@ -66,12 +73,15 @@ async fn show(operator: OperatorState, Path(name): Path<String>) -> JsonResult<S
     let secrets = secrets.collect();
     let provider_facts = settings.configured.provider(&row.name, &row.provider).map(ProviderFacts::from);
     let repair = report::read(&mut reading, Which::Named(&name)).await?.pop();
-    let source = shown(&settings.configured, row, &uses, &limits, repair);
+    let mut source = shown(&settings.configured, row, &uses, &limits, repair);
+    if declared_name(&name) != name {
+        source.configured_secrets = Some(sql::secrets_of_endpoint(&mut reading, &name).await?.len());
+    }
     Ok(Json(SourceDetail { source, provider_facts, window, secrets }))
 }
 
 async fn find(conn: &mut PgConnection, name: &str) -> Result<DeclaredSource, ApiError> {
-    sql::sources(conn).await?.into_iter().find(|row| row.name == name).ok_or(NO_SOURCE)
+    sql::named(conn, name).await?.ok_or(NO_SOURCE)
 }
 
 fn shown(
@@ -84,8 +94,8 @@ fn shown(
     let class = RetentionClass::ALL.into_iter().find(|class| class.as_str() == row.retention);
     let kept = class.filter(|_| limits.are_set()).map(|class| limits.retention().of(class));
     let provider = configured.provider(&row.name, &row.provider);
-    let here = configured.sources.get(&row.name);
-    let uses: Vec<&UseRow> = uses.iter().filter(|one| one.source == row.name).collect();
+    let declared = configured.sources.get(declared_name(&row.name));
+    let here = configured.sources.get(&row.name).filter(|source| !source.is_template);
     let last = |usage_id: i32| uses.iter().find(|one| one.usage_id == usage_id).and_then(|one| one.used_at);
     let own = here.iter().flat_map(|source| (0..).zip(&source.secrets));
     let own = own.map(|(secret_index, (name, usage_id))| SecretUse {
@@ -98,7 +108,7 @@ fn shown(
     Source {
         secret_uses: own.chain(paired).collect(),
         configured_secrets: here.map(|source| source.secrets.len()),
-        retention_seconds: here.map(|source| kept.unwrap_or(source.kept).as_secs()),
+        retention_seconds: declared.map(|source| kept.unwrap_or(source.kept).as_secs()),
         address: here.map(|source| source.address.clone()),
         offers_secrets: provider.is_some_and(|provider| provider.offers_secrets()),
         signed: provider.map(|provider| provider.covers.into()),
@@ -117,6 +127,10 @@ async fn pair(
 ) -> JsonResult<PairingOpened> {
     let length = length(asked)?;
     let row = find(&mut *operator.read().await?, &name).await?;
+    if row.template {
+        return Err(ApiError::Invalid(format!("{name} is a template: pair one of its endpoints, {name}.ID")));
+    }
+    let own = sql::secrets_of_endpoint(&mut *operator.read().await?, &name).await?.len();
     let settings = operator.settings();
     let configured = &settings.configured;
     if !configured.provider(&name, &row.provider).is_some_and(|provider| provider.offers_secrets()) {
@@ -131,7 +145,7 @@ async fn pair(
              to it as { env = \"HOOKGATE_SEALING_KEY\" } there, and start every gateway with it",
         ));
     }
-    let live = configured.sources.get(&name).map_or(0, |source| source.secrets.len()) as i64 + row.paired_secrets;
+    let live = configured.sources.get(&name).map_or(own, |source| source.secrets.len()) as i64 + row.paired_secrets;
     if live >= MAX_SECRETS as i64 {
         return Err(ApiError::Invalid(format!(
             "the source has {live} live secrets and at most {MAX_SECRETS} are tried: forget the oldest first"
