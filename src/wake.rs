@@ -4,8 +4,12 @@
 //! NOTIFY is never sent inside a transaction that writes data, because it takes a lock that makes such transactions
 //! commit one at a time. It is sent separately in autocommit mode, at most once per `DEBOUNCE`, however many deliveries
 //! arrive.
+//!
+//! A signal may come with hints, which name the queues that got work. They spare a worker with many sources the wait
+//! for its survey (`deliver/survey.rs`). Hints may be lost or wrong.
 
-use std::sync::Arc;
+use std::collections::HashSet;
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use sqlx::PgPool;
@@ -13,6 +17,8 @@ use sqlx::postgres::{PgListener, PgPoolOptions};
 use tokio::sync::Notify;
 
 use crate::database::{Pools, with_timeout};
+use crate::lock::locked;
+use crate::store::pick::Queue;
 use crate::store::session;
 use crate::telemetry::outage;
 
@@ -25,6 +31,11 @@ const SILENCE: Duration = Duration::from_secs(5);
 /// How long sending a notification, or connecting to listen, may take.
 const TIME_LIMIT: Duration = Duration::from_secs(3);
 const RETRY: Duration = Duration::from_secs(2);
+/// The most hints that wait for this process's worker.
+const MOST_HINTS: usize = 10_000;
+/// The most hints in a notification. Each takes up to 13 bytes, and a payload must be shorter than 8,000.
+/// <https://www.postgresql.org/docs/current/sql-notify.html>
+const MOST_ANNOUNCED: usize = 600;
 
 /// Signals "there may be work" to this process and others. A signal is kept until it is received, so a worker can't
 /// miss one between finding no jobs and going to sleep.
@@ -33,6 +44,10 @@ pub(crate) struct Wake {
     local: Notify,
     outward: Notify,
     outbox: Notify,
+    hints: Mutex<HashSet<Queue>>,
+    outward_hints: Mutex<HashSet<Queue>>,
+    /// Lets this process recognise its own notifications.
+    sender: OnceLock<String>,
 }
 
 impl Wake {
@@ -45,6 +60,47 @@ impl Wake {
     /// Wakes only this process's worker: a concurrency slot became free, or another process sent a notification.
     pub(crate) fn notify_local(&self) {
         self.local.notify_one();
+    }
+
+    /// Names queues that got work to the workers of all processes. Call this after the commit, and before `notify`.
+    pub(crate) fn hint(&self, queues: impl IntoIterator<Item = Queue>) {
+        let queues: HashSet<Queue> = queues.into_iter().collect();
+        add(&self.outward_hints, queues.iter().copied(), MOST_ANNOUNCED);
+        self.hint_local(queues);
+    }
+
+    /// Names queues that may have work to this process's worker.
+    pub(crate) fn hint_local(&self, queues: impl IntoIterator<Item = Queue>) {
+        add(&self.hints, queues, MOST_HINTS);
+    }
+
+    pub(crate) fn take_hints(&self) -> Vec<Queue> {
+        std::mem::take(&mut *locked(&self.hints)).into_iter().collect()
+    }
+
+    fn sender(&self) -> &str {
+        self.sender.get_or_init(|| format!("{:x}", rand::random::<u64>()))
+    }
+
+    /// The payload of the next notification: the sender, then a number for each hint.
+    fn take_payload(&self) -> String {
+        let hints = std::mem::take(&mut *locked(&self.outward_hints));
+        let number = |queue: Queue| {
+            (i64::from(queue.subscription) * 10 + i64::from(queue.class) * 2 + i64::from(queue.in_lanes)).to_string()
+        };
+        std::iter::once(self.sender().to_owned()).chain(hints.into_iter().map(number)).collect::<Vec<_>>().join(" ")
+    }
+
+    /// Takes the hints from another process's notification.
+    fn hear(&self, payload: &str) {
+        let mut words = payload.split(' ');
+        if words.next() != Some(self.sender()) {
+            self.hint_local(words.filter_map(|word| {
+                let number: u64 = word.parse().ok()?;
+                let (subscription, class) = (i32::try_from(number / 10).ok()?, (number % 10 / 2) as i16);
+                Some(Queue { subscription, class, in_lanes: number % 2 == 1 })
+            }));
+        }
     }
 
     /// Wakes this process's outbox relay. Call this after committing a handler's messages.
@@ -61,12 +117,22 @@ impl Wake {
     }
 }
 
+fn add(hints: &Mutex<HashSet<Queue>>, queues: impl IntoIterator<Item = Queue>, most: usize) {
+    for queue in queues {
+        let mut hints = locked(hints);
+        if hints.len() < most {
+            hints.insert(queue);
+        }
+    }
+}
+
 /// Relays this process's wake-up signals to other processes with NOTIFY, so that their workers need not wait for the
 /// next poll. Uses the operator pool, because running handlers may occupy every connection in the worker pool.
 pub(crate) async fn announce(operators: PgPool, wake: Arc<Wake>) {
     loop {
         wake.outward.notified().await;
-        while let Err(error) = with_timeout(TIME_LIMIT, session::notify(&operators, CHANNEL)).await {
+        let payload = wake.take_payload();
+        while let Err(error) = with_timeout(TIME_LIMIT, session::notify(&operators, CHANNEL, &payload)).await {
             // A failed notification is harmless, because workers also poll for jobs.
             tracing::debug!(%error, "wake.notify_failed");
             tokio::time::sleep(RETRY).await;
@@ -95,7 +161,7 @@ async fn receive_notifications(pools: &Pools, wake: &Wake) -> sqlx::Result<()> {
     loop {
         match tokio::time::timeout(SILENCE, listener.recv()).await {
             Ok(notification) => {
-                notification?;
+                wake.hear(notification?.payload());
                 wake.notify_local();
             }
             Err(_) => with_timeout(TIME_LIMIT, check_listener(&pools.operator, &mut listener)).await?,
@@ -111,7 +177,7 @@ async fn listener(own: &PgPool) -> sqlx::Result<PgListener> {
 
 /// Tests the listener by sending a notification and waiting to receive it, because a dead socket may report no error.
 async fn check_listener(operators: &PgPool, listener: &mut PgListener) -> sqlx::Result<()> {
-    session::notify(operators, CHANNEL).await?;
+    session::notify(operators, CHANNEL, "").await?;
     listener.recv().await?;
     Ok(())
 }

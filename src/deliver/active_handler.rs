@@ -58,11 +58,15 @@ impl ActiveHandler {
     }
 
     /// How many more claims this process may make for the handler, including prefetched claims, which wait for a free
-    /// slot. The allowance for prefetching is divided by `handlers`, the worker's number of handlers. A handler with a
-    /// rate limit prefetches nothing: its jobs use up the rate when they are claimed, so they must start at once.
+    /// slot. The allowance for prefetching is divided by `handlers`, the worker's number of handlers.
     pub(super) fn free_slots(&self, handlers: usize) -> usize {
-        let ahead = if self.handler.limit().is_some() { 0 } else { self.slots.ahead(handlers) };
-        if self.is_pulled() { 0 } else { self.slots.free(ahead) }
+        if self.is_pulled() { 0 } else { self.slots.free(self.ahead(handlers)) }
+    }
+
+    /// How many claims to prefetch. A handler with a rate limit prefetches nothing: its jobs use up the rate when they
+    /// are claimed, so they must start at once.
+    pub(super) fn ahead(&self, handlers: usize) -> usize {
+        if self.handler.limit().is_some() { 0 } else { self.slots.ahead(handlers) }
     }
 }
 

@@ -10,6 +10,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::Worker;
 use super::active_handler::ActiveHandler;
 use super::own_claims::InUse;
+use super::slots::EndpointSlots;
 use crate::store::deliveries::PayloadRow;
 use crate::store::job_updates::Mark;
 use crate::store::jobs::Job;
@@ -34,6 +35,8 @@ pub(super) struct Claim {
     /// The permit to run a job that is suspected of crashing workers, if this claim has such a job. The process has
     /// only one permit, so it never runs two such jobs at once.
     pub(super) suspect: Option<OwnedSemaphorePermit>,
+    /// Set if the jobs belong to an endpoint, and this process runs them.
+    pub(super) endpoint: Option<Arc<EndpointSlots>>,
     _guards: (InUse, Arc<()>),
 }
 
@@ -48,7 +51,19 @@ impl Claim {
     ) -> Self {
         let _guards = (worker.own_claims.register(token.n, Some(target)), Arc::clone(&active.slots.claims));
         let (active, made_at, jobs) = (Arc::clone(active), Instant::now(), VecDeque::new());
-        Self { active, target, token, made_at, sequence, jobs, payload: None, is_probe: false, suspect: None, _guards }
+        Self {
+            active,
+            target,
+            token,
+            made_at,
+            sequence,
+            jobs,
+            payload: None,
+            is_probe: false,
+            suspect: None,
+            endpoint: None,
+            _guards,
+        }
     }
 
     /// Returns the lane's new mark, to be stored if this job succeeds. The mark is the newest event version that the

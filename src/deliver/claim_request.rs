@@ -5,18 +5,20 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use chrono::DateTime;
+use chrono::{DateTime, Utc};
+use sqlx::PgConnection;
 
 use super::active_handler::ActiveHandler;
 use super::low_water::LowWater;
+use super::rotation::Rotation;
 use super::share::Shares;
-use super::{sooner, suspects};
+use super::{Worker, sooner, suspects};
 use crate::breaker::{Availability, Breakers};
 use crate::handler::Handler;
 use crate::job::Policy;
 use crate::lock::locked;
 use crate::registry::RoutingTable;
-use crate::store::pick::{Group, Picked, Scan};
+use crate::store::pick::{Group, Picked, Queue, Scan};
 
 /// The minimum interval between two early retries. An early retry cuts a job's retry delay short, to test a failing
 /// destination (see [`ClaimRequest::needs_early_retry`]). It may have to be repeated, if that job can't be claimed.
@@ -25,10 +27,15 @@ const EARLY_RETRY_EVERY: Duration = Duration::from_secs(5);
 /// The delay before the next search, if a search reached a row limit and may therefore have missed runnable jobs.
 const SEARCH_AGAIN: Duration = Duration::from_millis(25);
 
+/// The delay before the next search, if a search left out queues that are known to have work.
+const AT_ONCE: Duration = Duration::from_millis(1);
+
 /// The facts that a worker remembers from its earlier claim queries for one handler.
 #[derive(Debug)]
 pub(super) struct Schedule {
     shares: Shares,
+    /// Takes the place of `shares` if the survey serves the handler.
+    pub(super) rotation: Rotation,
     low_water: LowWater,
     /// Until this time, the handler's rate limit or breaker prevents jobs from starting.
     blocked_until: Option<Instant>,
@@ -41,12 +48,47 @@ pub(super) struct Schedule {
     /// The last time that a job was claimed or an early retry became due. An early retry cuts a job's retry delay
     /// short, to test a failing destination. The wait for the next early retry is measured from this time.
     last_tried: Instant,
+    /// The subscription of the last early retry, if the survey chose it.
+    last_retried: i32,
 }
 
 impl Schedule {
     pub(super) fn new(shares: [u32; 3]) -> Self {
-        let (shares, low_water, last_tried) = (Shares::new(shares), LowWater::default(), Instant::now());
-        Self { shares, low_water, blocked_until: None, favours_fresh: false, retried_early: None, last_tried }
+        Self {
+            shares: Shares::new(shares),
+            rotation: Rotation::new(shares),
+            low_water: LowWater::default(),
+            blocked_until: None,
+            favours_fresh: false,
+            retried_early: None,
+            last_tried: Instant::now(),
+            last_retried: 0,
+        }
+    }
+
+    /// Whether it is time to test a destination whose last call failed, although its breaker is closed.
+    fn is_retest_due(&self, Handler { policy, breaker, .. }: &Handler, breakers: &Breakers) -> bool {
+        // While the breaker is closed, retry early only if the handler uses the defaults for the four retry settings
+        // below. A custom retry schedule is cut short only when an open breaker needs a probe.
+        let times = |of: &Policy| (of.attempts, of.backoff_base, of.backoff_cap, of.retry.len());
+        let interval = breaker.as_ref().and_then(|name| breakers.retest_interval(name));
+        interval.is_some_and(|interval| self.last_tried.elapsed() >= interval)
+            && times(policy) == times(&Policy::default())
+    }
+
+    /// Turns queues and their limits into scans. During a backlog, scans for fresh jobs come first. `split` takes a
+    /// queue's limit, and returns the limits for its fresh jobs and for its oldest.
+    fn scans(&self, queues: &[(Queue, i64)], split: impl Fn(i64) -> (i64, i64), now: Instant) -> Vec<Scan> {
+        let (mut fresh, mut oldest) = (Vec::new(), Vec::with_capacity(queues.len()));
+        for &(queue, limit) in queues {
+            let (of_fresh, at_most) = if self.favours_fresh && queue.class == 0 { split(limit) } else { (0, limit) };
+            fresh.extend((of_fresh > 0).then_some(Scan { queue, at_most: of_fresh, from: None }));
+            // A queue without a low-water mark is scanned from its front.
+            let from = self.low_water.of(queue, now).or(Some(DateTime::UNIX_EPOCH));
+            oldest.extend((at_most > 0).then_some(Scan { queue, at_most, from }));
+        }
+        fresh.append(&mut oldest);
+        fresh
     }
 }
 
@@ -54,7 +96,7 @@ impl Schedule {
 #[derive(Debug)]
 pub(super) struct ClaimRequest {
     pub(super) active: Arc<ActiveHandler>,
-    /// The weight of each of the handler's subscriptions.
+    /// The subscriptions that the query reads. Each has its weight, unless the rotation has chosen them.
     pub(super) sources: HashMap<i32, f64>,
     pub(super) group: Group,
     /// The name of the handler's circuit breaker, if the next job would be that breaker's probe.
@@ -64,19 +106,23 @@ pub(super) struct ClaimRequest {
     /// How long the handler's rate limit or circuit breaker blocks further jobs. The claim transaction sets this.
     pub(super) blocked_for: Option<Duration>,
     made_at: Instant,
+    /// If the rotation has chosen the queues: its clock at that time.
+    planned_at: Option<u64>,
+    /// Whether the rotation has further work that this query does not ask for.
+    is_partial: bool,
 }
 
 impl ClaimRequest {
     /// Prepares a query for up to `slots` jobs. Returns `Err` if the handler can't take any job now. The error holds
     /// the delay before trying again, if known.
     pub(super) fn new(
+        worker: &Worker,
         active: &Arc<ActiveHandler>,
         slots: usize,
         table: &RoutingTable,
-        breakers: &Breakers,
         now: Instant,
     ) -> Result<Self, Option<Duration>> {
-        let (handler, mut schedule) = (&active.handler, locked(&active.schedule));
+        let (handler, breakers, mut schedule) = (&active.handler, &worker.breakers, locked(&active.schedule));
         let probes = match handler.breaker.as_ref().map(|name| breakers.availability(name)) {
             Some(Availability::Open(left)) => return Err(Some(left)),
             Some(Availability::Due) => handler.breaker.clone(),
@@ -85,33 +131,61 @@ impl ClaimRequest {
         if let Some(until) = schedule.blocked_until.filter(|until| *until > now) {
             return Err(Some(until - now));
         }
-        let sources: HashMap<i32, f64> = table.of_handler(&handler.name).map(|s| (s.id, s.weight.into())).collect();
         // Claim a probe only if a slot is free, so that it starts at once. A breaker allows one probe at a time, so a
         // probe that waited for a slot would keep other gateways from testing the destination.
         let slots = if probes.is_some() { active.slots.free(0).min(slots).min(1) } else { slots } as i64;
-        if slots == 0 || sources.is_empty() {
+        if slots == 0 {
             return Err(None);
         }
-        let queues = schedule.shares.order(&sources, slots);
-        let fresh = queues.iter().filter(|(queue, _)| schedule.favours_fresh && queue.class == 0);
-        let fresh = fresh.map(|&(queue, _)| Scan { queue, at_most: (slots + 1) / 2, from: None });
-        // A queue without a low-water mark is scanned from its front.
-        let from = |queue| schedule.low_water.of(queue, now).or(Some(DateTime::UNIX_EPOCH));
-        let scans = fresh.chain(queues.iter().map(|&(queue, at_most)| Scan { queue, at_most, from: from(queue) }));
-        let group = Group { slots, rescues_below: suspects::threshold(handler), scans: scans.collect() };
-        Ok(Self { active: Arc::clone(active), sources, group, probes, started: 0, blocked_for: None, made_at: now })
+        let (sources, scans, planned_at, is_partial): (HashMap<i32, f64>, _, _, _) =
+            if worker.survey.serves(&handler.name) {
+                // Without due work, a claim is needed only to make a retry due.
+                let tests = probes.is_some() || schedule.is_retest_due(handler, breakers);
+                if schedule.rotation.is_empty() && !tests {
+                    return Err(None);
+                }
+                // The slots of pull workers are their own affair.
+                let is_shared = probes.is_none() && !active.is_pulled();
+                let (held, ahead) = (active.slots.held(), active.ahead(worker.handlers.load().all.len()));
+                let turn = schedule.rotation.turn(slots, |subscription, free| {
+                    let held = held.get(&subscription).copied().unwrap_or(0);
+                    if is_shared { active.slots.room(held, free as usize, ahead) as i64 } else { i64::MAX }
+                });
+                if turn.queues.is_empty() && !tests {
+                    return Err(None);
+                }
+                let sources = turn.queues.iter().map(|(queue, _)| (queue.subscription, 0.0)).collect();
+                let scans = schedule.scans(&turn.queues, |limit| (limit - limit / 2, limit / 2), now);
+                (sources, scans, Some(turn.planned_at), turn.is_partial || schedule.favours_fresh)
+            } else {
+                let sources: HashMap<i32, f64> =
+                    table.of_handler(&handler.name).map(|s| (s.id, s.weight.into())).collect();
+                if sources.is_empty() {
+                    return Err(None);
+                }
+                let queues = schedule.shares.order(&sources, slots);
+                (sources, schedule.scans(&queues, |limit| ((slots + 1) / 2, limit), now), None, false)
+            };
+        let (active, group) = (Arc::clone(active), Group { slots, rescues_below: suspects::threshold(handler), scans });
+        Ok(Self { active, sources, group, probes, started: 0, blocked_for: None, made_at: now, planned_at, is_partial })
+    }
+
+    /// The subscriptions in which to look for a job to retry early.
+    pub(super) async fn waiting(&self, worker: &Worker, tx: &mut PgConnection) -> sqlx::Result<Vec<i32>> {
+        if self.planned_at.is_none() {
+            return Ok(self.sources.keys().copied().collect());
+        }
+        let after = locked(&self.active.schedule).last_retried;
+        let waiting = worker.survey.waiting(tx, &self.active.handler.name, after).await?;
+        locked(&self.active.schedule).last_retried = waiting.last().copied().unwrap_or(0);
+        Ok(waiting)
     }
 
     /// Whether to cut one job's retry delay short, so that the job tests a failing destination. The destination may
     /// have recovered long before the next retry is due.
     pub(super) fn needs_early_retry(&self, breakers: &Breakers) -> bool {
-        let (Handler { policy, breaker, .. }, mut schedule) = (&self.active.handler, locked(&self.active.schedule));
-        // While the breaker is closed, retry early only if the handler uses the defaults for the four retry settings
-        // below. A custom retry schedule is cut short only when an open breaker needs a probe.
-        let times = |of: &Policy| (of.attempts, of.backoff_base, of.backoff_cap, of.retry.len());
-        let name = breaker.as_ref().filter(|_| times(policy) == times(&Policy::default()));
-        let interval = name.and_then(|name| breakers.retest_interval(name));
-        let is_due = interval.is_some_and(|interval| schedule.last_tried.elapsed() >= interval);
+        let mut schedule = locked(&self.active.schedule);
+        let is_due = schedule.is_retest_due(&self.active.handler, breakers);
         if is_due || self.started > 0 {
             schedule.last_tried = Instant::now();
         }
@@ -134,19 +208,32 @@ impl ClaimRequest {
         // until it had filled all slots.
         let mut left = self.group.slots - mine.iter().filter(|row| row.is_fresh).count() as i64;
         let (mut read, mut front_in) = (Vec::new(), None);
+        let mut supplied: HashMap<Queue, (i64, DateTime<Utc>)> = HashMap::new();
+        for row in mine.iter().filter(|row| !row.is_fresh) {
+            let (jobs, first) = supplied.entry(row.queue()).or_insert((0, row.due));
+            (*jobs, *first) = (*jobs + 1, row.due.min(*first));
+        }
+        schedule.low_water.make_room(supplied.len(), self.made_at);
         for scan in self.group.scans.iter().filter(|scan| scan.from.is_some()) {
             if left <= 0 {
                 break;
             }
-            let due = mine.iter().filter(|row| !row.is_fresh && row.queue() == scan.queue).map(|row| row.due);
-            let jobs = due.clone().count() as i64;
+            let (jobs, first) = supplied.get(&scan.queue).map_or((0, None), |&(jobs, first)| (jobs, Some(first)));
             left -= jobs;
             read.push((scan.queue, jobs, jobs >= scan.at_most || left == 0));
-            front_in = front_in.max(schedule.low_water.learn(scan.queue, due.min(), self.made_at, took));
+            front_in = front_in.max(schedule.low_water.learn(scan.queue, first, self.made_at, took));
         }
-        schedule.shares.charge(&self.sources, &read);
         let is_cut = (left <= 0 && !mine.is_empty()) || read.iter().any(|(_, _, may_have_more)| *may_have_more);
-        NextSearch { again_in: sooner(self.blocked_for, is_cut.then_some(SEARCH_AGAIN)), front_in }
+        match self.planned_at {
+            Some(planned_at) => {
+                read.extend(mine.iter().filter(|row| row.is_fresh).map(|row| (row.queue(), 1, true)));
+                schedule.rotation.charge(planned_at, &read);
+            }
+            None => schedule.shares.charge(&self.sources, &read),
+        }
+        let more_in =
+            if self.is_partial && self.group.slots > 0 { Some(AT_ONCE) } else { is_cut.then_some(SEARCH_AGAIN) };
+        NextSearch { again_in: sooner(self.blocked_for, more_in), front_in }
     }
 }
 

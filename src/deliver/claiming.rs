@@ -80,9 +80,11 @@ pub(super) async fn claim(
         request.started = request.sources.keys().filter_map(|subscription| counts.get(subscription)).sum();
     }
     permits.consume(&mut tx, requests, token, &worker.breakers).await?;
-    let (mut again_in, mut front_in) = (None, None);
+    let (mut again_in, mut front_in, mut retried) = (None, None, Vec::new());
     for request in requests.iter().filter(|request| request.needs_early_retry(&worker.breakers)).collect::<Vec<_>>() {
-        if pick::run_one_now(&mut tx, &request.sources.keys().copied().collect::<Vec<_>>()).await? {
+        let subscriptions = request.waiting(worker, &mut tx).await?;
+        if pick::run_one_now(&mut tx, &subscriptions).await? {
+            retried.extend(subscriptions);
             again_in = Some(Duration::ZERO);
         }
     }
@@ -93,6 +95,7 @@ pub(super) async fn claim(
         return tx.rollback().await.map(|()| (Vec::new(), Some(Duration::ZERO)));
     }
     tx.commit().await?;
+    worker.wake.hint_local(retried.into_iter().flat_map(pick::Queue::all_of));
     for request in requests {
         let next = request.record(&picked, took);
         // A search may skip the front of a handler's queues (see `low_water.rs`). `front_in` is the delay until a
@@ -129,6 +132,10 @@ impl<'a> Claiming<'a> {
         let suspect = if suspect_at == Some(0) { Some(self.suspect.take()?) } else { None };
         jobs.truncate(suspect_at.unwrap_or(usize::MAX).max(1));
         let mut claim = Claim::new(self.worker, active, target, self.token, sequence);
+        let subscription = jobs[0].subscription;
+        if !active.is_pulled() && self.worker.survey.is_endpoint(&active.handler.name, subscription) {
+            claim.endpoint = Some(active.slots.of_endpoint(subscription));
+        }
         (claim.made_at, claim.jobs, claim.is_probe, claim.suspect) =
             (self.began, jobs.into(), probes.is_some(), suspect);
         Some(claim)

@@ -26,6 +26,11 @@ const REST: u32 = 20;
 /// example on a busy server, would then delay those jobs for minutes.
 const LONGEST_REST: Duration = Duration::from_secs(10);
 
+/// How long to wait before repeating a scan from the front that took this long.
+pub(super) fn rest(took: Duration) -> Duration {
+    if took <= QUICK { Duration::ZERO } else { (took * REST).min(LONGEST_REST) }
+}
+
 /// The low-water mark of each queue: the position at which this worker's next scan can start.
 #[derive(Debug, Default)]
 pub(super) struct LowWater(HashMap<Queue, Mark>);
@@ -53,11 +58,19 @@ impl LowWater {
     ) -> Option<Duration> {
         let known = self.0.get(&queue).copied();
         let planned = known.map(|mark| mark.front_at).filter(|front_at| now < *front_at);
-        let pause = if took <= QUICK { Duration::ZERO } else { took + (took * REST).min(LONGEST_REST) };
+        let pause = if took <= QUICK { Duration::ZERO } else { took + rest(took) };
         if let Some(first) = first.or(known.map(|mark| mark.first)) {
             self.0.insert(queue, Mark { first, front_at: planned.unwrap_or(now + pause) });
         }
         planned.map(|front_at| front_at - now)
+    }
+
+    /// Forgets the marks that have not been used for a while, if the map would otherwise have to grow.
+    pub(super) fn make_room(&mut self, more: usize, now: Instant) {
+        if self.0.len() + more > self.0.capacity() {
+            self.0.retain(|_, mark| now < mark.front_at + LONGEST_REST);
+            self.0.reserve(self.0.len() + more);
+        }
     }
 }
 

@@ -11,6 +11,7 @@ use super::unclaim::unclaim_stopped;
 use super::{Worker, attempt, claiming, sooner};
 use crate::database::{single, with_timeout};
 use crate::registry::{self, RoutingTable};
+use crate::store::jobs::Job;
 use crate::telemetry::{self, outage};
 
 /// The minimum sleep between two searches for work, even if a job is due sooner.
@@ -72,7 +73,10 @@ impl Worker {
         tokio::pin!(sleep);
         loop {
             tokio::select! {
-                () = self.wake.notified() => self.changed.notify_waiters(),
+                () = self.wake.notified() => {
+                    self.survey.note_wake();
+                    self.changed.notify_waiters();
+                }
                 () = self.stop.cancelled() => return,
                 () = &mut sleep => return,
             }
@@ -102,13 +106,15 @@ impl Worker {
         let reading = async {
             let table = with_timeout(self.timeout(), self.routing_table(table)).await?;
             self.breakers.refresh().await;
-            Ok::<_, sqlx::Error>(table)
+            let step_in = with_timeout(self.timeout(), self.survey(table.generation)).await?;
+            Ok::<_, sqlx::Error>((table, step_in))
         };
         // While the database is away, this is where a search waits. Unlike a claim, it can be given up at any point.
-        let Some(table) = self.stop.run_until_cancelled(reading).await.transpose()? else {
+        let Some((table, step_in)) = self.stop.run_until_cancelled(reading).await.transpose()? else {
             return Ok((Vec::new(), None));
         };
         let (mut requests, blocked_for) = self.claim_requests(table, Instant::now());
+        let blocked_for = sooner(blocked_for, step_in);
         if requests.is_empty() {
             return Ok((Vec::new(), blocked_for));
         }
@@ -128,7 +134,7 @@ impl Worker {
     pub(super) fn claim_requests(&self, table: &RoutingTable, now: Instant) -> (Vec<ClaimRequest>, Option<Duration>) {
         let (list, mut requests, mut blocked_for) = (self.handlers.load(), Vec::new(), None);
         for active in list.all.iter().filter(|active| !active.is_pulled()) {
-            match ClaimRequest::new(active, active.free_slots(list.all.len()), table, &self.breakers, now) {
+            match ClaimRequest::new(self, active, active.free_slots(list.all.len()), table, now) {
                 Ok(request) => requests.push(request),
                 Err(wait) => blocked_for = sooner(blocked_for, wait),
             }
@@ -140,6 +146,7 @@ impl Worker {
     pub(super) fn start(self: &Arc<Self>, mut claim: Claim) -> JoinHandle<()> {
         let (worker, target, token) = (Arc::clone(self), claim.target, claim.token);
         self.running.spawn(async move {
+            let lane = claim.jobs.front().and_then(Job::queue_of_lane);
             let overtime = claim.active.handler.runner.overtime();
             let program = (!overtime.is_zero()).then(|| worker.with_programs.token());
             let aborted = async {
@@ -157,6 +164,8 @@ impl Worker {
             }
             // Drop the claim before waking the worker, so that the next search sees the free slot.
             drop(claim);
+            // The lane may have further jobs.
+            worker.wake.hint_local(lane);
             worker.wake.notify_local();
         })
     }

@@ -29,10 +29,12 @@ mod payload;
 mod permit;
 mod pull_workers;
 pub(crate) mod rescue;
+mod rotation;
 mod savepoints;
 mod share;
 mod slots;
 pub(crate) mod stall;
+mod survey;
 mod suspects;
 mod unclaim;
 mod update_batches;
@@ -138,6 +140,7 @@ pub(crate) struct Worker {
     answers: Arc<Answers>,
     data_keys: Arc<DataKeys>,
     handlers: ArcSwap<active_handler::HandlerList>,
+    survey: survey::Survey,
     update_batches: UpdateBatches,
     memory: payload::Memory,
     /// Held while a payload is read with a separate query, so that only one such query runs at a time.
@@ -182,6 +185,7 @@ impl Worker {
             answers,
             data_keys,
             handlers: ArcSwap::default(),
+            survey: survey::Survey::default(),
             own_claims: Arc::default(),
             suspect: suspects::slot(),
             running,

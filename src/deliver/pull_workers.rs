@@ -20,7 +20,7 @@ use super::attempt::{Attempt, AttemptResult};
 use super::claim::Claim;
 use super::claim_request::ClaimRequest;
 use super::unclaim::{UnclaimReason, unclaim};
-use super::{Worker, claiming, event, payload};
+use super::{Worker, claiming, event, payload, sooner};
 use crate::database::{query, with_timeout};
 use crate::handler::{Pulled, pull};
 use crate::lock::locked;
@@ -147,13 +147,15 @@ impl Worker {
         let mut table = self.pulling.lock().await;
         let table = self.routing_table(&mut table).await?;
         self.breakers.refresh().await;
+        // A delay of zero would mean that jobs were claimed.
+        let step_in = self.survey(table.generation).await?.map(|wait| wait.max(Duration::from_millis(1)));
         let slots = most.min(active.handler.concurrency);
-        let request = match ClaimRequest::new(active, slots, table, &self.breakers, Instant::now()) {
+        let request = match ClaimRequest::new(self, active, slots, table, Instant::now()) {
             Ok(request) => request,
-            Err(again_in) => return Ok(again_in.map(|wait| wait.max(Duration::from_millis(1)))),
+            Err(again_in) => return Ok(sooner(step_in, again_in.map(|wait| wait.max(Duration::from_millis(1))))),
         };
         let (claims, again_in) = claiming::claim(self, &mut [request], Some(lease)).await?;
-        Ok(if claims.is_empty() { again_in } else { Some(Duration::ZERO) })
+        Ok(if claims.is_empty() { sooner(step_in, again_in) } else { Some(Duration::ZERO) })
     }
 
     /// Loads a claim's jobs and their events. If a job's payload is damaged, the attempt is recorded as failed. A job

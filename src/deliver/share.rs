@@ -7,7 +7,8 @@
 //! can't save up turns: when it has work again, its counter is raised to the lowest counter of the busy members.
 //!
 //! The worker can't know in advance which queues have work. So the claim query tries all queues, lowest counters first.
-//! Each queue can fill only the slots that the earlier queues left free.
+//! Each queue can fill only the slots that the earlier queues left free. With many sources that is too slow,
+//! and `rotation.rs` takes over.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -88,8 +89,8 @@ impl Shares {
     /// maps each subscription to its weight.
     pub(super) fn order(&mut self, sources: &HashMap<i32, f64>, slots: i64) -> Vec<(Queue, i64)> {
         self.root.members.retain(|id, _| sources.contains_key(id));
-        let of = |&subscription| (0..6).map(move |n| Queue { subscription, class: n / 2, in_lanes: n % 2 == 0 });
-        let mut queues: Vec<(Queue, i64)> = sources.keys().flat_map(of).map(|queue| (queue, 0)).collect();
+        let mut queues: Vec<(Queue, i64)> =
+            sources.keys().copied().flat_map(Queue::all_of).map(|queue| (queue, 0)).collect();
         queues.sort_by_cached_key(|(queue, _)| self.root.rank(&self.path(sources, *queue)));
         let (total, mut busy) = (sources.values().sum::<f64>(), Vec::new());
         for (queue, at_most) in &mut queues {

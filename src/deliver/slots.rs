@@ -2,13 +2,18 @@
 //!
 //! The worker may claim more jobs than it can run at once (prefetching), so that short jobs need not wait for the next
 //! claim query.
+//!
+//! An endpoint never gets all slots. Otherwise its slow jobs would keep other customers waiting until one of them ends.
 
-use std::sync::Arc;
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
+
+use crate::lock::locked;
 
 /// The most claims that a worker prefetches. The limit is divided equally among the handlers.
 const MOST_AHEAD: usize = 1000;
@@ -17,6 +22,19 @@ const MOST_AHEAD: usize = 1000;
 const AHEAD_FOR: Duration = Duration::from_millis(50);
 /// Prefetching begins only after this many of a handler's jobs have run, so that their duration can be estimated.
 const SHORT_RUNS: u64 = 50;
+/// An endpoint holds at most this many slots for each one that stays free. So one busy endpoint gets three quarters of
+/// the slots, and each further one leaves less, but always something for an endpoint that has none.
+const HELD_PER_FREE: usize = 3;
+
+/// The slots that one endpoint may use. Each of its claims holds a reference.
+#[derive(Debug)]
+pub(super) struct EndpointSlots(Arc<Semaphore>);
+
+/// The right to run one job.
+#[derive(Debug)]
+pub(super) struct Slot {
+    _permits: (OwnedSemaphorePermit, Option<OwnedSemaphorePermit>),
+}
 
 /// A handler's concurrency slots.
 #[derive(Debug)]
@@ -26,6 +44,8 @@ pub(super) struct Slots {
     permits: Arc<Semaphore>,
     /// Each claim holds a clone, so the reference count tells how many claims exist.
     pub(super) claims: Arc<()>,
+    /// The endpoints that have claims, by subscription.
+    endpoints: Mutex<HashMap<i32, Weak<EndpointSlots>>>,
     runs: AtomicU64,
     /// A moving average of the handler's run time, in nanoseconds.
     run_time: AtomicU64,
@@ -43,17 +63,61 @@ impl Slots {
             let surplus = Arc::clone(&permits).acquire_many_owned(fewer);
             tokio::spawn(async { surplus.await.map(OwnedSemaphorePermit::forget) });
         }
-        Self { concurrency, permits, claims: Arc::default(), runs: AtomicU64::new(0), run_time: AtomicU64::new(0) }
+        let (claims, endpoints) = (Arc::default(), Mutex::default());
+        Self { concurrency, permits, claims, endpoints, runs: AtomicU64::new(0), run_time: AtomicU64::new(0) }
     }
 
     /// Waits for a slot. Returns `None` if the timeout `within` expires or the worker stops first.
-    pub(super) async fn acquire(&self, within: Duration, stop: &CancellationToken) -> Option<OwnedSemaphorePermit> {
-        tokio::select! {
-            biased;
-            slot = Arc::clone(&self.permits).acquire_owned() => slot.ok(),
-            () = stop.cancelled() => None,
-            () = tokio::time::sleep(within) => None,
+    async fn acquire(&self, within: Duration, stop: &CancellationToken) -> Option<OwnedSemaphorePermit> {
+        acquire(&self.permits, within, stop).await
+    }
+
+    /// Like [`Slots::acquire`]. An endpoint's job first waits for one of that endpoint's own slots, so that its
+    /// prefetched claims do not stand in the way of others.
+    pub(super) async fn acquire_for(
+        &self,
+        endpoint: Option<&EndpointSlots>,
+        within: Duration,
+        stop: &CancellationToken,
+    ) -> Option<Slot> {
+        let own = match endpoint {
+            Some(EndpointSlots(permits)) => Some(acquire(permits, within, stop).await?),
+            None => None,
+        };
+        Some(Slot { _permits: (self.acquire(within, stop).await?, own) })
+    }
+
+    /// The most jobs of one endpoint that run at once.
+    fn most_for_one(&self) -> usize {
+        (self.concurrency.saturating_mul(HELD_PER_FREE) / (HELD_PER_FREE + 1)).max(1)
+    }
+
+    /// Counts one more claim of the endpoint with this subscription, until the result is dropped.
+    pub(super) fn of_endpoint(&self, subscription: i32) -> Arc<EndpointSlots> {
+        let mut endpoints = locked(&self.endpoints);
+        endpoints.get(&subscription).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let slots = Arc::new(EndpointSlots(Arc::new(Semaphore::new(self.most_for_one()))));
+            endpoints.insert(subscription, Arc::downgrade(&slots));
+            slots
+        })
+    }
+
+    /// The number of claims of each endpoint that has any, by subscription.
+    pub(super) fn held(&self) -> HashMap<i32, usize> {
+        let mut endpoints = locked(&self.endpoints);
+        endpoints.retain(|_, slots| slots.strong_count() > 0);
+        endpoints.iter().map(|(subscription, slots)| (*subscription, slots.strong_count())).collect()
+    }
+
+    /// How many more claims an endpoint with `held` claims may get, if the handler can accept `free` claims and
+    /// prefetches `ahead`. It gets at most half of the prefetching, or [`Slots::free`] would be zero for all others.
+    pub(super) fn room(&self, held: usize, free: usize, ahead: usize) -> usize {
+        if ahead == 0 {
+            let room = free.saturating_mul(HELD_PER_FREE).saturating_sub(held) / (HELD_PER_FREE + 1);
+            return room.max(usize::from(held == 0));
         }
+        let room = (self.most_for_one() + ahead / 2).saturating_sub(held);
+        if room <= ahead / 4 { 0 } else { room }
     }
 
     /// Adds a job's duration to the estimate that controls prefetching.
@@ -82,6 +146,15 @@ impl Slots {
     pub(super) fn free(&self, ahead: usize) -> usize {
         let free = self.concurrency.saturating_add(ahead).saturating_sub(Arc::strong_count(&self.claims) - 1);
         if free <= ahead / 2 { 0 } else { free }
+    }
+}
+
+async fn acquire(permits: &Arc<Semaphore>, within: Duration, stop: &CancellationToken) -> Option<OwnedSemaphorePermit> {
+    tokio::select! {
+        biased;
+        slot = Arc::clone(permits).acquire_owned() => slot.ok(),
+        () = stop.cancelled() => None,
+        () = tokio::time::sleep(within) => None,
     }
 }
 

@@ -8,6 +8,7 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection, Row};
 use uuid::Uuid;
 
 use super::deliveries::PayloadRow;
+use super::pick::Queue;
 use super::statement::sql;
 use super::{ClaimTarget, JobKey, LaneKey, Token};
 
@@ -59,6 +60,12 @@ impl Job {
     /// Returns the lane that a worker claims to run this job, or the job itself if it has no lane.
     pub(crate) fn target(&self) -> ClaimTarget {
         self.lane.map_or(ClaimTarget::Job(self.key()), ClaimTarget::Lane)
+    }
+
+    /// The queue in which the job's lane is likely to be when this job has ended, if it has a lane.
+    pub(crate) fn queue_of_lane(&self) -> Option<Queue> {
+        let class = if self.run == 0 { 0 } else { 2 };
+        self.lane.map(|_| Queue { subscription: self.subscription, class, in_lanes: true })
     }
 
     /// Updates this in-memory job with the values that the database returned when the attempt started.

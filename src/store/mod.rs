@@ -26,6 +26,7 @@ pub(crate) mod dead;
 pub(crate) mod decisions;
 pub(crate) mod deliveries;
 pub(crate) mod derived_keys;
+pub(crate) mod due;
 pub(crate) mod durable_steps;
 pub(crate) mod endpoints;
 pub(crate) mod erase;

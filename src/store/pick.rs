@@ -19,6 +19,13 @@ pub(crate) struct Queue {
     pub(crate) in_lanes: bool,
 }
 
+impl Queue {
+    /// The six queues of a subscription.
+    pub(crate) fn all_of(subscription: i32) -> impl Iterator<Item = Self> {
+        (0..6).map(move |n| Self { subscription, class: n / 2, in_lanes: n % 2 == 0 })
+    }
+}
+
 /// A scan of one queue for due lanes or jobs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Scan {
@@ -77,7 +84,7 @@ impl Picked {
 /// - Postgres stops reading a subquery once the enclosing `limit` is reached, so only the returned rows are locked.
 /// - The query uses `now()`, because `clock_timestamp()` is volatile and so can't bound an index scan.
 /// - `skip locked` skips rows that are being changed to add a job or to store a result. A later search finds them.
-/// - The subquery on `subscriptions` has a limit. Otherwise the planner would turn it into an index join and could
+/// - The subquery on `routes` has a limit. Otherwise the planner would turn it into an index join and could
 ///   read the queues in another order: see [`super::session::BY_INDEX`].
 pub(crate) async fn pick(conn: &mut PgConnection, groups: &[&Group]) -> sqlx::Result<Vec<Picked>> {
     // Postgres has no arrays of arrays with different lengths. So pass the scans of all groups as one list. For each
@@ -101,7 +108,7 @@ pub(crate) async fn pick(conn: &mut PgConnection, groups: &[&Group]) -> sqlx::Re
                  cross join lateral (
                        select least(coalesce(g.since, now() - interval '10 seconds'), now() - interval '200 ms') as due) b
                  cross join lateral (
-                       select from hookgate.subscriptions s where s.id = g.subscription and not s.paused limit 1) s
+                       select from hookgate.routes s where s.id = g.subscription and not s.paused limit 1) s
                  cross join lateral (
                        select l.lane, repeat('0', 32)::uuid as delivery, 0 as event, 0 as run, l.due
                          from (select l.lane, l.due from hookgate.lanes l
@@ -145,7 +152,7 @@ pub(crate) async fn pick(conn: &mut PgConnection, groups: &[&Group]) -> sqlx::Re
 pub(crate) async fn run_one_now(conn: &mut PgConnection, subscriptions: &[i32]) -> sqlx::Result<bool> {
     let query = "\
          with unpaused as (
-             select id from hookgate.subscriptions where id = any($1) and not paused
+             select id from hookgate.routes where id = any($1) and not paused
          ), lane as (
              update hookgate.lanes l set due = now()
               where l.ctid = any(array(select w.ctid from hookgate.lanes w

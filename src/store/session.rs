@@ -46,8 +46,8 @@ pub(crate) async fn plan_by_index(conn: &mut PgConnection) -> sqlx::Result<()> {
 
 /// Sends a notification on a channel, in a transaction of its own. NOTIFY takes a global lock at commit. If
 /// transactions that write data used NOTIFY, they could commit only one at a time.
-pub(crate) async fn notify(pool: &PgPool, channel: &str) -> sqlx::Result<()> {
-    sql!("select pg_notify($1, '')", channel).run(&mut *pool.acquire().await?).await
+pub(crate) async fn notify(pool: &PgPool, channel: &str, payload: &str) -> sqlx::Result<()> {
+    sql!("select pg_notify($1, $2)", channel, payload).run(&mut *pool.acquire().await?).await
 }
 
 /// SQL that returns true if the server accepts writes and the session has no open transaction. An open transaction is

@@ -9,6 +9,7 @@ use crate::breaker::{Availability, HealthReport};
 use crate::deliver::Worker;
 use crate::deliver::claim::Claim;
 use crate::deliver::payload::{self, Payload};
+use crate::deliver::slots::Slot;
 use crate::deliver::stall::Stage;
 use crate::deliver::unclaim::{UnclaimReason, unclaim};
 use crate::store::deliveries::PayloadRow;
@@ -19,7 +20,7 @@ const SLOT_WAIT: Duration = Duration::from_secs(1);
 
 /// Proof that a job may run now.
 pub(super) struct Admitted {
-    pub(super) slot: OwnedSemaphorePermit,
+    pub(super) slot: Slot,
     pub(super) payload: Payload,
     /// The memory that is reserved for a large payload.
     pub(super) memory: Option<OwnedSemaphorePermit>,
@@ -28,7 +29,7 @@ pub(super) struct Admitted {
 /// Waits for a slot and loads the payload. If the job can't start, requeues it and returns `None`.
 pub(super) async fn admit(worker: &Worker, claim: &Claim, job: &Job, row: Option<PayloadRow>) -> Option<Admitted> {
     let _starting = claim.active.stages.enter(Stage::Starting);
-    let wait = match claim.active.slots.acquire(SLOT_WAIT, &worker.stop).await {
+    let wait = match claim.active.slots.acquire_for(claim.endpoint.as_deref(), SLOT_WAIT, &worker.stop).await {
         Some(slot) if may_start(worker, claim) => match payload::open_or_load(worker, job, row).await {
             // Loading the payload can take any length of time, so check again that the job may still start.
             Ok((payload, memory)) if may_start(worker, claim) => return Some(Admitted { slot, payload, memory }),

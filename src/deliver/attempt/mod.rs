@@ -85,6 +85,7 @@ impl Attempt<'_> {
         self.tell_breaker_of_pulled(&result).await;
         self.measure(&result, transition);
         // The next job in the lane may be ready now.
+        self.worker.wake.hint(self.job.queue_of_lane());
         self.worker.wake.notify();
         Ok(true)
     }

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use sqlx::{Postgres, Transaction};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 use tracing::Instrument;
 
@@ -16,6 +15,7 @@ use super::admit::Admitted;
 use super::span::AttemptSpan;
 use super::store_result::NotStored;
 use crate::answers::Answer;
+use crate::deliver::slots::Slot;
 use crate::deliver::stall::{InStage, Stage};
 use crate::deliver::{Worker, event};
 use crate::handler::{Context, ContextParts, Delivery, Handler, HandlerError, HandlerKind, Interruption, Journal};
@@ -76,7 +76,7 @@ impl From<HandlerError> for AttemptResult {
 }
 
 /// What an attempt holds until its result is stored: the slot, if the handler opened a transaction, and its stage.
-type UntilStored<'a> = (Option<OwnedSemaphorePermit>, InStage<'a>);
+type UntilStored<'a> = (Option<Slot>, InStage<'a>);
 
 impl<'a> Attempt<'a> {
     /// Runs the handler in the job's slot.
