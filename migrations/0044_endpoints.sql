@@ -13,6 +13,7 @@ alter table hookgate.sources
     add column template integer references hookgate.sources (id);
 create index sources_in_file on hookgate.sources (id) where template is null;
 create index sources_of_template on hookgate.sources (template, name) where template is not null;
+create index sources_by_bytes on hookgate.sources (name collate "C") where template is not null;
 create index sources_of_tenant on hookgate.sources (tenant, id) where tenant is not null;
 
 -- An endpoint's subscription has only an id and its own pause. Its settings are those of `parent`, the template's
@@ -45,6 +46,7 @@ create table hookgate.endpoints (
     check ((sealed is null) = (state = 'deleted') and (sealed is null) = (key_id is null))
 );
 create unique index endpoints_version on hookgate.endpoints (version);
+create index endpoints_not_enabled on hookgate.endpoints (state) where state <> 'enabled';
 
 -- A change of endpoints locks this row until it commits, so versions become visible in ascending order.
 create table hookgate.endpoint_changes (

@@ -21,6 +21,7 @@ use crate::store::registry;
 
 mod acceptance;
 mod completion;
+mod endpoints;
 mod ingest;
 mod intake_logs;
 mod listeners;
@@ -33,6 +34,7 @@ mod running;
 mod worker;
 
 use acceptance::AcceptedConfig;
+pub use endpoints::{Endpoint, EndpointError, EndpointFilter, EndpointSpec, Endpoints};
 use listeners::Listeners;
 use provided::Provided;
 pub use running::Running;
@@ -186,15 +188,15 @@ impl Builder {
     }
 
     /// Re-encrypts the stored keys and secrets with the newest `secrets.sealing_key`: the data keys, which encrypt
-    /// payloads, and the secrets that providers sent during pairing. If `forget` is true, data keys that can't be
-    /// decrypted are discarded. Then does the same for the objects of a bucket log.
+    /// payloads, the credentials of endpoints, and the secrets that providers sent during pairing. If `forget` is true,
+    /// data keys that can't be decrypted are discarded. Then does the same for the objects of a bucket log.
     pub(crate) async fn rewrap(&self, forget: bool) -> Result<(Rewrapped, Resealed), Error> {
         let config = self.complete_settings()?;
         if config.secrets.sealing_key.is_none() {
             return Err(Error::contradiction("there is no `secrets.sealing_key` to seal with"));
         }
         let database = self.program.provided.open(&config).await?;
-        let rewrapped = key_rotation::rewrap(&database.pools.operator, &config.secrets.keys, forget).await;
+        let rewrapped = key_rotation::rewrap(&database.pools.operator, &config.secrets, forget).await;
         database.close(config.server.shutdown_grace).await;
         let rewrapped = rewrapped.map_err(Error::database("nothing could be sealed anew"))?;
         let Some(url) = config.intake.bucket() else { return Ok((rewrapped, Resealed::default())) };

@@ -23,6 +23,10 @@ pub struct Configured {
     pub(crate) sealing: SealingKeys,
     /// The keys for the credentials of endpoints.
     pub(crate) endpoint_keys: SealingKeys,
+    /// The templates, against which the secrets and options of endpoints are checked.
+    pub(crate) templates: BTreeMap<String, config::SourceSettings>,
+    /// Changes of endpoints run one at a time. They wait here, so that they leave the pool's connections to heartbeats.
+    pub(crate) changing_endpoints: tokio::sync::Mutex<()>,
     pub(crate) sign_in: SignIn,
     pub(crate) archive: Option<Archive>,
     /// The names of the circuit breakers that the configured forwards use.
@@ -112,6 +116,7 @@ impl Configured {
         });
         let destinations = config.forwards.iter().map(|forward| (forward.name.to_string(), Leads::of(forward)));
         let breakers = config.forwards.iter().filter_map(forward::breaker).collect();
+        let templates = config.sources.iter().filter(|(_, source)| source.template);
         let sealing = config.secrets.keys.clone();
         // A gateway does not start with an archive that can't be opened.
         let archive = Archive::of(config).ok().flatten();
@@ -119,6 +124,8 @@ impl Configured {
             sources: sources.collect(),
             sealing,
             endpoint_keys: config.secrets.endpoint_keys.clone(),
+            templates: templates.map(|(name, source)| (name.to_string(), source.clone())).collect(),
+            changing_endpoints: tokio::sync::Mutex::default(),
             sign_in: SignIn::of(config),
             archive,
             breakers,

@@ -104,7 +104,7 @@ enum ProblemType {
     /// A parameter, cursor, id or member of the body is wrong; `detail` names it.
     #[serde(rename = "urn:hookgate:problem:invalid-request")]
     InvalidRequest,
-    /// The body is larger than 64 kB.
+    /// The body is larger than 64 kB, or 8 MB for `/endpoints/bulk`.
     #[serde(rename = "urn:hookgate:problem:body-too-large")]
     BodyTooLarge,
     /// The request conflicts with the current state; `detail` says how.
@@ -288,7 +288,7 @@ impl ApiError {
                 kind: ProblemType::BodyTooLarge,
                 title: "The body is too large",
                 status: StatusCode::PAYLOAD_TOO_LARGE,
-                detail: "The request's body is larger than 64 kB.".to_owned(),
+                detail: "The request's body is larger than 64 kB, or 8 MB for /endpoints/bulk.".to_owned(),
                 action: "Send less at once, for example fewer ids.",
             },
             Self::Conflict(detail) => Problem {

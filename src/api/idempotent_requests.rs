@@ -22,9 +22,10 @@ use uuid::Uuid;
 
 use super::auth::Caller;
 use super::routes::{API, Route};
-use super::{LARGEST_BODY, Operator};
+use super::{LARGEST_BODY, LARGEST_BULK_BODY, Operator};
 use crate::database::single;
 use crate::headers;
+use crate::sealing::{KeyId, SealingKeys};
 use crate::store::request_keys::{self as store, EarlierRequest};
 use crate::telemetry::outage;
 
@@ -53,7 +54,10 @@ pub(crate) async fn once(
     let digest = Sha256::digest([&*caller.name, route.as_str(), &key].join("\0"));
     let id = Uuid::from_bytes(std::array::from_fn(|at| digest[at]));
     let (parts, body) = request.into_parts();
-    let body = to_bytes(body, LARGEST_BODY).await.map_err(|_| Problem::BodyTooLarge(LARGEST_BODY))?;
+    let largest = if route.as_str().ends_with("/endpoints/bulk") { LARGEST_BULK_BODY } else { LARGEST_BODY };
+    let body = to_bytes(body, largest).await.map_err(|_| Problem::BodyTooLarge(largest))?;
+    let has_url_keys = route.as_str().contains("/v1/endpoints");
+    let sealing = has_url_keys.then(|| operator.settings().configured.endpoint_keys.clone());
     let fingerprint = Covers::default().of(&parts, &body);
     let request = Request::from_parts(parts, body.into());
     // Run in a separate task, so that the action completes and its response is stored even if the caller disconnects.
@@ -61,15 +65,32 @@ pub(crate) async fn once(
         let mut conn = single(&operator.pool).await?;
         if !store::claim(&mut conn, id, fingerprint).await? {
             let earlier = store::earlier(&mut conn, &operator.data_keys, id).await?;
-            return repeated(earlier.ok_or(Problem::Running)?, fingerprint);
+            let mut earlier = earlier.ok_or(Problem::Running)?;
+            if let Some(keys) = &sealing {
+                earlier.body = earlier.body.and_then(|body| opened(keys, id, &body));
+            }
+            return repeated(earlier, fingerprint);
         }
         conn.done().await?;
         let (parts, body) = next.run(request).await.into_parts();
         let body = to_bytes(body, usize::MAX).await.map_err(|_| Problem::Uncertain)?;
-        outage::noted("request_keys", &end(&operator, id, &parts, &body).await);
+        let stored = sealing.map_or_else(|| body.clone(), |keys| sealed(&keys, id, &body).into());
+        outage::noted("request_keys", &end(&operator, id, &parts, &stored).await);
         Ok(Response::from_parts(parts, body.into()))
     };
     tokio::spawn(run.in_current_span()).await.unwrap_or(Err(Problem::Uncertain))
+}
+
+/// Seals an answer that has the keys of endpoints' URLs, whether or not payloads are sealed. Without a sealing key
+/// nothing is kept of it.
+fn sealed(keys: &SealingKeys, id: Uuid, body: &[u8]) -> Vec<u8> {
+    let sealed = keys.seal_bytes(body, &format!("answer/{id}"));
+    sealed.map(|sealed| [sealed.key.as_slice(), sealed.bytes.as_slice()].concat()).unwrap_or_default()
+}
+
+fn opened(keys: &SealingKeys, id: Uuid, stored: &[u8]) -> Option<Vec<u8>> {
+    let (key, bytes) = stored.split_at_checked(size_of::<KeyId>())?;
+    keys.open_bytes(key, bytes, &format!("answer/{id}")).ok()
 }
 
 /// Stores the response under the idempotency key. After a 4xx response, releases the key instead, so that it can be

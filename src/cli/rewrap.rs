@@ -8,8 +8,10 @@ use crate::terminal::Invocation;
 use crate::terminal::exit::{Exit, Failure};
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Encrypts the data keys and the secrets from handshakes with the new sealing key, and also \
-                  the objects of a bucket log. Stored payloads are not rewritten. Give every gateway the new key before you run this command.")]
+#[command(
+    after_help = "Encrypts the data keys, the credentials of endpoints and the secrets from handshakes with the \
+                  new sealing key, and also the objects of a bucket log. Stored payloads are not rewritten. Give every gateway the new key before you run this command."
+)]
 pub(super) struct Args {
     /// Delete data keys that no configured key can decrypt; their payloads can never be read again
     #[arg(long)]

@@ -11,6 +11,16 @@ use serde_json::{Map, Value};
 
 use crate::sealing::{Sealed, SealingKeys, Unopened};
 
+/// The most secrets, and the most URLs, that are valid at once.
+const MOST_VALID: usize = 8;
+/// The numbers of secrets begin again at 0 here, where those of paired secrets begin.
+const NUMBERS: i16 = 100;
+
+/// A rotation would leave too many secrets or URLs valid.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("overlap: the endpoint has {MOST_VALID} valid {0} already: wait until one expires, or give the overlap 0s")]
+pub(crate) struct TooMany(&'static str);
+
 /// Text that `Debug` does not show, and that is wiped when it is dropped.
 #[derive(Clone, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(transparent)]
@@ -119,10 +129,64 @@ pub(crate) struct Credentials {
 }
 
 impl Credentials {
+    /// In bytes. It is enough for a public key as PEM.
+    pub(crate) const LONGEST_SECRET: usize = 8192;
+
     /// A random URL key, and nothing else.
     pub(crate) fn new() -> Self {
         let url_key = UrlKey::random().key;
         Self { url_key, former_url_keys: Vec::new(), secrets: Vec::new(), next_number: 0, repair: None }
+    }
+
+    /// Makes `value` the newest secret, and lets the others expire by `until`. Returns whether that changed anything, so
+    /// a repeat neither adds a secret nor prolongs one.
+    pub(crate) fn set_secret(
+        &mut self,
+        value: &Hidden,
+        now: DateTime<Utc>,
+        until: DateTime<Utc>,
+    ) -> Result<bool, TooMany> {
+        self.drop_expired(now);
+        let before = self.secrets.clone();
+        let known = self.secrets.iter().position(|secret| secret.value == *value);
+        let newest = match known {
+            Some(place) => EndpointSecret { expires_at: None, ..self.secrets.remove(place) },
+            None => {
+                EndpointSecret { number: self.take_number(), value: value.clone(), added_at: now, expires_at: None }
+            }
+        };
+        for former in &mut self.secrets {
+            former.expires_at = Some(former.expires_at.map_or(until, |end| end.min(until)));
+        }
+        self.secrets.insert(0, newest);
+        self.drop_expired(now);
+        if self.secrets.len() > MOST_VALID { Err(TooMany("secrets")) } else { Ok(self.secrets != before) }
+    }
+
+    /// Draws a new URL key, and lets the others expire by `until`.
+    pub(crate) fn rotate_url(&mut self, now: DateTime<Utc>, until: DateTime<Utc>) -> Result<(), TooMany> {
+        let key = std::mem::replace(&mut self.url_key, UrlKey::random().key);
+        self.former_url_keys.insert(0, UrlKey { key, expires_at: None });
+        for former in &mut self.former_url_keys {
+            former.expires_at = Some(former.expires_at.map_or(until, |end| end.min(until)));
+        }
+        self.drop_expired(now);
+        if self.former_url_keys.len() >= MOST_VALID { Err(TooMany("URLs")) } else { Ok(()) }
+    }
+
+    fn drop_expired(&mut self, now: DateTime<Utc>) {
+        self.secrets.retain(|secret| secret.expires_at.is_none_or(|end| end > now));
+        self.former_url_keys.retain(|key| key.expires_at.is_none_or(|end| end > now));
+    }
+
+    fn take_number(&mut self) -> i16 {
+        loop {
+            let number = self.next_number;
+            self.next_number = (number + 1) % NUMBERS;
+            if self.secrets.iter().all(|secret| secret.number != number) {
+                return number;
+            }
+        }
     }
 
     /// Returns `None` if no sealing key is configured.

@@ -5,7 +5,7 @@
 mod credentials;
 mod names;
 
-pub(crate) use credentials::{Credentials, Hidden, RepairOptions};
+pub(crate) use credentials::{Credentials, Hidden, RepairOptions, TooMany};
 pub(crate) use names::{EndpointName, check_metadata, check_tenant};
 
 crate::states::states! {

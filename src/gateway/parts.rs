@@ -91,6 +91,7 @@ pub(super) async fn start(
     // its own.
     let answers = Arc::new(Answers::new(config.recorder.queue, running.stop_ingest.clone()));
     let api_settings = Arc::new(ArcSwap::from_pointee(admin::Settings::of(&config)));
+    running.api_settings = Arc::clone(&api_settings);
     let endpoints = Arc::new(Endpoints::new(&config));
     let resolver = Resolver::of_operators(&config.outbound.allow, program.names.clone());
     let repair = Arc::new(Scheduler::new(pools.operator.clone(), &config, &resolver));

@@ -5,15 +5,17 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use axum::Router;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::Database;
 use super::completion::Completion;
+use super::endpoints::Endpoints;
 use super::reload::Reload;
 use crate::Error;
-use crate::admin::ReloadRequest;
+use crate::admin::{self, ReloadRequest};
 use crate::database::{query, with_timeout};
 use crate::deliver::Worker;
 use crate::startup::{Stage, Startup};
@@ -41,6 +43,7 @@ pub struct Running {
     pub(super) ingest: Option<JoinHandle<()>>,
     pub(super) operator: Option<JoinHandle<()>>,
     pub(super) reload: Option<Arc<Reload>>,
+    pub(super) api_settings: Arc<ArcSwap<admin::Settings>>,
     worker: Option<(Arc<Worker>, JoinHandle<()>)>,
     background: JoinSet<()>,
     /// Cancelled as soon as any role's task exits or panics.
@@ -68,6 +71,7 @@ impl Running {
             ingest: None,
             operator: None,
             reload: None,
+            api_settings: Arc::default(),
             worker: None,
             background: JoinSet::new(),
             stopped: CancellationToken::new(),
@@ -158,6 +162,11 @@ impl Running {
     /// dashboard, however, works only if the router is served at `/`.
     pub fn operator_router(&self) -> Option<Router> {
         self.operator_router.clone()
+    }
+
+    /// Creates and changes the endpoints of templates, whatever roles this gateway has.
+    pub fn endpoints(&self) -> Endpoints {
+        Endpoints::new(self.database.pools.operator.clone(), Arc::clone(&self.api_settings), self.startup.clone())
     }
 
     /// Waits until the start is complete. That is at once, unless the gateway [waits for its

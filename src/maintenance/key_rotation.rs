@@ -10,17 +10,21 @@ use serde_json::json;
 use sqlx::PgPool;
 use tokio::time::Instant;
 
+use crate::config::Secrets;
 use crate::database::{begin, single};
-use crate::sealing::{DataKeys, SealingKeys, Unopened};
+use crate::endpoint::Credentials;
+use crate::sealing::{DataKeys, KeyAge, SealingKeys, Unopened};
 use crate::store::audit::audit;
 use crate::store::data_keys as store;
-use crate::store::pairing;
+use crate::store::{endpoints, pairing};
 use crate::telemetry::outage;
 
 /// How long a data key is used to encrypt new payloads.
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// How often to check whether a new data key is due.
 const POLL: Duration = Duration::from_secs(600);
+/// How many endpoints are sealed anew in one transaction. Changes of endpoints wait for that long.
+const ENDPOINTS: i64 = 1_000;
 
 /// Why a gateway can't start with its configured keys.
 #[derive(Debug, thiserror::Error)]
@@ -90,11 +94,12 @@ pub(crate) struct Rewrapped {
     pub(crate) unreadable: Vec<(String, Unopened)>,
 }
 
-/// Re-encrypts every data key, and every signing secret obtained by pairing, with the newest sealing key. Older sealing
-/// keys can then be removed. If `forget` is set, deletes data keys that can't be decrypted. Transaction: all changes
-/// and the audit record commit together.
-pub(crate) async fn rewrap(pool: &PgPool, sealing: &SealingKeys, forget: bool) -> sqlx::Result<Rewrapped> {
-    let mut done = Rewrapped::default();
+/// Re-encrypts the credentials of endpoints, every data key, and every signing secret obtained by pairing, with the
+/// newest sealing key. Older sealing keys can then be removed. If `forget` is set, deletes data keys that can't be
+/// decrypted. Transaction: after the endpoints, all other changes and the audit record commit together.
+pub(crate) async fn rewrap(pool: &PgPool, secrets: &Secrets, forget: bool) -> sqlx::Result<Rewrapped> {
+    let (mut done, sealing) = (Rewrapped::default(), &secrets.keys);
+    rewrap_endpoints(pool, &secrets.endpoint_keys, &mut done).await?;
     let mut tx = begin(pool).await?;
     for row in store::made(&mut tx, None).await? {
         match row.reseal(sealing) {
@@ -120,6 +125,32 @@ pub(crate) async fn rewrap(pool: &PgPool, sealing: &SealingKeys, forget: bool) -
     audit(&mut tx, "hookgate rewrap", "secrets.rewrap", "secrets", &detail).await?;
     tx.commit().await?;
     Ok(done)
+}
+
+/// Transaction: one for each page of endpoints.
+async fn rewrap_endpoints(pool: &PgPool, sealing: &SealingKeys, done: &mut Rewrapped) -> sqlx::Result<()> {
+    let mut after = 0;
+    loop {
+        let mut tx = begin(pool).await?;
+        endpoints::lock(&mut tx).await?;
+        let rows = endpoints::sealed_after(&mut tx, after, ENDPOINTS).await?;
+        let Some(last) = rows.last() else { return tx.commit().await };
+        after = last.source;
+        let mut anew = Vec::new();
+        for row in &rows {
+            match Credentials::reseal(sealing, &row.name, &row.key_id, &row.sealed) {
+                Ok(sealed) => {
+                    done.sealed += 1;
+                    anew.extend((sealing.age_of(&row.key_id) != KeyAge::Current).then_some((row.source, sealed)));
+                }
+                Err(why) => done.unreadable.push((format!("endpoint {}", row.name), why)),
+            }
+        }
+        if !anew.is_empty() {
+            endpoints::replace_sealed(&mut tx, &anew).await?;
+        }
+        tx.commit().await?;
+    }
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ pub(crate) mod breakers;
 pub(crate) mod bulk_replay;
 pub(crate) mod configuration;
 pub(crate) mod deliveries;
+pub(crate) mod endpoints;
 pub(crate) mod erasure;
 pub(crate) mod failures;
 mod filter;
@@ -62,6 +63,7 @@ pub(crate) const FEATURES: &[Feature] = &[
     pauses::FEATURE,
     breakers::FEATURE,
     sources::FEATURE,
+    endpoints::FEATURE,
     audit::FEATURE,
     pull::FEATURE,
     reload::FEATURE,

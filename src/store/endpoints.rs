@@ -156,3 +156,38 @@ pub(crate) async fn write(conn: &mut PgConnection, endpoints: &[Written]) -> sql
         .run(conn)
         .await
 }
+
+/// An endpoint's sealed credentials.
+#[derive(Debug, FromRow)]
+pub(crate) struct SealedRow {
+    pub(crate) source: i32,
+    pub(crate) name: String,
+    pub(crate) key_id: Vec<u8>,
+    pub(crate) sealed: Vec<u8>,
+}
+
+/// The credentials of up to `limit` endpoints whose id is above `after`, in the order of their ids.
+pub(crate) async fn sealed_after(conn: &mut PgConnection, after: i32, limit: i64) -> sqlx::Result<Vec<SealedRow>> {
+    let query = "\
+         select source, (select name from hookgate.sources where id = e.source), key_id, sealed
+           from hookgate.endpoints e where source > $1 and sealed is not null order by source limit $2";
+    sql!(query, after, limit).all(conn).await
+}
+
+/// Stores credentials that were sealed with another key, by their endpoints' ids. The caller holds the [`lock`].
+pub(crate) async fn replace_sealed(conn: &mut PgConnection, rows: &[(i32, Sealed)]) -> sqlx::Result<()> {
+    let query = "\
+         with raised as (
+             update hookgate.endpoint_changes set version = version + cardinality($1::int[])
+             returning version - cardinality($1) as before
+         )
+         update hookgate.endpoints e set key_id = w.key_id, sealed = w.sealed, version = before + n
+           from unnest($1, $2::bytea[], $3::bytea[]) with ordinality as w(source, key_id, sealed, n), raised
+          where e.source = any($1) and e.source = w.source";
+    sql!(query)
+        .bind_column(rows, |row| row.0)
+        .bind_column(rows, |row| row.1.key.as_slice())
+        .bind_column(rows, |row| row.1.bytes.as_slice())
+        .run(conn)
+        .await
+}
