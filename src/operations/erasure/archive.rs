@@ -194,7 +194,7 @@ impl Eraser<'_> {
             for (source, one) in absent.iter().filter_map(|one| Some((one.source?, one))) {
                 keys.entry(source).or_default().extend_from_slice(&one.keys);
             }
-            let lanes = lanes(&mut tx, |source| keys.get(&source).map_or(&[][..], Vec::as_slice)).await?;
+            let lanes = lanes(&mut tx, &keys).await?;
             content::erase(&mut tx, &absent.iter().map(|one| one.member.id).collect::<Vec<_>>(), &lanes).await?;
         }
         let erased = if is_replaced { absent.len() } else { 0 };
