@@ -15,7 +15,7 @@ export class Problem extends Error {
 /** Tells the gateway that a request is the dashboard's. */
 const MARK = { 'hookgate-dashboard': '1' };
 
-/** The logged-in user: `{name, role, csrf}`. */
+/** The logged-in user: `{name, role, csrf}`, and `logout_url` after a sign-in at a provider or a proxy. */
 export const session = { name: '', role: '', csrf: null };
 
 /** Whether the user may make changes. If not, the pages hide the buttons that make changes. */
@@ -30,7 +30,7 @@ export function isBuiltIn({ name }) {
 
 /** Loads the logged-in user. Fails with a `Problem` of status 401 if nobody is logged in. */
 export async function identify() {
-  Object.assign(session, await get('session'));
+  Object.assign(session, { logout_url: undefined }, await get('session'));
 }
 
 export async function login(token) {
@@ -85,7 +85,8 @@ export async function metrics(signal) {
   return response.ok ? response.text() : '';
 }
 
-async function send(method, path, body, signal) {
+/** Sends a request to a path beside the page. */
+export async function send(method, path, body, signal) {
   const headers = { ...MARK };
   if (method !== 'GET') headers['content-type'] = 'application/json';
   if (session.csrf) headers['hookgate-csrf'] = session.csrf;

@@ -1,12 +1,97 @@
-// The login form. It exchanges a token for a session cookie, which scripts can't read.
-import { login } from './api.js';
+// The login page. A token, or a sign-in at an OpenID provider, is exchanged for a session cookie, which scripts can't read.
+import { Problem, login, send, session } from './api.js';
 import { h } from './dom.js';
 
-/** A form that calls `then` after a successful login. */
+/** The key in `sessionStorage` for the page that was open when a sign-in began. */
+const PAGE = 'hookgate-page';
+
+/**
+ * Why the sign-in from which the browser came back has failed.
+ *
+ * @type {Problem | undefined}
+ */
+let refusal;
+
+/** Finishes a sign-in if the provider has just sent the browser back. */
+export async function arrive() {
+  const { code, state, iss, error, error_description } = Object.fromEntries(new URLSearchParams(location.search));
+  if (!state || !(code || error)) return;
+  // The code must not stay in the history.
+  history.replaceState(null, '', location.pathname + (sessionStorage.getItem(PAGE) ?? ''));
+  // Anybody can write a link with an error's text, so it is shown only if this tab began a sign-in.
+  const wasBegun = sessionStorage.getItem(PAGE) !== null;
+  sessionStorage.removeItem(PAGE);
+  if (error) {
+    if (wasBegun) refusal = new Problem(403, { detail: `The provider refused: ${error_description ?? error}` });
+    return;
+  }
+  try {
+    await send('POST', 'oidc-finish', { code, state, iss });
+  } catch (problem) {
+    refusal = problem;
+  }
+}
+
+/**
+ * A page with the ways to log in. It calls `then` after a login with a token.
+ *
+ * @param {() => Promise<void>} then
+ */
 export function form(then) {
-  const error = h('p', { class: 'bad', role: 'alert' });
+  const error = h('p', { class: 'bad', role: 'alert' }, refusal?.message);
+  const advice = refusal?.action && h('p', null, refusal.action);
+  refusal = undefined;
+  const page = h('form', { class: 'login' }, h('h1', null, 'Log in'));
+  // If the gateway can't say how to log in, a token may still work.
+  const ways = send('GET', 'login').catch(() => ({ token: true }));
+  ways.then(({ token, oidc, proxy }) => {
+    const parts = [
+      oidc && provider(oidc, error),
+      (token || !(oidc || proxy)) && field(page, error, then, !oidc),
+      error,
+      advice,
+      proxy && h('p', { class: 'faint' }, 'To sign in as yourself, open the dashboard through your team’s proxy.'),
+      oidc && session.logout_url && h('a', { href: session.logout_url }, 'Log out at the provider too'),
+    ];
+    page.append(...parts.flat().filter(Boolean));
+    page.querySelector('.primary, input')?.focus();
+  });
+  return page;
+}
+
+/**
+ * The button that leads to the provider.
+ *
+ * @param {string} home The only address to which the provider sends people back.
+ * @param {HTMLElement} error
+ */
+function provider(home, error) {
+  if (new URL(home).href !== location.origin + location.pathname) {
+    return h('p', null, 'Single sign-on is at ', h('a', { href: home + location.hash }, home));
+  }
+  const begin = async () => {
+    try {
+      const { url } = await send('POST', 'oidc-start');
+      sessionStorage.setItem(PAGE, location.hash);
+      location.assign(url);
+    } catch (problem) {
+      error.textContent = problem.message;
+    }
+  };
+  return h('button', { type: 'button', class: 'primary', onclick: begin }, 'Sign in with single sign-on');
+}
+
+/**
+ * The field for a token, which `page` submits.
+ *
+ * @param {HTMLFormElement} page
+ * @param {HTMLElement} error
+ * @param {() => Promise<void>} then
+ * @param {boolean} isPrimary
+ */
+function field(page, error, then, isPrimary) {
   const token = h('input', { id: 'token', type: 'password', autocomplete: 'current-password', required: true });
-  const submit = async (event) => {
+  page.onsubmit = async (event) => {
     event.preventDefault();
     try {
       await login(token.value);
@@ -16,14 +101,10 @@ export function form(then) {
       token.select();
     }
   };
-  return h(
-    'form',
-    { class: 'login', onsubmit: submit },
-    h('h1', null, 'Log in'),
+  return [
     h('label', { for: 'token' }, 'Token'),
     token,
-    error,
-    h('button', { class: 'primary' }, 'Log in'),
+    h('button', { class: isPrimary && 'primary' }, 'Log in'),
     h('p', { class: 'faint' }, 'The secret of an [[operator.token]] in the gateway’s configuration.'),
-  );
+  ];
 }

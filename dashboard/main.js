@@ -2,7 +2,7 @@
 import { notify } from './act.js';
 import { Problem, identify, logout, session } from './api.js';
 import { h, patch } from './dom.js';
-import { form } from './login.js';
+import { arrive, form } from './login.js';
 import { pages } from './pages.js';
 import { failure } from './parts.js';
 import { onRefresh, refresh } from './refresh.js';
@@ -69,12 +69,15 @@ function navigation(route) {
   const links = Object.entries(pages).map(([name, { title }]) =>
     h('a', { href: to(name), 'aria-current': name === route.page && 'page' }, title),
   );
-  const who = session.csrf && h('button', { type: 'button', class: 'quiet', onclick: leave }, `Log out ${session.name}`);
+  const mayLeave = session.csrf || session.logout_url;
+  const who = mayLeave && h('button', { type: 'button', class: 'quiet', onclick: leave }, `Log out ${session.name}`);
   patch(nav, h('nav', { 'aria-label': 'Pages' }, links, who));
   nav.querySelector('[aria-current]')?.scrollIntoView({ block: 'nearest', inline: 'center' });
 }
 
 async function leave() {
+  // Behind a proxy that signs people in, the session is the proxy’s.
+  if (!session.csrf) return location.assign(session.logout_url);
   try {
     const warning = await logout();
     ask();
@@ -96,7 +99,6 @@ function ask() {
   shown.stop.abort();
   nav.replaceChildren();
   main.replaceChildren(form(begin));
-  main.querySelector('input').focus();
 }
 
 async function begin() {
@@ -132,4 +134,4 @@ document.addEventListener('keydown', (event) => {
   else location.hash = to('deliveries');
 });
 
-begin();
+arrive().then(begin);
