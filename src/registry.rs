@@ -18,7 +18,7 @@ use chrono::{DateTime, Utc};
 use sqlx::{PgConnection, PgPool};
 
 use crate::condition::Filter;
-use crate::config::{OUTBOX, Pattern, builtin_source};
+use crate::config::{OUTBOX, Pattern, builtin_source, declared_name};
 use crate::database::{begin, single};
 use crate::store::pauses;
 use crate::store::registry::{self as store, HandlerRow, Routing, SourceRow};
@@ -61,7 +61,8 @@ pub(crate) struct Subscription {
     pub(crate) routing: Routing,
     /// The handler's filter conditions, parsed from `routing.when`. `None` if the handler has no conditions.
     pub(crate) filter: Option<Filter>,
-    active: bool,
+    /// Whether the subscription gets new events.
+    pub(crate) active: bool,
     patterns: Vec<Pattern>,
 }
 
@@ -103,6 +104,11 @@ impl RoutingTable {
 
     pub(crate) fn source(&self, name: &str) -> Option<&RoutedSource> {
         self.sources.get(name)
+    }
+
+    /// The source whose settings and subscriptions apply to a source: an endpoint's template, or else the source itself.
+    pub(crate) fn declared(&self, source: &str) -> Option<&RoutedSource> {
+        self.source(declared_name(source))
     }
 
     /// Where a source's handlers find ordering keys and versions in a request. Each location is listed once.

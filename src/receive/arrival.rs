@@ -1,5 +1,6 @@
 //! Defines `Arrival`, a verified request that is not stored yet, and builds its rows for the recording transaction.
 
+mod at_endpoint;
 mod command;
 mod event;
 mod hashes;
@@ -32,6 +33,7 @@ use crate::store::place::Place;
 use crate::store::receipts::origins;
 use crate::store::record::{Batch, NewDelivery, NewJob, NewReceipt};
 use crate::store::repeats::Guard;
+use crate::store::sources::OwnIds;
 use crate::store::storable;
 use event::{ArrivedEvent, describe};
 use hashes::READABLE;
@@ -47,6 +49,8 @@ pub(crate) struct Arrival {
     pub(crate) id: Uuid,
     pub(crate) received_at: DateTime<Utc>,
     pub(crate) source: Arc<str>,
+    /// Set once the source is an endpoint whose ids are known.
+    endpoint: Option<Arc<OwnIds>>,
     pub(crate) method: String,
     pub(crate) target: String,
     pub(crate) headers: Vec<u8>,
@@ -167,6 +171,7 @@ impl Arrival {
             id,
             received_at,
             source,
+            endpoint: None,
             method: wire.method,
             target: wire.target,
             headers: wire.headers,
@@ -206,7 +211,7 @@ impl Arrival {
 
     /// Extracts the events' ordering keys and versions for handlers that override where these values are found.
     pub(crate) fn find_custom_keys(&mut self, table: &RoutingTable) {
-        let Some(source) = table.source(&self.source) else { return };
+        let Some(source) = table.declared(&self.source) else { return };
         let placements = table.placements(source.id);
         let placed = self.placed_at(&placements);
         self.placed = placements.into_iter().cloned().zip(placed).collect();
@@ -244,7 +249,7 @@ impl Arrival {
         if self.routed == Some(table.generation) {
             return;
         }
-        let Some(source) = table.source(&self.source) else { return };
+        let Some(source) = table.declared(&self.source) else { return };
         self.routed = Some(table.generation);
         let was_filtered = self.is_filtered();
         // Fast path: for most sources, no handler has a filter condition.
@@ -260,7 +265,7 @@ impl Arrival {
             event.filtered = decided.next().unwrap_or_default();
         }
         if was_filtered || self.is_filtered() {
-            self.batch = describe(&self.events);
+            self.describe_batch();
         }
     }
 
@@ -313,7 +318,7 @@ impl Arrival {
     pub(crate) fn receipts(&self, source: &RoutedSource) -> impl Iterator<Item = NewReceipt> {
         let id = self.id;
         self.events.iter().map(move |event| NewReceipt {
-            source: source.id,
+            source: self.source_id(source),
             key: event.key,
             former_key: event.former_key,
             delivery: id,
@@ -338,7 +343,7 @@ impl Arrival {
         NewDelivery {
             retention: &source.retention,
             id: self.id,
-            source: source.id,
+            source: self.source_id(source),
             received_at: self.received_at,
             method: &self.method,
             target,
@@ -354,7 +359,8 @@ impl Arrival {
             batch: self.batch.as_ref(),
             no_dedup: first.is_some_and(|e| e.no_dedup),
             filtered: self.is_filtered().then(|| {
-                let mut kept: Vec<i32> = self.kept_from(|_| true).collect();
+                let mut kept: Vec<i32> =
+                    self.kept_from(|_| true).filter_map(|routed| self.subscription_id(routed)).collect();
                 kept.sort_unstable();
                 kept.dedup();
                 kept
@@ -369,6 +375,7 @@ impl Arrival {
 
     /// Adds this request's rows to the write batch, assuming that none of its events is a duplicate.
     pub(crate) fn push_into<'a>(&'a self, batch: &mut Batch<'a>, source: &'a RoutedSource, table: &RoutingTable) {
+        batch.endpoints.extend(self.endpoint.as_deref().map(|ids| (&*self.source, ids)));
         batch.deliveries.push(self.row(source));
         batch.receipts.extend(self.receipts(source));
         batch.jobs.extend(self.jobs(source, table));
@@ -381,12 +388,12 @@ impl Arrival {
         source: &'a RoutedSource,
         table: &'a RoutingTable,
     ) -> impl Iterator<Item = NewJob> + 'a {
-        self.fan_out(source, table).map(move |(n, subscription)| {
+        self.fan_out(source, table).filter_map(move |(n, subscription)| {
             let (index, (key, version)) = (self.events[n].index, self.key_and_version(n, subscription));
             let place = (key.as_deref(), version);
-            let options = JobOptions::from(&**subscription);
+            let options = JobOptions::from(&**subscription).under(self.subscription_id(subscription.id)?);
             let job = options.job((self.id, index), self.events.len() > 1, &source.retention, place);
-            NewJob { wait_ms: subscription.routing.reorder_ms, ..job }
+            Some(NewJob { wait_ms: subscription.routing.reorder_ms, ..job })
         })
     }
 
@@ -404,6 +411,11 @@ impl Arrival {
     /// chosen, so that all gateways agree. Returns `None` for a request with several events, which has no single
     /// response.
     pub(crate) fn responder(&self, source: &RoutedSource, table: &RoutingTable) -> Option<i32> {
+        self.subscription_id(self.routed_responder(source, table)?)
+    }
+
+    /// Like [`Self::responder`], but with the id that the routing table has. So an endpoint's ids need not be known.
+    pub(crate) fn routed_responder(&self, source: &RoutedSource, table: &RoutingTable) -> Option<i32> {
         if self.events.len() != 1 {
             return None;
         }

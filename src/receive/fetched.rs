@@ -83,12 +83,17 @@ impl Receiving {
 async fn is_unknown(ingest: &Ingest, source: &Source, fetched: &Fetched<'_>) -> Result<bool, NotDurable> {
     let writer = &ingest.writer;
     // Only a write notices that a reload has added the source, and no webhook of any source may have come since.
-    if writer.routing_table().source(&source.name).is_none() {
+    if writer.routing_table().declared(&source.name).is_none() {
         writer.reload_routing_table().await.map_err(|_| NotDurable::Failed)?;
     }
-    let id = writer.routing_table().source(&source.name).filter(|_| writer.startup.is_complete()).map(|it| it.id);
-    let (id, event) = (id.ok_or(NotDurable::Failed)?, [(receipt_key(fetched.key), fetched.happened_at)]);
-    let asking = query(&writer.pool, async |conn| missing::unknown(conn, id, &event).await);
+    if !writer.startup.is_complete() {
+        return Err(NotDurable::Failed);
+    }
+    let event = [(receipt_key(fetched.key), fetched.happened_at)];
+    let asking = query(&writer.pool, async |conn| {
+        let id = writer.source_id(&mut *conn, &source.name).await?.ok_or(sqlx::Error::RowNotFound)?;
+        missing::unknown(conn, id, &event).await
+    });
     with_ingest_timeout(asking).await.map(|unknown| !unknown.is_empty()).map_err(|_| NotDurable::Failed)
 }
 

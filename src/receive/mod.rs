@@ -18,6 +18,7 @@ pub(crate) mod database_clock;
 mod database_timeouts;
 mod decompress;
 mod duplicates;
+mod endpoint_ids;
 pub(crate) mod endpoints;
 pub(crate) mod erased_refusals;
 pub(crate) mod fetched;

@@ -11,6 +11,7 @@ use super::duplicates;
 use super::pending::{NotDurable, Pending, Recorded};
 use super::reply::Status;
 use super::write::Writer;
+use crate::config::declared_name;
 use crate::registry::{RoutedSource, RoutingTable};
 use crate::store::record::RecordedBatch;
 use crate::store::repeats::Repeat;
@@ -31,7 +32,7 @@ pub(super) fn report(writer: &Arc<Writer>, batch: Vec<Pending>, written: &Record
     for mut pending in batch {
         pending.arrival.apply_conditions(&table);
         let arrival = &pending.arrival;
-        let Some(source) = table.source(&arrival.source) else {
+        let Some(source) = arrival.routed_by(&table) else {
             // The source's row was deleted, so nothing was written for the request.
             pending.answer(Err(NotDurable::Unstorable));
             continue;
@@ -86,7 +87,7 @@ fn note_repeats(batch: &[Pending], repeats: &[Repeat]) {
     for Repeat { delivery, first, parked, mistyped, .. } in repeats {
         let source = sources.get(delivery).copied().unwrap_or_default();
         if *mistyped {
-            metrics::counter!(telemetry::CONFLICTS, "source" => source.to_owned()).increment(1);
+            metrics::counter!(telemetry::CONFLICTS, "source" => declared_name(source).to_owned()).increment(1);
             tracing::warn!(
                 %source, %delivery,
                 "delivery.type_contradicted: the event type in the header does not match the signed body, so no \
@@ -94,7 +95,7 @@ fn note_repeats(batch: &[Pending], repeats: &[Repeat]) {
             );
             continue;
         }
-        metrics::counter!(telemetry::REPEATS, "source" => source.to_owned(), "held" => parked.to_string()).increment(1);
+        metrics::counter!(telemetry::REPEATS, "source" => declared_name(source).to_owned(), "held" => parked.to_string()).increment(1);
         if *parked {
             tracing::warn!(
                 %source, %delivery, %first,

@@ -14,6 +14,7 @@ use super::arrival::{doubt_old_places, find_missed};
 use super::database_clock::{DatabaseClock, query_time};
 use super::database_timeouts::{give_back, keep_if_writable, with_ingest_timeout};
 use super::duplicates::Duplicates;
+use super::endpoint_ids::EndpointIds;
 use super::outcome;
 use super::pending::{NotDurable, Pending};
 use super::readiness::Recording;
@@ -25,6 +26,7 @@ use crate::sealing::DataKeys;
 use crate::startup::Startup;
 use crate::store::receipts::of_objects;
 use crate::store::record::{self as store, Batch, RecordedBatch};
+use crate::store::sources;
 use crate::telemetry::{self, outage};
 use crate::wake::Wake;
 
@@ -43,6 +45,7 @@ pub(crate) struct Writer {
     /// Until the start is complete, nothing is written, and an arrival must not be prepared: it would stay unsealed.
     pub(crate) startup: Startup,
     table: RwLock<Arc<RoutingTable>>,
+    pub(crate) endpoint_ids: Arc<EndpointIds>,
     /// Duplicates are looked up in separate tasks, so they never block a writer.
     pub(super) duplicates: Duplicates,
 }
@@ -69,6 +72,7 @@ impl Writer {
             replication,
             startup,
             table,
+            endpoint_ids: Arc::default(),
             duplicates,
         }
     }
@@ -94,6 +98,21 @@ impl Writer {
 
     pub(crate) fn routing_table(&self) -> Arc<RoutingTable> {
         Arc::clone(&self.table.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// The id of a source of the file, or of an endpoint whose ids are known.
+    pub(super) fn known_id(&self, source: &str) -> Option<i32> {
+        let in_file = self.routing_table().source(source).map(|source| source.id);
+        in_file.or_else(|| self.endpoint_ids.get(source).map(|ids| ids.source))
+    }
+
+    /// The id of a source. An endpoint's is read, because the one in memory may be another endpoint's by now.
+    pub(super) async fn source_id(&self, conn: &mut PgConnection, source: &str) -> sqlx::Result<Option<i32>> {
+        let in_file = self.routing_table().source(source).map(|source| source.id);
+        match in_file {
+            Some(id) => Ok(Some(id)),
+            None => Ok(sources::named(conn, source).await?.map(|source| source.id)),
+        }
     }
 
     pub(super) async fn reload_routing_table(&self) -> sqlx::Result<()> {
@@ -181,16 +200,16 @@ impl Writer {
             // one.
             pending.retain(|pending| !pending.has_timed_out());
             let table = self.routing_table();
-            let placed = with_ingest_timeout(self.place_late(&mut conn, pending, &table)).await;
+            let placed = with_ingest_timeout(self.look_up(&mut conn, pending, &table)).await;
             let mut batch = Batch::default();
             let mut former = Vec::new();
             for pending in &mut *pending {
                 pending.arrival.apply_conditions(&table);
             }
             for pending in &*pending {
-                if let Some(source) = table.source(&pending.arrival.source) {
+                if let Some(source) = pending.arrival.routed_by(&table) {
                     pending.arrival.push_into(&mut batch, source, &table);
-                    former.extend(pending.arrival.object_receipts(source.id));
+                    former.extend(pending.arrival.object_receipts(pending.arrival.source_id(source)));
                 }
             }
             let started = Instant::now();
@@ -214,18 +233,17 @@ impl Writer {
             if written.generation == table.generation {
                 return Ok(written);
             }
+            if written.generation == store::OTHER_IDS {
+                pending.iter_mut().for_each(|pending| self.endpoint_ids.forget(&mut pending.arrival));
+            }
             self.reload_routing_table().await?;
         }
     }
 
-    /// Looks up what decides the places of late requests.
-    async fn place_late(
-        &self,
-        conn: &mut PgConnection,
-        batch: &mut [Pending],
-        table: &RoutingTable,
-    ) -> sqlx::Result<()> {
+    /// Looks up the ids of endpoints, and what decides the places of late requests. Usually nothing needs a query.
+    async fn look_up(&self, conn: &mut PgConnection, batch: &mut [Pending], table: &RoutingTable) -> sqlx::Result<()> {
         let mut arrivals: Vec<_> = batch.iter_mut().map(|pending| &mut *pending.arrival).collect();
+        self.endpoint_ids.identify(&self.pool, conn, &mut arrivals, table).await?;
         find_missed(&self.pool, conn, &mut arrivals, table).await?;
         doubt_old_places(&self.pool, conn, arrivals.into_iter(), self.clock.now()).await
     }

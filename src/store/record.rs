@@ -18,6 +18,7 @@ use super::batch_events::BatchEvents;
 use super::deliveries::Sender;
 use super::place::Place;
 use super::repeats::{Guard, Repeat};
+use super::sources::OwnIds;
 use super::statement::Statement;
 use super::{LaneKey, receipts};
 
@@ -27,6 +28,8 @@ pub(crate) struct Batch<'a> {
     pub(crate) deliveries: Vec<NewDelivery<'a>>,
     pub(crate) receipts: Vec<NewReceipt>,
     pub(crate) jobs: Vec<NewJob>,
+    /// The names of the endpoints among the sources, and the ids that the rows have for them.
+    pub(crate) endpoints: Vec<(&'a str, &'a OwnIds)>,
 }
 
 /// A delivery to insert. `Debug` is not implemented, because the struct contains the payload.
@@ -105,7 +108,8 @@ pub(crate) struct NewJob {
 /// The result of writing a batch of deliveries to the database.
 #[derive(Debug)]
 pub(crate) struct RecordedBatch {
-    /// The registry's current generation. If the batch was planned for a different generation, nothing was written.
+    /// The registry's current generation, or [`OTHER_IDS`]. If the batch was planned for a different generation, nothing
+    /// was written.
     pub(crate) generation: i64,
     /// The events that are new, as (delivery, event). The rest were recorded before.
     pub(crate) new: Vec<(Uuid, i32)>,
@@ -117,8 +121,11 @@ pub(crate) struct RecordedBatch {
     pub(crate) at: DateTime<Utc>,
 }
 
-/// The number of parameters of [`statement::WITH_REPEATS`].
-const ARGUMENTS: usize = 45;
+/// Stands for the generation if an endpoint of the batch does not have the ids that it was given.
+pub(crate) const OTHER_IDS: i64 = -2;
+
+/// The most parameters that the statement has.
+const ARGUMENTS: usize = 50;
 /// Approximate size in bytes of the SQL parameters for one delivery and its job, excluding headers and body.
 const REST_OF_A_ROW: usize = 640;
 
@@ -142,11 +149,11 @@ pub(crate) async fn record(conn: &mut PgConnection, generation: i64, batch: &Bat
 
 /// Chooses the statement, and binds each column of the batch as an array.
 fn query(generation: i64, batch: &Batch<'_>, checks_repeats: bool) -> Statement {
-    let Batch { deliveries, receipts, jobs } = batch;
+    let Batch { deliveries, receipts, jobs, endpoints } = batch;
     let size = deliveries.iter().map(|d| d.headers.len() + d.body.len() + REST_OF_A_ROW).sum();
-    let text = if checks_repeats { statement::WITH_REPEATS.as_str() } else { statement::PLAIN.as_str() };
+    let text = statement::text(checks_repeats, !endpoints.is_empty());
     let places = places(batch);
-    let query = Statement::with_capacity(text, ARGUMENTS, size)
+    let mut query = Statement::with_capacity(text, ARGUMENTS, size)
         .bind(generation)
         // $2 to $6
         .bind(receipts.iter().map(|r| r.source).bind_iter())
@@ -195,14 +202,27 @@ fn query(generation: i64, batch: &Batch<'_>, checks_repeats: bool) -> Statement 
         .bind(places.iter().map(|p| p.map(|p| p.is_unsure)).bind_iter())
         // $42
         .bind(receipts.iter().map(|r| r.by_id.then_some(true)).bind_iter());
-    if !checks_repeats {
+    if checks_repeats {
+        // $43 to $45
+        query = query
+            .bind(receipts.iter().map(|r| r.guard != Guard::Off).bind_iter())
+            .bind(receipts.iter().map(|r| r.guard == Guard::Park).bind_iter())
+            .bind(receipts.iter().map(|r| r.mistyped).bind_iter());
+    }
+    if endpoints.is_empty() {
         return query;
     }
-    // $43 to $45
+    let mut subscriptions = Vec::new();
+    for (_, ids) in endpoints {
+        subscriptions.extend(ids.subscriptions.iter().map(|&(parent, own)| (own, ids.source, parent)));
+    }
+    // The last five
     query
-        .bind(receipts.iter().map(|r| r.guard != Guard::Off).bind_iter())
-        .bind(receipts.iter().map(|r| r.guard == Guard::Park).bind_iter())
-        .bind(receipts.iter().map(|r| r.mistyped).bind_iter())
+        .bind_column(endpoints, |(_, ids)| ids.source)
+        .bind_column(endpoints, |(name, _)| *name)
+        .bind_column(&subscriptions, |(own, ..)| *own)
+        .bind_column(&subscriptions, |(_, source, _)| *source)
+        .bind_column(&subscriptions, |(.., parent)| *parent)
 }
 
 /// The place of each job. Empty if no job in a lane has one, because `unnest` pads a short array with nulls.

@@ -1,6 +1,8 @@
 //! Finds sources by name, and selects a template together with its endpoints. Nothing here reads a row for each
 //! endpoint of a template.
 
+use std::collections::HashMap;
+
 use sqlx::{FromRow, PgConnection};
 
 use super::statement::sql;
@@ -37,20 +39,38 @@ pub(crate) fn is_among(column: &str, ids: &str) -> String {
     )
 }
 
-/// An endpoint's subscription.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, FromRow)]
-pub(crate) struct OwnSubscription {
-    pub(crate) id: i32,
-    /// The endpoint.
+/// The ids of an endpoint's rows.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct OwnIds {
     pub(crate) source: i32,
-    /// The template's subscription, whose settings it has.
-    pub(crate) parent: i32,
+    /// Pairs of a subscription of the template and the endpoint's own.
+    pub(crate) subscriptions: Box<[(i32, i32)]>,
 }
 
-/// The subscriptions that these endpoints have so far.
-pub(crate) async fn own_subscriptions(conn: &mut PgConnection, sources: &[i32]) -> sqlx::Result<Vec<OwnSubscription>> {
-    let query = "select id, source, parent from hookgate.subscriptions where source = any($1) and parent is not null";
-    sql!(query, sources).all(conn).await
+impl OwnIds {
+    /// The endpoint's subscription that has the settings of the template's subscription `parent`.
+    pub(crate) fn subscription(&self, parent: i32) -> Option<i32> {
+        self.subscriptions.iter().find(|(of, _)| *of == parent).map(|(_, own)| *own)
+    }
+}
+
+/// The ids of these endpoints by name, with the subscriptions that they have so far. Deleted ones are included.
+pub(crate) async fn own_ids(conn: &mut PgConnection, names: &[String]) -> sqlx::Result<HashMap<String, OwnIds>> {
+    // No condition on `template` or `parent` is in a `where`. Statistics from before the first endpoints would make their
+    // partial indexes look empty, and Postgres would read them whole.
+    let query = "\
+         select w.name, s.id, coalesce(u.parents, '{}'), coalesce(u.ids, '{}')
+           from unnest($1::text[]) as w(name)
+          cross join lateral (select id, template from hookgate.sources where name = w.name offset 0) s
+          cross join lateral (select array_agg(parent) filter (where parent is not null) as parents,
+                                     array_agg(id) filter (where parent is not null) as ids
+                                from hookgate.subscriptions where source = s.id) u
+          where s.template is not null";
+    let rows: Vec<(String, i32, Vec<i32>, Vec<i32>)> = sql!(query, names).all(conn).await?;
+    let ids = rows.into_iter().map(|(name, source, parents, ids)| {
+        (name, OwnIds { source, subscriptions: parents.into_iter().zip(ids).collect() })
+    });
+    Ok(ids.collect())
 }
 
 /// Gives each endpoint `sources[i]` its own subscription for the template's subscription `parents[i]`, unless it has one.
@@ -63,10 +83,10 @@ pub(crate) async fn subscribe_endpoints(conn: &mut PgConnection, sources: &[i32]
          select w.source, p.handler, w.parent, '{}', 'none', false, s.paused_at is not null
            from (select distinct * from unnest($1::int[], $2::int[]) as w(source, parent) order by source, parent) w
           cross join lateral (select source, handler from hookgate.subscriptions where id = w.parent offset 0) p
-          cross join lateral (select paused_at from hookgate.sources
-                               where id = w.source and template = p.source for share) s
-          -- A conflict would use up an id.
-          where (select id from hookgate.subscriptions where source = w.source and handler = p.handler) is null
+          cross join lateral (select template, paused_at from hookgate.sources where id = w.source offset 0 for share) s
+          where s.template = p.source
+            -- A conflict would use up an id.
+            and (select id from hookgate.subscriptions where source = w.source and handler = p.handler) is null
           order by w.source, p.handler
              on conflict (source, handler) do nothing";
     sql!(query, sources, parents).run(conn).await

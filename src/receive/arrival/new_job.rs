@@ -35,6 +35,11 @@ impl JobOptions {
         Self { id, ordered: order != Order::None, latest: order == Order::Latest, whole: false }
     }
 
+    /// These options for the subscription `id`, which is an endpoint's.
+    pub(super) fn under(self, id: i32) -> Self {
+        Self { id, ..self }
+    }
+
     /// Builds the job for one event of a delivery, with this ordering key and version and no reordering delay.
     pub(crate) fn job(
         self,

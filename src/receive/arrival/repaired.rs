@@ -54,9 +54,9 @@ impl Arrival {
 
     /// The source's id and the receipt key under which repair may await this webhook.
     fn awaited_as(&self, table: &RoutingTable) -> Option<(i32, [u8; 16])> {
-        let source = table.source(&self.source).filter(|source| source.repaired_since.is_some())?;
+        let source = self.routed_by(table).filter(|source| source.repaired_since.is_some())?;
         match &self.events[..] {
-            [event] if self.happened_at.is_none() => Some((source.id, event.key)),
+            [event] if self.happened_at.is_none() => Some((self.source_id(source), event.key)),
             _ => None,
         }
     }

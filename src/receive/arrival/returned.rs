@@ -50,6 +50,7 @@ impl Arrival {
             let behind = place.answered_at + TimeDelta::microseconds(self.events.len() as i64);
             Place { received_at: copy.received_at, answered_at: behind.max(copy.received_at), ..place }
         });
-        Self { secret: copy.secret, sender: sender.map(|sender| sender.0), place, ..arrival }
+        let endpoint = self.endpoint.clone();
+        Self { endpoint, secret: copy.secret, sender: sender.map(|sender| sender.0), place, ..arrival }
     }
 }

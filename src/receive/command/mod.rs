@@ -105,9 +105,8 @@ impl Commands {
     }
 
     async fn find(&self, conn: &mut PgConnection, source: &str, pointer: &Pointer) -> sqlx::Result<Lookup> {
-        let table = self.writer.routing_table();
-        let Some(source) = table.source(source) else { return Ok(Lookup::Unknown) };
-        let delivery = receipts::delivery(&mut *conn, source.id, &receipt_key(&pointer.identity())).await?;
+        let Some(source) = self.writer.source_id(&mut *conn, source).await? else { return Ok(Lookup::Unknown) };
+        let delivery = receipts::delivery(&mut *conn, source, &receipt_key(&pointer.identity())).await?;
         let Some(delivery) = delivery.filter(|delivery| !is_past(*delivery, &self.writer)) else {
             return Ok(Lookup::Unknown);
         };
@@ -132,14 +131,15 @@ impl Commands {
             let value = call.headers.single(name).ok().flatten()?;
             Some(storable(&String::from_utf8_lossy(value), LONGEST_NAME)).filter(|name| !name.is_empty())
         };
-        let table = self.writer.routing_table();
-        let (Some(task), Some(source)) = (named("hookgate-task"), table.source(&call.source.name)) else { return };
+        let (Some(task), Some(source)) = (named("hookgate-task"), self.writer.known_id(&call.source.name)) else {
+            return;
+        };
         let operation = behind(call.source, &call.kept_target).trim_start_matches('/');
         let operation = storable(operation, LONGEST_NAME);
         let step = named("hookgate-step");
         let tenant = tenant.to_owned();
         let key = key.map(str::to_owned);
-        let called = Called { id, at, task, step, source: source.id, tenant, operation, key, outcome, delivery };
+        let called = Called { id, at, task, step, source, tenant, operation, key, outcome, delivery };
         self.calls.keep(called).await;
     }
 }

@@ -12,10 +12,11 @@ use uuid::Uuid;
 
 use super::known::{DedupResult, EventId, Known, is_past};
 use super::{late, recurring};
+use crate::config::declared_name;
 use crate::database::{acquire, begin_on};
 use crate::receive::arrival::Arrival;
 use crate::receive::command::same_form;
-use crate::receive::database_timeouts::on_connection;
+use crate::receive::database_timeouts::{give_back, on_connection, with_ingest_timeout};
 use crate::receive::pending::{NotDurable, Pending, Recorded};
 use crate::receive::write::Writer;
 use crate::registry::{RoutedSource, RoutingTable};
@@ -34,7 +35,15 @@ const BODIES_ALARMING: i64 = 3;
 pub(super) async fn process(writer: &Arc<Writer>, mut pending: Pending) {
     let table = writer.routing_table();
     pending.arrival.apply_conditions(&table);
-    let Some(source) = table.source(&pending.arrival.source) else {
+    if pending.arrival.is_at_endpoint() {
+        // The table may have a handler that it lacked when the request was first written.
+        let identified = identify(writer, &mut pending.arrival, &table).await;
+        outage::noted("duplicate", &identified);
+        if identified.is_err() {
+            return pending.answer(Err(NotDurable::Failed));
+        }
+    }
+    let Some(source) = pending.arrival.routed_by(&table) else {
         return pending.answer(Err(NotDurable::Unstorable));
     };
     let parts = Parts { writer, table: &table, source, arrival: &pending.arrival };
@@ -55,6 +64,14 @@ pub(super) async fn process(writer: &Arc<Writer>, mut pending: Pending) {
         Ok(RequestOutcome::Expired) => Box::pin(writer.write(vec![pending])).await,
         Err(_) => pending.answer(Err(NotDurable::Failed)),
     }
+}
+
+async fn identify(writer: &Writer, arrival: &mut Arrival, table: &RoutingTable) -> sqlx::Result<()> {
+    let mut conn = acquire(&writer.pool).await?;
+    let identified =
+        with_ingest_timeout(writer.endpoint_ids.identify(&writer.pool, &mut conn, &mut [arrival], table)).await;
+    give_back(conn, &identified);
+    identified
 }
 
 #[derive(Clone, Copy)]
@@ -190,7 +207,7 @@ async fn copy(tx: &mut PgConnection, id: EventId, parts: &Parts<'_>) -> sqlx::Re
         (true, 0) => DuplicateAction::Noted,
     };
     copies::insert(tx, id, parts.arrival.received_at, act, parts.writer.gateway).await?;
-    let source = parts.arrival.source.to_string();
+    let source = declared_name(&parts.arrival.source).to_owned();
     metrics::counter!(telemetry::DUPLICATES, "source" => source, "act" => act.as_str()).increment(1);
     Ok(act)
 }
@@ -249,7 +266,7 @@ fn released(parts: &Parts<'_>, event: &NewReceipt) -> impl Iterator<Item = NewJo
 }
 
 fn raise_alarm(parks: bool, source: &str, event: &NewReceipt, receipt: &Receipt, bodies: i64) {
-    metrics::counter!(telemetry::CONFLICTS, "source" => source.to_owned()).increment(1);
+    metrics::counter!(telemetry::CONFLICTS, "source" => declared_name(source).to_owned()).increment(1);
     // A sender that uses one id for all events would flood the log. Above `BODIES_ALARMING`, warn only when the number
     // of bodies reaches a power of two.
     if bodies > BODIES_ALARMING && !bodies.unsigned_abs().is_power_of_two() {

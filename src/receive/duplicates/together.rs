@@ -7,6 +7,7 @@ use sqlx::{PgConnection, Postgres};
 use uuid::Uuid;
 
 use super::known::{DedupResult, EventId, Known, is_past};
+use crate::config::declared_name;
 use crate::database::{acquire, begin_on};
 use crate::lock::locked;
 use crate::receive::database_timeouts::on_connection;
@@ -93,7 +94,7 @@ impl DuplicateBatch<'_> {
     async fn transact(&self, conn: &mut PgConnection, arrivals: &[Pending]) -> sqlx::Result<Vec<BatchedOutcome>> {
         let Self { writer, table, pass } = *self;
         let events = |pending: &Pending| -> Vec<NewReceipt> {
-            let source = table.source(&pending.arrival.source);
+            let source = pending.arrival.routed_by(table);
             source.map(|source| pending.arrival.receipts(source).collect()).unwrap_or_default()
         };
         let wanted: Vec<_> = arrivals.iter().map(events).collect();
@@ -142,7 +143,7 @@ impl DuplicateBatch<'_> {
         let mut came = came.iter().peekable();
         let handled = (0..).zip(known).zip(arrivals).map(|((n, known), Pending { arrival, .. })| {
             let copies: Vec<_> = std::iter::from_fn(|| came.next_if(|copy| copy.arrival == n)).collect();
-            let (Some(known), Some(source)) = (known, table.source(&arrival.source)) else {
+            let (Some(known), Some(source)) = (known, arrival.routed_by(table)) else {
                 return BatchedOutcome::Alone;
             };
             if unfinished.contains(&n) {
@@ -150,7 +151,7 @@ impl DuplicateBatch<'_> {
             }
             let mut found = known.own(arrival);
             for Copy { event, act, .. } in copies {
-                let source = arrival.source.to_string();
+                let source = declared_name(&arrival.source).to_owned();
                 metrics::counter!(telemetry::DUPLICATES, "source" => source, "act" => act.as_str()).increment(1);
                 found = found.max(Some(DedupResult::copy(*event, *act)));
             }

@@ -114,9 +114,9 @@ impl Needs {
     fn of(arrival: &mut Arrival, writer: &Writer) -> Self {
         let table = writer.routing_table();
         arrival.apply_conditions(&table);
-        let source = table.source(&arrival.source);
+        let source = table.declared(&arrival.source);
         Self {
-            answer: source.is_some_and(|source| arrival.responder(source, &table).is_some()),
+            answer: source.is_some_and(|source| arrival.routed_responder(source, &table).is_some()),
             order: source.is_none_or(|source| table.on(source.id).iter().any(|subscription| subscription.ordered)),
         }
     }

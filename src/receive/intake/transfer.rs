@@ -95,7 +95,7 @@ impl Transfer {
             outcomes.push(match receiver {
                 Ok((source, receiver)) => match receiver.await.unwrap_or(Err(NotDurable::Failed)) {
                     Ok(_) => EntryOutcome::Recorded,
-                    Err(NotDurable::Unstorable) if self.writer.routing_table().source(&source).is_none() => {
+                    Err(NotDurable::Unstorable) if self.writer.known_id(&source).is_none() => {
                         EntryOutcome::Never("the database does not know its source; configure that source".into())
                     }
                     Err(NotDurable::Unstorable) => {

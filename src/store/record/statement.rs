@@ -1,4 +1,4 @@
-//! The statement that records a batch, with and without the check for repeated content.
+//! The statement that records a batch, with and without the checks for repeated content and of endpoints' ids.
 //!
 //! Because there is only one statement, a gateway can't stall between two writes while holding locks that other
 //! gateways need. A busy lane is locked only from near the end of the statement until the commit.
@@ -12,16 +12,39 @@
 
 use std::sync::LazyLock;
 
+use super::OTHER_IDS;
 use crate::store::deliveries::NOTE_LATE;
 use crate::store::place::{self, FIRST};
 use crate::store::receipts::origins::NO_FORMER_WORKER;
 use crate::store::repeats::{self, Clauses};
 
-/// The statement for a batch in which no event needs the check.
-pub(super) static PLAIN: LazyLock<String> = LazyLock::new(|| statement(Clauses::default()));
-pub(super) static WITH_REPEATS: LazyLock<String> = LazyLock::new(|| statement(repeats::CLAUSES));
+/// The statement with those checks that a batch needs.
+pub(super) fn text(checks_repeats: bool, has_endpoints: bool) -> &'static str {
+    static TEXTS: LazyLock<[[String; 2]; 2]> = LazyLock::new(|| {
+        [
+            [statement(Clauses::default(), "generation"), statement(Clauses::default(), &unless_other_ids(43))],
+            [statement(repeats::CLAUSES, "generation"), statement(repeats::CLAUSES, &unless_other_ids(46))],
+        ]
+    });
+    &TEXTS[usize::from(checks_repeats)][usize::from(has_endpoints)]
+}
 
-fn statement(Clauses { again, columns, values, not_held, found }: Clauses) -> String {
+/// The generation, unless an endpoint's ids are not those in the five parameters from `first`. Creating an endpoint does
+/// not raise the generation, so that does not tell if a restored backup has given its ids to another tenant.
+fn unless_other_ids(first: usize) -> String {
+    let [sources, names, subscriptions, of_sources, parents]: [usize; 5] = std::array::from_fn(|n| first + n);
+    format!(
+        "case when exists (select from unnest(${sources}::int[], ${names}::text[]) as e(id, name)
+                            where (select s.name from hookgate.sources s where s.id = e.id) is distinct from e.name)
+                or exists (select from unnest(${subscriptions}::int[], ${of_sources}::int[], ${parents}::int[])
+                                       as e(id, source, parent)
+                            where (select u.source = e.source and u.parent = e.parent
+                                     from hookgate.subscriptions u where u.id = e.id) is not true)
+              then {OTHER_IDS} else generation end"
+    )
+}
+
+fn statement(Clauses { again, columns, values, not_held, found }: Clauses, generation: &str) -> String {
     let end =
         "l.next_seq - count(*) over (partition by j.lane) + row_number() over (partition by j.lane order by j.ord) - 1";
     let (seq, out_of_order) = place::of_job(end);
@@ -33,7 +56,7 @@ with registry_lock as materialized (
     -- locking clause locks the table before the statement gets its snapshot, and finds no row to lock.
     select from hookgate.registry where false for key share
 ), plan as materialized (
-    select generation from hookgate.registry where not exists (select from registry_lock)
+    select {generation} as generation from hookgate.registry where not exists (select from registry_lock)
 ), receipt as (
     insert into hookgate.receipts (source, key, delivery, event, fingerprint, by_id)
     select i.source, i.key, i.delivery, i.event, i.fingerprint, i.by_id

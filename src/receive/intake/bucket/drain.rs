@@ -169,7 +169,7 @@ impl Drain {
         let writer = &self.settler.transfer.writer;
         let knows = || {
             let table = writer.routing_table();
-            entries.iter().all(|kept| table.source(&kept.entry.source).is_some())
+            entries.iter().all(|kept| table.declared(&kept.entry.source).is_some())
         };
         if !knows() {
             writer.reload_routing_table().await.map_err(|_| Halt::Database)?;
