@@ -231,6 +231,7 @@ impl Writer {
             metrics::histogram!(telemetry::RECORD_SECONDS).record(started.elapsed());
             self.clock.correct(written.at, started.elapsed());
             if written.generation == table.generation {
+                self.wake.hint(batch.jobs.iter().map(store::NewJob::queue));
                 return Ok(written);
             }
             if written.generation == store::OTHER_IDS {

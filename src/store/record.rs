@@ -105,6 +105,13 @@ pub(crate) struct NewJob {
     pub(crate) eager: bool,
 }
 
+impl NewJob {
+    /// The queue of first attempts that the job joins.
+    pub(crate) fn queue(&self) -> super::pick::Queue {
+        super::pick::Queue { subscription: self.subscription, class: 0, in_lanes: self.lane.is_some() }
+    }
+}
+
 /// The result of writing a batch of deliveries to the database.
 #[derive(Debug)]
 pub(crate) struct RecordedBatch {
