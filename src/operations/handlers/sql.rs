@@ -38,7 +38,7 @@ pub(crate) async fn handlers(conn: &mut PgConnection, lease: Duration) -> sqlx::
                 select array_agg(s.name order by s.name) as sources,
                        array_agg(s.name order by s.name) filter (where u.paused) as paused
                   from hookgate.subscriptions u join hookgate.sources s on s.id = u.source
-                 where u.handler = h.id and u.active) u on true
+                 where u.handler = h.id and u.parent is null and u.active) u on true
           order by h.name";
     sql!(query, lease.as_millis() as f64, unserved::TOLERATED.as_millis() as f64).all(conn).await
 }

@@ -22,7 +22,7 @@ const EXAMINED: i64 = 2_000;
 
 /// Whether any handler takes events.
 pub(crate) async fn has_subscriptions(conn: &mut PgConnection) -> sqlx::Result<bool> {
-    sql!("select exists (select from hookgate.subscriptions where active)").value(conn).await
+    sql!("select exists (select from hookgate.subscriptions where parent is null and active)").value(conn).await
 }
 
 /// A handler's dead jobs that an operator has not dealt with.
@@ -52,7 +52,7 @@ pub(crate) async fn dead(conn: &mut PgConnection) -> sqlx::Result<Vec<Dead>> {
                                                      where m.retention = d.retention and m.id = d.delivery), false)
                                      else false end as undoes
                            from hookgate.dead d
-                           join hookgate.subscriptions u on u.id = d.subscription
+                          cross join lateral (select handler from hookgate.subscriptions where id = d.subscription offset 0) u
                            join hookgate.handlers h on h.id = u.handler
                           where d.redriven_to is null and not d.erased) d
                   where reason <> 'cancelled' or undoes and is_recent
@@ -123,11 +123,11 @@ pub(crate) async fn queues(conn: &mut PgConnection, late: Duration) -> sqlx::Res
          ), summed as (
              select u.handler, sum(jobs) as jobs, sum(held) as held, sum(retrying) as retrying, sum(failing) as failing,
                     sum(late) filter (where not u.paused) as late, min(due) filter (where not u.paused) as due
-               from counted c join hookgate.subscriptions u on u.id = c.subscription
+               from counted c, lateral (select handler, paused from hookgate.routes where id = c.subscription offset 0) u
               group by u.handler
          )
          select h.name as handler, h.sources = $1 as takes_alerts, h.kind = 'pull' as is_pulled,
-                h.id in (select handler from hookgate.subscriptions where active) as is_subscribed,
+                h.id in (select handler from hookgate.subscriptions where parent is null and active) as is_subscribed,
                 case when h.unserved_since < now() - $3 then h.unserved_since end as unserved_since,
                 coalesce(s.jobs, 0)::bigint as jobs, coalesce(s.held, 0)::bigint as held,
                 coalesce(s.retrying, 0)::bigint as retrying, coalesce(s.failing, 0)::bigint as failing,
