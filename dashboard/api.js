@@ -3,6 +3,10 @@
 
 /** An error response. `detail` says what is wrong, and `action` says what to do. */
 export class Problem extends Error {
+  /**
+   * @param {number} status
+   * @param {{type?: string, title?: string, detail?: string, action?: string}} [problem]
+   */
   constructor(status, { type, title, detail, action } = {}) {
     super(detail ?? title ?? `The gateway answered ${status}.`);
     // Behind a proxy's login, the gateway sends 403 for 401, or the browser would forget the proxy's password.
@@ -15,12 +19,22 @@ export class Problem extends Error {
 /** Tells the gateway that a request is the dashboard's. */
 const MARK = { 'hookgate-dashboard': '1' };
 
-/** The logged-in user: `{name, role, csrf}`, and `logout_url` after a sign-in at a provider or a proxy. */
-export const session = { name: '', role: '', csrf: null };
+/** The logged-in user: `{name, role, tenant, csrf}`, and `logout_url` after a sign-in at a provider or a proxy. */
+export const session = { name: '', role: '', tenant: null, csrf: null };
 
 /** Whether the user may make changes. If not, the pages hide the buttons that make changes. */
 export function mayOperate() {
+  return mayReplay() && !session.tenant;
+}
+
+/** Whether the user may replay one delivery, which is the only change that a tenant's own token can make. */
+export function mayReplay() {
   return ['operate', 'admin'].includes(session.role);
+}
+
+/** Whether the user may give access, and make changes that can't be undone. */
+export function isAdmin() {
+  return session.role === 'admin';
 }
 
 /** Whether hookgate creates a source's events itself. Such a source has no URL. */
@@ -46,7 +60,7 @@ export async function logout() {
     if (error.type !== 'urn:hookgate:problem:database-unavailable') throw error;
     warning = `${error.message} ${error.action}`;
   }
-  Object.assign(session, { name: '', role: '', csrf: null });
+  Object.assign(session, { name: '', role: '', tenant: null, csrf: null });
   return warning;
 }
 
@@ -104,8 +118,9 @@ export async function send(method, path, body, signal) {
   return value;
 }
 
-// A `JSON.parse` reviver that keeps large integers as text. An event's `version` field may have more digits than a
-// JavaScript number can hold. Text is enough, because the dashboard only displays that field.
+// A `JSON.parse` reviver that keeps the digits of large integers. An event's `version`, or an id in an endpoint's metadata,
+// may have more than a JavaScript number can hold. Such a value can be displayed, and written as JSON again.
 function exactly(_, value, context) {
-  return Number.isInteger(value) && !Number.isSafeInteger(value) ? (context?.source ?? value) : value;
+  if (!Number.isInteger(value) || Number.isSafeInteger(value) || !context) return value;
+  return { toString: () => context.source, toJSON: () => JSON.rawJSON(context.source) };
 }

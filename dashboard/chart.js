@@ -1,36 +1,200 @@
-// Draws a time series as an SVG bar chart.
-import { h } from './dom.js';
+// Draws time series: a chart with axes whose values can be read, and a small one for a table's cell.
+import { h, patch } from './dom.js';
+import { clock, count, duration, when } from './format.js';
 
 /**
- * Draws one bar per time interval, with failures stacked on top in their own colour. `label` describes the chart for
- * screen readers.
+ * `kind` is the class that colours the series. A value is `null` where nothing was measured.
  *
- * @param {{ at: number, good: number, bad: number }[]} steps
+ * @typedef {{name: string, kind: string, values: (number | null)[]}} Series
+ * @typedef {{title: string, times: number[], step: number, series: Series[], isDuration?: boolean}} Chart
  */
-export function bars(steps, { label, height = 28, tip }) {
-  const highest = Math.max(1, ...steps.map(({ good, bad }) => good + bad));
-  const scaled = (value) => (value === 0 ? 0 : Math.max((value / highest) * height, 1.5));
-  const shapes = steps.map(({ good, bad, at }, n) => {
-    const [up, top] = [scaled(good), scaled(bad)];
-    const one = (tall, y, kind) => tall > 0 && h('rect', { class: kind, x: n * 4, y, width: 3, height: tall });
-    const space = tip && h('rect', { class: 'space', x: n * 4, y: 0, width: 4, height }, svgTitle(tip({ good, bad, at })));
-    return [one(up, height - up, 'flow'), one(top, height - up - top, 'fault'), space];
-  });
+
+const DAY = 86_400;
+/** The distances, in seconds, that the labels of a time axis may have. */
+const TICKS = [300, 900, 3600, 7200, 21_600, DAY, 2 * DAY, 7 * DAY];
+/** The middles of an axis of durations above ten seconds. */
+const ROUND_SECONDS = [15, 30, 60, 150, 300, 600, 900, 1800, 3600, 10_800, 21_600, 43_200];
+
+/**
+ * The time that the user points at, by the chart's title. It outlasts a refresh of the page.
+ *
+ * @type {Map<string, number>}
+ */
+const pointed = new Map();
+
+/**
+ * Draws counts as stacked bars, and durations as lines. A pointer, a finger or the arrow keys choose an interval, and
+ * the legend then has its values.
+ *
+ * @param {Chart} data
+ * @returns {Element}
+ */
+export function chart(data) {
+  const { title, times, step, series, isDuration } = data;
+  const heights = times.map((_, n) => series.map(({ values }) => values[n] ?? 0));
+  const highest = Math.max(...heights.map((parts) => (isDuration ? Math.max(...parts) : sum(parts))));
+  const middle = roundUp(highest / 2, isDuration);
+  const format = isDuration ? duration : count;
+  const place = times.indexOf(pointed.get(title) ?? NaN);
+  /** @type {(n: number) => string} */
+  const interval = (n) => `${label(times[n], step)} to ${label(times[n] + step, step)}`;
+  /** @type {(one: Series, n: number) => string} */
+  const value = ({ name, values }, n) => `${values[n] === null ? '–' : format(values[n])} ${name}`;
+  const last = times.length - 1;
+  const spoken = place < 0 ? last : place;
   return h(
-    'svg',
-    {
-      class: 'bars',
-      viewBox: `0 0 ${steps.length * 4} ${height}`,
-      preserveAspectRatio: 'none',
-      role: 'img',
-      'aria-label': label,
-    },
-    shapes,
+    'figure',
+    { class: 'chart' },
+    h('h2', null, title),
+    h(
+      'figcaption',
+      null,
+      series.map((one) => h('span', { class: `key ${one.kind}` }, place < 0 ? one.name : value(one, place))),
+      h('span', { class: 'interval' }, place >= 0 ? interval(place) : `per ${duration(step)}`),
+    ),
+    h(
+      'div',
+      { class: 'scale', 'aria-hidden': 'true' },
+      [2 * middle, middle].map((mark) => h('span', null, isDuration && highest === 0 ? '' : format(mark))),
+      h('span', null, '0'),
+    ),
+    h(
+      'svg',
+      {
+        class: 'plot',
+        tabindex: 0,
+        role: 'slider',
+        'aria-label': title,
+        'aria-valuemin': 0,
+        'aria-valuemax': last,
+        'aria-valuenow': spoken,
+        'aria-valuetext': `${interval(spoken)}: ${series.map((one) => value(one, spoken)).join(', ')}`,
+        ...reading(data, place),
+      },
+      h('rect', { class: 'band', x: share(spoken, times.length), width: share(place < 0 ? 0 : 1, times.length), height: '100%' }),
+      ['0', '50%', '100%'].map((y) => h('line', { class: 'rule', x1: 0, x2: '100%', y1: y, y2: y })),
+      isDuration ? series.map((one) => line(one, 2 * middle)) : stacks(series, 2 * middle),
+    ),
+    timeAxis(times, step),
   );
 }
 
-function svgTitle(text) {
-  const title = document.createElementNS('http://www.w3.org/2000/svg', 'title');
-  title.textContent = text;
-  return title;
+/**
+ * Draws stacked bars without axes. `words` describes them for screen readers.
+ *
+ * @param {Series[]} series
+ * @param {string} words
+ */
+export function spark(series, words) {
+  const highest = Math.max(...series[0].values.map((_, n) => sum(series.map(({ values }) => values[n] ?? 0))));
+  return highest > 0 ? h('svg', { class: 'spark', role: 'img', 'aria-label': words }, stacks(series, highest)) : '';
+}
+
+/**
+ * The event handlers that choose an interval. `place` is the chosen one, or -1.
+ *
+ * @param {Chart} data
+ * @param {number} place
+ */
+function reading(data, place) {
+  const { title, times } = data;
+  const last = times.length - 1;
+  /** @type {(event: Event, n?: number) => void} */
+  const choose = ({ currentTarget }, n) => {
+    if (n === undefined) pointed.delete(title);
+    else pointed.set(title, times[Math.max(0, Math.min(last, n))]);
+    patch(/** @type {Element} */ (currentTarget).closest('figure'), chart(data));
+  };
+  /** @param {PointerEvent} event */
+  const point = (event) => {
+    const { left, width } = /** @type {Element} */ (event.currentTarget).getBoundingClientRect();
+    const n = Math.floor(((event.clientX - left) / width) * times.length);
+    if (n !== place) choose(event, n);
+  };
+  return {
+    onpointerdown: point,
+    onpointermove: point,
+    // A finger leaves when it is lifted, and the values should stay to be read.
+    onpointerleave: (/** @type {PointerEvent} */ event) => event.pointerType === 'mouse' && choose(event),
+    onblur: (/** @type {Event} */ event) => choose(event),
+    onkeydown: (/** @type {KeyboardEvent} */ event) => {
+      const [before, after] = place < 0 ? [last, last] : [place - 1, place + 1];
+      const n = { ArrowLeft: before, ArrowRight: after, Home: 0, End: last }[event.key];
+      if (n === undefined) return;
+      event.preventDefault();
+      choose(event, n);
+    },
+  };
+}
+
+/** @type {(series: Series[], top: number) => Element} */
+function stacks(series, top) {
+  const { length } = series[0].values;
+  const bars = series[0].values.map((_, n) => {
+    let below = 0;
+    return series.map(({ kind, values }) => {
+      if (!values[n]) return undefined;
+      // One failure among thousands must still be seen.
+      const height = Math.max(values[n], top / 50);
+      below = Math.min(top, below + height);
+      const [x, width] = [share(n + 0.12, length), share(0.76, length)];
+      return h('rect', { class: kind, x, width, y: share(top - below, top), height: share(height, top) });
+    });
+  });
+  return h('g', null, bars);
+}
+
+/** @type {(one: Series, top: number) => Element} */
+function line({ kind, values }, top) {
+  const points = values.map((value, n) => value !== null && { x: share(n + 0.5, values.length), y: share(top - value, top) });
+  const parts = points.map((point, n) => {
+    const before = points[n - 1];
+    if (!point) return undefined;
+    return [before && h('line', { x1: before.x, y1: before.y, x2: point.x, y2: point.y }), h('circle', { cx: point.x, cy: point.y, r: 1.5 })];
+  });
+  return h('g', { class: `curve ${kind}` }, parts);
+}
+
+/** @type {(times: number[], step: number) => Element} */
+function timeAxis(times, step) {
+  const [start, length] = [times[0], times.length * step];
+  const apart = TICKS.find((seconds) => length / seconds <= 4.5) ?? 7 * DAY;
+  // The labels are round in the browser's time zone.
+  const zone = new Date(start * 1000).getTimezoneOffset() * 60;
+  const marks = [];
+  for (let at = Math.ceil((start - zone) / apart) * apart + zone; at < start + length; at += apart) {
+    const date = new Date(at * 1000);
+    const words = apart < DAY ? clock(date).slice(0, 5) : date.toLocaleDateString(undefined, { day: 'numeric', month: 'short' });
+    const x = share(at - start, length);
+    const anchor = at - start > 0.95 * length ? 'end' : 'middle';
+    marks.push(h('line', { class: 'rule', x1: x, x2: x, y2: 4 }), h('text', { x, y: 16, 'text-anchor': anchor }, words));
+  }
+  return h('svg', { class: 'times', 'aria-hidden': 'true' }, marks);
+}
+
+/**
+ * The next round number. For counts it is whole.
+ *
+ * @type {(value: number, isDuration?: boolean) => number}
+ */
+function roundUp(value, isDuration) {
+  if (isDuration && value > 10) return ROUND_SECONDS.find((round) => round >= value) ?? Math.ceil(value / DAY) * DAY;
+  const least = Math.max(value, isDuration ? 0.001 : 1);
+  const power = 10 ** Math.floor(Math.log10(least));
+  return ([1, 2, 3, 4, 5].find((digit) => digit * power >= least) ?? 10) * power;
+}
+
+/** @type {(at: number, step: number) => string} */
+function label(at, step) {
+  return step < 60 ? clock(at * 1000).slice(0, 8) : when(at * 1000);
+}
+
+/** @type {(part: number, whole: number) => string} */
+function share(part, whole) {
+  return `${((100 * part) / whole).toFixed(2)}%`;
+}
+
+/** @type {(numbers: number[]) => number} */
+function sum(numbers) {
+  return numbers.reduce((all, one) => all + one, 0);
 }

@@ -1,9 +1,17 @@
-// Says where a handler's events go.
+// Says which events a handler takes, and where they go.
 import { h } from './dom.js';
 import { address } from './parts.js';
 
 /** @type {Record<string, string>} */
 const WITHOUT_URL = { rust: 'a Rust function', pull: 'workers that pull', forward: 'a forward of another process' };
+
+/** @type {Record<string, string>} */
+const ORDERS = { none: 'any order', lane: 'in order', latest: 'newest only' };
+
+/** @param {{events: string[], from: string, order: string}} handler */
+export function takes({ events, from, order }) {
+  return [events.join(', '), h('div', { class: 'faint' }, `from ${from}, ${ORDERS[order]}`)];
+}
 
 /**
  * @param {{kind: string, to: string | null, place?: string, transform?: string}} handler

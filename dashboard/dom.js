@@ -1,7 +1,7 @@
 // Creates DOM elements and patches the page to match them. Strings are always inserted as text, never parsed as HTML.
 
 const SVG = 'http://www.w3.org/2000/svg';
-const SVG_TAGS = new Set(['svg', 'rect']);
+const SVG_TAGS = new Set(['svg', 'g', 'rect', 'line', 'circle', 'text']);
 
 /**
  * Creates an element. `properties` holds attributes and event handlers such as `onclick`. Children are nodes, text,
@@ -33,7 +33,9 @@ function append(node, children) {
 
 /** Patching keeps this attribute, so that `<details>` elements stay open or closed as the user left them. */
 const KEPT = 'open';
-const HANDLERS = ['onclick', 'onsubmit', 'oninput', 'onchange', 'onkeydown'];
+const HANDLERS = ['click', 'submit', 'input', 'change', 'keydown', 'blur', 'pointerdown', 'pointermove', 'pointerleave'].map(
+  (event) => `on${event}`,
+);
 
 /**
  * Changes `old` into `next` with as few changes as possible, so that focus, selection and scroll positions survive an

@@ -3,11 +3,12 @@ import { count, when } from './format.js';
 
 /** Returns a description such as `dead github deliveries, received after 21 Dec 00:03`. */
 export function inWords(filter, things = 'deliveries') {
-  const { source, handler, state, event, after, before, ids, ordering_key: key, reason } = filter ?? {};
+  const { source, tenant, handler, state, event, after, before, ids, ordering_key: key, reason } = filter ?? {};
   const time = (text) => (Number.isNaN(Date.parse(text)) ? text : when(text));
   return [
     [state, source, ids ? `${things} (${count(ids.length)} chosen)` : things].filter(Boolean).join(' '),
     event && `event ${event}`,
+    tenant && `of tenant ${tenant}`,
     handler && `for ${handler}`,
     key && `of ${key}`,
     reason && `refused because of ${reason.replaceAll('_', ' ')}`,

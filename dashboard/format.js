@@ -8,9 +8,11 @@ const UNITS = [
   [1, 's'],
 ];
 
-/** A duration in its two largest units, such as `2 h 5 min`. */
+/** A duration in its two largest units, such as `2 h 5 min`. What was not measured is a dash. */
 export function duration(seconds) {
-  if (seconds < 0.0995) return `${Math.max(0, Math.round(seconds * 1000))} ms`;
+  if (!Number.isFinite(seconds)) return '–';
+  if (seconds < 0.001) return '< 1 ms';
+  if (seconds < 0.0995) return `${Math.round(seconds * 1000)} ms`;
   if (seconds < 9.95) return `${Number(seconds.toFixed(1))} s`;
   let rest = Math.round(seconds);
   const first = UNITS.findIndex(([length]) => rest >= length);

@@ -4,6 +4,11 @@ import { h } from './dom.js';
 
 const TOKEN = /"(?:[^"\\]|\\.)*"|[[\]{},:]|[^\s[\]{},:"]+/g;
 
+/** Reads JSON that a person typed. Numbers keep all their digits in browsers that have `JSON.rawJSON`. */
+export function parse(text) {
+  return JSON.parse(text, (_, value, written) => (typeof value === 'number' && written ? JSON.rawJSON(written.source) : value));
+}
+
 /** Splits JSON text into lines, as `{ depth, parts: { kind, text }[] }`. Returns nothing for invalid JSON. */
 export function lines(text) {
   try {

@@ -2,6 +2,7 @@
 import { h, patch } from './dom.js';
 import { many } from './format.js';
 
+/** The height that is assumed for a row until it has been rendered. */
 const ROW = 38;
 const SPARE = 12;
 const PAGE = 100;
@@ -22,9 +23,16 @@ const CHECKS = 20;
  */
 const TIME_LIMIT_MS = 4000;
 
+/** The most rows that can be selected, which is the most that a replay takes by id. */
+const SELECTED = 1000;
+
 /** A click anywhere in a row follows the row's link, unless the user has selected text. */
 function open({ target, currentTarget }) {
-  if (!target.closest('a') && getSelection().isCollapsed) currentTarget.querySelector('a')?.click();
+  if (!target.closest('a, .pick') && getSelection().isCollapsed) currentTarget.querySelector('a')?.click();
+}
+
+function checkbox(label, onclick) {
+  return h('label', null, h('input', { type: 'checkbox', 'aria-label': label, onclick }));
 }
 
 function space() {
@@ -33,6 +41,7 @@ function space() {
 
 export class LongList {
   #row;
+  #kinds;
   #none;
   #read;
   #table;
@@ -50,12 +59,23 @@ export class LongList {
   #since = 0;
   #isReading = false;
   #scrolled = 0;
+  /** The measured heights of rows, by id. */
+  #heights = new Map();
+  #onSelect;
+  /** The id of the row that was ticked last, where a range begins. */
+  #anchor;
+  /** The ids of the ticked rows. */
+  selected = new Set();
 
   /**
-   * @param {{ label: string, columns: string[], row: (item: object) => unknown[],
+   * With `onSelect`, each row has a checkbox. `columns` has the heading of each column by its class.
+   *
+   * @param {{ label: string, columns: Record<string, string>, row: (item: object) => unknown[], onSelect?: () => void,
    *   none: () => unknown, read: (parameters: object, signal?: AbortSignal) => Promise<{ items: { id: string }[], next: string? }> }} options
    */
-  constructor({ label, columns, row, none, read }) {
+  constructor({ label, columns, row, none, read, onSelect }) {
+    this.#onSelect = onSelect;
+    this.#kinds = Object.keys(columns);
     this.#none = none;
     this.#row = row;
     this.#read = read;
@@ -65,7 +85,8 @@ export class LongList {
       h(
         'tr',
         null,
-        columns.map((name) => h('th', { scope: 'col' }, name)),
+        onSelect && h('th', { scope: 'col', class: 'pick' }, checkbox('Select all loaded', (event) => this.#selectAll(event))),
+        Object.entries(columns).map(([kind, name]) => h('th', { scope: 'col', class: kind }, name)),
       ),
     );
     this.#table = h('table', { 'aria-label': label }, head, this.#above, this.#body, this.#below);
@@ -160,7 +181,13 @@ export class LongList {
   }
 
   #first() {
-    return Math.max(0, Math.floor(this.#scrolled / ROW) - SPARE);
+    let above = 0;
+    for (let top = 0; above < this.#rows.length && top < this.#scrolled; above += 1) top += this.#height([this.#rows[above]]);
+    return Math.max(0, above - SPARE);
+  }
+
+  #height(rows) {
+    return rows.reduce((sum, { id }) => sum + (this.#heights.get(id) ?? ROW), 0);
   }
 
   #visible() {
@@ -170,8 +197,8 @@ export class LongList {
   #draw() {
     const first = Math.min(this.#first(), Math.max(0, this.#rows.length - this.#visible()));
     const shown = this.#rows.slice(first, first + this.#visible());
-    this.#above.firstChild.style.height = `${first * ROW}px`;
-    this.#below.firstChild.style.height = `${(this.#rows.length - first - shown.length) * ROW}px`;
+    this.#above.firstChild.style.height = `${this.#height(this.#rows.slice(0, first))}px`;
+    this.#below.firstChild.style.height = `${this.#height(this.#rows.slice(first + shown.length))}px`;
     const wanted = shown.map((item, n) => this.#element(item, first + n + 2));
     const kept = new Set(wanted);
     for (const row of [...this.#body.children]) if (!kept.has(row)) row.remove();
@@ -181,6 +208,8 @@ export class LongList {
       if (row === place) place = place.nextSibling;
       else this.#body.insertBefore(row, place);
     }
+    for (const row of wanted) if (row.isConnected) this.#heights.set(row.dataset.key, row.getBoundingClientRect().height);
+    this.#tick();
     this.#table.setAttribute('aria-rowcount', this.#next ? -1 : this.#rows.length + 1);
     patch(this.element.lastChild, h('p', { class: 'end faint' }, this.#end()));
   }
@@ -192,12 +221,48 @@ export class LongList {
     const row = h(
       'tr',
       { 'data-key': item.id, 'aria-rowindex': place, onclick: open },
-      this.#row(item).map((cell) => h('td', null, cell)),
+      this.#onSelect && h('td', { class: 'pick' }, checkbox('Select', (event) => this.#select(item.id, event))),
+      this.#row(item).map((cell, n) => h('td', { class: this.#kinds[n] }, cell)),
     );
     if (known) patch(known.row, row);
     if (this.#made.size > MADE) this.#made.clear();
     this.#made.set(item.id, { item, place, row: known?.row ?? row });
     return known?.row ?? row;
+  }
+
+  /** Ticks or unticks a row. With the shift key, it does so for all rows back to the one that was clicked before. */
+  #select(id, { target, shiftKey }) {
+    const ids = this.#rows.map((row) => row.id);
+    const ends = [id, shiftKey && ids.includes(this.#anchor) ? this.#anchor : id].map((end) => ids.indexOf(end));
+    this.#anchor = id;
+    this.#mark(ids.slice(Math.min(...ends), Math.max(...ends) + 1), target.checked);
+  }
+
+  #selectAll({ target }) {
+    if (target.checked) this.#mark(this.#rows.map((row) => row.id), true);
+    else this.unselect();
+  }
+
+  unselect() {
+    this.#mark([...this.selected], false);
+  }
+
+  #mark(ids, isSelected) {
+    for (const id of ids) {
+      if (!isSelected) this.selected.delete(id);
+      else if (this.selected.size < SELECTED) this.selected.add(id);
+    }
+    this.#tick();
+    this.#onSelect();
+  }
+
+  /** Makes the checkboxes show the selection. */
+  #tick() {
+    if (!this.#onSelect) return;
+    for (const row of this.#body.children) row.querySelector('input').checked = this.selected.has(row.dataset.key);
+    const all = this.#table.tHead.querySelector('input');
+    all.checked = this.selected.size > 0;
+    all.indeterminate = all.checked && this.#rows.some(({ id }) => !this.selected.has(id));
   }
 
   #end() {
@@ -215,7 +280,7 @@ export class LongList {
     const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
     if (!step) return;
     const links = [...this.element.querySelectorAll('tbody a')];
-    const place = links.indexOf(document.activeElement);
+    const place = links.findIndex((link) => link.closest('tr').contains(document.activeElement));
     const next = links[place < 0 ? 0 : place + step];
     if (!next) return;
     event.preventDefault();

@@ -1,4 +1,5 @@
 // Starts the dashboard, shows the page for the current URL, and keeps that page up to date.
+import { mayOpen } from './access.js';
 import { notify } from './act.js';
 import { Problem, identify, logout, session } from './api.js';
 import { h, patch } from './dom.js';
@@ -24,7 +25,8 @@ onRefresh(() => {
 
 async function show() {
   const route = current();
-  const page = pages[route.page];
+  if (route.page === '' && !mayOpen('')) return location.replace(to('deliveries'));
+  const page = Object.hasOwn(pages, route.page) && mayOpen(route.page) && pages[route.page];
   const isNew = shown.hash !== location.hash;
   if (isNew) {
     shown.stop.abort();
@@ -38,7 +40,7 @@ async function show() {
   const { signal } = shown.stop;
   let pause = PAUSE_MS;
   try {
-    if (!page) throw new Problem(404, { detail: 'There is no such page.', action: 'Choose one on the left.' });
+    if (!page) throw new Problem(404, { detail: 'There is no such page.', action: 'Choose one from the navigation.' });
     const { load, view, every, isPartial } = await (route.id && page.one ? page.one() : page.load());
     const data = await load(route, signal);
     if (signal.aborted) return;
@@ -66,8 +68,9 @@ function replace(view, isNew) {
 }
 
 function navigation(route) {
-  const links = Object.entries(pages).map(([name, { title }]) =>
-    h('a', { href: to(name), 'aria-current': name === route.page && 'page' }, title),
+  const here = pages[route.page]?.under ?? route.page;
+  const links = Object.entries(pages).map(
+    ([name, { title }]) => title && mayOpen(name) && h('a', { href: to(name), 'aria-current': name === here && 'page' }, title),
   );
   const mayLeave = session.csrf || session.logout_url;
   const who = mayLeave && h('button', { type: 'button', class: 'quiet', onclick: leave }, `Log out ${session.name}`);

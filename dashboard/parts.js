@@ -1,9 +1,21 @@
 // UI components that the pages share.
 import { h } from './dom.js';
+import { to } from './route.js';
 
 /** Renders a page with a heading, the elements `beside` the heading, and the content. */
 export function page(title, beside, ...content) {
   return h('div', { class: 'page' }, h('div', { class: 'head' }, h('h1', null, title), beside), content);
+}
+
+/** Renders a section of a page, with the buttons `beside` its heading. */
+export function part(title, beside, ...content) {
+  return h('section', { class: 'part' }, h('div', { class: 'head' }, h('h2', null, title), beside), content);
+}
+
+/** The links to a list's first and next page. */
+export function pager({ page: name, id, query }, next) {
+  const step = (words, cursor) => h('a', { class: 'button', href: to(name, id, { ...query, cursor }) }, words);
+  return (query.cursor || next) && h('div', { class: 'row' }, query.cursor && step('First page'), next && step('Next page', next));
 }
 
 /** A table. `columns` are headings; one that begins with `>` is for numbers. `rows` are lists of cells. */
@@ -46,6 +58,8 @@ const TONES = {
   ok: 'good',
   closed: 'good',
   alive: 'good',
+  enabled: 'good',
+  disabled: 'warn',
   dead: 'bad',
   failed: 'bad',
   timeout: 'bad',

@@ -1,6 +1,6 @@
 // Runs one delivery again. A dialog first says what each handler will do.
-import { button, confirm, notify } from './act.js';
-import { post } from './api.js';
+import { confirm, notify } from './act.js';
+import { mayReplay, post } from './api.js';
 import { h } from './dom.js';
 import { refresh } from './refresh.js';
 
@@ -16,7 +16,7 @@ const PLANS = {
 };
 
 export function replayButton(delivery) {
-  return button('Replay…', () => ask(delivery), 'primary');
+  return mayReplay() && h('button', { type: 'button', class: 'primary', onclick: () => ask(delivery) }, 'Replay…');
 }
 
 function ask({ id, jobs, unguarded }) {

@@ -7,12 +7,15 @@ export const RANGES = {
   '1h': { words: '1 hour', length: 3600, step: 60 },
   '6h': { words: '6 hours', length: 21_600, step: 360 },
   '24h': { words: '24 hours', length: 86_400, step: 1440 },
-  '7d': { words: '7 days', length: 604_800, step: 10_080 },
+  '7d': { words: '7 days', length: 604_800, step: 10_800 },
+  '30d': { words: '30 days', length: 2_592_000, step: 43_200 },
 };
 export const USUAL = '1h';
 
 /** The maximum number of pages to load. On a busy gateway, the charts may therefore omit the start of the range. */
 const PAGES = 15;
+
+const NOTHING = { good: 0, bad: 0, timed: 0, delays: 0, longest: 0 };
 
 /** Caches the counts of past intervals, so that a refresh loads only the newest counts. */
 let past = { key: '' };
@@ -20,14 +23,14 @@ let past = { key: '' };
 let visit;
 
 /**
- * Loads the counts by source and handler: `{ since, isCut, isPartial, sources, copies, newest, handlers }`. The maps
- * `sources`, `copies` and `handlers` hold a list of `{ at, good, bad }` for each name.
+ * Loads the counts by source and handler: `{ since, isCut, isPartial, times, step, sources, copies, newest, handlers }`.
+ * The maps `sources`, `copies` and `handlers` hold a list of steps for each name, one for each of `times`.
  *
  * The first call after the user opens the page loads only the first page of counts, so that the charts appear at once.
  * `isPartial` is then true if more counts remain to be loaded.
  */
 export async function collect(range, signal) {
-  const { length, step } = RANGES[range] ?? RANGES[USUAL];
+  const { length, step } = RANGES[Object.hasOwn(RANGES, range) ? range : USUAL];
   const now = Math.floor(Date.now() / 1000 / step) * step;
   const since = now - length + step;
   // The counts of the current and the previous interval can still change, so only older intervals are cached.
@@ -44,14 +47,13 @@ export async function collect(range, signal) {
   const isCut = earlier.isCut || fresh.isCut;
 
   const times = Array.from({ length: length / step }, (_, n) => since + n * step);
-  const pick = (list, name, good, bad) => {
+  const pick = (list, name, counts) => {
     const found = new Map();
     for (const row of list) {
-      const at = Date.parse(row.at) / 1000;
-      const steps = found.get(row[name]) ?? times.map((at) => ({ at, good: 0, bad: 0 }));
+      const steps = found.get(row[name]) ?? together({ times }, []);
       found.set(row[name], steps);
-      const place = steps[(at - since) / step];
-      if (place) ((place.good += good(row)), (place.bad += bad(row)));
+      const n = (Date.parse(row.at) / 1000 - since) / step;
+      if (steps[n]) steps[n] = add(steps[n], { ...NOTHING, ...counts(row) });
     }
     return found;
   };
@@ -60,26 +62,17 @@ export async function collect(range, signal) {
     since: isCut ? Math.min(...sources.map((row) => Date.parse(row.at) / 1000)) : since,
     isCut,
     isPartial: isFirst && isCut,
-    sources: pick(
-      sources,
-      'source',
-      (row) => row.deliveries,
-      () => 0,
-    ),
-    copies: pick(
-      sources,
-      'source',
-      (row) => row.copies,
-      () => 0,
-    ),
+    times,
+    step,
+    sources: pick(sources, 'source', (row) => ({ good: row.deliveries })),
+    copies: pick(sources, 'source', (row) => ({ good: row.copies })),
     newest: newest(sources),
-    handlers: pick(
-      [...earlier.handlers, ...fresh.handlers],
-      'handler',
-      (row) => row.done,
-      (row) => row.failed,
-    ),
+    handlers: pick([...earlier.handlers, ...fresh.handlers], 'handler', handled),
   };
+}
+
+function handled({ done, failed, delayed: timed, delay_seconds: delay, longest_delay_seconds: longest }) {
+  return { good: done, bad: failed, timed, delays: timed * (delay ?? 0), longest: longest ?? 0 };
 }
 
 async function read({ after, before, step }, pages, signal) {
@@ -105,17 +98,19 @@ function newest(rows) {
   return found;
 }
 
-/** The sum of a list of steps. */
-export function total(steps = []) {
-  return steps.reduce((sum, { good, bad }) => ({ good: sum.good + good, bad: sum.bad + bad }), { good: 0, bad: 0 });
+function add(one, other) {
+  const sums = ['good', 'bad', 'timed', 'delays'].map((name) => [name, one[name] + other[name]]);
+  return { ...one, ...Object.fromEntries(sums), longest: Math.max(one.longest, other.longest) };
 }
 
-/** Sums several lists of steps, step by step, into one list. */
-export function together(lists) {
-  const [first = [], ...rest] = lists;
-  return first.map((step, n) =>
-    rest.reduce((sum, steps) => ({ at: sum.at, good: sum.good + steps[n].good, bad: sum.bad + steps[n].bad }), step),
-  );
+/** The sum of a list of steps. */
+export function total(steps = []) {
+  return steps.reduce(add, NOTHING);
+}
+
+/** Sums several lists of steps, step by step, into one list with a step for each of the traffic's `times`. */
+export function together({ times }, lists) {
+  return times.map((at, n) => lists.reduce((sum, steps) => add(sum, steps[n]), { at, ...NOTHING }));
 }
 
 /** Estimates a quantile of the response time in seconds, for `source` or else for all sources. */

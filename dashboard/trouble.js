@@ -1,26 +1,62 @@
 // Shows the problems that need an operator, each with its cause and a button to resolve it.
-import { act } from './act.js';
-import { mayOperate } from './api.js';
-import { callNow, parts, why } from './breaker.js';
+import { get, mayOperate } from './api.js';
+import { breakers as allBreakers, callNow, parts, why } from './breaker.js';
 import { h } from './dom.js';
+import { brief, statusOf } from './error.js';
 import { many, moment } from './format.js';
 import { resumeAll } from './lane.js';
+import { resumeButton, scope } from './pause.js';
 import { to } from './route.js';
 
 /**
  * @typedef {{kind: string, severity: string, about: string, count: number, summary: string, advice: string,
  *   detail: Record<string, any>, error?: string}} Finding
- * @typedef {{breakers: {name: string, holder?: string | false}[]}} Loaded
+ * @typedef {{ok: boolean, problems: Finding[][], breakers: {name: string, holder?: string | false}[]}} Loaded
  */
 
+const OF_HANDLERS = /^(job|lane|queue|handler|destination|step|compensation)\./;
+const TONES = ['bad', 'warn', 'good'];
+
 /**
- * Renders the findings of `GET /attention`. The API decides what is a problem. This module only adds buttons.
+ * Loads the problems of `GET /attention`, or only those that concern `handler`.
  *
- * @param {Loaded & {findings: Finding[]}} data
- * @returns {HTMLElement[]}
+ * @param {AbortSignal} signal
+ * @param {string} [handler]
+ * @returns {Promise<Loaded>}
+ */
+export async function loadTroubles(signal, handler) {
+  const [{ ok, findings, problems }, breakers] = await Promise.all([get('attention', {}, signal), allBreakers(signal)]);
+  const concerns = ({ kind, about, detail }) =>
+    !handler || (OF_HANDLERS.test(kind) ? (parts(about).forward ?? about) === handler : detail.handler === handler);
+  const chosen = problems.map((problem) => problem.findings.map((n) => findings[n])).filter((group) => group.some(concerns));
+  const explained = chosen.map((group) => Promise.all(group.map((finding) => withError(finding, signal))));
+  return { ok, breakers, problems: await Promise.all(explained) };
+}
+
+/** Adds a sample error to a finding about jobs that keep failing. Returns any other finding unchanged. */
+async function withError(finding, signal) {
+  if (finding.kind !== 'job.retrying' || !(finding.detail.failing > 0)) return finding;
+  const { items } = await get('deliveries', { handler: finding.about, retrying: true, limit: 1 }, signal);
+  return { ...finding, error: items[0]?.error };
+}
+
+/**
+ * Renders a card for each problem: its cause, and below that its other findings. The API decides what is a problem.
+ * This module only adds buttons.
+ *
+ * @param {Loaded} data
  */
 export function troubles(data) {
-  return data.findings.map((finding) => item(tone(finding), ...(viewOf(finding)?.(finding, data) ?? plain(finding))));
+  const card = (findings) => {
+    const [cause, ...others] = findings.map((finding) => viewOf(finding)?.(finding, data) ?? plain(finding));
+    const worst = TONES.find((one) => findings.some((finding) => tone(finding) === one));
+    const made = item(worst, ...cause);
+    for (const [title, help, ...buttons] of others) {
+      made.append(h('div', { class: 'also' }, h('div', null, title, h('p', null, help)), h('div', { class: 'row' }, buttons)));
+    }
+    return made;
+  };
+  return data.problems.length > 0 && h('ul', { class: 'troubles' }, data.problems.map(card));
 }
 
 /**
@@ -32,7 +68,7 @@ const VIEWS = {
   'job.dead': ({ about, count }) => [
     [h('b', null, about), ` has ${many(count, 'dead job')}`],
     'They run again only when you replay them.',
-    look(to('deliveries', '', { state: 'dead' })),
+    look(to('deliveries', '', { handler: about, state: 'dead' })),
     replay(about),
   ],
   'compensation.dead': (finding) => [...plain(finding), look(to('deliveries', '', { source: '@outbox', state: 'dead' }))],
@@ -47,10 +83,10 @@ const VIEWS = {
     [
       h('b', null, about),
       ` ${detail.failing > 0 ? 'keeps failing' : 'failed'} on ${many(count, 'event')}`,
-      error && `: ${brief(error)}`,
+      error && statusOf(error) && `: ${statusOf(error)}`,
     ],
-    'They are tried again by themselves.',
-    look(to('deliveries', '', { state: 'retrying' })),
+    [error && h('span', { class: 'cause' }, brief(error)), 'They are tried again by themselves.'],
+    look(to('deliveries', '', { handler: about, state: 'retrying' })),
   ],
   'job.held': ({ about, count }) => [
     [h('b', null, about), ` has ${many(count, 'held job')}`],
@@ -66,13 +102,13 @@ const VIEWS = {
   'handler.unserved': ({ about, detail }) => [
     ['No worker runs ', h('b', null, about)],
     [`${many(detail.jobs, 'job')} waiting, since `, moment(detail.since), '. Start a process that has it, or retire it.'],
-    look(to('handlers')),
+    look(to('handlers', about)),
   ],
-  'queue.old': (finding) => [...plain(finding), look(to('handlers'))],
+  'queue.old': (finding) => [...plain(finding), look(to('handlers', finding.about))],
   'pause.active': ({ detail: pause }) => [
     [h('b', null, scope(pause)), ' is paused'],
     [`By ${pause.paused_by} `, moment(pause.paused_at), pause.reason && `: ${pause.reason}`],
-    act('Resume', { path: 'resume', body: asked(pause), done: `${scope(pause)} runs again` }),
+    resumeButton(pause),
   ],
   'intake.waiting': (finding) => [...plain(finding), look(to('intake'))],
   'intake.set_aside': (finding) => [...plain(finding), look(to('intake'))],
@@ -119,12 +155,6 @@ function look(href, words = 'Look') {
   return h('a', { class: 'button', href }, words);
 }
 
-/** Shortens an error: removes the prefix "the destination answered", and truncates the rest. */
-function brief(error) {
-  const text = error.replace('the destination answered ', '');
-  return text.length > 160 ? `${text.slice(0, 160)}…` : text;
-}
-
 export function item(tone, title, help, ...buttons) {
   return h('li', { class: tone }, h('div', null, h('h2', null, title), h('p', null, help)), h('div', { class: 'row' }, buttons));
 }
@@ -133,14 +163,4 @@ function replay(handler) {
   return (
     mayOperate() && h('a', { class: 'button primary', href: to('replays', '', { handler, state: 'dead', plan: 1 }) }, 'Replay…')
   );
-}
-
-/** A pause's scope in words. */
-export function scope({ scope: kind, source, handler }) {
-  return { all: 'Everything', source, handler }[kind] ?? `${handler} on ${source}`;
-}
-
-/** Converts a pause's scope to the API's request format. */
-export function asked({ scope: kind, source, handler }) {
-  return kind === 'all' ? { all: true } : { source: source ?? undefined, handler: handler ?? undefined };
 }

@@ -1,11 +1,12 @@
 // Summarizes a delivery's outcome and its cause in one sentence.
+import { mayOpen } from './access.js';
 import { callNow, parts, why } from './breaker.js';
-import { act } from './act.js';
 import { h } from './dom.js';
+import { readable } from './error.js';
 import { many, moment } from './format.js';
 import { laneButtons } from './lane.js';
+import { resumeButton, scope } from './pause.js';
 import { to } from './route.js';
-import { asked, scope } from './trouble.js';
 
 const UNFINISHED = ['ready', 'waiting', 'running'];
 
@@ -25,18 +26,18 @@ export function verdicts(delivery, { lanes, pauses, breakers }) {
         h('b', null, job.handler),
         job.reason === 'cancelled' ? ' was cancelled' : ` is dead after ${many(job.attempt, 'attempt')}`,
       ],
-      help: job.error ?? (job.reason === 'cancelled' ? 'An operator cancelled it. A replay runs it.' : 'There is no error text.'),
+      help: readable(job.error ?? (job.reason === 'cancelled' ? 'An operator cancelled it. A replay runs it.' : 'There is no error text.')),
     }));
   for (const { handler } of jobs.filter(({ state }) => state === 'held')) {
     found.push({
       tone: 'warn',
       title: [h('b', null, handler), ' waits until a person approves it'],
-      help: h('a', { href: to('held') }, 'See what it would do'),
+      help: mayOpen('held') && h('a', { href: to('held') }, 'See what it would do'),
     });
   }
   for (const job of jobs.filter(({ state }) => UNFINISHED.includes(state))) {
     const lane = lanes.find(({ handler, key }) => handler === job.handler && key === job.lane);
-    const held = hold(job, source, pauses, breakers);
+    const held = hold(job, delivery, pauses, breakers);
     if (held && job.state !== 'running') found.push({ tone: 'warn', ...held });
     if (lane) found.push(...inLane(delivery, job, lane));
     else if (job.failures > 0) found.push(retry(job, job.out_of_order && overtaken(delivery)));
@@ -88,14 +89,17 @@ export function verdicts(delivery, { lanes, pauses, breakers }) {
 }
 
 /** The pause or breaker that keeps a job from starting. */
-function hold({ handler }, source, pauses, breakers) {
-  const pause = pauses.find((one) => (one.handler ?? handler) === handler && (one.source ?? source) === source);
+function hold({ handler }, { source, tenant }, pauses, breakers) {
+  const names = [source, source.split('.')[0]];
+  const pause = pauses.find(
+    (one) => (one.handler ?? handler) === handler && names.includes(one.source ?? source) && (one.tenant ?? tenant) === tenant,
+  );
   if (pause) {
     const { paused_by: by, paused_at: at, reason } = pause;
     return {
       title: [h('b', null, handler), ` waits: ${pause.scope === 'handler' ? 'it' : scope(pause)} is paused by ${by}`],
       help: ['Since ', moment(at), reason && `: ${reason}`],
-      buttons: act('Resume', { path: 'resume', body: asked(pause), done: `${scope(pause)} runs again` }),
+      buttons: resumeButton(pause),
     };
   }
   const breaker = breakers.find(({ name, state }) => state !== 'closed' && parts(name).forward === handler);
@@ -131,7 +135,7 @@ function inLane(delivery, job, lane) {
     return [{ tone: 'bad', title: [h('b', null, handler), ' has not reached this event'], help, buttons }];
   }
   if (state === 'halted') {
-    const help = [job.error, `\nLater events of ${key} wait until you resume or skip this one.`];
+    const help = [readable(job.error ?? ''), `\nLater events of ${key} wait until you resume or skip this one.`];
     return [{ tone: 'bad', title: [h('b', null, handler), ' halted at this event'], help, buttons }];
   }
   const found = job.failures > 0 && !stands ? [retry(job, `Later events of ${key} wait for it.`)] : [];
@@ -147,7 +151,7 @@ function retry({ handler, state, failures, due, error }, consequence) {
   return {
     tone: 'warn',
     title: [h('b', null, handler), ` failed ${failures === 1 ? 'once' : `${failures} times`}. `, next],
-    help: [error, consequence && `\n${consequence}`],
+    help: [readable(error ?? ''), consequence && `\n${consequence}`],
   };
 }
 

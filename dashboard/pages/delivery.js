@@ -1,4 +1,5 @@
 // Shows a delivery's outcome, body, headers and attempts, with a button to replay it.
+import { link, sourceLink } from '../access.js';
 import { get, orMissing, session } from '../api.js';
 import { body } from '../body.js';
 import { breakers as allBreakers } from '../breaker.js';
@@ -8,6 +9,7 @@ import { h } from '../dom.js';
 import { between, clock, count, exact, many, moment, size } from '../format.js';
 import { badge, copier, fact, facts, page, table } from '../parts.js';
 import { headers } from '../headers.js';
+import { stateBadge } from '../recent.js';
 import { replayButton } from '../replay.js';
 import { to } from '../route.js';
 import { loadSent, printed, sent } from '../sent.js';
@@ -16,6 +18,9 @@ import { verdicts } from '../verdict.js';
 
 export const every = 2000;
 
+/** The outcomes that the gateway writes without having seen the attempt begin and end. */
+const UNTIMED = ['lost', 'cancelled', 'stale', 'superseded'];
+
 export async function load({ id }, signal) {
   const [delivery, handlers] = await Promise.all([
     orMissing(
@@ -23,14 +28,15 @@ export async function load({ id }, signal) {
       'No such delivery',
       'The address may be incomplete, or the delivery too old. Search for it on the page Deliveries.',
     ),
-    get('handlers', {}, signal),
+    session.tenant ? { items: [] } : get('handlers', {}, signal),
   ]);
   const waiting = delivery.jobs.filter(({ state }) => state === 'ready' || state === 'waiting');
   const inLanes = waiting.filter(({ lane }) => lane).slice(0, 10);
+  const mayBeHeld = waiting.length > 0 && !session.tenant;
   const [lanes, pauses, breakers, sentList] = await Promise.all([
     Promise.all(inLanes.map(({ handler, lane }) => get('lanes', { handler, key: lane, source: delivery.source }, signal))),
-    waiting.length > 0 ? get('pauses', {}, signal) : { items: [] },
-    waiting.length > 0 ? allBreakers(signal) : [],
+    mayBeHeld ? get('pauses', {}, signal) : { items: [] },
+    mayBeHeld ? allBreakers(signal) : [],
     loadSent(delivery, signal),
   ]);
   const holds = { lanes: lanes.flatMap(({ items }) => items), pauses: pauses.items, breakers };
@@ -38,7 +44,7 @@ export async function load({ id }, signal) {
 }
 
 export function view({ delivery, handlers, holds, sentList }, { query }) {
-  const { id, event_type: type, source, state, retrying, held, stopped, received_at: at } = delivery;
+  const { id, event_type: type, source, received_at: at } = delivery;
   const known = handlers.filter(({ to: url }) => url?.startsWith('http') && !url.endsWith('/***'));
   const target = known.find(({ name }) => delivery.jobs.some(({ handler }) => handler === name))?.to;
   const beside = h(
@@ -48,13 +54,13 @@ export function view({ delivery, handlers, holds, sentList }, { query }) {
     replayButton(delivery),
   );
   return page(
-    [type ?? 'No event type', ' ', badge(stopped ?? (held ? 'held' : retrying ? 'retrying' : state))],
+    [type ?? 'No event type', ' ', stateBadge(delivery)],
     beside,
     h(
       'p',
       { class: 'faint' },
       'From ',
-      h('a', { href: to('sources', source) }, source),
+      sourceLink(source),
       ', received ',
       moment(at),
       ` on ${exact(at)}`,
@@ -127,7 +133,7 @@ function handling({ jobs, attempts }, handlers) {
             folded(tries).map(({ newest, oldest }) => [
               newest === oldest ? newest.attempt : `${oldest.attempt}–${newest.attempt}`,
               [clock(oldest.started_at), newest !== oldest && ` to ${clock(newest.started_at)}`],
-              between(newest.started_at, newest.ended_at),
+              UNTIMED.includes(newest.outcome) ? '–' : between(newest.started_at, newest.ended_at),
               badge(newest.outcome),
               h('span', { class: 'error' }, newest.error ?? newest.status),
             ]),
@@ -171,7 +177,7 @@ function about(delivery, handlers) {
       fact('Ordering key', delivery.ordering_key),
       fact('Version (handlers run only the newest)', isVersioned && delivery.version),
       fact('Events', delivery.events > 1 && count(delivery.events)),
-      fact('Tenant', delivery.tenant),
+      fact('Tenant', delivery.tenant && link('tenants', delivery.tenant)),
       fact('Request', `${delivery.method} ${delivery.target}`),
       fact('Size', size(delivery.body.size)),
       fact('Signed with', !delivery.fetched && secretInWords(delivery.secret_index)),

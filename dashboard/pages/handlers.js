@@ -1,14 +1,12 @@
 // Lists all handlers with their subscriptions, their backlogs and buttons to pause them.
-import { act } from '../act.js';
 import { get } from '../api.js';
 import { dead, waiting } from '../backlog.js';
-import { destination } from '../destination.js';
+import { destination, takes } from '../destination.js';
 import { h } from '../dom.js';
 import { count, moment } from '../format.js';
 import { badge, empty, page, snippet, table } from '../parts.js';
+import { pauseButton } from '../pause.js';
 import { to } from '../route.js';
-
-const ORDERS = { none: 'any order', lane: 'in order', latest: 'newest only' };
 
 export async function load(_, signal) {
   const [handlers, backlog] = await Promise.all([get('handlers', {}, signal), get('backlog', {}, signal)]);
@@ -35,39 +33,20 @@ export function view({ handlers, backlog }) {
       'Handlers',
       ['Handler', 'Takes', 'Goes to', '>Pending', '>Dead', 'Actions'],
       current.map((handler) => {
-        const {
-          name,
-          events,
-          from,
-          order,
-          sources,
-          paused_at: pausedAt,
-          paused_by: by,
-          paused_reason: why,
-          live_workers: workers,
-        } = handler;
+        const { name, paused_at: pausedAt, paused_by: by, paused_reason: why, live_workers: workers } = handler;
         const row = backlog.find((row) => row.handler === name);
-        const source = sources.length === 1 ? sources[0] : undefined;
         return [
           [
-            h('a', { href: to('deliveries', '', { source }), title: 'Show the deliveries of its source' }, name),
+            h('a', { href: to('handlers', name) }, name),
             pausedAt && badge('paused'),
             workers === 0 && badge('dead', 'no worker'),
             pausedAt && h('div', { class: 'faint' }, `by ${by} `, moment(pausedAt), why && `: ${why}`),
           ],
-          [events.join(', '), h('div', { class: 'faint' }, `from ${from}, ${ORDERS[order]}`)],
+          takes(handler),
           destination(handler),
           count(waiting(row)),
           dead(row),
-          pausedAt
-            ? act('Resume', { path: 'resume', body: { handler: name }, done: `${name} runs again`, kind: 'primary' })
-            : act('Pause', {
-                path: 'pause',
-                body: { handler: name },
-                done: `${name} is paused`,
-                title: `Pause the handler ${name}?`,
-                ask: 'It starts no more events until you resume it. Events are still received and queued.',
-              }),
+          pauseButton('handler', name, pausedAt),
         ];
       }),
     ),

@@ -3,7 +3,7 @@ import { button, confirm, notify } from '../act.js';
 import { get, post } from '../api.js';
 import { h } from '../dom.js';
 import { moment } from '../format.js';
-import { coloured, lines } from '../json.js';
+import { coloured, lines, parse } from '../json.js';
 import { badge, choice, empty, page, table } from '../parts.js';
 import { refresh } from '../refresh.js';
 import { to } from '../route.js';
@@ -116,14 +116,14 @@ function decide({ id, why }, name, verb, words, kind) {
 }
 
 /**
- * Reads the result that a person typed. Numbers keep all their digits in browsers that have `JSON.rawJSON`.
+ * Reads the result that a person typed.
  * @param {string} text
  * @returns {unknown} undefined if the text is blank
  */
 function result(text) {
   if (text.trim() === '') return undefined;
   try {
-    return JSON.parse(text, (_, value, written) => (typeof value === 'number' && written ? JSON.rawJSON(written.source) : value));
+    return parse(text);
   } catch {
     throw new Error('The result must be JSON, such as {"id": "ch_1"} or "ch_1".');
   }

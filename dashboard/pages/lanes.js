@@ -1,7 +1,9 @@
 // Lists lanes, starting with the stopped ones. Shows why each lane stopped, with buttons to resume it.
+import { link } from '../access.js';
 import { act } from '../act.js';
 import { get } from '../api.js';
 import { h } from '../dom.js';
+import { readable } from '../error.js';
 import { count, duration, moment } from '../format.js';
 import { laneButtons, resumeAll } from '../lane.js';
 import { badge, choice, empty, page, table } from '../parts.js';
@@ -60,7 +62,7 @@ function row(lane) {
   const runs = state === 'ready' || state === 'blocked' || (state === 'claimed' && !pausing);
   return [
     [h('span', { class: 'mono' }, key), h('div', { class: 'faint' }, source)],
-    handler,
+    link('handlers', handler),
     pausing ? badge('paused', 'pausing') : badge(state),
     [
       count(pending),
@@ -70,7 +72,7 @@ function row(lane) {
     head && [
       h('a', { href: to('deliveries', head.delivery) }, head.failures > 0 ? `failed ${count(head.failures)} ×` : 'next job'),
       head.failing_since && h('div', { class: 'faint' }, `failing for ${duration(head.blocked_seconds)}`),
-      head.error && h('div', { class: 'error' }, head.error),
+      head.error && h('div', { class: 'error' }, readable(head.error)),
       state === 'blocked' && head.next_try && h('div', { class: 'faint' }, 'next attempt ', moment(head.next_try)),
     ],
     h('div', { class: 'row' }, laneButtons(lane), runs && act('Pause', { path: `lanes/${id}/pause`, done: `${key} is paused` })),

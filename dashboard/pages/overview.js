@@ -1,17 +1,19 @@
 // The overview page shows the traffic and any problems that need an operator.
 import { get, isBuiltIn, metrics } from '../api.js';
-import { dead, oldest, waiting, withError } from '../backlog.js';
-import { breakers as allBreakers } from '../breaker.js';
-import { bars } from '../chart.js';
+import { dead, oldest, waiting } from '../backlog.js';
+import { spark } from '../chart.js';
 import { completeness } from '../completeness.js';
 import { h } from '../dom.js';
-import { clock, count, duration, many, moment, when } from '../format.js';
+import { count, duration, many, moment } from '../format.js';
+import { attemptsChart, charts, figure, outcomes, ranges, receivedChart } from '../history.js';
 import { backlog as intakeBacklog, intakeLog } from '../intake.js';
-import { badge, choice, page, snippet, table } from '../parts.js';
+import { badge, page, snippet, table } from '../parts.js';
 import { to } from '../route.js';
-import { RANGES, USUAL, collect, quantile, together, total } from '../traffic.js';
-import { troubles } from '../trouble.js';
+import { collect, quantile, together, total } from '../traffic.js';
+import { loadTroubles, troubles } from '../trouble.js';
 
+/** The maximum number of sources in the table. If there are more, it has the busiest. */
+const SOURCES = 25;
 /** The maximum number of recent refusals to load. */
 const REMEMBERED = 200;
 
@@ -33,18 +35,16 @@ export async function load(route, signal) {
 
 async function everything({ query }, signal) {
   const items = async (path, parameters) => (await get(path, parameters, signal)).items;
-  const [traffic, sources, handlers, backlog, attention, breakers, refused, text] = await Promise.all([
+  const [traffic, sources, handlers, backlog, found, refused, text] = await Promise.all([
     collect(query.range, signal),
-    items('sources'),
+    get('sources', { limit: SOURCES }, signal),
     items('handlers'),
     items('backlog'),
-    get('attention', {}, signal),
-    allBreakers(signal),
+    loadTroubles(signal),
     get('refusals', { limit: REMEMBERED }, signal),
     metrics(signal),
   ]);
-  const findings = await Promise.all(attention.findings.map((finding) => withError(finding, signal)));
-  return { traffic, sources, handlers, backlog, breakers, refused, text, ok: attention.ok, findings };
+  return { traffic, sources: sources.items, hasMore: Boolean(sources.next), handlers, backlog, refused, text, ...found };
 }
 
 /** Whether only part of the traffic counts is loaded. If so, the page is loaded again at once. */
@@ -52,23 +52,21 @@ export function isPartial({ traffic }) {
   return traffic?.isPartial;
 }
 
-export function view(data, { query }) {
+export function view(data, route) {
   if (data.problem) return page('Overview', undefined, h('p', { role: 'alert' }, data.problem.message), intakeBacklog(data.log));
   const { traffic, sources, handlers, backlog } = data;
-  const endpoints = sources.filter((source) => !isBuiltIn(source));
+  const own = sources.filter((source) => !isBuiltIn(source));
   const isSilent = traffic.sources.size === 0;
-  if (endpoints.length === 0 && isSilent && data.ok) return page('Overview', undefined, welcome());
-  const range = RANGES[query.range] ? query.range : USUAL;
-  const ranges = choice(
-    'Time range',
-    Object.entries(RANGES).map(([name, { words }]) => ({ words, href: to('', '', { range: name }), isCurrent: name === range })),
-  );
+  if (own.length === 0 && isSilent && data.ok) return page('Overview', undefined, welcome());
+  const all = (steps) => together(traffic, [...steps.values()]);
   return page(
     'Overview',
-    ranges,
+    ranges(route),
     attention(data),
     figures(data),
-    isSilent ? endpoints.length > 0 && firstEvent(endpoints) : history(traffic, range),
+    isSilent && traffic.handlers.size === 0
+      ? own.length > 0 && firstEvent(own)
+      : charts(traffic, receivedChart(traffic, all(traffic.sources)), attemptsChart(traffic, all(traffic.handlers))),
     sourceTable(data),
     handlerTable(handlers, backlog, traffic),
   );
@@ -79,14 +77,14 @@ function attention(data) {
     'section',
     { 'aria-label': 'Needs attention' },
     data.ok && h('p', { class: 'calm' }, badge('ok', 'All good'), ' Nothing needs attention.'),
-    data.findings.length > 0 && h('ul', { class: 'troubles' }, troubles(data)),
+    troubles(data),
   );
 }
 
 function figures({ traffic, backlog, refused, text }) {
-  const received = total(together([...traffic.sources.values()])).good;
-  const copies = total(together([...traffic.copies.values()])).good;
-  const handled = total(together([...traffic.handlers.values()]));
+  const received = total([...traffic.sources.values()].flat()).good;
+  const copies = total([...traffic.copies.values()].flat()).good;
+  const handled = total([...traffic.handlers.values()].flat());
   const more = traffic.isCut ? '+' : '';
   const queued = backlog.reduce((sum, row) => sum + waiting(row), 0);
   const [first] = backlog
@@ -101,7 +99,7 @@ function figures({ traffic, backlog, refused, text }) {
     figure('Handled', count(handled.good) + more, handled.bad > 0 && many(handled.bad, 'failed attempt')),
     figure('Pending', count(queued), first && ['oldest: ', moment(first)]),
     figure('Refused', refusals(refused.items, traffic.since)),
-    figure('Answer to senders in', half === undefined ? '–' : duration(half), most !== undefined && `99% in ${duration(most)}`),
+    figure('Answer to senders in', duration(half), most !== undefined && `99% in ${duration(most)}`),
   );
 }
 
@@ -111,62 +109,43 @@ function figures({ traffic, backlog, refused, text }) {
  */
 function refusals(items, since, name) {
   const recent = items.filter(({ at }) => Date.parse(at) >= since * 1000);
-  const found = recent.filter(({ source }) => name === undefined || source === name).length;
+  const found = recent.filter(({ source }) => name === undefined || source?.split('.')[0] === name).length;
   return `${count(found)}${recent.length === REMEMBERED ? '+' : ''}`;
 }
 
-function figure(name, value, note) {
-  return h('div', null, h('dt', null, name), h('dd', null, value), h('dd', { class: 'note' }, note || '\u00a0'));
+/** The sources for the table: all of them, or else the busiest and then the first by name. */
+function listed({ sources, hasMore, traffic }) {
+  if (!hasMore) return sources;
+  const received = [...traffic.sources].map(([name, steps]) => [name, total(steps).good]).sort((a, b) => b[1] - a[1]);
+  const names = new Set([...received.map(([name]) => name), ...sources.map(({ name }) => name)]);
+  return [...names].slice(0, SOURCES).map((name) => sources.find((source) => source.name === name) ?? { name, provider: name });
 }
 
-function history(traffic, range) {
-  const steps = together([...traffic.sources.values()]);
-  const label = `Deliveries received in the last ${RANGES[range].words}: ${count(total(steps).good)}`;
-  const tip = ({ at, good }) => `${clock(at * 1000).slice(0, 5)}: ${many(good, 'delivery', 'deliveries')}`;
-  const highest = Math.max(...steps.map(({ good }) => good));
-  return h(
-    'figure',
-    { class: 'history' },
-    h(
-      'div',
-      { class: 'head' },
-      h('h2', null, `Deliveries received in the last ${RANGES[range].words.replace('1 ', '')}`),
-      h('span', { class: 'note' }, `The highest bar is ${count(highest)} in ${duration(RANGES[range].step)}`),
-    ),
-    bars(steps, { label, height: 90, tip }),
-    h(
-      'figcaption',
-      null,
-      h('span', null, when(traffic.since * 1000)),
-      traffic.isCut && h('span', null, traffic.isPartial ? 'Counting earlier deliveries…' : 'Only the newest deliveries are counted.'),
-      h('span', null, 'now'),
-    ),
-  );
-}
-
-function sourceTable({ sources, traffic, refused, text }) {
-  const rows = sources.map(({ name, provider, paused_at: pausedAt, repair }) => {
+function sourceTable(data) {
+  const { traffic, refused, text, hasMore } = data;
+  const rows = listed(data).map(({ name, provider, template, paused_at: pausedAt, repair }) => {
     const steps = traffic.sources.get(name);
     const refusedHere = refusals(refused.items, traffic.since, name);
     return [
       [
         h('a', { href: to('sources', name) }, name),
         provider !== name && h('span', { class: 'faint' }, ` ${provider}`),
+        template && badge('template'),
         pausedAt && badge('paused'),
         repair && h('div', { class: 'note' }, completeness(repair)),
       ],
-      spark(steps, `Received by ${name}`),
+      trend(steps, `Received by ${name}`),
       h('a', { href: to('deliveries', '', { source: name }) }, count(total(steps).good)),
       count(total(traffic.copies.get(name)).good),
       refusedHere === '0' ? '0' : h('a', { href: to('refused') }, refusedHere),
-      ...[0.5, 0.99].map((share) => quantile(text, share, name)).map((time) => (time === undefined ? '–' : duration(time))),
+      ...[0.5, 0.99].map((share) => duration(quantile(text, share, name))),
       moment(traffic.newest.get(name)),
     ];
   });
   return h(
     'section',
     null,
-    h('h2', null, 'Sources'),
+    h('h2', null, hasMore ? ['The busiest of ', h('a', { href: to('sources') }, 'all sources')] : 'Sources'),
     table('Sources', ['Source', 'Received', '>Deliveries', '>Duplicates', '>Refused', '>Answer p50', '>Answer p99', '>Newest'], rows),
   );
 }
@@ -179,8 +158,8 @@ function handlerTable(handlers, backlog, traffic) {
       const { good, bad } = total(steps);
       const row = backlog.find(({ handler }) => handler === name);
       return [
-        [h('a', { href: to('handlers') }, name), pausedAt && badge('paused')],
-        spark(steps, `Handled by ${name}`),
+        [h('a', { href: to('handlers', name) }, name), pausedAt && badge('paused')],
+        trend(steps, `Handled by ${name}`),
         count(good),
         count(bad),
         count(waiting(row)),
@@ -198,9 +177,9 @@ function handlerTable(handlers, backlog, traffic) {
   );
 }
 
-function spark(steps = [], label) {
+function trend(steps, label) {
   const { good, bad } = total(steps);
-  return good + bad > 0 ? bars(steps, { label: `${label}: ${count(good)}${bad ? `, and ${count(bad)} failures` : ''}` }) : '';
+  return steps ? spark(outcomes(steps), `${label}: ${count(good)}${bad ? `, and ${count(bad)} failures` : ''}`) : '';
 }
 
 function welcome() {
@@ -216,14 +195,21 @@ function welcome() {
 }
 
 function firstEvent(sources) {
+  const plain = sources.find(({ template }) => !template);
   const lines = sources
     .slice(0, 4)
-    .map(({ name, address }) =>
+    .map(({ name, address, template }) =>
       h(
         'div',
         null,
         h('dt', null, name),
-        h('dd', null, snippet(address?.url ?? `https://YOUR-HOST${address?.path ?? `/in/${name}`}`)),
+        h(
+          'dd',
+          null,
+          template
+            ? h('a', { href: to('endpoints', '', { template: name }) }, 'Each of its endpoints has a URL')
+            : snippet(address?.url ?? `https://YOUR-HOST${address?.path ?? `/in/${name}`}`),
+        ),
       ),
     );
   return h(
@@ -232,7 +218,6 @@ function firstEvent(sources) {
     h('h2', null, 'No webhooks in this time'),
     h('p', null, 'Paste the URL of a source at its provider:'),
     h('dl', null, lines),
-    h('p', null, 'Or send a signed sample yourself:'),
-    snippet(`hookgate send ${sources[0].name}`),
+    plain && [h('p', null, 'Or send a signed sample yourself:'), snippet(`hookgate send ${plain.name}`)],
   );
 }

@@ -1,4 +1,5 @@
 // Shows why a request was refused, and whether it would be accepted now.
+import { sourceLink } from '../access.js';
 import { get, orMissing } from '../api.js';
 import { body } from '../body.js';
 import { h } from '../dom.js';
@@ -7,7 +8,6 @@ import { headers } from '../headers.js';
 import { badge, fact, facts, page } from '../parts.js';
 import { reasonInWords } from '../reasons.js';
 import { release } from '../release.js';
-import { to } from '../route.js';
 
 export function load({ id }, signal) {
   return orMissing(
@@ -27,7 +27,7 @@ export function view(refusal, { query }) {
       'p',
       { class: 'faint' },
       'For ',
-      h('a', { href: to('sources', source) }, source),
+      sourceLink(source),
       ', received ',
       moment(at),
       ` on ${exact(at)}`,

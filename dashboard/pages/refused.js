@@ -1,29 +1,38 @@
 // Lists refused requests and why each was refused. The sender is not given this reason.
-import { get } from '../api.js';
+import { get, session } from '../api.js';
 import { h } from '../dom.js';
+import { filterBar, searchField, sourceField, tenantField } from '../fields.js';
 import { count, moment, size } from '../format.js';
 import { badge, empty, page, table } from '../parts.js';
 import { reasonInWords } from '../reasons.js';
 import { release } from '../release.js';
 import { to } from '../route.js';
 
-export async function load({ query }, signal) {
+export async function load({ query: { search, source, tenant, cursor } }, signal) {
+  const isFiltered = Boolean(search || source || tenant);
   const [seen, kept] = await Promise.all([
-    get('refusals', { limit: 200 }, signal),
-    get('refusals/kept', { limit: 100, cursor: query.cursor }, signal),
+    // What the gateway only remembers can't be searched, and belongs to no tenant.
+    isFiltered || session.tenant ? { counts: [], items: [] } : get('refusals', { limit: 200 }, signal),
+    get('refusals/kept', { search, source, tenant, cursor, limit: 100 }, signal),
   ]);
-  return { ...seen, kept, isFirst: !query.cursor };
+  return { ...seen, kept, isFiltered, isFirst: !cursor };
 }
 
-export function view({ counts, items, kept, isFirst }) {
-  if (items.length === 0 && kept.items.length === 0) {
+export function view({ counts, items, kept, isFiltered, isFirst }, { query }) {
+  if (items.length === 0 && kept.items.length === 0 && !isFiltered) {
     const help = h('p', null, 'Requests with a wrong signature or URL appear here, with the reason.');
     return page('Refusals', undefined, empty('Nothing was refused', help));
   }
+  const shown = isFirst ? together(kept, items) : kept.items;
   const sorted = counts.toSorted((a, b) => b.refusals - a.refusals);
   return page(
     'Refusals',
-    kept.items.length > 0 && release({ before: new Date().toISOString() }, 'Release…'),
+    h('div', { class: 'row' }, kept.items.length > 0 && !isFiltered && release({ before: new Date().toISOString() }, 'Release…')),
+    filterBar(
+      searchField(query.search, 'Search by id, reason or any text  ( / )'),
+      sourceField({ names: [], isComplete: false }, query.source, 'Any source'),
+      tenantField(query.tenant),
+    ),
     counts.length > 0 &&
       h(
         'section',
@@ -35,8 +44,10 @@ export function view({ counts, items, kept, isFirst }) {
           sorted.map(({ reason, source, refusals }) => [reasonInWords(reason), source ?? '–', count(refusals)]),
         ),
       ),
-    h('section', null, h('h2', null, 'Newest'), newest(isFirst ? together(kept, items) : kept.items)),
-    kept.next && h('a', { href: to('refused', '', { cursor: kept.next }) }, 'Earlier ones'),
+    shown.length > 0
+      ? h('section', null, h('h2', null, 'Newest'), newest(shown))
+      : empty(kept.next ? 'None of the newest matches' : 'No refused request matches'),
+    kept.next && h('a', { href: to('refused', '', { ...query, cursor: kept.next }) }, 'Earlier ones'),
   );
 }
 

@@ -1,11 +1,12 @@
 // The page for previewing, starting, monitoring and stopping bulk replays.
-import { act, confirm, notify } from '../act.js';
-import { get, mayOperate, post } from '../api.js';
+import { act, notify } from '../act.js';
+import { get, mayOperate } from '../api.js';
+import { planReplay } from '../bulk.js';
 import { h } from '../dom.js';
+import { loadSources, sourceField } from '../fields.js';
 import { inWords } from '../filter.js';
-import { count, duration, many, moment, when } from '../format.js';
+import { count, many, moment } from '../format.js';
 import { badge, empty, page, table } from '../parts.js';
-import { refresh } from '../refresh.js';
 import { to } from '../route.js';
 
 export const every = 2000;
@@ -15,7 +16,7 @@ const HOURS = { '1h': 1, '24h': 24, '7d': 168 };
 
 export async function load({ query }, signal) {
   const read = async (path) => (await get(path, {}, signal)).items;
-  const [replays, sources, handlers] = await Promise.all([read('replays'), read('sources'), read('handlers')]);
+  const [replays, sources, handlers] = await Promise.all([read('replays'), loadSources(signal), read('handlers')]);
   return { replays, sources, handlers, asked: query };
 }
 
@@ -28,7 +29,7 @@ export function view({ replays, sources, handlers, asked }) {
       ? table('Replays', ['Replay', 'Which deliveries', 'Progress', 'Started', 'Actions'], replays.map(row))
       : empty(
           'No replay of many deliveries yet',
-          h('p', null, 'After an outage, a replay runs again what failed. To replay one delivery, open it.'),
+          h('p', null, 'After an outage, a replay runs again what failed. To replay a few deliveries, select them in their list.'),
         ),
   );
 }
@@ -57,6 +58,7 @@ function planner(sources, handlers, asked) {
     const request = {
       filter: {
         source: given('source'),
+        tenant: given('tenant'),
         handler: given('handler'),
         state: given('state'),
         event: given('event'),
@@ -69,11 +71,7 @@ function planner(sources, handlers, asked) {
       notify('Choose at least one filter', true);
       return;
     }
-    try {
-      offer(request, await post('replays', { ...request, plan: true }));
-    } catch (problem) {
-      notify(`${problem.message} ${problem.action ?? ''}`, true);
-    }
+    await planReplay(request, () => (location.hash = to('replays')));
   };
   const form = h(
     'form',
@@ -82,12 +80,8 @@ function planner(sources, handlers, asked) {
     h(
       'div',
       { class: 'row fields' },
-      select(
-        'source',
-        'Source',
-        'Any',
-        sources.map(({ name }) => name),
-      ),
+      h('label', null, 'Source', sourceField(sources, asked.source, 'Any')),
+      h('label', null, 'Tenant', h('input', { name: 'tenant', placeholder: 'Any', value: asked.tenant ?? '' })),
       select(
         'handler',
         'Handler',
@@ -123,60 +117,6 @@ function planner(sources, handlers, asked) {
   // Links from other pages ask for a dry run with the URL parameter `plan`. Submit the form to start that run.
   if (asked.plan && !isShown) setTimeout(() => form.isConnected && form.requestSubmit());
   return form;
-}
-
-/** Shows the result of the dry run. To start the replay, the user must type the number of deliveries. */
-function offer(request, plan) {
-  const unguarded =
-    plan.unguarded > 0 &&
-    `The guards of ${many(plan.unguarded, 'restored delivery', 'restored deliveries')} have expired, so handlers may repeat their effects.${
-      request.force ? '' : ' These run only with “Also run finished handlers again”.'
-    }`;
-  if (plan.deliveries === 0) {
-    notify(unguarded || 'No delivery has anything to run again.');
-    return;
-  }
-  const rows = plan.handlers.map(({ handler, state, deliveries, replayed }) => [
-    handler,
-    badge(state),
-    count(deliveries),
-    replayed ? 'runs' : 'stays',
-  ]);
-  const content = [
-    h(
-      'p',
-      null,
-      'Runs ',
-      h('b', null, many(plan.deliveries, 'delivery', 'deliveries')),
-      ` again, received from ${when(plan.oldest)} to ${when(plan.newest)}. It takes about ${duration(plan.seconds)}.`,
-    ),
-    unguarded && h('p', null, unguarded),
-    table('Plan', ['Handler', 'Now', '>Deliveries', 'In the replay'], rows),
-    h(
-      'label',
-      null,
-      `To confirm, type ${plan.deliveries}`,
-      h('input', {
-        name: 'count',
-        inputmode: 'numeric',
-        autocomplete: 'off',
-        autofocus: true,
-        required: true,
-        pattern: String(plan.deliveries),
-      }),
-    ),
-  ];
-  confirm({
-    title: 'Replay these deliveries',
-    content,
-    words: 'Start the replay',
-    run: async () => {
-      const started = await post('replays', { ...request, count: plan.deliveries });
-      notify(`Replay ${started.id} has started`);
-      location.hash = to('replays');
-      await refresh();
-    },
-  });
 }
 
 function row(replay) {

@@ -1,9 +1,11 @@
 // Shows a source's URL, notes on its provider, its secrets, its repair, and how to test it.
-import { act } from '../act.js';
 import { get, isBuiltIn, orMissing } from '../api.js';
 import { h } from '../dom.js';
+import { createButton } from '../endpoint.js';
 import { duration, many, moment } from '../format.js';
+import { pairing } from '../pairing.js';
 import { badge, fact, facts, page, snippet, table } from '../parts.js';
+import { pauseButton } from '../pause.js';
 import { loadRepairs, repairOffer, repairSection } from '../repair.js';
 import { to } from '../route.js';
 
@@ -16,26 +18,23 @@ export async function load({ id }, signal) {
 }
 
 export function view(source) {
-  const { name, paused_at: pausedAt, provider_facts: provider, address, secrets, window } = source;
+  const { name, paused_at: pausedAt, provider_facts: provider, address } = source;
   const url = address?.url ?? `https://YOUR-HOST${address?.path ?? `/in/${name}`}`;
   const beside = h(
     'div',
     { class: 'row' },
     h('a', { class: 'button', href: to('deliveries', '', { source: name }) }, 'Deliveries'),
-    pausedAt
-      ? act('Resume', { path: 'resume', body: { source: name }, done: `${name} runs again`, kind: 'primary' })
-      : act('Pause', {
-          path: 'pause',
-          body: { source: name },
-          done: `${name} is paused`,
-          title: `Pause the source ${name}?`,
-          ask: 'Handlers stop taking its events. Events are still received and stored.',
-        }),
+    pauseButton('source', name, pausedAt),
   );
-  const title = [name, ' ', pausedAt && badge('paused')];
+  const title = [name, ' ', source.template && [badge('template'), ' '], pausedAt && badge('paused')];
   if (isBuiltIn(source)) {
     const note = h('p', null, 'This source is built in: its events come from this gateway, so it has no address.');
     return page(title, beside, note, facts(fact('Handlers', source.handlers.join(', ') || 'none')));
+  }
+  if (source.template) {
+    const note = h('p', null, 'A template has no address. Each of its endpoints has its own URL, secret and tenant.');
+    const all = h('a', { class: 'button', href: to('endpoints', '', { template: name }) }, 'Its endpoints');
+    return page(title, beside, note, h('div', { class: 'row' }, all, createButton([name], {})), about(source));
   }
   return page(
     title,
@@ -59,52 +58,12 @@ export function view(source) {
     repairOffer(source),
     about(source),
     uses(source),
-    secrets.length > 0 &&
-      h(
-        'section',
-        null,
-        h('h2', null, 'Secrets that came in a handshake'),
-        table(
-          'Paired secrets',
-          ['Number', 'Came', 'State', 'Actions'],
-          secrets.map(({ number, paired_at: at, forgotten_at: gone }) => [
-            number,
-            moment(at),
-            gone ? 'forgotten' : 'accepted',
-            !gone &&
-              act('Forget', {
-                path: `sources/${name}/forget`,
-                body: { secret: number },
-                title: `Forget secret ${number}?`,
-                ask: 'Requests signed with this secret are refused from now on.',
-                kind: 'danger',
-              }),
-          ]),
-        ),
-      ),
-    source.offers_secrets &&
-      h(
-        'section',
-        null,
-        h('h2', null, 'Pairing'),
-        h(
-          'p',
-          null,
-          source.pairing_until
-            ? ['The source takes one secret until ', moment(source.pairing_until), '.']
-            : 'This provider sends its secret when you subscribe. Open a window first.',
-        ),
-        !window?.secret &&
-          act('Open for 10 minutes', {
-            path: `sources/${name}/pair`,
-            body: { for: '10m' },
-            done: 'Subscribe at the provider now',
-          }),
-      ),
+    pairing(source),
   );
 }
 
 function about({
+  template,
   provider,
   provider_facts: card,
   signed,
@@ -139,7 +98,7 @@ function about({
             : 'never'),
       ),
       fact('The signature protects', protects),
-      fact('Secrets', secrets !== null && many(secrets + paired, 'secret')),
+      fact('Secrets', !template && secrets !== null && many(secrets + paired, 'secret')),
       fact('Handlers', handlers.join(', ') || 'none'),
       fact('Payloads are kept for', kept && days(kept)),
       fact('Same id, different body', { park: 'stored for review', process: 'processed' }[conflict]),

@@ -1,16 +1,18 @@
-// All sources.
+// The sources and templates of the configuration, a page at a time.
 import { get, isBuiltIn } from '../api.js';
 import { completeness } from '../completeness.js';
 import { h } from '../dom.js';
-import { address, badge, empty, page, snippet, table } from '../parts.js';
+import { filterBar, searchField } from '../fields.js';
+import { address, badge, empty, page, pager, snippet, table } from '../parts.js';
 import { to } from '../route.js';
 
-export function load(_, signal) {
-  return get('sources', {}, signal);
+export function load({ query: { search, cursor } }, signal) {
+  return get('sources', { search, cursor, limit: 50 }, signal);
 }
 
-export function view({ items }) {
-  if (items.length === 0) {
+export function view({ items, next }, route) {
+  const { search, cursor } = route.query;
+  if (items.length === 0 && !search && !cursor) {
     return page(
       'Sources',
       undefined,
@@ -22,19 +24,25 @@ export function view({ items }) {
     );
   }
   const hasRepair = items.some(({ repair }) => repair);
+  const row = (source) => [
+    [h('a', { href: to('sources', source.name) }, source.name), source.template && badge('template'), source.paused_at && badge('paused')],
+    source.provider,
+    addressOf(source),
+    source.handlers.length > 0 ? source.handlers.join(', ') : h('span', { class: 'bad' }, 'none: its events are stored only'),
+    ...(hasRepair ? [source.repair && completeness(source.repair)] : []),
+  ];
   return page(
     'Sources',
     undefined,
-    table(
-      'Sources',
-      ['Source', 'Provider', 'Address', 'Handlers', ...(hasRepair ? ['Repair'] : [])],
-      items.map((source) => [
-        [h('a', { href: to('sources', source.name) }, source.name), source.paused_at && badge('paused')],
-        source.provider,
-        isBuiltIn(source) ? 'none: built in' : address(source.address?.url ?? source.address?.path ?? `/in/${source.name}`),
-        source.handlers.length > 0 ? source.handlers.join(', ') : h('span', { class: 'bad' }, 'none: its events are stored only'),
-        ...(hasRepair ? [source.repair && completeness(source.repair)] : []),
-      ]),
-    ),
+    filterBar(searchField(search, 'Search by name  ( / )')),
+    items.length > 0
+      ? table('Sources', ['Source', 'Provider', 'Address', 'Handlers', ...(hasRepair ? ['Repair'] : [])], items.map(row))
+      : empty('No source matches'),
+    pager(route, next),
   );
+}
+
+function addressOf(source) {
+  if (source.template) return h('a', { href: to('endpoints', '', { template: source.name }) }, 'one for each endpoint');
+  return isBuiltIn(source) ? 'none: built in' : address(source.address?.url ?? source.address?.path ?? `/in/${source.name}`);
 }

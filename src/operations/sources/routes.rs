@@ -26,13 +26,14 @@ use crate::store::secret_uses::{self, UseRow};
 #[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {
     routes
-        .get("/sources", "Lists the sources and templates of the file; all of them, unless a limit is given", &[SEARCH, LIMIT, CURSOR], list)
+        .get("/sources", "Lists the sources and templates of the file; all of them, unless a limit is given", &[SEARCH, TEMPLATE, LIMIT, CURSOR], list)
         .get("/sources/{name}", "Shows a source with its pairing window and paired secrets, never a secret itself", &[], show)
         .post(Role::Operate, "/sources/{name}/pair", "Lets a source accept one secret from its provider's handshake", pair)
         .post(Role::Operate, "/sources/{name}/forget", "Wipes a paired secret", forget)
 }
 
 const SEARCH: Parameter = Parameter::text("search", "A part of the name");
+const TEMPLATE: Parameter = Parameter::word("template", &["true", "false"], "Only templates, or only other sources");
 
 /// How long a pairing window stays open if the request specifies no duration.
 const WINDOW: Duration = Duration::from_secs(600);
@@ -44,8 +45,9 @@ const NO_SOURCE: ApiError = ApiError::NotFound("there is no such source");
 async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<Source>> {
     let limit = parameters.get("limit").map(|_| parameters.limit()).transpose()?;
     let [after, part] = ["cursor", "search"].map(|name| parameters.get(name).unwrap_or_default());
+    let template = parameters.word("template")?.map(|word| word == "true");
     let mut reading = operator.read().await?;
-    let rows = sql::in_file(&mut reading, after, &part.to_lowercase(), limit.map(|limit| limit + 1)).await?;
+    let rows = sql::in_file(&mut reading, after, &part.to_lowercase(), template, limit.map(|limit| limit + 1)).await?;
     let names: Vec<&str> = rows.iter().map(|row| row.name.as_str()).collect();
     let uses = secret_uses::of(&mut reading, &names).await?;
     let uses: HashMap<_, _> = uses.chunk_by(|a, b| a.source == b.source).map(|of| (&of[0].source, of)).collect();

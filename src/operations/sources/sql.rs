@@ -10,12 +10,13 @@ pub(super) async fn in_file(
     conn: &mut PgConnection,
     after: &str,
     part: &str,
+    is_template: Option<bool>,
     limit: Option<i64>,
 ) -> sqlx::Result<Vec<DeclaredSource>> {
     // With `offset 0`, Postgres does not walk the names of all endpoints for the sake of their order.
     let rows = "select * from (select * from hookgate.sources where template is null offset 0) f
-                 where name > $1 and strpos(name, $2) > 0 order by name limit $3";
-    sql!(described(rows), after, part, limit).all(conn).await
+                 where name > $1 and strpos(name, $2) > 0 and is_template = coalesce($4, is_template) order by name limit $3";
+    sql!(described(rows), after, part, limit, is_template).all(conn).await
 }
 
 /// The source, template or endpoint of this name.

@@ -1,0 +1,92 @@
+// Replays many deliveries: first a plan, then a confirmation.
+import { confirm, notify } from './act.js';
+import { post } from './api.js';
+import { h } from './dom.js';
+import { count, duration, many, when } from './format.js';
+import { badge, table } from './parts.js';
+import { refresh } from './refresh.js';
+
+/**
+ * @typedef {{filter: Record<string, unknown>, force?: boolean, reason?: string}} Request
+ * @typedef {{deliveries: number, done: number, unguarded: number, oldest: string, newest: string, seconds: number,
+ *   handlers: {handler: string, state: string, deliveries: number, replayed: boolean}[]}} Plan
+ */
+
+/**
+ * Shows the plan of a replay, and calls `started` if the user starts it. If deliveries were chosen by id and all are
+ * finished, only a forced replay would do anything, so that is offered.
+ *
+ * @param {Request} request
+ * @param {() => void} started
+ */
+export async function planReplay(request, started) {
+  try {
+    /** @type {Plan} */
+    const plan = await post('replays', { ...request, plan: true });
+    const isOver = request.filter.ids && !request.force && plan.deliveries === 0 && plan.done > 0;
+    if (isOver) await planReplay({ ...request, force: true }, started);
+    else offer(request, plan, started);
+  } catch (error) {
+    const { message, action } = /** @type {import('./api.js').Problem} */ (error);
+    notify(`${message} ${action ?? ''}`, true);
+  }
+}
+
+/**
+ * Shows the result of the dry run. To start the replay, the user must type the number of deliveries.
+ *
+ * @type {(request: Request, plan: Plan, started: () => void) => void}
+ */
+function offer(request, plan, started) {
+  const unguarded =
+    plan.unguarded > 0 &&
+    `The guards of ${many(plan.unguarded, 'restored delivery', 'restored deliveries')} have expired, so handlers may repeat their effects.${
+      request.force ? '' : ' These run only with “Also run finished handlers again”.'
+    }`;
+  if (plan.deliveries === 0) {
+    notify(unguarded || 'No delivery has anything to run again.');
+    return;
+  }
+  const rows = plan.handlers.map(({ handler, state, deliveries, replayed }) => [
+    handler,
+    badge(state),
+    count(deliveries),
+    replayed ? 'runs' : 'stays',
+  ]);
+  const content = [
+    h(
+      'p',
+      null,
+      'Runs ',
+      h('b', null, many(plan.deliveries, 'delivery', 'deliveries')),
+      ` again, received from ${when(plan.oldest)} to ${when(plan.newest)}. It takes about ${duration(plan.seconds)}.`,
+    ),
+    request.force && h('p', null, 'Handlers that have finished run again too.'),
+    unguarded && h('p', null, unguarded),
+    table('Plan', ['Handler', 'Now', '>Deliveries', 'In the replay'], rows),
+    h(
+      'label',
+      null,
+      `To confirm, type ${plan.deliveries}`,
+      h('input', {
+        name: 'count',
+        inputmode: 'numeric',
+        autocomplete: 'off',
+        autofocus: true,
+        required: true,
+        pattern: String(plan.deliveries),
+      }),
+    ),
+  ];
+  confirm({
+    title: 'Replay these deliveries',
+    content,
+    words: 'Start the replay',
+    run: async () => {
+      const { id } = await post('replays', { ...request, count: plan.deliveries });
+      notify(`Replay ${id} has started`);
+      started();
+      await refresh();
+    },
+  });
+}

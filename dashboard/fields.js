@@ -1,0 +1,84 @@
+// The fields of dialogs, and those with which pages filter their lists.
+import { get, session } from './api.js';
+import { h } from './dom.js';
+import { amend, current } from './route.js';
+
+/** @typedef {{names: string[], isComplete: boolean}} Sources */
+
+/** The most sources that a menu offers. With more, the user types a name. */
+const OFFERED = 100;
+const TYPING_MS = 300;
+
+/** @type {ReturnType<typeof setTimeout> | undefined} */
+let timer;
+
+/**
+ * A form that puts each changed field into the URL.
+ *
+ * @param {unknown[]} fields
+ */
+export function filterBar(...fields) {
+  /** @param {{target: HTMLInputElement}} event */
+  const onchange = ({ target }) => target.type !== 'search' && amend({ [target.name]: target.value.trim(), cursor: undefined });
+  const onsubmit = (/** @type {Event} */ event) => event.preventDefault();
+  return h('form', { class: 'row filters', role: 'search', onsubmit, onchange }, fields);
+}
+
+/** @type {(label: string, field: Element, help?: string) => Element} */
+export function labelled(label, field, help) {
+  return h('div', { class: 'field' }, h('label', null, label, field), help && h('p', { class: 'note' }, help));
+}
+
+/** @param {string | undefined} value */
+export function tenantField(value) {
+  return !session.tenant && h('input', { name: 'tenant', 'aria-label': 'Tenant', placeholder: 'Any tenant', value: value ?? '' });
+}
+
+/**
+ * The field that `/` leads to. It puts its text into the URL, and returns to the list's first page.
+ *
+ * @param {string | undefined} value
+ * @param {string} placeholder
+ */
+export function searchField(value, placeholder) {
+  /** @param {{target: HTMLInputElement}} event */
+  const oninput = ({ target }) => {
+    const { page, id } = current();
+    const isStillHere = () => current().page === page && current().id === id;
+    clearTimeout(timer);
+    timer = setTimeout(() => isStillHere() && amend({ search: target.value.trim(), cursor: undefined }), TYPING_MS);
+  };
+  const named = { id: 'search', type: 'search', name: 'search', 'aria-label': 'Search' };
+  return h('input', { ...named, value: value ?? '', placeholder, autocomplete: 'off', oninput });
+}
+
+/**
+ * A menu. A value from the URL that is not among the options is added, so that no filter applies unseen.
+ *
+ * @param {string} name
+ * @param {string} label
+ * @param {string | undefined} chosen
+ * @param {string[][]} options Pairs of a value and its words.
+ */
+export function selectField(name, label, chosen, options) {
+  const all = !chosen || options.some(([value]) => value === chosen) ? options : [...options, [chosen, chosen]];
+  const option = (/** @type {string[]} */ [value, words]) => h('option', { value, selected: value === (chosen ?? '') }, words);
+  // Patching takes the value from the new menu after its options have moved, so a changed menu replaces the old one.
+  return h('select', { name, 'aria-label': label, 'data-key': `${name} ${all.length}` }, all.map(option));
+}
+
+/**
+ * @param {AbortSignal} signal
+ * @returns {Promise<Sources>}
+ */
+export async function loadSources(signal) {
+  if (session.tenant) return { names: [], isComplete: false };
+  const { items, next } = await get('sources', { limit: OFFERED }, signal);
+  return { names: items.map((/** @type {{name: string}} */ { name }) => name), isComplete: !next };
+}
+
+/** @type {(sources: Sources, chosen: string | undefined, any: string) => Element} */
+export function sourceField({ names, isComplete }, chosen, any) {
+  if (!isComplete) return h('input', { name: 'source', 'aria-label': 'Source', placeholder: any, value: chosen ?? '' });
+  return selectField('source', 'Source', chosen, [['', any], ...names.map((name) => [name, name])]);
+}

@@ -1,0 +1,66 @@
+// The charts and figures of traffic that the overview and a handler's page share.
+import { chart } from './chart.js';
+import { h } from './dom.js';
+import { when } from './format.js';
+import { choice } from './parts.js';
+import { to } from './route.js';
+import { RANGES, USUAL } from './traffic.js';
+
+/**
+ * `timed` counts the jobs whose delays add up to `delays`.
+ *
+ * @typedef {{at: number, good: number, bad: number, timed: number, delays: number, longest: number}} Step
+ * @typedef {{times: number[], step: number, since: number, isCut: boolean, isPartial: boolean}} Traffic
+ * @typedef {{page: string, id: string, query: Record<string, string>}} Route
+ */
+
+/** @param {Route} route */
+export function ranges({ page, id, query }) {
+  const chosen = Object.hasOwn(RANGES, query.range) ? query.range : USUAL;
+  return choice(
+    'Time range',
+    Object.entries(RANGES).map(([range, { words }]) => ({ words, href: to(page, id, { range }), isCurrent: range === chosen })),
+  );
+}
+
+/**
+ * @param {Step[]} steps
+ * @returns {import('./chart.js').Series[]}
+ */
+export function outcomes(steps) {
+  return [
+    { name: 'done', kind: 'flow', values: steps.map(({ good }) => good) },
+    { name: 'failed', kind: 'fault', values: steps.map(({ bad }) => bad) },
+  ];
+}
+
+/** @type {(traffic: Traffic, steps: Step[]) => Element} */
+export function receivedChart({ times, step }, steps) {
+  const series = [{ name: 'received', kind: 'flow', values: steps.map(({ good }) => good) }];
+  return chart({ title: 'Deliveries', times, step, series });
+}
+
+/** @type {(traffic: Traffic, steps: Step[]) => Element} */
+export function attemptsChart({ times, step }, steps) {
+  return chart({ title: 'Attempts', times, step, series: outcomes(steps) });
+}
+
+/** @type {(traffic: Traffic, steps: Step[]) => Element} */
+export function delayChart({ times, step }, steps) {
+  const series = [
+    { name: 'mean', kind: 'flow', values: steps.map(({ timed, delays }) => (timed > 0 ? delays / timed : null)) },
+    { name: 'longest', kind: 'peak', values: steps.map(({ timed, longest }) => (timed > 0 ? longest : null)) },
+  ];
+  return chart({ title: 'Delay from receipt until done', times, step, series, isDuration: true });
+}
+
+/** @type {(traffic: Traffic, ...drawn: Element[]) => Element} */
+export function charts({ isCut, isPartial, since }, ...drawn) {
+  const note = isPartial ? 'Counting earlier deliveries…' : `Only the deliveries since ${when(since * 1000)} are counted.`;
+  return h('section', { 'aria-label': 'Charts' }, h('div', { class: 'charts' }, drawn), isCut && h('p', { class: 'note' }, note));
+}
+
+/** @type {(name: string, value: unknown, note?: unknown) => Element} */
+export function figure(name, value, note) {
+  return h('div', null, h('dt', null, name), h('dd', null, value), h('dd', { class: 'note' }, note || '\u00a0'));
+}

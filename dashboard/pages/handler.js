@@ -1,0 +1,91 @@
+// Shows a handler's problems, its rate, failures and delay over time, and what it takes.
+import { Problem, get } from '../api.js';
+import { dead, waiting } from '../backlog.js';
+import { destination, takes } from '../destination.js';
+import { h } from '../dom.js';
+import { count, duration, many, moment } from '../format.js';
+import { attemptsChart, charts, delayChart, figure, ranges } from '../history.js';
+import { badge, fact, facts, page } from '../parts.js';
+import { pauseButton } from '../pause.js';
+import { recent } from '../recent.js';
+import { to } from '../route.js';
+import { collect, together, total } from '../traffic.js';
+import { loadTroubles, troubles } from '../trouble.js';
+
+/** @typedef {import('../history.js').Route} Route */
+
+const FAILURES = 5;
+
+/**
+ * @param {Route} route
+ * @param {AbortSignal} signal
+ */
+export async function load({ id: name, query }, signal) {
+  /** @type {(path: string, parameters?: Record<string, unknown>) => Promise<any[]>} */
+  const items = async (path, parameters) => (await get(path, parameters, signal)).items;
+  const handler = (await items('handlers')).find((one) => one.name === name);
+  if (!handler) throw new Problem(404, { detail: 'No such handler', action: 'The page Handlers lists all of them.' });
+  const [traffic, backlog, attention, retried, died] = await Promise.all([
+    collect(query.range, signal),
+    items('backlog'),
+    loadTroubles(signal, name),
+    items('deliveries', { handler: name, retrying: true, limit: FAILURES }),
+    items('deliveries', { handler: name, state: 'dead', limit: FAILURES }),
+  ]);
+  const failures = [...new Map([...retried, ...died].map((one) => [one.id, one])).values()];
+  failures.sort((a, b) => (a.id < b.id ? 1 : -1));
+  return { handler, traffic, attention, failures, queue: backlog.find((row) => row.handler === name) };
+}
+
+/** @typedef {Awaited<ReturnType<typeof load>>} Data */
+
+/** @param {Data} data */
+export function isPartial({ traffic }) {
+  return traffic.isPartial;
+}
+
+/**
+ * @param {Data} data
+ * @param {Route} route
+ */
+export function view({ handler, traffic, attention, failures, queue }, route) {
+  const { name, paused_at: pausedAt, retired_at: retiredAt, live_workers: workers } = handler;
+  const steps = traffic.handlers.get(name) ?? together(traffic, []);
+  return page(
+    [name, ' ', retiredAt ? badge('retired') : pausedAt && badge('paused')],
+    h(
+      'div',
+      { class: 'row' },
+      ranges(route),
+      h('a', { class: 'button', href: to('deliveries', '', { handler: name }) }, 'Deliveries'),
+      !retiredAt && pauseButton('handler', name, pausedAt),
+    ),
+    troubles(attention),
+    figures(traffic, steps, queue),
+    charts(traffic, attemptsChart(traffic, steps), delayChart(traffic, steps)),
+    failures.length > 0 && h('section', null, h('h2', null, 'Newest failures'), recent('Newest failures', failures)),
+    h(
+      'section',
+      null,
+      h('h2', null, 'Settings'),
+      facts(fact('Takes', takes(handler)), fact('Goes to', destination(handler)), fact('Workers that run it', count(workers))),
+    ),
+  );
+}
+
+/** @type {(traffic: Data['traffic'], steps: import('../history.js').Step[], queue: Data['queue']) => Element} */
+function figures({ since, isCut }, steps, queue) {
+  const { good, bad, timed, delays, longest } = total(steps);
+  const more = isCut ? '+' : '';
+  const minutes = (Date.now() / 1000 - since) / 60;
+  const [rate, unit] = good >= minutes ? [good / minutes, 'a minute'] : [(60 * good) / minutes, 'an hour'];
+  return h(
+    'dl',
+    { class: 'figures' },
+    figure('Done', count(good) + more, good > 0 && `${count(Number(rate.toPrecision(2)))} ${unit}`),
+    figure('Failed attempts', count(bad) + more, bad > 0 && `of ${many(good + bad, 'attempt')}`),
+    figure('Mean delay', timed > 0 ? duration(delays / timed) : '–', timed > 0 && `longest: ${duration(longest)}`),
+    figure('Pending', count(waiting(queue)), queue?.oldest_received_at && ['oldest: ', moment(queue.oldest_received_at)]),
+    figure('Dead', dead(queue)),
+  );
+}
