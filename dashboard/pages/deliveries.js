@@ -9,7 +9,7 @@ import { LongList } from '../list.js';
 import { badge, page } from '../parts.js';
 import { reasonInWords } from '../reasons.js';
 import { eventCell, stateBadge } from '../recent.js';
-import { amend, current, to } from '../route.js';
+import { current, to } from '../route.js';
 
 export const every = 2000;
 

@@ -6,6 +6,8 @@ export class Application {
   #server;
   /** A predicate that selects the requests that get a 500 response. */
   refuses = () => false;
+  /** The body of that response. */
+  complaint = 'column "vat_id" does not exist';
   /** Every request that was accepted, as `{ path, body }`. */
   accepted = [];
 
@@ -31,7 +33,7 @@ export class Application {
     for await (const chunk of request) chunks.push(chunk);
     const taken = { path: request.url, body: Buffer.concat(chunks).toString() };
     if (this.refuses(taken)) {
-      response.writeHead(500).end('column "vat_id" does not exist');
+      response.writeHead(500).end(this.complaint);
       return;
     }
     this.accepted.push(taken);

@@ -30,15 +30,6 @@ before(async () => {
 });
 after(() => stage.close());
 
-/** Polls `holds` until it returns a truthy value. `holds` runs in Node, not in the browser. */
-async function until(what, holds) {
-  for (const end = Date.now() + 15_000; Date.now() < end; await new Promise((resolve) => setTimeout(resolve, 50))) {
-    const found = await holds();
-    if (found) return found;
-  }
-  return assert.fail(`${what}: not within 15 s`);
-}
-
 const order = (id, more = {}) => JSON.stringify({ type: 'parcel.sent', data: { id }, ...more });
 
 test('a token opens a session that no script can read', async () => {
@@ -188,7 +179,7 @@ test('many deliveries are replayed after a plan and a confirmation', async () =>
   await dialog.getByRole('button', { name: 'Start the replay' }).click();
   await page.getByText(`${count} of ${count}`).waitFor();
   const bodies = () => stage.application.accepted.filter(({ path }) => path === '/shipping').map(({ body }) => body);
-  await until('each runs again', () => names.every((name) => bodies().some((body) => body.includes(name))));
+  await stage.until('each runs again', () => names.every((name) => bodies().some((body) => body.includes(name))));
   await stage.visit(page, 'audit', 'Audit');
   await page.getByText(`replayed ${count} dead partner deliveries`).waitFor();
 });
@@ -283,7 +274,7 @@ test('a person sees what a held job would do, and approves one and rejects the o
   };
   await decide('globex', 'Reject…', 'not our customer');
   await decide('acme', 'Approve…', 'agreed by phone');
-  await until('the approved one is sent', () => sent().length === 1);
+  await stage.until('the approved one is sent', () => sent().length === 1);
   assert.deepEqual(sent(), ['acme']);
 
   await page.getByRole('link', { name: 'Rejected' }).click();
@@ -335,7 +326,7 @@ test('the overview leads to a stopped lane, and resuming it delivers the event',
   stage.application.refuses = () => false;
   await lane.getByRole('button', { name: 'Resume' }).click();
   await lane.waitFor({ state: 'detached' });
-  await until('the event arrives', () =>
+  await stage.until('the event arrives', () =>
     stage.application.accepted.some(({ path, body }) => path === '/billing' && body.includes(invoice)),
   );
 });
@@ -359,7 +350,7 @@ test('a request that was refused for a missing secret is released once the secre
   await page.getByRole('button', { name: 'Release…' }).click();
   await page.getByRole('dialog').getByRole('button', { name: 'Release' }).click();
   await page.getByText('1 request released').waitFor();
-  await until('the event arrives', () => stage.application.accepted.some(({ body }) => body.includes(invoice)));
+  await stage.until('the event arrives', () => stage.application.accepted.some(({ body }) => body.includes(invoice)));
 
   await stage.visit(page, 'refused', 'Refusals');
   await page.getByRole('row', { name: /The signature does not match.*released/ }).waitFor();

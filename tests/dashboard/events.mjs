@@ -37,7 +37,8 @@ export function stripe(
   return { source: 'stripe', body, headers: { ...JSON_TYPE, 'stripe-signature': `t=${created},v1=${signature}` } };
 }
 
-export function github() {
+/** A push. For an endpoint, pass its path below `/in/` as `source`, and its secret. */
+export function github({ source = 'github', secret = secrets.GITHUB } = {}) {
   const body = JSON.stringify({
     ref: 'refs/heads/main',
     after: randomBytes(20).toString('hex'),
@@ -47,9 +48,9 @@ export function github() {
   const headers = {
     'x-github-event': 'push',
     'x-github-delivery': randomUUID(),
-    'x-hub-signature-256': `sha256=${mac(secrets.GITHUB, body)}`,
+    'x-hub-signature-256': `sha256=${mac(secret, body)}`,
   };
-  return { source: 'github', body, headers: { ...JSON_TYPE, ...headers } };
+  return { source, body, headers: { ...JSON_TYPE, ...headers } };
 }
 
 export function shopify() {

@@ -21,6 +21,7 @@ before(async () => {
   await stage.send(partner(JSON.stringify({ type: `payout.${HOSTILE}`, [HOSTILE]: HOSTILE })));
   const plain = await stage.send(stripe('invoice.paid', { invoice: 'in_plain' }));
   await stage.send(stripe('invoice.paid', { secret: 'forged' }));
+  await stage.command('endpoints', { name: 'store.acme', secret: 'a-secret-of-acme', metadata: { note: `metadata ${HOSTILE}` } });
   deliveries = { hostile: hostile.id, plain: plain.id };
   assert.ok(deliveries.hostile && deliveries.plain, 'both are recorded');
 });
@@ -37,7 +38,11 @@ function pages() {
     lanes: 'Lanes',
     sources: 'Sources',
     'sources/stripe': 'stripe',
+    endpoints: 'Endpoints',
+    'endpoints/store.acme': 'store.acme',
+    'tenants/acme': 'acme',
     handlers: 'Handlers',
+    'handlers/billing': 'billing',
     breakers: 'Breakers',
     intake: 'Intake log',
     audit: 'Audit',
@@ -66,6 +71,8 @@ test('script in every field of a webhook stays text', async () => {
     'lanes?state=all',
     'refused',
     'handlers',
+    'handlers/shipping',
+    'endpoints/store.acme',
     'audit',
   ]) {
     await stage.visit(page, hash);
@@ -79,6 +86,7 @@ test('script in every field of a webhook stays text', async () => {
   const all = seen.join('\n');
   for (const field of ['type', 'key', 'id', 'header', 'reason'])
     assert.ok(all.includes(`${field} ${HOSTILE}`), `${field} is shown as it came`);
+  assert.ok(all.includes(JSON.stringify(`metadata ${HOSTILE}`)), 'metadata is shown as it came');
 });
 
 test('the browser itself refuses HTML from text, and scripts from elsewhere', async () => {

@@ -1,4 +1,5 @@
 // Sets up a gateway, a mock application and a browser for the tests.
+import { randomBytes } from 'node:crypto';
 import { chmodSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -9,7 +10,7 @@ import { Gateway } from '../interop/gateway.mjs';
 import { Application } from './application.mjs';
 import { secrets } from './events.mjs';
 
-export const tokens = { reader: 'reader-token-of-these-tests', anna: 'operator-token-of-these-tests' };
+export const tokens = { reader: 'reader-token-of-these-tests', anna: 'operator-token-of-these-tests', olga: 'admin-token-of-these-tests' };
 
 export class Stage {
   #folder = mkdtempSync(join(tmpdir(), 'hookgate-dashboard-'));
@@ -21,7 +22,7 @@ export class Stage {
     chmodSync(stage.#folder, 0o755);
     stage.application = await Application.start();
     const toml = configuration(join(stage.#folder, 'data'), stage.application.url, hasTokens);
-    const env = { ...secrets, READER: tokens.reader, ANNA: tokens.anna };
+    const env = { ...secrets, READER: tokens.reader, ANNA: tokens.anna, OLGA: tokens.olga, SEALING: randomBytes(32).toString('base64') };
     stage.gateway = await Gateway.run({ binary: process.env.HOOKGATE_BINARY, folder: stage.#folder, toml, env });
     // Chromium's sandbox does not work for root, and CI runs as root.
     const args = process.getuid() === 0 ? ['--no-sandbox'] : [];
@@ -52,12 +53,13 @@ export class Stage {
     return this.gateway.post(source, body, headers);
   }
 
-  /** Posts to the API as `anna`. */
+  /** Posts to the API as `anna`, and returns the answer. */
   async command(path, body) {
     const headers = { authorization: `Bearer ${tokens.anna}`, 'content-type': 'application/json' };
     const url = new URL(`api/v1/${path}`, this.gateway.operator);
     const response = await fetch(url, { method: 'POST', headers, body: body && JSON.stringify(body) });
     if (!response.ok) throw new Error(`${path}: ${response.status} ${await response.text()}`);
+    return response.json().catch(() => undefined);
   }
 
   /** Opens the dashboard in a new browser session. If `name` is given, logs in with the token of that name. */
@@ -76,6 +78,15 @@ export class Stage {
       await page.getByRole('heading', { name: 'Overview' }).waitFor();
     }
     return page;
+  }
+
+  /** Polls `holds` until it returns a truthy value. `holds` runs in Node, not in the browser. */
+  async until(what, holds) {
+    for (const end = Date.now() + 15_000; Date.now() < end; await new Promise((resolve) => setTimeout(resolve, 50))) {
+      const found = await holds();
+      if (found) return found;
+    }
+    throw new Error(`${what}: not within 15 s`);
   }
 
   /** Loads a page of the dashboard, and waits until it shows its data. */
@@ -97,13 +108,15 @@ function configuration(data, application, hasTokens) {
   return [
     '[server]\ningest = "127.0.0.1:0"\noperator = "127.0.0.1:0"\npublic_url = "https://hooks.acme.example"\n',
     `[database]\ndata = "${data}"\n`,
-    hasTokens ? token('reader', 'read') + token('anna', 'operate') : '',
+    hasTokens ? token('reader', 'read') + token('anna', 'operate') + token('olga', 'admin') : '',
+    '[secrets]\nsealing_key = { env = "SEALING" }\n',
     source('stripe'),
     source('github'),
     source('shopify'),
     source('partner', 'provider = "hmac"'),
     '[source.partner.hmac]\nheader = "x-partner-signature"\nprefix = "sha256="\ndelivery_id = "header:x-partner-delivery"\n' +
       'event_type = "json:/type"\nordering_key = "json:/data/id"\n',
+    '[source.store]\nprovider = "github"\ntemplate = true\n',
     forward('billing', 'stripe', 'events = ["invoice.*"]\norder = "lane"\non_failure = "halt"\nattempts = 5'),
     forward('shipping', 'partner', 'attempts = 1'),
     forward('archive', '*', ''),
