@@ -116,6 +116,12 @@ impl Event {
         self
     }
 
+    /// Sets the metadata of the endpoint that received the event.
+    pub fn metadata(mut self, metadata: serde_json::Value) -> Self {
+        self.delivery.envelope.metadata = Some(metadata);
+        self
+    }
+
     /// Sets the event's ordering key and its sequence number in that key's lane.
     pub fn in_lane(mut self, ordering_key: &str, sequence: i64) -> Self {
         self.delivery.ordering_key = Some(ordering_key.to_owned());

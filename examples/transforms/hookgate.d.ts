@@ -31,6 +31,8 @@ export interface Event<Body = any> {
   readonly orderingKey: string | null;
   readonly source: string;
   readonly tenant: string | null;
+  /** Present if the source is an endpoint: its metadata at this attempt. */
+  readonly metadata?: Record<string, unknown>;
   /** Present if the webhook never arrived, and hookgate fetched the event from the provider's API. */
   readonly fetched?: true;
   /** Such as `2026-01-15T10:00:00.000Z`. */

@@ -199,6 +199,7 @@ pub(super) fn envelope(delivery: &Delivery) -> Envelope {
         query: delivery.query.clone(),
         caller: delivery.caller.clone(),
         tenant: delivery.summary.tenant.clone(),
+        metadata: None,
         fetched: delivery.summary.fetched,
     }
 }

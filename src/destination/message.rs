@@ -8,6 +8,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use tokio::time::Instant;
 
 use super::Failure;
+use crate::config::declared_name;
 use crate::config::is_ours;
 use crate::handler::{Delivery, Interruption, Printed};
 
@@ -138,7 +139,7 @@ impl Message<'_> {
 }
 
 fn filled(template: &str, delivery: &Delivery) -> Result<String, String> {
-    let place = template.replace("{source}", &delivery.source);
+    let place = template.replace("{source}", declared_name(&delivery.source));
     if !place.contains("{event}") {
         return Ok(place);
     }
@@ -158,6 +159,8 @@ mod tests {
             filled(template, &Delivery { event_type: event.map(str::to_owned), ..sample() })
         };
         assert_eq!(of("hooks.{source}.{event}", Some("invoice.paid")).as_deref(), Ok("hooks.stripe.invoice.paid"));
+        let at_endpoint = Delivery { source: "shop.acme.eu".to_owned(), ..sample() };
+        assert_eq!(filled("hooks.{source}", &at_endpoint).as_deref(), Ok("hooks.shop"));
         assert_eq!(of("{event}", Some("a b.*.>{source}")).as_deref(), Ok("a_b._._{source}"));
         assert_eq!(of("hooks", None).as_deref(), Ok("hooks"));
         assert!(of("{event}", None).is_err());

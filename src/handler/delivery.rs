@@ -89,7 +89,7 @@ impl Delivery {
         self.event.unsigned_abs()
     }
 
-    /// The name of the source that received the request.
+    /// The name of the source that received the request. That of an endpoint is `TEMPLATE.ID`.
     pub fn source(&self) -> &str {
         &self.source
     }
@@ -131,9 +131,15 @@ impl Delivery {
         self.envelope.caller.as_deref()
     }
 
-    /// The `tenant` in the source's configuration.
+    /// The tenant of the endpoint that received the request, or the `tenant` in the source's configuration.
     pub fn tenant(&self) -> Option<&str> {
         self.envelope.tenant.as_deref()
+    }
+
+    /// The metadata of the endpoint that received the request: a JSON object, as it is at this attempt. `None` if the
+    /// source is not an endpoint.
+    pub fn metadata(&self) -> Option<&serde_json::Value> {
+        self.envelope.metadata.as_ref()
     }
 
     /// Whether the event's webhook never arrived, and hookgate fetched the event from its provider's API. The body then

@@ -1,12 +1,13 @@
 //! What handlers learn about a request besides its headers and body: the method, the subpath, the query, the caller,
-//! the tenant, and whether it was fetched. This module alone decides which parts of a URL are credentials, and so are
-//! never passed on.
+//! the tenant, an endpoint's metadata, and whether it was fetched. This module alone decides which parts of a URL are
+//! credentials, and so are never passed on.
 
 use std::fmt::Write;
 
 use hookgate_providers::{Provider, Scheme, find};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::headers::{URL_KEY_REMOVED, is_sensitive};
 use crate::store::deliveries::{Sender, Stored};
@@ -37,6 +38,9 @@ pub(crate) struct Envelope {
     pub(crate) caller: Option<String>,
     /// The source's tenant.
     pub(crate) tenant: Option<String>,
+    /// The metadata that the event's endpoint has at this attempt. Absent if the source is not an endpoint.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) metadata: Option<Value>,
     /// Whether the event's webhook never arrived, and hookgate fetched the event from its provider's API.
     #[serde(default)]
     pub(crate) fetched: bool,
@@ -45,7 +49,15 @@ pub(crate) struct Envelope {
 /// The envelope of a POST to a source's own path.
 impl Default for Envelope {
     fn default() -> Self {
-        Self { method: "POST".to_owned(), path: None, query: None, caller: None, tenant: None, fetched: false }
+        Self {
+            method: "POST".to_owned(),
+            path: None,
+            query: None,
+            caller: None,
+            tenant: None,
+            metadata: None,
+            fetched: false,
+        }
     }
 }
 
@@ -59,10 +71,10 @@ impl Envelope {
         if sender.is_none() && provider.is_none() && stored.provider != "hmac" {
             envelope.query = None;
         }
-        Self { tenant: stored.tenant.clone(), ..envelope }
+        Self { tenant: stored.tenant.clone(), metadata: stored.metadata.clone(), ..envelope }
     }
 
-    /// Builds an envelope without a tenant. `target` is the request target as it is stored.
+    /// Builds an envelope without a tenant and metadata. `target` is the request target as it is stored.
     pub(crate) fn new(method: &str, target: &str, provider: &Provider, sender: Option<&Sender>) -> Self {
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let is_credential = |name: &str| {
@@ -78,6 +90,7 @@ impl Envelope {
             query: only(query, |name| !is_credential(name)),
             caller: sender.and_then(|sender| sender.caller.clone()),
             tenant: None,
+            metadata: None,
             fetched: sender.is_some_and(|sender| sender.fetched),
         }
     }
@@ -126,8 +139,26 @@ impl Envelope {
             ("hookgate-fetched", self.fetched.then_some("true")),
         ];
         // `%` is kept, so escapes that the sender wrote stay as they are.
-        values.into_iter().filter_map(|(name, value)| Some((name, percent_encoded(value?, u8::is_ascii_graphic))))
+        let values = values.into_iter();
+        let values = values.filter_map(|(name, value)| Some((name, percent_encoded(value?, u8::is_ascii_graphic))));
+        let metadata =
+            self.metadata.as_ref().filter(|metadata| metadata.as_object().is_some_and(|all| !all.is_empty()));
+        values.chain(metadata.map(|metadata| ("hookgate-metadata", in_ascii(metadata))))
     }
+}
+
+/// Writes JSON that a header can hold. Other characters occur only in strings, where they can be escaped:
+/// <https://www.rfc-editor.org/rfc/rfc8259#section-7>
+fn in_ascii(value: &Value) -> String {
+    let mut text = String::new();
+    for character in value.to_string().chars() {
+        if character == ' ' || character.is_ascii_graphic() {
+            text.push(character);
+        } else {
+            text.extend(character.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")));
+        }
+    }
+    text
 }
 
 /// Returns what follows `/in/SOURCE` and the URL key. The name is not compared, because a source may be renamed.

@@ -38,6 +38,7 @@ use futures_util::future::LocalBoxFuture;
 use sqlx::PgConnection;
 
 use crate::api::{ApiError, Routes};
+use crate::config::declared_name;
 use crate::store::registry;
 use crate::terminal::{Exit, Failure, Invocation, Run};
 
@@ -111,7 +112,7 @@ async fn must_exist(conn: &mut PgConnection, handler: Option<&str>, source: Opti
     let missing = match (handler, source) {
         (Some(_), _) if !is_handler => "there is no handler of this name; GET /api/v1/handlers lists them",
         (_, Some(_)) if !is_source => "there is no source of this name; GET /api/v1/sources lists them",
-        (Some(_), Some(_)) if registry::places(conn, handler, source).await?.is_empty() => {
+        (Some(_), Some(source)) if registry::places(conn, handler, Some(declared_name(source))).await?.is_empty() => {
             "this handler is not subscribed to this source; GET /api/v1/handlers lists its sources"
         }
         _ => return Ok(()),

@@ -170,6 +170,7 @@ pub fn receive_any(bytes: &[u8]) -> bool {
         batch: row.batch.cloned(),
         method: row.method.to_owned(),
         tenant: None,
+        metadata: None,
         sender: row.sender.cloned().map(sqlx::types::Json),
         origins: Some(row.origins.clone()),
         reused: None,

@@ -24,7 +24,7 @@ pub(crate) const SKIPPED: &str = "(a.outcome = 'skipped'
       and not exists (select from hookgate.attempts sent
                        where (sent.retention, sent.delivery, sent.subscription) = (a.retention, a.delivery, a.subscription)
                          and sent.outcome = 'ok' and (sent.event = a.event or a.event = any(sent.elements)))
-      and not exists (select from hookgate.subscriptions su where su.id = a.subscription and su.ordering = 'latest'))";
+      and not exists (select from hookgate.routes su where su.id = a.subscription and su.ordering = 'latest'))";
 
 /// SQL condition: the attempt `a` of the handler `h` did not succeed, but may have had an effect. A pull worker shows
 /// that it did nothing only by reporting a permanent failure, since any other may be a crash of what it started.

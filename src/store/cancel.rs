@@ -3,16 +3,18 @@
 //! Works in batches: [`pick`] some jobs, [`lock`] their lanes, then [`cancel`] the jobs that have not changed since
 //! they were picked.
 
-use sqlx::{FromRow, PgConnection};
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::JobKey;
 use super::jobs::Job;
+use super::sources::is_among;
 use super::statement::sql;
 
 /// Selects unfinished jobs. `None` matches any value.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct JobSelection {
+    /// A template's subscription selects those of its endpoints too.
     pub(crate) subscriptions: Option<Vec<i32>>,
     pub(crate) delivery: Option<Uuid>,
     pub(crate) event: Option<i32>,
@@ -47,30 +49,36 @@ pub(crate) async fn pick(
     limit: i64,
 ) -> sqlx::Result<Vec<Picked>> {
     let (first, last) = wanted.deliveries();
-    let query = "\
-         select delivery, event, subscription, run, lane from hookgate.jobs
+    let is_selected = is_among("j.subscription", "$8");
+    let query = format!(
+        "select delivery, event, subscription, run, lane from hookgate.jobs j
           where delivery >= $1 and delivery <= $2 and (delivery, event, subscription, run) > ($3, $4, $5, $6)
             and ($7::int is null or event = $7 or $7 = any(elements))
-            and ($8::int[] is null or subscription = any($8))
+            and ($8::int[] is null or {is_selected})
             and ($9::int is null or run = $9)
             and ($10 or state <> 'running')
           order by delivery, event, subscription, run
-          limit $11";
+          limit $11"
+    );
     let JobSelection { subscriptions, event, run, running, .. } = wanted;
-    sql!(query, first, last, after, event, subscriptions, run, running, limit).all(conn).await
+    sql!(AssertSqlSafe(query), first, last, after, event, subscriptions, run, running, limit).all(conn).await
 }
 
 /// Returns how many of the selected jobs would be cancelled, and how many are running.
 pub(crate) async fn count(conn: &mut PgConnection, wanted: &JobSelection) -> sqlx::Result<(i64, i64)> {
     let (first, last) = wanted.deliveries();
-    let query = "\
-         select count(*) filter (where $6 or state <> 'running'), count(*) filter (where state = 'running')
-           from hookgate.jobs
+    let is_selected = is_among("j.subscription", "$4");
+    let query = format!(
+        "select count(*) filter (where $6 or state <> 'running'), count(*) filter (where state = 'running')
+           from hookgate.jobs j
           where delivery >= $1 and delivery <= $2
             and ($3::int is null or event = $3 or $3 = any(elements))
-            and ($4::int[] is null or subscription = any($4))
-            and ($5::int is null or run = $5)";
-    sql!(query, first, last, wanted.event, &wanted.subscriptions, wanted.run, wanted.running).one(conn).await
+            and ($4::int[] is null or {is_selected})
+            and ($5::int is null or run = $5)"
+    );
+    sql!(AssertSqlSafe(query), first, last, wanted.event, &wanted.subscriptions, wanted.run, wanted.running)
+        .one(conn)
+        .await
 }
 
 /// Locks lanes in sorted order. Call it before touching any of their jobs.

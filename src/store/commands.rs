@@ -80,7 +80,7 @@ pub(crate) async fn works(
              select j.subscription, bool_and(j.state = 'held') as asks,
                     bool_and(u.paused or j.state = 'held' or coalesce(l.state in ('halted', 'paused'), false)) as held
                from hookgate.jobs j
-               join hookgate.subscriptions u on u.id = j.subscription
+               join hookgate.routes u on u.id = j.subscription
                left join hookgate.lanes l on l.lane = j.lane
               where j.delivery = $1
               group by j.subscription

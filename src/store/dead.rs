@@ -80,7 +80,7 @@ pub(crate) async fn redrive(
                 -- ordering, which chooses jobs by version instead of `seq`.
                 coalesce(l.done_seq > t.seq and s.ordering <> 'latest', false)
            from ticket t
-           join hookgate.subscriptions s on s.id = t.subscription
+           join hookgate.routes s on s.id = t.subscription
            -- Look up each lane by key in the table. A join with the CTE `lane` might compare every job with every lane.
            -- The caller has locked the lanes, so `done_seq` is current.
            left join lateral (select done_seq from hookgate.lanes l where l.lane = t.lane offset 0) l on true

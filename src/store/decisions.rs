@@ -88,7 +88,7 @@ pub(crate) async fn finish_cancelled(conn: &mut PgConnection, hold: &Hold) -> sq
                     and (l.mark_seq is null
                          or case when j.version is not null and l.version is not null
                                  then (j.version, j.seq) > (l.version, l.mark_seq) else j.seq > l.mark_seq end) as raises
-               from job j, hookgate.lanes l, hookgate.subscriptions u
+               from job j, hookgate.lanes l, hookgate.routes u
               where l.lane = $5 and u.id = $3
          )
          update hookgate.lanes l

@@ -40,6 +40,8 @@ pub(crate) struct Stored {
     pub(crate) batch: Option<BatchEvents>,
     pub(crate) method: String,
     pub(crate) tenant: Option<String>,
+    /// The present metadata of the source, if that is an endpoint.
+    pub(crate) metadata: Option<serde_json::Value>,
     pub(crate) sender: Option<Json<Sender>>,
     /// The events' origins, and the earlier uses of their ids. See `receipts/origins.rs`.
     pub(crate) origins: Option<Vec<u8>>,
@@ -68,7 +70,7 @@ impl fmt::Debug for Stored {
     }
 }
 
-/// A row with the columns of the SQL function `hookgate.small_requests`. They are null if that function did not return
+/// A row with the columns of the SQL function `hookgate.small_deliveries`. They are null if that function did not return
 /// the payload. The row is decoded only when its job runs, so that the tasks that claim jobs and store results don't
 /// spend time on it.
 pub(crate) struct PayloadRow(pub(super) PgRow);
@@ -120,7 +122,9 @@ fn select_sql(table: Option<&str>) -> String {
     format!(
         "select d.id, s.name as source, s.provider, d.received_at, d.target, d.headers, d.body, d.content_type, d.provider_id,
                 d.event_type, d.ordering_key, d.version as event_version, d.batch, d.data_key, d.method, s.tenant, d.sender,
-                d.origins, d.reused
+                d.origins, d.reused,
+                case when s.template is not null
+                     then coalesce((select e.metadata from hookgate.endpoints e where e.source = s.id), '{{}}') end as metadata
            from hookgate.{} d join hookgate.sources s on s.id = d.source
           where d.id = any($1)",
         table.unwrap_or("deliveries")
@@ -154,7 +158,7 @@ pub(crate) async fn small_payloads(
     jobs: &[&Job],
     largest: i32,
 ) -> sqlx::Result<HashMap<Uuid, PayloadRow>> {
-    let rows = sql!("select * from hookgate.small_requests($1, $2, $3)")
+    let rows = sql!("select * from hookgate.small_deliveries($1, $2, $3)")
         .bind_column(jobs, |job| job.delivery)
         .bind_column(jobs, |job| job.retention.as_str())
         .bind(largest)

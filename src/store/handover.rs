@@ -6,6 +6,7 @@ use uuid::Uuid;
 
 use super::JobKey;
 use super::attempts::may_have_acted;
+use super::sources::is_among;
 use super::statement::sql;
 
 /// A queued or dead job that may be moved to another handler.
@@ -55,11 +56,12 @@ pub(crate) async fn pick(
     // Run two queries and merge the results here. A union would need a sort in Postgres, but `plan_by_index` disables
     // sorts.
     let mut movable: Vec<Movable> = Vec::new();
+    let is_selected = is_among("j.subscription", "$5");
     let tables = [("jobs", false, "state <> 'running'"), ("dead", true, "redriven_to is null and not erased")];
     for (table, is_dead, may_move) in tables {
         let query = format!(
             "select delivery, event, subscription, run, lane, elements, {is_dead} as is_dead, {STAYS} from hookgate.{table} j
-              where (delivery, event, subscription, run) > ($1, $2, $3, $4) and subscription = any($5)
+              where (delivery, event, subscription, run) > ($1, $2, $3, $4) and {is_selected}
                 and {may_move}
               order by delivery, event, subscription, run limit $6"
         );
@@ -71,13 +73,30 @@ pub(crate) async fn pick(
     Ok(movable)
 }
 
-/// Returns the number of jobs that can be moved to another handler, and the number that can't because they are running.
-pub(crate) async fn count(conn: &mut PgConnection, subscriptions: &[i32]) -> sqlx::Result<(i64, i64)> {
+/// The jobs of a subscription of the file, with those of its endpoints.
+#[derive(Debug, Clone, Copy, FromRow)]
+pub(crate) struct Counted {
+    pub(crate) subscription: i32,
+    /// How many can be moved to another handler.
+    pub(crate) movable: i64,
+    /// How many can't, because they are running.
+    pub(crate) running: i64,
+}
+
+/// Counts the jobs of those of these subscriptions that have any.
+pub(crate) async fn count(conn: &mut PgConnection, subscriptions: &[i32]) -> sqlx::Result<Vec<Counted>> {
     let query = "\
-         select (select count(*) from hookgate.jobs where subscription = any($1) and state <> 'running')
-                + (select count(*) from hookgate.dead where subscription = any($1) and redriven_to is null and not erased),
-                (select count(*) from hookgate.jobs where subscription = any($1) and state = 'running')";
-    sql!(query, subscriptions).one(conn).await
+         select u.id as subscription, sum(movable)::bigint as movable, sum(running)::bigint as running
+           from (select subscription, count(*) filter (where state <> 'running') as movable,
+                        count(*) filter (where state = 'running') as running
+                   from hookgate.jobs group by subscription
+                  union all
+                 select subscription, count(*), 0 from hookgate.dead
+                  where redriven_to is null and not erased group by subscription) c
+          cross join lateral (select coalesce(parent, id) as id from hookgate.subscriptions
+                               where id = c.subscription offset 0) u
+          where u.id = any($1) group by u.id";
+    sql!(query, subscriptions).all(conn).await
 }
 
 /// Locks queued jobs by primary key, so that no worker starts them during the handover. The caller must have locked the

@@ -80,7 +80,7 @@ with step as materialized (
                       = (s.next_delivery, s.next_event, s.subscription, s.next_run)
                   and b.state <> 'running'
                   -- An operator may have paused the lane or its handler since the claim was made.
-                  and not l.pausing and not (select paused from hookgate.subscriptions where id = s.subscription)
+                  and not l.pausing and not (select paused from hookgate.routes where id = s.subscription)
                   -- Don't start the job if an earlier job was redriven, replayed or woken from a snooze after the lane
                   -- was claimed. This check reads only the lane's first job. NOT EXISTS would be planned as a scan of
                   -- the whole lane.
@@ -204,7 +204,7 @@ gone as (
     select p.*
       from (select array_agg(delivery) as ids, array_agg(distinct retention) as retentions, min(next_largest) as largest
               from begun) b,
-           hookgate.small_requests(b.ids, b.retentions, b.largest) p
+           hookgate.small_deliveries(b.ids, b.retentions, b.largest) p
 )
 select *
   from (select * from begun

@@ -111,7 +111,7 @@ pub(crate) async fn take(
          -- This full join gives the same rows as a left join, because every payload has a job. A left join might run as
          -- a nested loop, which compares each job with each payload. A full join never does.
          select * from taken t
-           full join hookgate.small_requests(array(select delivery from taken),
+           full join hookgate.small_deliveries(array(select delivery from taken),
                                              (select array_agg(distinct retention) from taken), $7) p on p.id = t.delivery";
     let mut rows =
         sql!(query).bind_jobs(jobs).bind(token.worker).bind(token.n).bind(largest_payload).rows(conn).await?;

@@ -27,7 +27,7 @@ impl LockedLane {
 pub(crate) async fn lock(conn: &mut PgConnection, lane: &LaneKey) -> sqlx::Result<Option<LockedLane>> {
     let query = "\
          select l.state, l.pausing, s.ordering = 'latest' as latest
-           from hookgate.lanes l join hookgate.subscriptions s on s.id = l.subscription
+           from hookgate.lanes l join hookgate.routes s on s.id = l.subscription
           where l.lane = $1 for no key update of l";
     sql!(query, lane.as_slice()).optional(conn).await
 }

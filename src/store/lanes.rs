@@ -50,7 +50,7 @@ pub(super) const SEQUENCE: &str = "
     coalesce((select case when l.in_order_to is not null then 'before_newest'
                           when s.ordering = 'latest' then 'newest'
                           when s.routing ? 'reorder_ms' then 'sorted' end
-                from hookgate.subscriptions s where s.id = l.subscription), 'received') as sequence";
+                from hookgate.routes s where s.id = l.subscription), 'received') as sequence";
 
 /// Claims lanes that [`super::pick::pick`] locked in this transaction.
 pub(crate) async fn take(conn: &mut PgConnection, lanes: &[LaneKey], token: Token) -> sqlx::Result<Vec<ClaimedLane>> {
@@ -84,7 +84,7 @@ pub(crate) async fn lock_orphans(conn: &mut PgConnection, worker: Uuid, limit: i
     let query = "\
          select l.lane, l.claim,
                 (select coalesce((s.routing ->> 'halts')::boolean, false)
-                   from hookgate.subscriptions s where s.id = l.subscription) as halts
+                   from hookgate.routes s where s.id = l.subscription) as halts
            from hookgate.lanes l
           where l.worker = $1 order by l.lane limit $2 for no key update of l skip locked";
     sql!(query, worker, limit).all(conn).await

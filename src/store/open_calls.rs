@@ -62,7 +62,7 @@ pub(crate) async fn take(
                join hookgate.dead d
                  on (d.delivery, d.event, d.subscription, d.run) = (c.delivery, c.event, c.subscription, c.run)
                join hookgate.durable_steps s on s.key = c.step and s.ended_at is null
-               join hookgate.subscriptions u on u.id = c.subscription
+               join hookgate.routes u on u.id = c.subscription
                join hookgate.handlers h on h.id = u.handler
               where c.check_at <= now() and (c.told_at is null or c.told_at < d.died_at) and d.redriven_to is null
                 and (h.name = any($1) and not u.paused or greatest(c.check_at, d.died_at) < now() - $3 * interval '1 second')

@@ -40,7 +40,8 @@ const FROM_KEYED_SUBSCRIPTIONS: &str = "from hookgate.subscriptions u join hookg
                          union all
                         select f.key from jsonb_each_text(u.routing -> 'former_keys') f
                          where d.received_at <= f.value::timestamptz) w
-    where u.source = d.source and u.routing ?| array['ordering_key', 'former_keys']
+    where u.source = coalesce((select e.template from hookgate.sources e where e.id = d.source), d.source)
+      and u.routing ?| array['ordering_key', 'former_keys']
       and (n.retired_at is null or d.received_at <= n.retired_at)";
 
 /// SQL condition: the request `d` may have a handler's key that is not stored yet.
@@ -95,8 +96,9 @@ pub(crate) async fn unread_among(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx:
 
 /// Whether any handler, retired or not, has or had an ordering key of its own.
 pub(crate) async fn are_defined(conn: &mut PgConnection) -> sqlx::Result<bool> {
-    let query =
-        "select exists (select from hookgate.subscriptions where routing ?| array['ordering_key', 'former_keys'])";
+    let query = "\
+         select exists (select from hookgate.subscriptions
+                         where parent is null and routing ?| array['ordering_key', 'former_keys'])";
     sql!(query).value(conn).await
 }
 

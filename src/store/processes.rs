@@ -97,7 +97,7 @@ pub(crate) async fn without_common_order(conn: &mut PgConnection) -> sqlx::Resul
     let query = format!(
         "select count(*) from hookgate.processes where {RUNNING} and 'ingest' = any(roles)
          having count(*) > 1 and (bool_or(intake_log = 'local') or count(distinct intake_log) > 1)
-            and exists (select from hookgate.subscriptions where ordering <> 'none' and active)"
+            and exists (select from hookgate.subscriptions where parent is null and ordering <> 'none' and active)"
     );
     sql!(AssertSqlSafe(query)).optional_value(conn).await
 }
@@ -108,7 +108,7 @@ pub(crate) async fn unreceived(conn: &mut PgConnection, by_accident: bool) -> sq
     let query = format!(
         "with receiving as (select release, sources from hookgate.processes where {RUNNING} and 'ingest' = any(roles))
          select s.name from hookgate.sources s
-          where s.name not in ('@outbox', 'hookgate') and exists (select from receiving)
+          where s.template is null and s.name not in ('@outbox', 'hookgate') and exists (select from receiving)
             and (not $1 or s.release >= (select max(release) from receiving)
                            and exists (select from hookgate.setting_digests d
                                         where d.kind = 'source' and d.name = s.name))

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use sqlx::types::Json;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
-use super::sources::is_among;
+use super::sources::{is_among, subscribe_endpoints};
 use super::statement::sql;
 
 /// The settings of a source that a gateway writes to the table `sources`.
@@ -355,6 +355,45 @@ pub(crate) async fn subscriptions(conn: &mut PgConnection, retired: bool) -> sql
           where u.parent is null and ($1 or h.retired_at is null)
           order by u.id";
     sql!(query, retired).all(conn).await
+}
+
+/// Returns the subscriptions of these sources, without those of retired handlers. An endpoint's have their own ids and
+/// the template's settings. Those that it lacks are created if `is_needed`, and otherwise left out.
+pub(crate) async fn subscriptions_on(
+    conn: &mut PgConnection,
+    sources: &[i32],
+    is_needed: &(dyn Fn(&SubscriptionRow) -> bool + Sync),
+) -> sqlx::Result<Vec<SubscriptionRow>> {
+    #[derive(FromRow)]
+    struct Inherited {
+        /// With the id of the template's subscription.
+        #[sqlx(flatten)]
+        row: SubscriptionRow,
+        own: Option<i32>,
+    }
+    const QUERY: &str = "\
+         select u.id, s.id as source, h.name as handler, u.patterns, u.ordering, u.routing, u.active,
+                (select weight from hookgate.sources where id = u.source),
+                h.kind = 'forward' and not (u.routing ? 'per_event') as whole,
+                (select id from hookgate.subscriptions where source = s.id and handler = u.handler) as own
+           from hookgate.sources s
+          cross join lateral (select * from hookgate.subscriptions where source = coalesce(s.template, s.id) offset 0) u
+          cross join lateral (select name, kind, retired_at from hookgate.handlers where id = u.handler offset 0) h
+          where s.id = any($1) and h.retired_at is null
+          order by s.id, u.id";
+    let mut found: Vec<Inherited> = sql!(QUERY, sources).all(&mut *conn).await?;
+    let (mut endpoints, mut parents) = (Vec::new(), Vec::new());
+    for Inherited { row, own } in &found {
+        if own.is_none() && is_needed(row) {
+            endpoints.push(row.source);
+            parents.push(row.id);
+        }
+    }
+    if !endpoints.is_empty() {
+        subscribe_endpoints(&mut *conn, &endpoints, &parents).await?;
+        found = sql!(QUERY, sources).all(conn).await?;
+    }
+    Ok(found.into_iter().filter_map(|Inherited { row, own }| Some(SubscriptionRow { id: own?, ..row })).collect())
 }
 
 /// Blocks registry changes until this transaction ends, with the same lock that recording takes. A concurrent command

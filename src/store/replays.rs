@@ -71,7 +71,7 @@ pub(crate) async fn existing_jobs(conn: &mut PgConnection, deliveries: &[Uuid]) 
 /// handler no longer subscribes or has no live worker. That handler may now run under another name, with another key.
 pub(crate) const ORPHANED_CALL: &str = "exists (
     select from hookgate.holds o
-      join hookgate.subscriptions ou on ou.id = o.subscription
+      join hookgate.routes ou on ou.id = o.subscription
       join hookgate.handlers oh on oh.id = ou.handler
      where o.delivery = d.id and o.why is not null
        and not exists (select from hookgate.holds n

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
-use sqlx::{FromRow, PgConnection};
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
 use super::statement::sql;
 
@@ -34,22 +34,42 @@ pub(crate) struct Unserved {
     pub(crate) jobs: i64,
 }
 
+/// A subquery for the routes `u` that have a row of `table`, `jobs` or `lanes`, for which `condition` holds. That must
+/// imply the condition of the table's index by subscription. Each step descends that index once
+/// (<https://wiki.postgresql.org/wiki/Loose_indexscan>), so subscriptions without work cost nothing.
+fn routes_with(table: &str, condition: &str) -> String {
+    format!(
+        "(with recursive busy(id) as (
+              select 0
+               union all
+              select (select subscription from hookgate.{table} where subscription > b.id and {condition}
+                       order by subscription limit 1)
+                from busy b where b.id is not null)
+          select u.* from busy b
+           cross join lateral (select handler, paused from hookgate.routes where id = b.id offset 0) u)"
+    )
+}
+
 /// Returns the handlers that have jobs but no worker, and that have not been reported yet. Also marks them as reported,
-/// so that only one gateway reports each handler. Checking whether a handler has jobs costs two index lookups. The jobs
-/// are counted only for the returned handlers.
+/// so that only one gateway reports each handler. Jobs are looked for only if there is such a handler, and counted only
+/// for the returned handlers.
 pub(crate) async fn tell(conn: &mut PgConnection) -> sqlx::Result<Vec<Unserved>> {
-    let query = "\
+    let query = format!(
+        "with busy as materialized (
+             select handler from {} u
+              union
+             select (select handler from hookgate.subscriptions where id = l.subscription)
+               from (select distinct subscription from hookgate.lanes where state <> 'claimed' and pending > 0) l
+         )
          update hookgate.handlers h set unserved_told = true
           where not h.unserved_told and h.unserved_since < clock_timestamp() - $1 * interval '1 millisecond'
-            and exists (select from hookgate.subscriptions u
-                         where u.handler = h.id
-                           and (exists (select from hookgate.jobs where subscription = u.id and lane is null)
-                                or exists (select from hookgate.lanes
-                                           where subscription = u.id and state <> 'claimed' and pending > 0)))
+            and (select true from busy where handler = h.id)
          returning h.name as handler, h.unserved_since as since,
-                   (select count(*) from hookgate.jobs
-                     where subscription = any(array(select id from hookgate.subscriptions where handler = h.id))) as jobs";
-    sql!(query, TOLERATED.as_millis() as f64).all(conn).await
+                   (select count(*) from hookgate.jobs j
+                     where (select handler from hookgate.subscriptions where id = j.subscription) = h.id) as jobs",
+        routes_with("jobs", "lane is null")
+    );
+    sql!(AssertSqlSafe(query), TOLERATED.as_millis() as f64).all(conn).await
 }
 
 /// All handlers without a worker for longer than [`TOLERATED`], with or without jobs.
@@ -61,33 +81,31 @@ pub(crate) async fn names(conn: &mut PgConnection) -> sqlx::Result<Vec<String>> 
 
 /// Returns which of these handlers have unclaimed jobs that have been due for longer than `by`.
 pub(crate) async fn overdue(conn: &mut PgConnection, handlers: &[&str], by: Duration) -> sqlx::Result<Vec<String>> {
-    let query = "\
-         select h.name from hookgate.handlers h
-          where h.name = any($1)
-            and exists (select from hookgate.subscriptions u
-                         where u.handler = h.id and not u.paused
-                           and (exists (select from hookgate.jobs j
-                                         where j.subscription = u.id and j.lane is null and j.state in ('ready', 'waiting')
-                                           and j.due < now() - $2 * interval '1 millisecond'
-                                           and (j.snoozed_until is null
-                                                or j.snoozed_until < now() - $2 * interval '1 millisecond'))
-                                or exists (select from hookgate.lanes l
-                                            where l.subscription = u.id and l.state = 'ready'
-                                              and l.due < now() - $2 * interval '1 millisecond')))";
-    sql!(query, handlers, by.as_millis() as f64).values(conn).await
+    let is_overdue = "due < now() - $2 * interval '1 millisecond'";
+    let alone = format!(
+        "lane is null and state in ('ready', 'waiting') and {is_overdue}
+         and (snoozed_until is null or snoozed_until < now() - $2 * interval '1 millisecond')"
+    );
+    let query = format!(
+        "select h.name from hookgate.handlers h
+          where h.id = any(array(select handler from {} u where not paused union select handler from {} u where not paused))
+            and h.name = any($1)",
+        routes_with("jobs", &alone),
+        routes_with("lanes", &format!("state = 'ready' and {is_overdue}"))
+    );
+    sql!(AssertSqlSafe(query), handlers, by.as_millis() as f64).values(conn).await
 }
 
 /// Returns retired handlers that still have queued jobs, which no worker will run. This happens if a retry or a replay
 /// queues a job while the handler is being retired.
 pub(crate) async fn retired_with_jobs(conn: &mut PgConnection) -> sqlx::Result<Vec<String>> {
-    let query = "\
+    let query = format!(
+        "with busy as materialized (select handler from {} u union select handler from {} u)
          select h.name from hookgate.handlers h
-          where h.retired_at is not null
-            and exists (select from hookgate.subscriptions u
-                         where u.handler = h.id
-                           and (exists (select from hookgate.jobs
-                                         where subscription = u.id and lane is null and state <> 'running')
-                                or exists (select from hookgate.lanes where subscription = u.id and state = 'ready')))
-          order by h.name";
-    sql!(query).values(conn).await
+          where h.retired_at is not null and (select true from busy where handler = h.id)
+          order by h.name",
+        routes_with("jobs", "lane is null and state <> 'running'"),
+        routes_with("lanes", "state = 'ready'")
+    );
+    sql!(AssertSqlSafe(query)).values(conn).await
 }

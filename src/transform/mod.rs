@@ -91,6 +91,7 @@ pub(crate) struct Input {
     pub(crate) ordering_key: Option<String>,
     pub(crate) source: String,
     pub(crate) tenant: Option<String>,
+    pub(crate) metadata: Option<serde_json::Value>,
     pub(crate) fetched: bool,
     pub(crate) received_at: DateTime<Utc>,
     pub(crate) env: ScriptEnv,

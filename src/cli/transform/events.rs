@@ -88,7 +88,7 @@ pub(super) fn made(
     config: Option<&Settings>,
     forward: Option<&ForwardSettings>,
 ) -> Result<Received, Failure> {
-    let Sender { source, provider, tenant } = sender(args, config, forward)?;
+    let Sender { source, provider, tenant, metadata } = sender(args, config, forward)?;
     if args.event.is_none() && args.data.is_none() {
         let samples: Vec<_> = provider.samples.iter().map(|sample| sample.event).collect();
         let sample = if samples.is_empty() { String::new() } else { format!(" ({})", samples.join(", ")) };
@@ -121,7 +121,7 @@ pub(super) fn made(
         provider: find(provider.name).unwrap_or(&Provider::DEFAULT),
         headers: headers::decode_map(&headers::encode(&lines)),
         content_type: content_type.map(|value| value.escape_ascii().to_string()),
-        envelope: Envelope { tenant, ..Envelope::default() },
+        envelope: Envelope { tenant, metadata, ..Envelope::default() },
         ..Delivery::made_up(&source, event, Bytes::from(body))
     };
     Ok(Received { request, events: events.collect() })
@@ -132,17 +132,24 @@ struct Sender {
     source: String,
     provider: Provider,
     tenant: Option<String>,
+    /// Empty for a template, which stands for one of its endpoints.
+    metadata: Option<serde_json::Value>,
 }
 
 impl Sender {
     fn of(source: &str, provider: &Provider) -> Self {
-        Self { source: source.to_owned(), provider: *provider, tenant: None }
+        Self { source: source.to_owned(), provider: *provider, tenant: None, metadata: None }
     }
 }
 
 fn sender(args: &Args, config: Option<&Settings>, forward: Option<&ForwardSettings>) -> Result<Sender, Failure> {
     let sources = config.iter().flat_map(|config| config.sources.values()).map(|source| Sender {
-        tenant: source.tenant.as_ref().map(ToString::to_string),
+        tenant: source
+            .tenant
+            .as_ref()
+            .map(ToString::to_string)
+            .or_else(|| source.template.then(|| "example".to_owned())),
+        metadata: source.template.then(|| serde_json::json!({})),
         ..Sender::of(source.name.as_str(), &source.provider)
     });
     let mut sources: Vec<Sender> = sources.collect();

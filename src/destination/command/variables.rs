@@ -30,6 +30,7 @@ pub(super) fn of(message: &Message<'_>) -> BTreeMap<String, String> {
     let delivery = message.delivery;
     let header = |name: &str| message.headers.get(name).and_then(|value| value.to_str().ok());
     let received_at = delivery.received_at.to_rfc3339_opts(SecondsFormat::Millis, true);
+    let metadata = delivery.metadata().map(ToString::to_string);
     let facts = [
         ("hookgate-source", Some(delivery.source())),
         ("hookgate-event", delivery.event_type()),
@@ -43,6 +44,7 @@ pub(super) fn of(message: &Message<'_>) -> BTreeMap<String, String> {
         ("hookgate-query", delivery.query()),
         ("hookgate-caller", delivery.caller()),
         ("hookgate-tenant", delivery.tenant()),
+        ("hookgate-metadata", metadata.as_deref()),
     ];
     // A fact that the event lacks is empty, so that a script with `set -u` can read it.
     let facts = facts.into_iter().chain(OURS.map(|name| (name, header(name))));

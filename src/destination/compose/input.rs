@@ -41,6 +41,7 @@ pub(crate) fn of(delivery: &Delivery, key: &str, env: ScriptEnv, provider: &Prov
         ordering_key: delivery.ordering_key.clone(),
         source: delivery.source.clone(),
         tenant: envelope.tenant,
+        metadata: envelope.metadata,
         fetched: envelope.fetched,
         received_at: delivery.received_at,
         env,

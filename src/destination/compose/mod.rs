@@ -37,7 +37,7 @@ impl OwnSchemes {
     }
 
     fn provider<'a>(&'a self, delivery: &'a Delivery) -> &'a Provider {
-        self.0.get(&delivery.source).unwrap_or(delivery.provider)
+        self.0.get(config::declared_name(&delivery.source)).unwrap_or(delivery.provider)
     }
 }
 

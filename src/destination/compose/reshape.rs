@@ -80,6 +80,7 @@ pub(super) fn apply(
             ("hookgate-lane", None) => delivery.ordering_key = None,
             ("hookgate-path", None) => delivery.envelope.path = None,
             ("hookgate-query", None) => delivery.envelope.query = None,
+            ("hookgate-metadata", None) => delivery.envelope.metadata = None,
             (_, Some(value)) if name != CONTENT_TYPE && is_as_received(received, &name, &value, provider) => {
                 listed.push(name);
             }

@@ -20,9 +20,9 @@ use crate::store::audit::audit;
 use crate::store::cancel::{self, CancelNote, FIRST};
 use crate::store::deliveries::{self, Locked, Stored};
 use crate::store::derived_keys::of_job;
-use crate::store::handover::{self as store, Movable};
+use crate::store::handover::{self as store, Counted, Movable};
 use crate::store::record::NewJob;
-use crate::store::registry::{self, SubscriptionIds, SubscriptionRow};
+use crate::store::registry::{self, SubscriptionRow};
 use crate::store::{JobKey, durable_steps, lanes, pauses, processes, replays, session};
 use crate::telemetry;
 
@@ -43,9 +43,10 @@ pub(crate) async fn redrive(
     actor: &str,
     dry_run: bool,
 ) -> Result<Handover, ApiError> {
-    let (old, new) = load_subscriptions(pool, from, to, dry_run).await?;
-    let subscriptions: Vec<i32> = old.iter().map(|place| place.subscription).collect();
-    let (movable, running) = store::count(&mut *single(pool).await?, &subscriptions).await?;
+    let old = load_subscriptions(pool, from, to, dry_run).await?;
+    let subscriptions: Vec<i32> = old.iter().map(|counted| counted.subscription).collect();
+    let movable: i64 = old.iter().map(|counted| counted.movable).sum();
+    let running: i64 = old.iter().map(|counted| counted.running).sum();
     let mut done = Handover { from: from.to_owned(), to: to.to_owned(), dry_run, running, ..Handover::default() };
     if dry_run {
         done.moved = movable;
@@ -65,7 +66,7 @@ pub(crate) async fn redrive(
         let mut tx = begin(pool).await?;
         registry::lock_shared(&mut tx).await?;
         let whole = picked.len() as i64 == BATCH;
-        let batch = RedriveBatch { keys, old: &old, new: &new, from, to };
+        let batch = RedriveBatch { keys, from, to };
         let (moved, made) = batch.move_all(&mut tx, &picked).await?;
         if moved > 0 {
             batches += 1;
@@ -93,14 +94,9 @@ async fn pick(pool: &PgPool, subscriptions: &[i32], after: JobKey, limit: i64) -
     store::pick(&mut tx, subscriptions, after, limit).await
 }
 
-/// Returns the old handler's subscriptions that have jobs to move, and the new handler's subscriptions by source. Fails
-/// unless the new handler subscribes to the sources of all those jobs.
-async fn load_subscriptions(
-    pool: &PgPool,
-    from: &str,
-    to: &str,
-    dry_run: bool,
-) -> Result<(Vec<SubscriptionIds>, HashMap<i32, SubscriptionRow>), ApiError> {
+/// Returns the old handler's subscriptions that have jobs to move. Fails unless the new handler subscribes
+/// to the sources of all those jobs.
+async fn load_subscriptions(pool: &PgPool, from: &str, to: &str, dry_run: bool) -> Result<Vec<Counted>, ApiError> {
     if from == to {
         return Err(ApiError::Invalid(format!(
             "the jobs already belong to handler '{}': name another handler in \"to\", or replay the deliveries",
@@ -110,13 +106,12 @@ async fn load_subscriptions(
     let mut conn = single(pool).await?;
     must_exist(&mut conn, Some(from), None).await?;
     must_exist(&mut conn, Some(to), None).await?;
-    let mut old = Vec::new();
-    for place in registry::places(&mut conn, Some(from), None).await? {
-        let (movable, _) = store::count(&mut conn, &[place.subscription]).await?;
-        if movable > 0 {
-            old.push(place);
-        }
-    }
+    let mut old = registry::places(&mut conn, Some(from), None).await?;
+    let subscriptions: Vec<i32> = old.iter().map(|place| place.subscription).collect();
+    let mut counted = store::count(&mut conn, &subscriptions).await?;
+    counted.retain(|counted| counted.movable > 0);
+    let busy: HashSet<i32> = counted.iter().map(|counted| counted.subscription).collect();
+    old.retain(|place| busy.contains(&place.subscription));
     // No handler can subscribe to a source that was removed or renamed, so its jobs may go to any handler.
     let gone = processes::unreceived(&mut conn, false).await?;
     let gone: Vec<i32> =
@@ -134,12 +129,12 @@ async fn load_subscriptions(
     let snapshot = registry::snapshot(&mut *single(pool).await?).await?;
     let taken =
         snapshot.subscriptions.into_iter().filter(|s| (s.active || gone.contains(&s.source)) && s.handler == to);
-    let new: HashMap<i32, SubscriptionRow> = taken.map(|subscription| (subscription.source, subscription)).collect();
-    let is_taken = |source: &i32| new.contains_key(source) || dry_run && gone.contains(source);
+    let new: HashSet<i32> = taken.map(|subscription| subscription.source).collect();
+    let is_taken = |source: &i32| new.contains(source) || dry_run && gone.contains(source);
     let missing: Vec<String> =
         old.iter().filter(|place| !is_taken(&place.source)).map(|place| place.source_name.clone()).collect();
     if missing.is_empty() {
-        return Ok((old, new));
+        return Ok(counted);
     }
     Err(ApiError::Invalid(format!(
         "handler '{}' is not subscribed to {}, where jobs wait to be handed over: let its `from` cover them first, \
@@ -151,8 +146,6 @@ async fn load_subscriptions(
 
 struct RedriveBatch<'a> {
     keys: &'a DataKeys,
-    old: &'a [SubscriptionIds],
-    new: &'a HashMap<i32, SubscriptionRow>,
     from: &'a str,
     to: &'a str,
 }
@@ -176,8 +169,13 @@ impl RedriveBatch<'_> {
         stored_keys::read_locked(&mut *tx, self.keys, &ids).await?;
         let deliveries: HashMap<Uuid, Locked> =
             locked.into_iter().filter(|locked| locked.erased_at.is_none()).map(|locked| (locked.id, locked)).collect();
-        let bodies = self.bodies(&mut *tx, deliveries.values()).await?;
-        let moves: Vec<Move<'_>> = picked.iter().filter_map(|job| self.plan(job, &deliveries, &bodies)).collect();
+        let sources: Vec<i32> = deliveries.values().map(|locked| locked.source).collect();
+        let new = registry::subscriptions_on(&mut *tx, &sources, &|s| s.handler == self.to).await?;
+        let new: HashMap<i32, SubscriptionRow> =
+            new.into_iter().filter(|s| s.handler == self.to).map(|s| (s.source, s)).collect();
+        let bodies = self.bodies(&mut *tx, &new, deliveries.values()).await?;
+        let moves: Vec<Move<'_>> =
+            picked.iter().filter_map(|job| Self::plan(job, &new, &deliveries, &bodies)).collect();
         if moves.is_empty() {
             return Ok((0, 0));
         }
@@ -187,7 +185,7 @@ impl RedriveBatch<'_> {
 
         let moves = self.without_effects(&mut *tx, &ids, moves).await?;
         let ended = self.end(&mut *tx, &moves).await?;
-        let subscriptions: Vec<i32> = self.new.values().map(|subscription| subscription.id).collect();
+        let subscriptions: Vec<i32> = new.values().map(|subscription| subscription.id).collect();
         let covered = store::already_covered(&mut *tx, &ids, &subscriptions).await?.into_iter().collect();
         let mut made = 0;
         for job in merged(moves.iter().filter(|m| ended.contains(&m.job.key())), &covered) {
@@ -221,11 +219,12 @@ impl RedriveBatch<'_> {
     async fn bodies(
         &self,
         tx: &mut PgConnection,
+        new: &HashMap<i32, SubscriptionRow>,
         deliveries: impl Iterator<Item = &Locked>,
     ) -> sqlx::Result<HashMap<Uuid, Stored>> {
         let mut bodies = HashMap::new();
         for locked in deliveries {
-            let subscription = self.new.get(&locked.source);
+            let subscription = new.get(&locked.source);
             if subscription.is_some_and(|subscription| subscription.routing.placement().is_some())
                 && let Some(stored) = deliveries::load(&mut *tx, self.keys, locked.id, None).await?
             {
@@ -236,16 +235,16 @@ impl RedriveBatch<'_> {
     }
 
     fn plan<'a>(
-        &'a self,
         job: &'a Movable,
+        new: &'a HashMap<i32, SubscriptionRow>,
         deliveries: &'a HashMap<Uuid, Locked>,
         bodies: &'a HashMap<Uuid, Stored>,
     ) -> Option<Move<'a>> {
         if job.stays {
             return None;
         }
-        let place = self.old.iter().find(|place| place.subscription == job.subscription)?;
-        let (subscription, delivery) = (self.new.get(&place.source)?, deliveries.get(&job.delivery)?);
+        let delivery = deliveries.get(&job.delivery)?;
+        let subscription = new.get(&delivery.source)?;
         let taken = |event: &i32| wants(subscription, facts(delivery, *event).0.as_deref());
         let events = job.events();
         // Move the job only if the new handler accepts all of the job's events. Otherwise the events that it does not

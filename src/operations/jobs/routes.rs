@@ -9,7 +9,7 @@ use crate::api::confirmation::{confirm_jobs, reason};
 use crate::api::parameters::{CURSOR, HANDLER, LIMIT, Parameter, Parameters, SOURCE};
 use crate::api::{ApiError, Body, Caller, Json, JsonResult, OperatorState, Page, Role, Routes, cursor};
 use crate::operations::deliveries::{delivery_id, must_exist};
-use crate::receive::arrival::lane;
+use crate::receive::arrival::storable_key;
 use crate::store::{JobKey, registry};
 
 #[rustfmt::skip]
@@ -64,13 +64,11 @@ async fn filter(conn: &mut PgConnection, parameters: &Parameters) -> Result<Filt
     let mut filter = Filter {
         state: parameters.word("state")?,
         due: parameters.word("due")?.map(|due| due == "now"),
-        ..Filter::default()
+        lane: key.map(storable_key),
+        subscriptions: None,
     };
-    if handler.is_some() || source.is_some() || key.is_some() {
+    if handler.is_some() || source.is_some() {
         let places = registry::places(conn, handler, source).await?;
-        // A lane's id is a hash of the subscription and the ordering key, so no query is needed to find the lanes.
-        filter.lanes =
-            key.map(|key| places.iter().map(|place| lane(place.subscription, Some(key)).0.to_vec()).collect());
         filter.subscriptions = Some(places.iter().map(|place| place.subscription).collect());
     }
     Ok(filter)

@@ -12,8 +12,8 @@ use crate::store::{JobKey, data_keys};
 pub(crate) struct Filter {
     pub(crate) state: Option<&'static str>,
     pub(crate) subscriptions: Option<Vec<i32>>,
-    /// Selects only jobs in the lanes with these keys.
-    pub(crate) lanes: Option<Vec<Vec<u8>>>,
+    /// Selects only jobs in the lanes of this ordering key, in its stored form.
+    pub(crate) lane: Option<String>,
     /// Whether the job is due.
     pub(crate) due: Option<bool>,
 }
@@ -43,18 +43,18 @@ pub(crate) async fn list(
                   where (delivery, event, subscription, run) < ($1, $2, $3, $4)
                   order by delivery desc, event desc, subscription desc, run desc
                   limit $5) j
-           join hookgate.subscriptions u on u.id = j.subscription
+           join hookgate.routes u on u.id = j.subscription
            join hookgate.handlers h on h.id = u.handler
            join hookgate.sources s on s.id = u.source
            left join hookgate.lanes l on l.lane = j.lane
           where ($6::text is null or j.state = $6)
-            and ($7::int[] is null or j.subscription = any($7))
-            and ($8::bytea[] is null or j.lane = any($8))
+            and ($7::int[] is null or u.id = any($7) or u.parent = any($7))
+            and ($8::text is null or l.label = $8)
             and ($9::bool is null or (j.due <= clock_timestamp()
                                       and (j.snoozed_until is null or j.snoozed_until <= clock_timestamp())) = $9)
           order by j.delivery desc, j.event desc, j.subscription desc, j.run desc
           limit $10";
-    sql!(query, below, examined, filter.state, &filter.subscriptions, &filter.lanes, filter.due, limit).all(conn).await
+    sql!(query, below, examined, filter.state, &filter.subscriptions, &filter.lane, filter.due, limit).all(conn).await
 }
 
 /// Returns the key at which a scan of `rows` jobs stops, or `None` if fewer jobs remain. The scan goes in descending

@@ -63,7 +63,7 @@ const SELECT: &str = "
            n.delivery as unapplied";
 
 const FROM: &str = "
-      join hookgate.subscriptions u on u.id = l.subscription
+      join hookgate.routes u on u.id = l.subscription
       join hookgate.handlers h on h.id = u.handler
       join hookgate.sources s on s.id = u.source
       left join lateral (
@@ -98,7 +98,7 @@ pub(crate) async fn list(
     let query = format!(
         "{SELECT} from ({}) l {FROM} left join lateral ({DEAD_HEAD}) x on true
           where ($3::text is null or h.name = $3)
-            and ($4::text is null or s.name = $4)
+            and ($4::text is null or s.name = $4 or s.template = (select id from hookgate.sources where name = $4))
             and ($5::text is null or l.label = $5)
             and case $6::text when 'unapplied' then n.delivery is not null
                               -- If no state is requested, hide idle lanes unless they have a dead job.

@@ -119,20 +119,20 @@ pub(super) async fn replay_in_transaction(
         return Err(ReplayError::Erased(at));
     }
     stored_keys::read_locked(&mut *tx, keys, ids).await?;
-    let snapshot = registry::snapshot(&mut *tx).await?;
+    // A handler that has left the source, as after a rename of the source, still has the deliveries that it got. It gets
+    // another one only if the replay of that one delivery names it.
+    let is_named = bulk.is_none() && request.handlers.is_some();
+    let sources: Vec<i32> = locked.iter().map(|locked| locked.source).collect();
+    let subscriptions = registry::subscriptions_on(&mut *tx, &sources, &|s| s.active || is_named).await?;
     let jobs = replays::existing_jobs(&mut *tx, ids).await?;
 
     let mut done = Replayed::default();
     let mut all = Vec::new();
     for locked in locked.iter().filter(|locked| locked.erased_at.is_none()) {
         let jobs: Vec<_> = jobs.iter().filter(|existing| existing.delivery == locked.id).collect();
-        // A handler that has left the source, as after a rename of the source, still has the deliveries that it got.
-        // It gets another one only if the replay of that one delivery names it.
-        let is_named = bulk.is_none() && request.handlers.is_some();
         let takes_part =
             |s: &&SubscriptionRow| s.active || is_named || jobs.iter().any(|existing| existing.subscription == s.id);
-        let on_source: Vec<_> =
-            snapshot.subscriptions.iter().filter(|s| s.source == locked.source).filter(takes_part).collect();
+        let on_source: Vec<_> = subscriptions.iter().filter(|s| s.source == locked.source).filter(takes_part).collect();
         let chosen = choose(&on_source, request, bulk.is_some())?;
 
         // If a handler sets its own `ordering_key` or `version`, the values must be read from the stored request.

@@ -101,6 +101,8 @@ pub(super) fn facts(input: &Input) -> String {
         ordering_key: Option<&'i str>,
         source: &'i str,
         tenant: Option<&'i str>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        metadata: Option<&'i serde_json::Value>,
         #[serde(skip_serializing_if = "std::ops::Not::not")]
         fetched: bool,
         received_at: String,
@@ -115,6 +117,7 @@ pub(super) fn facts(input: &Input) -> String {
         ordering_key: input.ordering_key.as_deref(),
         source: &input.source,
         tenant: input.tenant.as_deref(),
+        metadata: input.metadata.as_ref(),
         fetched: input.fetched,
         received_at: input.received_at.to_rfc3339_opts(SecondsFormat::Millis, true),
     };

@@ -106,7 +106,7 @@ async fn a_payload_with_a_missing_toast_chunk_is_left_out_without_an_error() {
     let body = "(select string_agg(sha256(int4send(n)), '') from generate_series(1, 500) n)";
     execute(&pool, &format!("update hookgate.deliveries set body = {body}")).await;
     let small = "select count(md5(p.body))
-                   from hookgate.deliveries d, hookgate.small_requests(array[d.id], array[d.retention], 30000) p";
+                   from hookgate.deliveries d, hookgate.small_deliveries(array[d.id], array[d.retention], 30000) p";
     assert_eq!(number(&pool, small).await, 1);
     // A deleted chunk is still read until it is pruned, which an open transaction in any database can prevent.
     let mut neighbour = pool.begin().await.unwrap();
@@ -245,7 +245,7 @@ async fn headers_and_the_list_of_events_count_towards_the_size_of_a_payload() {
     event("evt_1", 0).send(gateway.ingest_addr().unwrap()).await;
     gateway.shutdown().await;
     let small =
-        "select count(*) from hookgate.deliveries d, hookgate.small_requests(array[d.id], array[d.retention], 5000)";
+        "select count(*) from hookgate.deliveries d, hookgate.small_deliveries(array[d.id], array[d.retention], 5000)";
     for (change, expected) in [
         ("batch = null", 1),
         ("batch = (select jsonb_agg(n) from generate_series(1, 5000) n)", 0),

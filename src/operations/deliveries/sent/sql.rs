@@ -47,7 +47,7 @@ pub(super) async fn alike(
                 a.status is null and (a.called is false or a.outcome = 'snoozed') as is_unsent,
                 array_agg(a.attempt order by a.attempt) as attempts
            from hookgate.attempts a
-           join hookgate.subscriptions u on u.id = a.subscription
+           join hookgate.routes u on u.id = a.subscription
            join hookgate.handlers h on h.id = u.handler
           where a.delivery = $1 and (h.kind = 'forward' or a.script is not null)
             and a.outcome not in ('cancelled', 'stale', 'superseded')

@@ -112,6 +112,7 @@ function kind(value) {
  * @param {import('./event.js').Received} received
  */
 function isUnchanged(event, name, received) {
+  if (name === 'metadata' && name in received.facts) return stringify(event[name]) === stringify(received.facts[name]);
   if (Object.hasOwn(received.facts, name)) return event[name] === received.facts[name];
   if (name === 'text' || name === 'query' || name === 'body') {
     if (!received.given.has(name)) return Object.getOwnPropertyDescriptor(event, name)?.get !== undefined;
