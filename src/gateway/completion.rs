@@ -18,6 +18,7 @@ use crate::error::with_causes;
 use crate::handler::Handler;
 use crate::in_force::{self, FileSettings};
 use crate::maintenance::key_rotation::{self, Unusable};
+use crate::receive::directory::Directory;
 use crate::receive::pairing_handshake::Pairing;
 use crate::receive::write::Writer;
 use crate::repair::scheduler;
@@ -46,7 +47,7 @@ pub(super) struct Completion {
     /// Whether an outage is waited out. Otherwise it is an error like any other.
     pub(super) waits: bool,
     pub(super) handlers: Vec<Handler>,
-    pub(super) ingest: Option<(Arc<Writer>, Arc<Pairing>)>,
+    pub(super) ingest: Option<(Arc<Writer>, Arc<Pairing>, Arc<Directory>)>,
     pub(super) worker: Option<Arc<Worker>>,
 }
 
@@ -185,9 +186,10 @@ impl Completion {
         self.judge().await?;
         let enrolled = query(&pools.operator, async |conn| scheduler::enrol(conn, &self.process.config, None).await);
         enrolled.await.map_err(Error::database("the sources' repair can't be scheduled"))?;
-        if let Some((writer, pairing)) = &self.ingest {
+        if let Some((writer, pairing, directory)) = &self.ingest {
             writer.catch_up().await.map_err(Error::database("the database can't be reached"))?;
             pairing.refresh().await.map_err(Error::database("the database can't be reached"))?;
+            directory.read().await.map_err(Error::database("the endpoints can't be read"))?;
         }
         if let Some(worker) = &self.worker {
             let introduced = deliver::introduce(worker, &pools.operator).await;

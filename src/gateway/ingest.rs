@@ -15,6 +15,7 @@ use crate::config::IntakeLog;
 use crate::receive::body::BodyLimits;
 use crate::receive::command::Commands;
 use crate::receive::database_clock::{self, DatabaseClock};
+use crate::receive::directory::{self, Directory};
 use crate::receive::intake::{self, Intake, Local};
 use crate::receive::keys::{KeyStore, Outbound, TestServer};
 use crate::receive::pairing_handshake::{self, Pairing};
@@ -33,7 +34,7 @@ pub(super) struct Receiver {
     pub(super) router: Router,
     pub(super) writers: Writers,
     /// The parts that the completion of the start brings up to date.
-    pub(super) unfinished: (Arc<Writer>, Arc<Pairing>),
+    pub(super) unfinished: (Arc<Writer>, Arc<Pairing>, Arc<Directory>),
 }
 
 impl Receiver {
@@ -94,11 +95,12 @@ pub(super) async fn start(
     ));
     running.background(database_clock::sync_forever(Arc::clone(&ingest.clock), pool.clone()));
     running.background(pairing_handshake::refresh_forever(Arc::clone(&ingest.pairing)));
+    running.background(directory::follow_forever(Arc::clone(&ingest.directory)));
     let (uses, operators) = (Arc::clone(&ingest.uses), process.pools.operator.clone());
     running.background(secret_usage::store_forever(Arc::clone(&uses), operators.clone()));
     let (grace, startup) = (process.config.server.shutdown_grace, process.startup.clone());
     let writers = Writers { tasks, uses, pool: operators, grace, startup };
-    let unfinished = (Arc::clone(&ingest.writer), Arc::clone(&ingest.pairing));
+    let unfinished = (Arc::clone(&ingest.writer), Arc::clone(&ingest.pairing), Arc::clone(&ingest.directory));
     Ok((Receiver { router: receive::router(ingest), writers, unfinished }, ingest_state))
 }
 
@@ -145,9 +147,11 @@ async fn ingest(
         Arc::clone(endpoints),
     );
     let pairing = Arc::new(pairing);
+    let directory = Directory::new(Arc::clone(endpoints), Arc::clone(&writer), config.secrets.endpoint_keys.clone());
     let scheme = if config.server.tls.is_some() { "https" } else { "http" };
     let ingest = Ingest {
         endpoints: Arc::clone(endpoints),
+        directory: Arc::new(directory),
         pairing,
         listens_at: format!("{scheme}://{}", config.server.ingest),
         trusted_proxies: config.server.trusted_proxies.clone(),

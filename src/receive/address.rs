@@ -19,7 +19,8 @@ pub(crate) struct Address<'p> {
 /// The key and subpaths that a source expects after its name in the path.
 #[derive(Debug)]
 pub(crate) struct PathRules {
-    key: Option<UrlKey>,
+    /// Any of them will do. An endpoint has several while its URL is being replaced.
+    keys: Box<[UrlKey]>,
     subpaths: bool,
 }
 
@@ -58,23 +59,23 @@ impl<'p> Address<'p> {
 }
 
 impl PathRules {
-    pub(crate) fn new(key: Option<&str>, subpaths: bool) -> Self {
-        Self { key: key.map(|key| UrlKey(Sha256::digest(key).into())), subpaths }
+    pub(crate) fn new<'k>(keys: impl IntoIterator<Item = &'k str>, subpaths: bool) -> Self {
+        Self { keys: keys.into_iter().map(|key| UrlKey(Sha256::digest(key).into())).collect(), subpaths }
     }
 
     /// Checks the address's URL key and subpath. Returns the request target to store, with a placeholder instead of the
     /// key.
     pub(crate) fn check(&self, address: Address<'_>, target: &str) -> Result<String, PathError> {
-        let Some(expected) = &self.key else {
+        if self.keys.is_empty() {
             self.check_subpath(address.behind)?;
             return Ok(target.to_owned());
-        };
+        }
         let behind = address.behind.unwrap_or_default();
         let (key, rest) = match behind.split_once('/') {
             Some((key, rest)) => (key, Some(rest)),
             None => (behind, None),
         };
-        if !expected.is(key) {
+        if !self.keys.iter().any(|expected| expected.is(key)) {
             return Err(PathError::WrongKey);
         }
         self.check_subpath(rest)?;

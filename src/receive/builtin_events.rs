@@ -12,23 +12,26 @@ use super::arrival::{Arrival, RawRequest, Verification};
 use super::recorder::{NotDurable, Recorded};
 use super::release::Receiving;
 use super::request_spans::Spans;
+use super::source::Declared;
 use crate::config::builtin_source::{PROVIDER, SOURCE};
 use crate::store::incidents::Heard;
 
 impl Receiving {
-    /// Lists this process's sources. Each comes with the time of its last event, and the ids under which the use of its
-    /// secrets is recorded (see `secret_usage.rs`).
+    /// Lists the sources and templates of this process's file. Each comes with the time of its last event, and the ids
+    /// under which the use of its secrets is recorded (see `secret_usage.rs`).
     pub(crate) fn heard(&self) -> Vec<Heard> {
-        let sources = self.ingest.upgrade().map(|ingest| ingest.endpoints.all()).unwrap_or_default();
-        let heard = sources.into_iter().map(|source| {
-            let at = source.heard_ms.load(Ordering::Relaxed);
+        let Some(ingest) = self.ingest.upgrade() else { return Vec::new() };
+        let heard = |declared: &Declared, usage_ids: &[i32]| {
+            let at = declared.heard_ms.load(Ordering::Relaxed);
             Heard {
-                source: source.name.to_string(),
+                source: declared.label.to_string(),
                 at: DateTime::from_timestamp_millis(at).filter(|_| at > 0),
-                usage_ids: source.secrets.now().usage_ids().to_vec(),
+                usage_ids: usage_ids.to_vec(),
             }
-        });
-        heard.collect()
+        };
+        let (sources, templates) = (ingest.endpoints.all(), ingest.endpoints.templates());
+        let sources = sources.iter().map(|source| heard(&source.declared, source.secrets.now().usage_ids()));
+        sources.chain(templates.iter().map(|template| heard(template, &[]))).collect()
     }
 
     /// The source and reason of each request that this process has refused since `since`, and did not quarantine.

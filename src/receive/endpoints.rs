@@ -1,4 +1,4 @@
-//! Holds the configured sources, and replaces them atomically on a reload. A request in progress keeps using its
+//! Holds the sources and templates of the file, and replaces them atomically on a reload. A request in progress keeps using its
 //! source's old settings.
 
 use std::collections::{BTreeSet, HashMap};
@@ -7,9 +7,8 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use hookgate_providers::Provider;
 
-use super::secrets::LiveSecrets;
-use super::source::Source;
-use crate::config::Settings;
+use super::source::{Declared, Source};
+use crate::config::{Settings, declared_name};
 
 /// The sources that currently accept requests.
 #[derive(Debug)]
@@ -18,6 +17,7 @@ pub(crate) struct Endpoints(ArcSwap<SourceTable>);
 #[derive(Debug, Default)]
 struct SourceTable {
     sources: HashMap<String, Arc<Source>>,
+    templates: HashMap<String, Arc<Declared>>,
     /// The provider of every source that was configured since the process started. Includes removed sources, because
     /// the intake log may still hold their requests, and recording a request needs its provider.
     providers: HashMap<String, Provider>,
@@ -42,9 +42,16 @@ impl Endpoints {
         self.0.load().sources.values().cloned().collect()
     }
 
-    /// Returns a source's secrets, but only if its provider sends the signing secret in a handshake.
-    pub(super) fn offering(&self, name: &str) -> Option<Arc<LiveSecrets>> {
-        self.get(name).filter(|source| source.provider.offers_secrets()).map(|source| Arc::clone(&source.secrets))
+    pub(super) fn template(&self, name: &str) -> Option<Arc<Declared>> {
+        self.0.load().templates.get(name).cloned()
+    }
+
+    pub(super) fn templates(&self) -> Vec<Arc<Declared>> {
+        self.0.load().templates.values().cloned().collect()
+    }
+
+    pub(super) fn has_templates(&self) -> bool {
+        !self.0.load().templates.is_empty()
     }
 
     /// Returns every source whose provider sends the signing secret in a handshake.
@@ -52,9 +59,9 @@ impl Endpoints {
         self.0.load().sources.values().filter(|source| source.provider.offers_secrets()).cloned().collect()
     }
 
-    /// The provider's rules for a source that is or was configured here.
+    /// The provider's rules for a source that is or was configured here, or for an endpoint of such a template.
     pub(super) fn provider(&self, name: &str) -> Option<Provider> {
-        self.0.load().providers.get(name).copied()
+        self.0.load().providers.get(declared_name(name)).copied()
     }
 }
 
@@ -62,8 +69,13 @@ impl SourceTable {
     fn followed_by(&self, config: &Settings, is_changed: impl Fn(&str) -> bool) -> Self {
         let mut providers = self.providers.clone();
         providers.extend(config.sources.values().map(|source| (source.name.to_string(), source.provider)));
-        let enabled = config.sources.values().filter(|source| source.enabled);
-        let sources = enabled.map(|source| {
+        let enabled = || config.sources.values().filter(|source| source.enabled);
+        let templates = enabled().filter(|source| source.template).map(|template| {
+            let name = template.name.to_string();
+            let kept = self.templates.get(&name).filter(|_| !is_changed(&name)).cloned();
+            (name, kept.unwrap_or_else(|| Arc::new(Declared::new(template, config))))
+        });
+        let sources = enabled().filter(|source| !source.template).map(|source| {
             let name = source.name.to_string();
             let before = self.sources.get(&name);
             let next = match before {
@@ -76,6 +88,6 @@ impl SourceTable {
             }
             (name, next)
         });
-        Self { sources: sources.collect(), providers }
+        Self { sources: sources.collect(), templates: templates.collect(), providers }
     }
 }

@@ -52,7 +52,7 @@ impl Receiving {
     /// never goes to the intake log, because its provider still has it.
     pub(crate) async fn record_fetched(&self, source: &str, fetched: Fetched<'_>) -> Result<Admission, NotDurable> {
         let ingest = self.ingest.upgrade().ok_or(NotDurable::Failed)?;
-        let source = ingest.endpoints.get(source).ok_or(NotDurable::Failed)?;
+        let source = ingest.directory.find(source).await.map_err(|_| NotDurable::Failed)?;
         if !is_unknown(&ingest, &source, &fetched).await? {
             return Ok(Admission::Known);
         }
@@ -103,7 +103,7 @@ async fn arrival(
     source: &Source,
     fetched: Fetched<'_>,
 ) -> Result<Result<Arrival, Admission>, NotDurable> {
-    let url_key = source.url_key.as_ref().map(|key| key.expose());
+    let url_key = source.url_key();
     let target = format!("/in/{}{}", source.name, url_key.map(|_| format!("/{KEY_REMOVED}")).unwrap_or_default());
     let base = source.public_url.as_ref().unwrap_or(&ingest.listens_at);
     let url = format!("{base}{}", PathRules::restore(&target, url_key));

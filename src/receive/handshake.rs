@@ -65,8 +65,8 @@ pub(super) async fn answer(
 ) -> (Response, HandshakeOutcome) {
     let name = &*source.name;
     let outcome = match source.handshakes.take(Instant::now()) {
-        Err(wait) => return counted(name, reply::too_many(wait), HandshakeOutcome::Limited),
-        Ok(()) => match pair(name, pairing, reply.offers.as_ref()).await {
+        Err(wait) => return counted(&source.label, reply::too_many(wait), HandshakeOutcome::Limited),
+        Ok(()) => match pair(source, pairing, reply.offers.as_ref()).await {
             HandshakeOutcome::Answered => confirm(name, keys, reply.visit.as_deref()).await,
             refused => refused,
         },
@@ -81,7 +81,7 @@ pub(super) async fn answer(
         | HandshakeOutcome::PairingNoKey
         | HandshakeOutcome::PairingFull => reply::refused(&source.refusal),
     };
-    counted(name, response, outcome)
+    counted(&source.label, response, outcome)
 }
 
 fn counted(source: &str, response: Response, outcome: HandshakeOutcome) -> (Response, HandshakeOutcome) {
@@ -90,7 +90,7 @@ fn counted(source: &str, response: Response, outcome: HandshakeOutcome) -> (Resp
 }
 
 /// Stores the secret that the sender offers, if there is one and an operator has opened pairing.
-async fn pair(source: &str, pairing: &Pairing, offered: Option<&Secret>) -> HandshakeOutcome {
+async fn pair(source: &Source, pairing: &Pairing, offered: Option<&Secret>) -> HandshakeOutcome {
     let Some(offered) = offered else { return HandshakeOutcome::Answered };
     let outcome = pairing.offer(source, offered).await;
     outcome.inspect_err(|error| outage::failed("pairing", error)).unwrap_or(HandshakeOutcome::NotDurable)

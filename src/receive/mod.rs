@@ -4,7 +4,7 @@
 //! after it is durable in the intake log. For a refused request, none of these is written. The response does not reveal
 //! why verification failed.
 //!
-//! Each step calls the next: this file finds the source → `admit` → `verify` → `accept` → `intake` → `recorder` →
+//! Each step calls the next: `lookup` finds the source → `admit` → `verify` → `accept` → `intake` → `recorder` →
 //! `write` → `outcome` → `duplicates`.
 
 mod accept;
@@ -17,6 +17,7 @@ pub(crate) mod command;
 pub(crate) mod database_clock;
 mod database_timeouts;
 mod decompress;
+pub(crate) mod directory;
 mod duplicates;
 mod endpoint_ids;
 pub(crate) mod endpoints;
@@ -27,6 +28,7 @@ pub(crate) mod fuzzed;
 mod handshake;
 pub(crate) mod intake;
 pub(crate) mod keys;
+mod lookup;
 mod matching;
 mod origin;
 mod outcome;
@@ -70,6 +72,7 @@ use crate::telemetry::traces::Tracer;
 use crate::{hops, telemetry};
 use address::Address;
 use database_clock::DatabaseClock;
+use directory::{Absent, Directory};
 use endpoints::Endpoints;
 use intake::Intake;
 use keys::KeyStore;
@@ -78,13 +81,14 @@ use pairing_handshake::Pairing;
 use quarantine::Quarantine;
 use refusal_log::Refusals;
 use secret_usage::Uses;
-use source::Source;
+use source::{Declared, Source};
 use write::Writer;
 
 /// The state that all requests of the ingest listener share.
 #[derive(Debug)]
 pub(crate) struct Ingest {
     pub(crate) endpoints: Arc<Endpoints>,
+    pub(crate) directory: Arc<Directory>,
     /// The listener's base URL, `http(s)://ADDRESS`. Senders are assumed to use this URL, unless `public_url` is set or
     /// a trusted proxy reports another.
     pub(crate) listens_at: String,
@@ -128,12 +132,12 @@ async fn receive(
 ) -> Response {
     let started = Instant::now();
     let (parts, body) = request.into_parts();
-    let (source, (mut response, outcome)) = ingest.find_source(peer, started, &parts, body).await;
+    let (declared, (mut response, outcome)) = ingest.find_source(peer, started, &parts, body).await;
     if parts.method == http::Method::HEAD {
         *response.body_mut() = Body::empty();
     }
     // Use only configured source names as metric labels, so that senders can't create unlimited label values.
-    let label = source.map_or_else(|| "unknown".to_owned(), |source| source.name.to_string());
+    let label = declared.map_or_else(|| "unknown".to_owned(), |declared| declared.label.to_string());
     metrics::counter!(telemetry::REQUESTS, "source" => label.clone(), "outcome" => outcome).increment(1);
     metrics::histogram!(telemetry::ACK_SECONDS, "source" => label).record(started.elapsed());
     response
@@ -166,7 +170,7 @@ impl Ingest {
         started: Instant,
         parts: &Parts,
         body: Body,
-    ) -> (Option<Arc<Source>>, Answered) {
+    ) -> (Option<Arc<Declared>>, Answered) {
         // hyper has already lower-cased the names, and grouped the values of a repeated header.
         let headers: Headers = parts.headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
         let host = parts.uri.authority().map(|authority| authority.as_str());
@@ -179,11 +183,12 @@ impl Ingest {
         let target = parts.uri.path_and_query().map_or("/", |target| target.as_str());
 
         // Check the path first, so that the body of a request to an unknown path is never read.
-        let address = Address::of(parts.uri.path());
-        let found = address.and_then(|address| Some((address, self.endpoints.get(address.name)?)));
-        let Some((address, source)) = found else {
-            self.refusals.note(None, "unknown_source", Some(origin.client), self.clock.now(), 0, []);
-            return (None, (reply::unknown_source(), "unknown_source"));
+        let Some(address) = Address::of(parts.uri.path()) else {
+            return self.refuse_absent("", Absent::Unknown, &origin);
+        };
+        let (source, kept_target) = match self.look_up(address, target, &origin, started).await {
+            Ok(found) => found,
+            Err(why) => return self.refuse_absent(address.name, why, &origin),
         };
         let is_open = source.is_open_to(&origin);
         let kept_at = OnceLock::new();
@@ -197,7 +202,7 @@ impl Ingest {
             started,
             kept_at,
         };
-        let answered = match source.path_rules.check(address, target) {
+        let answered = match kept_target {
             _ if !is_open => self.refuse(&call(String::new()), reply::unknown_source(), "address_not_allowed", 0),
             Ok(kept_target) => {
                 let request = tracing::error_span!("request", source = %source.name);
@@ -206,7 +211,7 @@ impl Ingest {
             // The sender gets the same 404 as for an unknown source. The operator sees the reason.
             Err(error) => self.refuse(&call(String::new()), reply::unknown_source(), error.as_str(), 0),
         };
-        (Some(source), answered)
+        (Some(Arc::clone(&source.declared)), answered)
     }
 }
 

@@ -1,5 +1,5 @@
 //! Accepts the secret that a provider offers in a handshake, if an operator has opened pairing. Also reloads the paired
-//! secrets from the database, so that every gateway learns of them.
+//! secrets from the database, so that every gateway learns of them. Those of endpoints come with the directory.
 //!
 //! Anybody can offer a secret, and whoever knows an accepted secret can sign events. So an operator must first open a
 //! time window, which accepts only one secret. The encrypted secret is committed before the handshake is answered,
@@ -17,11 +17,12 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::database_timeouts::with_ingest_timeout;
 use super::endpoints::Endpoints;
 use super::handshake::HandshakeOutcome;
-use super::secrets::{Live, LiveSecrets};
+use super::source::Source;
 use crate::database::{self, Replication, acquire, begin_on, single};
 use crate::lock::locked;
 use crate::sealing::SealingKeys;
 use crate::store::audit::audit;
+use crate::store::endpoints;
 use crate::store::pairing::{self, row_name};
 use crate::telemetry::outage;
 
@@ -54,19 +55,16 @@ impl Pairing {
 
     /// Accepts or refuses a secret that a provider offers in a handshake. If this returns an error, the secret may or
     /// may not have been stored, and the provider repeats the handshake.
-    pub(super) async fn offer(&self, source: &str, offered: &Secret) -> sqlx::Result<HandshakeOutcome> {
-        let Some(live) = self.endpoints.offering(source) else {
-            return Ok(HandshakeOutcome::PairingClosed);
-        };
-        let offer = database::with_timeout(TIME_LIMIT, self.take_for_good(source, &live, offered)).await?;
+    pub(super) async fn offer(&self, source: &Source, offered: &Secret) -> sqlx::Result<HandshakeOutcome> {
+        let offer = database::with_timeout(TIME_LIMIT, self.take_for_good(source, offered)).await?;
         match offer {
             // The secret is committed, so the handshake succeeds even if this reload fails. The next reload picks up
             // the secret.
-            HandshakeOutcome::Answered => {
+            HandshakeOutcome::Answered if !source.is_endpoint() => {
                 outage::noted("pairing", &database::with_timeout(POLL_AGAIN, self.refresh()).await)
             }
             HandshakeOutcome::PairingNoKey => {
-                tracing::error!(source, "pairing.no_key: set `secrets.sealing_key` on this gateway too")
+                tracing::error!(source = &*source.name, "pairing.no_key: set `secrets.sealing_key` on this gateway too")
             }
             _ => {}
         }
@@ -75,20 +73,15 @@ impl Pairing {
 
     /// Runs [`Self::take`] in a transaction, and has a standby confirm it if one must. That includes a repeated
     /// handshake, which may find a secret that only the primary has.
-    async fn take_for_good(
-        &self,
-        source: &str,
-        live: &LiveSecrets,
-        offered: &Secret,
-    ) -> sqlx::Result<HandshakeOutcome> {
+    async fn take_for_good(&self, source: &Source, offered: &Secret) -> sqlx::Result<HandshakeOutcome> {
         let mut conn = acquire(&self.pool).await?;
         let mut tx = begin_on(&self.pool, &mut conn).await?;
         let examined = self.replication.examine(&mut tx).await?;
-        let (outcome, number) = self.take(&mut tx, source, live, offered).await?;
+        let (outcome, number) = self.take(&mut tx, source, offered).await?;
         if outcome == HandshakeOutcome::Answered {
             tx.commit().await?;
             if let Some(number) = number {
-                tracing::info!(source, number, "pairing.taken");
+                tracing::info!(source = &*source.name, number, "pairing.taken");
             }
             self.replication.confirm(&self.pool, &mut conn, examined).await?;
         } else {
@@ -102,10 +95,17 @@ impl Pairing {
     async fn take(
         &self,
         tx: &mut PgConnection,
-        source: &str,
-        live: &LiveSecrets,
+        to: &Source,
         offered: &Secret,
     ) -> sqlx::Result<(HandshakeOutcome, Option<i16>)> {
+        let source = &*to.name;
+        if to.is_endpoint() {
+            // A sender who was not invited must not hold up the changes of all endpoints.
+            if !pairing::is_open(tx, source).await? {
+                return Ok((HandshakeOutcome::PairingClosed, None));
+            }
+            endpoints::lock(tx).await?;
+        }
         let window = match pairing::lock(tx, source).await? {
             Some(window) if window.is_open => window,
             _ => return Ok((HandshakeOutcome::PairingClosed, None)),
@@ -115,7 +115,7 @@ impl Pairing {
             let again = self.stored(tx, source, taken).await?.is_some_and(|stored| stored == *offered);
             return Ok((if again { HandshakeOutcome::Answered } else { HandshakeOutcome::PairingUsed }, None));
         }
-        if !live.now().has_room() {
+        if !to.secrets.now().has_room() {
             return Ok((HandshakeOutcome::PairingFull, None));
         }
         let number = pairing::next_number(tx, window.source).await?;
@@ -123,6 +123,9 @@ impl Pairing {
             return Ok((HandshakeOutcome::PairingNoKey, None));
         };
         pairing::take(tx, &window, number, &sealed).await?;
+        if to.is_endpoint() {
+            endpoints::mark_changed(tx, source).await?;
+        }
         let detail = json!({ "secret": number, "before": "open", "after": "closed" });
         audit(tx, &window.opened_by, "source.paired", source, &detail).await?;
         Ok((HandshakeOutcome::Answered, Some(number)))
@@ -146,16 +149,11 @@ impl Pairing {
         Ok(changed)
     }
 
-    /// Returns whether the source's secrets now differ from `verified_with`. If they do, a refused request is worth
-    /// verifying again. The secrets are reloaded first, unless a reload has begun since the request arrived (`since`).
-    pub(super) async fn secrets_changed(&self, source: &str, verified_with: &Arc<Live>, since: Instant) -> bool {
-        let Some(live) = self.endpoints.offering(source) else {
-            return false;
-        };
+    /// Reloads the paired secrets of the file's sources, unless a reload has begun since a request arrived.
+    pub(super) async fn catch_up(&self, since: Instant) {
         // Reloads run one at a time. Without a timeout, callers would queue up behind each other during a database
         // outage.
         let _ = timeout(2 * POLL_AGAIN, self.read_since(since)).await;
-        !Arc::ptr_eq(&live.now(), verified_with)
     }
 
     /// Reloads the secrets, unless a reload began after `since`. If the last reload was less than `POLL_AGAIN` ago,

@@ -8,10 +8,10 @@ use chrono::{DateTime, Utc};
 use serde_json::json;
 use sqlx::PgPool;
 
-use crate::config::show_duration;
+use crate::config::{declared_name, show_duration};
 use crate::database::begin;
 use crate::store::audit::audit;
-use crate::store::pairing;
+use crate::store::{endpoints, pairing};
 
 /// Opens a window in which a source accepts one secret, replacing any current window. Returns the new window's closing
 /// time, or `None` if there is no such source.
@@ -34,6 +34,10 @@ pub(crate) async fn open(
 /// Wipes a paired secret. Returns `false` if no secret has this number, or if the secret is already wiped.
 pub(crate) async fn forget(pool: &PgPool, source: &str, secret: i16, actor: &str) -> sqlx::Result<bool> {
     let mut tx = begin(pool).await?;
+    // This takes the lock of all endpoints, which comes before any other.
+    if declared_name(source) != source {
+        endpoints::mark_changed(&mut tx, source).await?;
+    }
     if !pairing::forget(&mut tx, source, secret).await? {
         return Ok(false);
     }

@@ -178,7 +178,7 @@ fn row(
 
 fn count(source: &str, outcome: &'static str, requests: u64) {
     if requests > 0 {
-        metrics::counter!(telemetry::QUARANTINED, "source" => source.to_owned(), "outcome" => outcome)
+        metrics::counter!(telemetry::QUARANTINED, "source" => config::declared_name(source).to_owned(), "outcome" => outcome)
             .increment(requests);
     }
 }

@@ -12,7 +12,9 @@ use crate::serve::Peer;
 
 /// The number of peers that each of the rate limiter's two maps can hold. With more peers than this, some are
 /// forgotten, so limits become approximate.
-const PEERS: usize = 10_000;
+pub(super) const PEERS: usize = 10_000;
+/// The same for an endpoint, of which there may be very many.
+pub(super) const PEERS_OF_ENDPOINT: usize = 100;
 
 /// Allows a burst of `at_once` requests, and one more after each interval.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,6 +72,7 @@ impl Paced {
 #[derive(Debug)]
 pub(crate) struct PacedPeers {
     pace: Pace,
+    most: usize,
     generations: Mutex<Generations>,
 }
 
@@ -82,19 +85,19 @@ struct Generations {
 }
 
 impl PacedPeers {
-    pub(super) fn new(pace: Pace) -> Self {
-        Self { pace, generations: Mutex::default() }
+    pub(super) fn new(pace: Pace, most: usize) -> Self {
+        Self { pace, most, generations: Mutex::default() }
     }
 
     pub(super) fn take(&self, peer: Peer, now: Instant) -> Result<(), Duration> {
         let mut generations = locked(&self.generations);
-        self.pace.take(generations.due(peer), now)
+        self.pace.take(generations.due(peer, self.most), now)
     }
 }
 
 impl Generations {
-    fn due(&mut self, peer: Peer) -> &mut Due {
-        if self.young.len() >= PEERS && !self.young.contains_key(&peer) {
+    fn due(&mut self, peer: Peer, most: usize) -> &mut Due {
+        if self.young.len() >= most && !self.young.contains_key(&peer) {
             self.old = std::mem::take(&mut self.young);
         }
         let Self { young, old } = self;
@@ -129,7 +132,7 @@ mod tests {
 
     #[test]
     fn peers_are_counted_apart_and_most_of_them_forgotten() {
-        let paced = PacedPeers::new(Rate::parse("1/h").unwrap().into());
+        let paced = PacedPeers::new(Rate::parse("1/h").unwrap().into(), PEERS);
         let now = Instant::now();
         for number in 0..PEERS as u32 {
             assert_eq!(paced.take(peer(number), now), Ok(()));

@@ -1,6 +1,6 @@
 //! Tracks refused requests and the reasons for refusing them. Only operators see the reasons; senders do not.
 //!
-//! This process keeps the last 500 refusals in memory, and a count for each source and reason. Payloads and header
+//! This process keeps the last 500 refusals in memory, and a count for each source or template and reason. Payloads and header
 //! values are never kept. Header names are kept, but limited in length and number, because senders control them.
 
 use std::borrow::Cow;
@@ -12,6 +12,7 @@ use chrono::{DateTime, Utc};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::config::declared_name;
 use crate::lock::locked;
 use crate::store::search::Stamp;
 use crate::telemetry;
@@ -45,7 +46,7 @@ pub struct Refusals {
 #[derive(Debug, Default)]
 struct Inner {
     recent: VecDeque<Refusal>,
-    /// The source, reason and time of the newest refusals that were not offered to the quarantine.
+    /// The source or template, reason and time of the newest refusals that were not offered to the quarantine.
     not_kept: VecDeque<(String, &'static str, DateTime<Utc>)>,
     counts: BTreeMap<(Option<String>, &'static str), u64>,
 }
@@ -62,7 +63,7 @@ pub(crate) struct Count {
 impl Refusals {
     /// Records a refused request in memory and counts it. Does no I/O.
     ///
-    /// `source` must be the name of a configured source, or `None`. Otherwise senders could create unlimited counters
+    /// `source` must be the name of a configured source or an existing endpoint, or `None`. Otherwise senders could create unlimited counters
     /// and metric labels. `size` is the number of body bytes read, and `headers` lists header names without values.
     pub fn note<'a>(
         &self,
@@ -73,11 +74,12 @@ impl Refusals {
         size: u64,
         headers: impl IntoIterator<Item = &'a str>,
     ) {
-        let label = source.unwrap_or(NO_SOURCE).to_owned();
+        let declared = source.map(declared_name);
+        let label = declared.unwrap_or(NO_SOURCE).to_owned();
         metrics::counter!(telemetry::REFUSALS, "source" => label, "reason" => reason).increment(1);
         let headers = headers.into_iter().take(NAMES).map(cut).collect();
         let source = source.map(str::to_owned);
-        let key = (source.clone(), reason);
+        let key = (declared.map(str::to_owned), reason);
         let refusal = Refusal { at: Stamp(at), source, reason: reason.into(), peer, size, headers, released: false };
 
         let mut inner = locked(&self.inner);
@@ -94,7 +96,7 @@ impl Refusals {
         if inner.not_kept.len() == KEPT {
             inner.not_kept.pop_front();
         }
-        inner.not_kept.push_back((source.to_owned(), reason, at));
+        inner.not_kept.push_back((declared_name(source).to_owned(), reason, at));
     }
 
     /// The source and reason of each refusal since `since` that the database does not know of, newest first.

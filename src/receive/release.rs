@@ -14,6 +14,7 @@ use uuid::Uuid;
 
 use super::address::PathRules;
 use super::arrival::{Arrival, RawRequest, Verification};
+use super::directory::Absent;
 use super::intake::Logs;
 use super::recorder::{NotDurable, Recorded};
 use super::reply::Status;
@@ -21,6 +22,7 @@ use super::request_spans::Spans;
 use super::source::Source;
 use super::verify::Authentic;
 use super::{Ingest, command};
+use crate::config::declared_name;
 use crate::database::{begin, partition_creation, query, single};
 use crate::explain::{self, CapturedRequest, Treatment};
 use crate::sealing::DataKeys;
@@ -204,8 +206,13 @@ pub(crate) async fn release(
 /// Finds the source whose secrets verify a refused request: the one that it was sent to, under its new name if it was
 /// renamed. If several sources could be that one, none is chosen, because one sender's secret must not vouch for another.
 async fn verifier(ingest: &Ingest, refusal: &StoredRefusal) -> sqlx::Result<Option<Arc<Source>>> {
-    if let Some(source) = ingest.endpoints.get(&refusal.source) {
-        return Ok(Some(source));
+    match ingest.directory.find(&refusal.source).await {
+        Ok(source) => return Ok(Some(source)),
+        Err(Absent::Unread) => return Err(sqlx::Error::PoolTimedOut),
+        Err(Absent::Sealed) => return Ok(None),
+        // Endpoints are never renamed.
+        Err(Absent::Unknown) if declared_name(&refusal.source) != refusal.source => return Ok(None),
+        Err(Absent::Unknown) => {}
     }
     let names = registry::new_names(&ingest.writer.pool, &refusal.source).await?;
     let mut sources = ingest.endpoints.all();
@@ -218,6 +225,5 @@ async fn verifier(ingest: &Ingest, refusal: &StoredRefusal) -> sqlx::Result<Opti
 /// Reconstructs the URL that the sender requested, as closely as possible.
 fn url(ingest: &Ingest, source: &Source, refusal: &StoredRefusal) -> String {
     let base = source.public_url.as_ref().or(refusal.base.as_ref()).unwrap_or(&ingest.listens_at);
-    let key = source.url_key.as_ref().map(|key| key.expose());
-    format!("{base}{}", PathRules::restore(&refusal.target, key))
+    format!("{base}{}", PathRules::restore(&refusal.target, source.url_key()))
 }

@@ -9,6 +9,7 @@ use uuid::Uuid;
 
 use super::arrival::Arrival;
 use super::recorder::{NotDurable, Recorded};
+use crate::config::declared_name;
 use crate::headers;
 use crate::telemetry::traces::{Span, SpanContext, SpanKind, TRACEPARENT, Tracer, attribute};
 
@@ -88,7 +89,7 @@ impl Open {
         self.tracer.end(Span {
             context,
             parent,
-            name: format!("{what} {}", self.source),
+            name: format!("{what} {}", declared_name(&self.source)),
             kind,
             started,
             attributes: vec![

@@ -41,7 +41,7 @@ pub(super) async fn await_answer(
     let subscription = recorded.responder?;
     let key = AnswerKey { delivery: recorded.delivery, event: recorded.event, subscription };
     let waited = answers.wait(key, call.started + call.source.respond_within).await;
-    let source = call.source.name.to_string();
+    let source = call.source.label.to_string();
     metrics::counter!(telemetry::RESPONSES, "source" => source, "outcome" => waited.as_str()).increment(1);
     match waited {
         Waited::Answered(answer) => Some(answer),

@@ -1,6 +1,6 @@
 //! Records when each secret last verified a request, so that operators know when an old secret can be removed.
 //!
-//! A request only updates a timestamp in memory. A background task writes the changes in one statement, at most once a
+//! A request only updates a timestamp in memory. A background task writes the changes at most once a
 //! minute. After a minute without writes, the next change is written immediately.
 
 use std::collections::HashMap;
@@ -21,6 +21,9 @@ use crate::telemetry::outage;
 
 /// The minimum interval between two writes. The last-use time that operators see can lag by this much.
 const EVERY: Duration = Duration::from_secs(60);
+
+/// The most times that one statement writes. Each of very many endpoints may have one.
+const PAGE: usize = 1000;
 
 /// Computes the id under which a configured secret's last use is stored. The id does not depend on the order of secrets
 /// in the configuration. It contains only 24 bits of the secret's hash. That is enough to tell a source's secrets
@@ -65,11 +68,14 @@ impl Uses {
             at: *at,
         });
         let uses: Vec<Use> = uses.collect();
-        let stored = with_ingest_timeout(query(pool, async |conn| secret_uses::note(conn, &uses).await)).await;
-        if stored.is_err() {
-            taken.into_iter().for_each(|((source, usage_id), at)| self.note(&source, usage_id, at));
+        for page in uses.chunks(PAGE) {
+            let stored = with_ingest_timeout(query(pool, async |conn| secret_uses::note(conn, page).await)).await;
+            if stored.is_err() {
+                taken.into_iter().for_each(|((source, usage_id), at)| self.note(&source, usage_id, at));
+                return stored;
+            }
         }
-        stored
+        Ok(())
     }
 }
 

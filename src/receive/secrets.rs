@@ -1,4 +1,4 @@
-//! Holds the secrets that a source currently accepts: those in the configuration, and those that the provider sent in a
+//! Holds the secrets that a source currently accepts: those in the configuration or of the endpoint, and those that the provider sent in a
 //! handshake (paired secrets).
 
 use std::sync::{Arc, PoisonError, RwLock};
@@ -27,7 +27,7 @@ pub(crate) struct Live {
 
 impl LiveSecrets {
     pub(crate) fn new(configured: Vec<Secret>) -> Self {
-        let live = RwLock::new(Arc::new(Live::of(&configured, Vec::new())));
+        let live = RwLock::new(Arc::new(Live::of((0..).zip(configured.iter().cloned()))));
         Self { configured, live }
     }
 
@@ -39,7 +39,12 @@ impl LiveSecrets {
 
     /// Replaces the paired secrets, given newest first. Returns whether anything changed.
     pub(crate) fn pair(&self, paired: Vec<(i16, Secret)>) -> bool {
-        let next = Live::of(&self.configured, paired);
+        self.replace((0..).zip(self.configured.iter().cloned()).chain(paired))
+    }
+
+    /// Replaces all secrets, which come with their numbers. Returns whether anything changed.
+    pub(super) fn replace(&self, numbered: impl Iterator<Item = (i16, Secret)>) -> bool {
+        let next = Live::of(numbered);
         let mut live = self.live.write().unwrap_or_else(PoisonError::into_inner);
         let changed = **live != next;
         // Keep the same `Arc` if nothing changed. Callers take a new pointer to mean new secrets, and would needlessly
@@ -52,11 +57,10 @@ impl LiveSecrets {
 }
 
 impl Live {
-    /// Lists the configured secrets, then the paired secrets. Verification may hash the body once for each secret. To
+    /// The paired secrets come last. Verification may hash the body once for each secret. To
     /// limit that cost, the list is capped at `MAX_SECRETS` by dropping the oldest paired secrets.
-    fn of(configured: &[Secret], paired: Vec<(i16, Secret)>) -> Self {
-        let places = (0..).zip(configured.iter().cloned());
-        let (numbers, secrets): (Vec<i16>, Vec<Secret>) = places.chain(paired).take(MAX_SECRETS).unzip();
+    fn of(numbered: impl Iterator<Item = (i16, Secret)>) -> Self {
+        let (numbers, secrets): (Vec<i16>, Vec<Secret>) = numbered.take(MAX_SECRETS).unzip();
         let each = numbers.iter().zip(&secrets);
         let usage_ids =
             each.map(|(number, secret)| if *number < pairing::FIRST { usage_id_of(secret) } else { (*number).into() });

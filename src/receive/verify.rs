@@ -12,6 +12,7 @@ use super::arrival::Verification;
 use super::body::Memory;
 use super::handshake::{self, HandshakeOutcome};
 use super::keys::{KeyStore, Unavailable};
+use super::secrets::Live;
 use super::source::Source;
 use super::{Answered, Ingest, SourceRequest, reply};
 
@@ -148,14 +149,24 @@ impl Ingest {
             let is_open = |why: NotAccepted| why.is_of_time() || why.is_of_secret() && source.provider.offers_secrets();
             return verdict.map_err(|why| if is_open(why) { NotAccepted::Starting } else { why });
         }
-        // If no secret matched, the request may be signed with a new secret that another gateway has just received in a
-        // handshake (pairing). Reload the paired secrets from the database, and verify again if they have changed.
         if verdict.as_ref().is_err_and(|why| why.is_of_secret())
-            && Box::pin(self.pairing.secrets_changed(&source.name, &live, started)).await
+            && Box::pin(self.secrets_changed(source, &live, started)).await
         {
             return source.verify_signature(request, at, &self.keys).await;
         }
         verdict
+    }
+
+    /// A request that no secret verifies may be signed with one that another gateway has just stored. Asks the database,
+    /// and returns whether the source's secrets now differ from `verified_with`.
+    pub(super) async fn secrets_changed(&self, source: &Source, verified_with: &Arc<Live>, since: Instant) -> bool {
+        if source.is_endpoint() {
+            // The lookup puts the endpoint's new secrets into `source`.
+            let _ = self.directory.get_as_of(&source.name, since).await;
+        } else if source.provider.offers_secrets() {
+            self.pairing.catch_up(since).await;
+        }
+        !Arc::ptr_eq(&source.secrets.now(), verified_with)
     }
 }
 

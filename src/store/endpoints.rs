@@ -53,9 +53,16 @@ macro_rules! select_rows {
     };
 }
 
-/// The version of the last change. It falls only if a backup was restored or a failover lost commits.
-pub(crate) async fn version(conn: &mut PgConnection) -> sqlx::Result<i64> {
-    sql!("select version from hookgate.endpoint_changes").value(conn).await
+/// The history that the database is in, and the version of the last change in it.
+///
+/// After a restored backup, or a failover that lost commits, versions are given out a second time. Either comes with a
+/// new server process or new tables, and so with another history.
+pub(crate) async fn last_change(conn: &mut PgConnection) -> sqlx::Result<(String, i64)> {
+    let query = "\
+         select concat_ws(' ', extract(epoch from pg_postmaster_start_time()), tableoid,
+                          (select oid from pg_database where datname = current_database())), version
+           from hookgate.endpoint_changes";
+    sql!(query).one(conn).await
 }
 
 /// Up to `limit` endpoints that changed after the version `after`, deleted ones too, in the order of their versions.
@@ -76,6 +83,15 @@ pub(crate) async fn by_name(conn: &mut PgConnection, name: &str) -> sqlx::Result
 pub(crate) async fn lock(conn: &mut PgConnection) -> sqlx::Result<DateTime<Utc>> {
     let query = "select clock_timestamp() from (select from hookgate.endpoint_changes for no key update) locked";
     sql!(query).value(conn).await
+}
+
+/// Takes the [`lock`] and gives an endpoint a new version, so that gateways read its paired secrets again.
+pub(crate) async fn mark_changed(conn: &mut PgConnection, name: &str) -> sqlx::Result<()> {
+    let query = "\
+         with raised as (update hookgate.endpoint_changes set version = version + 1 returning version)
+         update hookgate.endpoints set version = (select version from raised)
+          where source = (select id from hookgate.sources where name = $1)";
+    sql!(query, name).run(conn).await
 }
 
 /// The state in which [`write`] leaves an endpoint.

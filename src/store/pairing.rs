@@ -46,6 +46,14 @@ pub(crate) async fn open(
     sql!(query, source, length.as_millis() as f64, opened_by).optional_value(conn).await
 }
 
+/// Whether a source's pairing window is still open by the clock, even if it has accepted a secret.
+pub(crate) async fn is_open(conn: &mut PgConnection, source: &str) -> sqlx::Result<bool> {
+    let query = "\
+         select exists (select from hookgate.pairing_windows
+                         where source = (select id from hookgate.sources where name = $1) and closes_at > clock_timestamp())";
+    sql!(query, source).value(conn).await
+}
+
 /// Locks a source's pairing window, so that two concurrent handshakes can't both use the window.
 pub(crate) async fn lock(conn: &mut PgConnection, source: &str) -> sqlx::Result<Option<Window>> {
     let query = "\
@@ -90,6 +98,16 @@ pub(crate) async fn all(conn: &mut PgConnection, sources: Option<&[String]>) -> 
           where ($1::text[] is null or s.name = any($1)) and p.sealed is not null
           order by s.name, p.number desc";
     sql!(query, sources).all(conn).await
+}
+
+/// Like [`all`], for the sources with these ids.
+pub(crate) async fn of_sources(conn: &mut PgConnection, ids: &[i32]) -> sqlx::Result<Vec<Row>> {
+    let query = "\
+         select (select name from hookgate.sources where id = p.source) as source, p.number, p.key_id, p.sealed
+           from unnest($1::int[]) as w(id)
+          cross join lateral (select * from hookgate.paired_secrets where source = w.id offset 0) p
+          where p.sealed is not null order by p.number desc";
+    sql!(query, ids).all(conn).await
 }
 
 /// The associated data for encrypting a paired secret. It makes decryption fail if the secret is copied to another row.

@@ -92,7 +92,8 @@ pub(crate) async fn trim(conn: &mut PgConnection, source: &str, requests: i64, b
 pub(crate) async fn purge(conn: &mut PgConnection, retention: &Retention, limit: i64) -> sqlx::Result<u64> {
     let query = format!(
         "delete from hookgate.refusals
-          where id in (select d.id from {AS_DELIVERIES} d join hookgate.sources s on s.id = d.source
+          where id in (select d.id from {AS_DELIVERIES} d join hookgate.sources s
+                           on s.id = (select coalesce(template, id) from hookgate.sources where id = d.source)
                         where d.received_at < clock_timestamp() - make_interval(secs =>
                                 case s.retention when 'short' then $1 when 'long' then $3 else $2 end)
                           and not {}

@@ -6,6 +6,7 @@ mod routes;
 mod sql;
 
 use super::{Command, Feature};
+use crate::config::declared_name;
 use crate::receive::refusal_log::Refusal;
 use crate::terminal::format::text;
 
@@ -19,8 +20,23 @@ pub(crate) fn advice(refusal: &Refusal) -> String {
         "unknown_source" | "unknown_path" => {
             "no source has this path; `hookgate sources list` lists the sources".to_owned()
         }
+        "unknown_endpoint" => format!(
+            "the template {source} has no enabled endpoint with this path; `hookgate endpoints list` lists the endpoints"
+        ),
+        "endpoints_unread" => {
+            "the endpoint may be new, and the database could not be asked, so the sender must retry".to_owned()
+        }
+        "endpoint_unreadable" => {
+            format!("this gateway can't unseal {source}: see endpoint.unreadable in the log for the key that it needs")
+        }
+        "wrong_url_key" if source.contains('.') => {
+            format!("the key in the URL is wrong or has expired: `hookgate endpoints show {source}` has the URL")
+        }
+        "no_secret" if source.contains('.') => {
+            format!("{source} has no secret yet: give it one, then run `hookgate refusals release --source {source}`")
+        }
         "wrong_url_key" => format!("the URL lacks the `url_key` of {source}, or has a wrong one"),
-        "address_not_allowed" => format!("the sender is not in `source.{source}.allow_from`"),
+        "address_not_allowed" => format!("the sender is not in `source.{}.allow_from`", declared_name(&source)),
         "too_large" => format!("the body is larger than `max_body` allows: `hookgate check` shows it for {source}"),
         "too_many_events" => "the request has too many events: have the provider send smaller batches".to_owned(),
         "too_slow" | "broken" => {

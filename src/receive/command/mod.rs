@@ -35,6 +35,7 @@ use super::duplicates::is_past;
 use super::recorder::Recorded;
 use super::reply::{self, Status};
 use super::request_spans::Spans;
+use super::secrets::Live;
 use super::source::Source;
 use super::write::Writer;
 use super::{Answered, Ingest, SourceRequest};
@@ -205,9 +206,13 @@ pub(super) async fn post(
 pub(super) async fn get(ingest: &Ingest, call: &SourceRequest<'_>) -> Answered {
     let source = call.source;
     let request = hookgate_providers::Request { method: "GET", url: call.target, headers: &call.headers, body: b"" };
-    let live = source.secrets.now();
     let now = ingest.clock.now();
-    let tenant = match authenticate(&source.provider, &request, live.secrets(), &Keys::new(), now.timestamp()) {
+    let check = |live: &Live| authenticate(&source.provider, &request, live.secrets(), &Keys::new(), now.timestamp());
+    let mut live = source.secrets.now();
+    if check(&live).is_err() && ingest.secrets_changed(source, &live, call.started).await {
+        live = source.secrets.now();
+    }
+    let tenant = match check(&live) {
         Ok(place) => {
             if let Some(usage_id) = live.usage_id(place) {
                 ingest.uses.note(&source.name, usage_id, now);
@@ -240,7 +245,7 @@ async fn state(ingest: &Ingest, call: &SourceRequest<'_>, tenant: &str, wait: Du
 
 /// Returns the part of a stored request target's path that follows the source's name and URL key.
 fn behind<'t>(source: &Source, target: &'t str) -> &'t str {
-    pointer::behind(target, &source.name, source.url_key.is_some())
+    pointer::behind(target, &source.name, source.url_key().is_some())
 }
 
 /// Reads the identity and fingerprint of a POST request, whether it is new or released from the quarantine. `target` is

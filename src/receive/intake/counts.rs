@@ -10,6 +10,7 @@ use tokio::sync::watch;
 
 use super::LogStatus;
 use super::log::{Contents, Entry, Part};
+use crate::config::declared_name;
 use crate::lock::locked;
 use crate::store::search::Stamp;
 use crate::telemetry;
@@ -33,6 +34,8 @@ pub(super) struct Counts {
 #[derive(Debug, Default)]
 struct Totals {
     sources: BTreeMap<Arc<str>, Part>,
+    /// The same, with the endpoints of a template as one.
+    declared: BTreeMap<String, Part>,
     bytes: u64,
     oldest: Option<DateTime<Utc>>,
     apart: u64,
@@ -63,9 +66,14 @@ impl Counts {
             );
         }
         let bytes: u64 = sources.values().map(|part| part.bytes).sum();
-        sources.iter().for_each(|(source, part)| update_gauges(source, *part, bytes));
+        let mut declared: BTreeMap<String, Part> = BTreeMap::new();
+        for (source, part) in &sources {
+            let sum = declared.entry(declared_name(source).to_owned()).or_default();
+            (sum.deliveries, sum.bytes) = (sum.deliveries + part.deliveries, sum.bytes + part.bytes);
+        }
+        declared.iter().for_each(|(source, part)| update_gauges(source, *part, bytes));
         let since = (deliveries > 0).then(|| (Instant::now(), deliveries));
-        let state = Mutex::new(Totals { sources, bytes, oldest, since, ..Totals::default() });
+        let state = Mutex::new(Totals { sources, declared, bytes, oldest, since, ..Totals::default() });
         Self { state, away: watch::Sender::new(false), limit }
     }
 
@@ -160,12 +168,12 @@ impl Counts {
         let state = locked(&self.state);
         LogStatus {
             database_away,
-            deliveries: state.sources.values().map(|part| part.deliveries).sum(),
+            deliveries: state.declared.values().map(|part| part.deliveries).sum(),
             bytes: state.bytes,
             limit: self.limit,
             oldest: state.oldest.map(Stamp),
             set_aside: state.apart,
-            sources: state.sources.iter().map(|(source, part)| (source.to_string(), *part)).collect(),
+            sources: state.declared.iter().map(|(source, part)| (source.clone(), *part)).collect(),
         }
     }
 
@@ -176,25 +184,35 @@ impl Counts {
 
 impl Totals {
     fn add(&mut self, entry: &Entry) {
-        let size = entry.bytes.len() as u64;
-        let part = self.sources.entry(Arc::clone(&entry.source)).or_default();
-        part.deliveries += 1;
-        part.bytes += size;
+        let (size, declared) = (entry.bytes.len() as u64, declared_name(&entry.source));
+        let own = self.sources.entry(Arc::clone(&entry.source)).or_default();
+        let sum = self.declared.entry(declared.to_owned()).or_default();
+        for part in [own, &mut *sum] {
+            part.deliveries += 1;
+            part.bytes += size;
+        }
         self.bytes += size;
         self.oldest = self.oldest.or(Some(entry.received_at));
         self.since.get_or_insert((Instant::now(), 0)).1 += 1;
-        update_gauges(&entry.source, *part, self.bytes);
+        update_gauges(declared, *sum, self.bytes);
     }
 
     fn remove(&mut self, entry: &Entry) {
-        let size = entry.bytes.len() as u64;
-        let Some(part) = self.sources.get_mut(&entry.source) else { return };
-        part.deliveries = part.deliveries.saturating_sub(1);
-        part.bytes = part.bytes.saturating_sub(size);
+        let (size, declared) = (entry.bytes.len() as u64, declared_name(&entry.source));
+        let (Some(own), Some(sum)) = (self.sources.get_mut(&entry.source), self.declared.get_mut(declared)) else {
+            return;
+        };
+        for part in [&mut *own, &mut *sum] {
+            part.deliveries = part.deliveries.saturating_sub(1);
+            part.bytes = part.bytes.saturating_sub(size);
+        }
         self.bytes = self.bytes.saturating_sub(size);
-        update_gauges(&entry.source, *part, self.bytes);
-        if part.deliveries == 0 {
+        update_gauges(declared, *sum, self.bytes);
+        if own.deliveries == 0 {
             self.sources.remove(&entry.source);
+        }
+        if sum.deliveries == 0 {
+            self.declared.remove(declared);
         }
     }
 }
