@@ -24,7 +24,6 @@ pub(crate) struct EndpointRow {
     pub(crate) state: EndpointState,
     pub(crate) key_id: Option<Vec<u8>>,
     pub(crate) sealed: Option<Vec<u8>>,
-    pub(crate) repaired_since: Option<DateTime<Utc>>,
     /// The ids of its subscriptions.
     pub(crate) subscriptions: Vec<i32>,
     /// For each of `subscriptions`, the template's subscription whose settings it has.
@@ -41,13 +40,13 @@ impl EndpointRow {
 macro_rules! select_rows {
     ($endpoints:literal, $rest:literal) => {
         concat!(
-            "select e.source, s.name, s.tenant, e.version, e.state, e.key_id, e.sealed, s.repaired_since,
+            "select e.source, s.name, s.tenant, e.version, e.state, e.key_id, e.sealed,
                     coalesce(u.ids, '{}') as subscriptions, coalesce(u.parents, '{}') as parents
                from ",
             $endpoints,
-            " e join hookgate.sources s on s.id = e.source
-              cross join lateral (select array_agg(id) as ids, array_agg(parent) as parents
-                                    from hookgate.subscriptions where source = e.source and parent is not null) u ",
+            " cross join lateral (select array_agg(id) filter (where parent is not null) as ids,
+                                         array_agg(parent) filter (where parent is not null) as parents
+                                    from hookgate.subscriptions where source = e.source) u ",
             $rest
         )
     };
@@ -68,7 +67,8 @@ pub(crate) async fn last_change(conn: &mut PgConnection) -> sqlx::Result<(String
 /// Up to `limit` endpoints that changed after the version `after`, deleted ones too, in the order of their versions.
 pub(crate) async fn changes(conn: &mut PgConnection, after: i64, limit: i64) -> sqlx::Result<Vec<EndpointRow>> {
     let query = select_rows!(
-        "(select * from hookgate.endpoints where version > $1 order by version limit $2)",
+        "(select * from hookgate.endpoints where version > $1 order by version limit $2) e
+          cross join lateral (select name, tenant from hookgate.sources where id = e.source offset 0) s",
         "order by e.version"
     );
     sql!(query, after, limit).all(conn).await
@@ -76,7 +76,9 @@ pub(crate) async fn changes(conn: &mut PgConnection, after: i64, limit: i64) -> 
 
 /// The endpoint with this name, also if it is deleted.
 pub(crate) async fn by_name(conn: &mut PgConnection, name: &str) -> sqlx::Result<Option<EndpointRow>> {
-    sql!(select_rows!("hookgate.endpoints", "where s.name = $1"), name).optional(conn).await
+    sql!(select_rows!("hookgate.endpoints e join hookgate.sources s on s.id = e.source", "where s.name = $1"), name)
+        .optional(conn)
+        .await
 }
 
 /// Makes other changes of endpoints wait until this transaction ends. Returns the database's time.
@@ -113,22 +115,19 @@ pub(crate) struct Written {
 
 /// Creates or replaces endpoints, whose names must differ. The caller holds the [`lock`].
 ///
-/// Rows are inserted only where they are missing, because a conflict would use up an id. `repaired_since` follows the
-/// rule of [`super::registry::upsert_source`].
+/// Rows are inserted only where they are missing, because a conflict would use up an id. `offset 0` keeps the lookups by
+/// the right index while the tables grow faster than their statistics.
 pub(crate) async fn write(conn: &mut PgConnection, endpoints: &[Written]) -> sqlx::Result<()> {
     let query = "\
-         insert into hookgate.sources (name, template, tenant, provider, retention, on_conflict, weight, release,
-                                       repaired_since)
-         select w.name, t.id, w.tenant, t.provider, t.retention, t.on_conflict, t.weight, t.release,
-                case when w.has_repair then timestamptz 'epoch' end
-           from unnest($1::text[], $2::int[], $3::text[], $4::bool[]) as w(name, template, tenant, has_repair)
-           join hookgate.sources t on t.id = w.template
+         insert into hookgate.sources (name, template, tenant, provider, retention, on_conflict, weight, release)
+         select w.name, t.id, w.tenant, t.provider, t.retention, t.on_conflict, t.weight, t.release
+           from unnest($1::text[], $2::int[], $3::text[]) as w(name, template, tenant)
+          cross join lateral (select * from hookgate.sources where id = w.template offset 0) t
           where (select id from hookgate.sources where name = w.name) is null";
     sql!(query)
         .bind_column(endpoints, |one| one.name.as_str())
         .bind_column(endpoints, |one| one.template)
         .bind_column(endpoints, |one| one.tenant.as_str())
-        .bind_column(endpoints, |one| one.has_repair)
         .run(&mut *conn)
         .await?;
     let query = "\
@@ -140,15 +139,13 @@ pub(crate) async fn write(conn: &mut PgConnection, endpoints: &[Written]) -> sql
          ), raised as (
              update hookgate.endpoint_changes set version = version + cardinality($1)
              returning version - cardinality($1) as before
-         ), repaired as (
-             update hookgate.sources set repaired_since = date_trunc('second', clock_timestamp())
-              where id = any(array(select source from w where has_repair)) and repaired_since is null
          ), subscribed as (
-             insert into hookgate.subscriptions (source, handler, parent, patterns, ordering, active)
-             select w.source, p.handler, p.id, '{}', 'none', false
-               from w join hookgate.subscriptions p on p.source = w.template and p.parent is null and p.active
+             insert into hookgate.subscriptions (source, handler, parent, patterns, ordering, active, paused)
+             select w.source, p.handler, p.id, '{}', 'none', false,
+                    (select paused_at is not null from hookgate.sources where id = w.source)
+               from w cross join lateral (select * from hookgate.subscriptions where source = w.template offset 0) p
                join hookgate.handlers h on h.id = p.handler and h.retired_at is null
-              where w.state <> 'deleted'
+              where w.state <> 'deleted' and p.active
                 and (select id from hookgate.subscriptions where source = w.source and handler = p.handler) is null
               order by w.source, p.handler
                  on conflict (source, handler) do nothing

@@ -21,6 +21,7 @@ mod edge;
 mod effects;
 mod embedded;
 mod embedding;
+mod endpoints;
 mod env_file;
 mod erase;
 mod events;

@@ -1,0 +1,3 @@
+//! Tests endpoints, which are made at run time from a template.
+
+mod support;
