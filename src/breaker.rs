@@ -12,6 +12,7 @@
 //!
 //! Nothing here reads a clock, a database or the environment. `breaker/shared.rs` reads and writes the rows.
 
+mod endpoints;
 pub(crate) mod names;
 mod shared;
 
@@ -23,7 +24,8 @@ use crate::job::Outcome;
 use crate::store::Token;
 use crate::store::breakers::Probe;
 pub(crate) use crate::store::breakers::{Breaker, State};
-pub(crate) use shared::{Availability, Breakers};
+pub(crate) use endpoints::{EndpointKey, endpoint_named};
+pub(crate) use shared::{Availability, Breakers, Caller};
 
 /// If a probe reports no result within its attempt's time plus this margin, another probe may start.
 pub(crate) const PROBE_MARGIN: Duration = Duration::from_secs(5);
@@ -52,6 +54,9 @@ pub(crate) enum HealthReport {
         /// The delay that the destination requested in `Retry-After`.
         unavailable_for: Option<Duration>,
     },
+    /// Like `Failed`, but the fault may lie with one endpoint's events. It can begin a run of failures, but neither adds
+    /// to one nor opens the breaker.
+    FailedAlone,
     /// The destination answered 429: it is healthy, but is rate limiting requests.
     Limited {
         /// How long to stop sending to the destination.
@@ -90,6 +95,9 @@ impl Breaker {
         match (self.state, report) {
             (State::Closed, HealthReport::Succeeded) => Self { failures: 0, counting_since: None, ..self },
             (State::Closed, HealthReport::Failed { unavailable_for }) => self.failed(unavailable_for, now, policy),
+            (State::Closed, HealthReport::FailedAlone) if self.counting(now, policy).is_none() => {
+                Self { failures: 1, counting_since: Some(now), ..self }
+            }
             (State::HalfOpen, HealthReport::Succeeded) if is_probe => self.closed(now),
             (State::HalfOpen, HealthReport::Failed { unavailable_for }) if is_probe => {
                 self.opened(backoff(self.openings, policy).max(requested_delay(unavailable_for, policy)), now)
@@ -99,8 +107,13 @@ impl Breaker {
         }
     }
 
+    /// When the current run of failures began, if a failure at `now` would belong to it.
+    fn counting(self, now: DateTime<Utc>, policy: &Policy) -> Option<DateTime<Utc>> {
+        self.counting_since.filter(|since| elapsed(*since, now) <= policy.within)
+    }
+
     fn failed(self, unavailable_for: Option<Duration>, now: DateTime<Utc>, policy: &Policy) -> Self {
-        let counting = self.counting_since.filter(|since| elapsed(*since, now) <= policy.within);
+        let counting = self.counting(now, policy);
         let failures = counting.map_or(1, |_| self.failures.saturating_add(1));
         let counted = Self { failures, counting_since: counting.or(Some(now)), ..self };
         match unavailable_for {

@@ -13,6 +13,7 @@ use sqlx::PgPool;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
+use super::endpoints::{EndpointKey, Endpoints};
 use super::{Breaker, HealthReport, Policy, State, later};
 use crate::database::{begin, single, with_timeout};
 use crate::lock::locked;
@@ -37,6 +38,15 @@ pub(crate) enum Availability {
     Open(Duration),
     /// The open period is over: one claim may make a trial call (the probe).
     Due,
+}
+
+/// Who made a call.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Caller {
+    pub(crate) token: Token,
+    /// The endpoint that received the event, if it was one.
+    pub(crate) endpoint: Option<EndpointKey>,
+    pub(crate) is_probe: bool,
 }
 
 /// The breakers of this process's destinations and dependencies.
@@ -64,6 +74,7 @@ struct Cache {
     pauses: HashMap<String, Instant>,
     /// The time until which each destination is unavailable, according to `Retry-After` in its latest 503 response.
     unavailable_until: HashMap<String, Instant>,
+    endpoints: HashMap<String, Endpoints>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -158,6 +169,18 @@ impl Breakers {
         locked(&self.cache).pauses.get(name).copied()
     }
 
+    /// The endpoints that a 429 has paused on their own, each with the time that is left.
+    pub(crate) fn paused_endpoints(&self, name: &str) -> HashMap<EndpointKey, Duration> {
+        let cache = locked(&self.cache);
+        cache.endpoints.get(name).map(|endpoints| endpoints.paused(Instant::now()).collect()).unwrap_or_default()
+    }
+
+    /// Returns the end of the latest pause of this endpoint alone. That time may be in the past.
+    pub(crate) fn pause_of(&self, name: &str, endpoint: Option<EndpointKey>) -> Option<Instant> {
+        let endpoint = endpoint?;
+        locked(&self.cache).endpoints.get(name)?.pause(endpoint)
+    }
+
     pub(crate) fn availability(&self, name: &str) -> Availability {
         let paused = self.pause(name).map(|until| until.saturating_duration_since(Instant::now()));
         match (self.availability_by_row(name), paused.filter(|paused| !paused.is_zero())) {
@@ -198,8 +221,11 @@ impl Breakers {
     /// whichever is shorter. Zero while the breaker is open or a pause lasts. `None` if this process knows of no
     /// opening and no pause. Only this time counts towards `block_for`, the limit on how long a failing job blocks its
     /// lane.
-    pub(crate) fn closed_for(&self, name: &str) -> Option<Duration> {
-        let pause = self.pause(name).map(|until| Instant::now().saturating_duration_since(until));
+    pub(crate) fn closed_for(&self, name: &str, endpoint: Option<EndpointKey>) -> Option<Duration> {
+        let pause = self
+            .pause(name)
+            .max(self.pause_of(name, endpoint))
+            .map(|until| Instant::now().saturating_duration_since(until));
         pause.into_iter().chain(self.row_closed_for(name)).min()
     }
 
@@ -253,18 +279,20 @@ impl Breakers {
     }
 
     /// Records the outcome of a call. Skips the database write if the outcome can't change the breaker's state.
-    pub(crate) async fn report(&self, name: &str, by: Token, report: HealthReport, is_probe: bool) {
+    pub(crate) async fn report(&self, name: &str, by: Caller, report: HealthReport) {
+        let Caller { token: by, endpoint, is_probe } = by;
+        if let HealthReport::Failed { unavailable_for: Some(delay) } = report
+            && let Some(until) = Instant::now().checked_add(delay)
+        {
+            locked(&self.cache).unavailable_until.insert(name.to_owned(), until);
+        }
+        let report = self.weigh(name, endpoint.filter(|_| !is_probe), report);
         if let HealthReport::Limited { pause } = report
             && let Some(until) = Instant::now().checked_add(pause)
         {
             let mut cache = locked(&self.cache);
             let known = cache.pauses.entry(name.to_owned()).or_insert(until);
             *known = until.max(*known);
-        }
-        if let HealthReport::Failed { unavailable_for: Some(delay) } = report
-            && let Some(until) = Instant::now().checked_add(delay)
-        {
-            locked(&self.cache).unavailable_until.insert(name.to_owned(), until);
         }
         if !self.may_change_state(name, report, is_probe) {
             return;
@@ -280,11 +308,24 @@ impl Breakers {
         }
     }
 
+    fn weigh(&self, name: &str, endpoint: Option<EndpointKey>, report: HealthReport) -> HealthReport {
+        let mut cache = locked(&self.cache);
+        if endpoint.is_some() && report != HealthReport::Succeeded {
+            cache.endpoints.entry(name.to_owned()).or_default();
+        }
+        let endpoints = cache.endpoints.get_mut(name);
+        endpoints.map_or(report, |endpoints| endpoints.weigh(endpoint, report, Instant::now(), &self.policy.load()))
+    }
+
     fn may_change_state(&self, name: &str, report: HealthReport, is_probe: bool) -> bool {
         let known = self.known(name).map(|known| known.breaker).unwrap_or_default();
         match report {
             _ if is_probe => true,
             HealthReport::Failed { .. } => known.state == State::Closed,
+            HealthReport::FailedAlone => {
+                let counting = self.known(name).and_then(|row| known.counting(row.now(), &self.policy.load()));
+                known.state == State::Closed && counting.is_none()
+            }
             HealthReport::Succeeded | HealthReport::Limited { .. } => {
                 known.state == State::Closed && known.failures > 0
             }
@@ -333,13 +374,13 @@ impl Breakers {
 
     /// Reports a cancelled call. The call counts as a failure if the handler timed out, but not if this worker
     /// cancelled it while shutting down.
-    pub(crate) fn report_dropped(self: Arc<Self>, name: String, by: Token, is_probe: bool) {
+    pub(crate) fn report_dropped(self: Arc<Self>, name: String, by: Caller) {
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
         let report = if self.cut.is_cancelled() {
             HealthReport::Unclear
         } else {
             HealthReport::Failed { unavailable_for: None }
         };
-        runtime.spawn(async move { self.report(&name, by, report, is_probe).await });
+        runtime.spawn(async move { self.report(&name, by, report).await });
     }
 }

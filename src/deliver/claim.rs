@@ -11,6 +11,7 @@ use super::Worker;
 use super::active_handler::ActiveHandler;
 use super::own_claims::InUse;
 use super::slots::EndpointSlots;
+use crate::breaker::{Caller, EndpointKey};
 use crate::store::deliveries::PayloadRow;
 use crate::store::job_updates::Mark;
 use crate::store::jobs::Job;
@@ -35,8 +36,10 @@ pub(super) struct Claim {
     /// The permit to run a job that is suspected of crashing workers, if this claim has such a job. The process has
     /// only one permit, so it never runs two such jobs at once.
     pub(super) suspect: Option<OwnedSemaphorePermit>,
-    /// Set if the jobs belong to an endpoint, and this process runs them.
-    pub(super) endpoint: Option<Arc<EndpointSlots>>,
+    /// Set if the jobs belong to an endpoint.
+    pub(super) endpoint: Option<EndpointKey>,
+    /// The endpoint's share of the slots, if this process runs the jobs.
+    pub(super) own_slots: Option<Arc<EndpointSlots>>,
     _guards: (InUse, Arc<()>),
 }
 
@@ -45,10 +48,13 @@ impl Claim {
     pub(super) fn new(
         worker: &Worker,
         active: &Arc<ActiveHandler>,
-        target: ClaimTarget,
+        (target, subscription): (ClaimTarget, i32),
         token: Token,
         sequence: Sequence,
     ) -> Self {
+        let is_endpoint = worker.survey.is_endpoint(&active.handler.name, subscription);
+        let endpoint = is_endpoint.then_some(subscription.into());
+        let own_slots = (is_endpoint && !active.is_pulled()).then(|| active.slots.of_endpoint(subscription));
         let _guards = (worker.own_claims.register(token.n, Some(target)), Arc::clone(&active.slots.claims));
         let (active, made_at, jobs) = (Arc::clone(active), Instant::now(), VecDeque::new());
         Self {
@@ -61,9 +67,15 @@ impl Claim {
             payload: None,
             is_probe: false,
             suspect: None,
-            endpoint: None,
+            endpoint,
+            own_slots,
             _guards,
         }
+    }
+
+    /// The claim as its breaker knows it.
+    pub(super) fn caller(&self) -> Caller {
+        Caller { token: self.token, endpoint: self.endpoint, is_probe: self.is_probe }
     }
 
     /// Returns the lane's new mark, to be stored if this job succeeds. The mark is the newest event version that the

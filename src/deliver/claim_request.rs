@@ -10,10 +10,10 @@ use sqlx::PgConnection;
 
 use super::active_handler::ActiveHandler;
 use super::low_water::LowWater;
-use super::rotation::Rotation;
+use super::rotation::{Rotation, Turn};
 use super::share::Shares;
 use super::{Worker, sooner, suspects};
-use crate::breaker::{Availability, Breakers};
+use crate::breaker::{Availability, Breakers, EndpointKey};
 use crate::handler::Handler;
 use crate::job::Policy;
 use crate::lock::locked;
@@ -76,6 +76,40 @@ impl Schedule {
             && times(policy) == times(&Policy::default())
     }
 
+    /// Asks the rotation which queues to read. Returns `Err` like [`ClaimRequest::new`].
+    fn turn(
+        &self,
+        worker: &Worker,
+        active: &ActiveHandler,
+        slots: i64,
+        probes: bool,
+    ) -> Result<Turn, Option<Duration>> {
+        let (handler, breakers) = (&active.handler, &worker.breakers);
+        // Without due work, a claim is needed only to make a retry due.
+        let tests = probes || self.is_retest_due(handler, breakers);
+        if self.rotation.is_empty() && !tests {
+            return Err(None);
+        }
+        let (held, ahead) = (active.slots.held(), active.ahead(worker.handlers.load().all.len()));
+        let paused = handler.breaker.as_ref().map(|name| breakers.paused_endpoints(name)).unwrap_or_default();
+        let mut turn = self.rotation.turn(slots, |subscription, free| {
+            if paused.contains_key(&EndpointKey::from(subscription)) {
+                0
+            } else if probes || active.is_pulled() {
+                // There is only one probe, and the slots of pull workers are not known here.
+                i64::MAX
+            } else {
+                active.slots.room(held.get(&subscription).copied().unwrap_or(0), free as usize, ahead) as i64
+            }
+        });
+        if turn.queues.is_empty() && !tests {
+            return Err(paused.into_values().min());
+        }
+        // Scans for fresh jobs may find nothing in a queue that has older ones.
+        turn.is_partial |= self.favours_fresh;
+        Ok(turn)
+    }
+
     /// Turns queues and their limits into scans. During a backlog, scans for fresh jobs come first. `split` takes a
     /// queue's limit, and returns the limits for its fresh jobs and for its oldest.
     fn scans(&self, queues: &[(Queue, i64)], split: impl Fn(i64) -> (i64, i64), now: Instant) -> Vec<Scan> {
@@ -106,10 +140,8 @@ pub(super) struct ClaimRequest {
     /// How long the handler's rate limit or circuit breaker blocks further jobs. The claim transaction sets this.
     pub(super) blocked_for: Option<Duration>,
     made_at: Instant,
-    /// If the rotation has chosen the queues: its clock at that time.
-    planned_at: Option<u64>,
-    /// Whether the rotation has further work that this query does not ask for.
-    is_partial: bool,
+    /// Set if the rotation has chosen the queues.
+    turn: Option<Turn>,
 }
 
 impl ClaimRequest {
@@ -137,42 +169,26 @@ impl ClaimRequest {
         if slots == 0 {
             return Err(None);
         }
-        let (sources, scans, planned_at, is_partial): (HashMap<i32, f64>, _, _, _) =
-            if worker.survey.serves(&handler.name) {
-                // Without due work, a claim is needed only to make a retry due.
-                let tests = probes.is_some() || schedule.is_retest_due(handler, breakers);
-                if schedule.rotation.is_empty() && !tests {
-                    return Err(None);
-                }
-                // The slots of pull workers are their own affair.
-                let is_shared = probes.is_none() && !active.is_pulled();
-                let (held, ahead) = (active.slots.held(), active.ahead(worker.handlers.load().all.len()));
-                let turn = schedule.rotation.turn(slots, |subscription, free| {
-                    let held = held.get(&subscription).copied().unwrap_or(0);
-                    if is_shared { active.slots.room(held, free as usize, ahead) as i64 } else { i64::MAX }
-                });
-                if turn.queues.is_empty() && !tests {
-                    return Err(None);
-                }
-                let sources = turn.queues.iter().map(|(queue, _)| (queue.subscription, 0.0)).collect();
-                let scans = schedule.scans(&turn.queues, |limit| (limit - limit / 2, limit / 2), now);
-                (sources, scans, Some(turn.planned_at), turn.is_partial || schedule.favours_fresh)
-            } else {
-                let sources: HashMap<i32, f64> =
-                    table.of_handler(&handler.name).map(|s| (s.id, s.weight.into())).collect();
-                if sources.is_empty() {
-                    return Err(None);
-                }
-                let queues = schedule.shares.order(&sources, slots);
-                (sources, schedule.scans(&queues, |limit| ((slots + 1) / 2, limit), now), None, false)
-            };
+        let (sources, scans, turn): (HashMap<i32, f64>, _, _) = if worker.survey.serves(&handler.name) {
+            let turn = schedule.turn(worker, active, slots, probes.is_some())?;
+            let sources = turn.queues.iter().map(|(queue, _)| (queue.subscription, 0.0)).collect();
+            // The two scans of a queue share its limit, which may be all that its endpoint is allowed.
+            (sources, schedule.scans(&turn.queues, |limit| (limit - limit / 2, limit / 2), now), Some(turn))
+        } else {
+            let sources: HashMap<i32, f64> = table.of_handler(&handler.name).map(|s| (s.id, s.weight.into())).collect();
+            if sources.is_empty() {
+                return Err(None);
+            }
+            let queues = schedule.shares.order(&sources, slots);
+            (sources, schedule.scans(&queues, |limit| ((slots + 1) / 2, limit), now), None)
+        };
         let (active, group) = (Arc::clone(active), Group { slots, rescues_below: suspects::threshold(handler), scans });
-        Ok(Self { active, sources, group, probes, started: 0, blocked_for: None, made_at: now, planned_at, is_partial })
+        Ok(Self { active, sources, group, probes, started: 0, blocked_for: None, made_at: now, turn })
     }
 
     /// The subscriptions in which to look for a job to retry early.
     pub(super) async fn waiting(&self, worker: &Worker, tx: &mut PgConnection) -> sqlx::Result<Vec<i32>> {
-        if self.planned_at.is_none() {
+        if self.turn.is_none() {
             return Ok(self.sources.keys().copied().collect());
         }
         let after = locked(&self.active.schedule).last_retried;
@@ -224,15 +240,15 @@ impl ClaimRequest {
             front_in = front_in.max(schedule.low_water.learn(scan.queue, first, self.made_at, took));
         }
         let is_cut = (left <= 0 && !mine.is_empty()) || read.iter().any(|(_, _, may_have_more)| *may_have_more);
-        match self.planned_at {
-            Some(planned_at) => {
+        match &self.turn {
+            Some(turn) => {
                 read.extend(mine.iter().filter(|row| row.is_fresh).map(|row| (row.queue(), 1, true)));
-                schedule.rotation.charge(planned_at, &read);
+                schedule.rotation.charge(turn.planned_at, &read);
             }
             None => schedule.shares.charge(&self.sources, &read),
         }
-        let more_in =
-            if self.is_partial && self.group.slots > 0 { Some(AT_ONCE) } else { is_cut.then_some(SEARCH_AGAIN) };
+        let is_partial = self.turn.as_ref().is_some_and(|turn| turn.is_partial);
+        let more_in = if is_partial && self.group.slots > 0 { Some(AT_ONCE) } else { is_cut.then_some(SEARCH_AGAIN) };
         NextSearch { again_in: sooner(self.blocked_for, more_in), front_in }
     }
 }

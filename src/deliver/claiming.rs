@@ -131,11 +131,7 @@ impl<'a> Claiming<'a> {
         let suspect_at = jobs.iter().position(|job| job.rescues >= suspects::threshold(&active.handler));
         let suspect = if suspect_at == Some(0) { Some(self.suspect.take()?) } else { None };
         jobs.truncate(suspect_at.unwrap_or(usize::MAX).max(1));
-        let mut claim = Claim::new(self.worker, active, target, self.token, sequence);
-        let subscription = jobs[0].subscription;
-        if !active.is_pulled() && self.worker.survey.is_endpoint(&active.handler.name, subscription) {
-            claim.endpoint = Some(active.slots.of_endpoint(subscription));
-        }
+        let mut claim = Claim::new(self.worker, active, (target, jobs[0].subscription), self.token, sequence);
         (claim.made_at, claim.jobs, claim.is_probe, claim.suspect) =
             (self.began, jobs.into(), probes.is_some(), suspect);
         Some(claim)

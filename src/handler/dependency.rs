@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::HandlerError;
-use crate::breaker::{Breakers, HealthReport, PROBE_MARGIN, names};
+use crate::breaker::{Breakers, Caller, EndpointKey, HealthReport, PROBE_MARGIN, names};
 use crate::job::Outcome;
 use crate::store::Token;
 
@@ -34,6 +34,7 @@ pub struct Dependency {
     pub(super) name: String,
     pub(super) breakers: Option<Arc<Breakers>>,
     pub(super) by: Token,
+    pub(super) endpoint: Option<EndpointKey>,
     pub(super) left: Duration,
 }
 
@@ -69,9 +70,8 @@ impl Dependency {
             return Err(HandlerError::permanently(why));
         }
         let begun = |is_probe| DependencyCall {
-            is_probe,
             name: self.name.clone(),
-            by: self.by,
+            by: Caller { token: self.by, endpoint: self.endpoint, is_probe },
             breakers: self.breakers.clone(),
         };
         let Some(breakers) = &self.breakers else { return Ok(begun(false)) };
@@ -88,9 +88,8 @@ impl Dependency {
 /// This happens, for example, when the handler times out.
 #[must_use = "a call that is dropped without reporting a result counts as failed"]
 pub struct DependencyCall {
-    is_probe: bool,
     name: String,
-    by: Token,
+    by: Caller,
     breakers: Option<Arc<Breakers>>,
 }
 
@@ -108,7 +107,7 @@ impl DependencyCall {
 
     async fn report(mut self, report: HealthReport) {
         if let Some(breakers) = self.breakers.take() {
-            breakers.report(&self.name, self.by, report, self.is_probe).await;
+            breakers.report(&self.name, self.by, report).await;
         }
     }
 }
@@ -126,7 +125,7 @@ fn report_for(outcome: &Outcome) -> HealthReport {
 impl Drop for DependencyCall {
     fn drop(&mut self) {
         if let Some(breakers) = self.breakers.take() {
-            breakers.report_dropped(std::mem::take(&mut self.name), self.by, self.is_probe);
+            breakers.report_dropped(std::mem::take(&mut self.name), self.by);
         }
     }
 }

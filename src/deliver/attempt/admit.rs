@@ -29,7 +29,7 @@ pub(super) struct Admitted {
 /// Waits for a slot and loads the payload. If the job can't start, requeues it and returns `None`.
 pub(super) async fn admit(worker: &Worker, claim: &Claim, job: &Job, row: Option<PayloadRow>) -> Option<Admitted> {
     let _starting = claim.active.stages.enter(Stage::Starting);
-    let wait = match claim.active.slots.acquire_for(claim.endpoint.as_deref(), SLOT_WAIT, &worker.stop).await {
+    let wait = match claim.active.slots.acquire_for(claim.own_slots.as_deref(), SLOT_WAIT, &worker.stop).await {
         Some(slot) if may_start(worker, claim) => match payload::open_or_load(worker, job, row).await {
             // Loading the payload can take any length of time, so check again that the job may still start.
             Ok((payload, memory)) if may_start(worker, claim) => return Some(Admitted { slot, payload, memory }),
@@ -54,6 +54,9 @@ fn may_start(worker: &Worker, claim: &Claim) -> bool {
     let breaker = claim.active.handler.breaker.as_ref().filter(|_| !claim.is_probe);
     !claim.active.is_replaced.load(Ordering::Acquire)
         && breaker.is_none_or(|name| worker.breakers.availability(name) == Availability::Closed)
+        && breaker
+            .and_then(|name| worker.breakers.pause_of(name, claim.endpoint))
+            .is_none_or(|end| end <= Instant::now())
         && worker.heartbeats.cover(claim.made_at)
 }
 
@@ -61,7 +64,7 @@ fn may_start(worker: &Worker, claim: &Claim) -> bool {
 /// immediately.
 async fn requeue(worker: &Worker, claim: &Claim, job: &Job, wait: Duration) {
     if let Some(name) = claim.active.handler.breaker.as_ref().filter(|_| claim.is_probe) {
-        worker.breakers.report(name, claim.token, HealthReport::Unclear, true).await;
+        worker.breakers.report(name, claim.caller(), HealthReport::Unclear).await;
     }
     let reason = UnclaimReason::NotStarted(wait);
     let update = reason.update(claim.target, claim.token, Some(job.key()));

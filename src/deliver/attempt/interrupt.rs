@@ -60,7 +60,7 @@ impl Attempt<'_> {
             outage::noted("hand_back", &with_timeout(worker.timeout(), keeping).await);
         }
         if let Some(name) = &handler.breaker {
-            worker.breakers.report(name, claim.token, HealthReport::Unclear, claim.is_probe).await;
+            worker.breakers.report(name, claim.caller(), HealthReport::Unclear).await;
         }
     }
 }

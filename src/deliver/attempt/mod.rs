@@ -96,7 +96,7 @@ impl Attempt<'_> {
     fn decide(&self, result: &AttemptResult) -> Transition {
         let Self { worker, claim, job, .. } = self;
         let handler = &claim.active.handler;
-        let closed_for = handler.breaker.as_ref().and_then(|name| worker.breakers.closed_for(name));
+        let closed_for = handler.breaker.as_ref().and_then(|name| worker.breakers.closed_for(name, claim.endpoint));
         let failing = job.failing_ms.map(|ms| Duration::from_millis(ms.unsigned_abs()));
         let history = History {
             failures: job.failures.unsigned_abs(),

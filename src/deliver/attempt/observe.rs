@@ -3,7 +3,7 @@
 use chrono::Utc;
 
 use super::{Attempt, AttemptResult};
-use crate::breaker::{self, Availability, HealthReport};
+use crate::breaker::{self, Availability, Caller, HealthReport};
 use crate::job::{Outcome, Transition};
 use crate::store::partitions::stamped_at;
 use crate::telemetry;
@@ -13,7 +13,7 @@ impl Attempt<'_> {
         let Self { worker, claim, .. } = self;
         let Some(name) = &claim.active.handler.breaker else { return };
         let report = breaker::judge(&result.outcome, result.status);
-        Box::pin(worker.breakers.report(name, claim.token, report, claim.is_probe)).await;
+        Box::pin(worker.breakers.report(name, claim.caller(), report)).await;
     }
 
     /// A pull worker reports no HTTP status, and may report to another gateway than the one that granted its claim. So
@@ -26,7 +26,8 @@ impl Attempt<'_> {
         };
         let breakers = &self.worker.breakers;
         breakers.refresh().await;
-        breakers.report(name, self.claim.token, report, breakers.availability(name) != Availability::Closed).await;
+        let is_probe = breakers.availability(name) != Availability::Closed;
+        breakers.report(name, Caller { is_probe, ..self.claim.caller() }, report).await;
     }
 
     /// Writes the attempt's metrics and its debug log line.

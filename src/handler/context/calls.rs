@@ -29,7 +29,8 @@ impl Context {
     pub fn dependency(&self, name: impl Into<String>) -> Dependency {
         self.reaches_out.store(true, Ordering::Relaxed);
         let name = names::of_dependency(name.into());
-        Dependency { name, breakers: self.parts.breakers.clone(), by: self.parts.token, left: self.left() }
+        let endpoint = crate::breaker::endpoint_named(&self.parts.delivery.source);
+        Dependency { name, breakers: self.parts.breakers.clone(), by: self.parts.token, endpoint, left: self.left() }
     }
 
     /// Registers a step. Fails if its name is invalid or already used in this run, or if `cx.tx()` was called before.
