@@ -18,8 +18,8 @@ use sqlx::PgConnection;
 use crate::config::{OUTBOX, ProcessRole, RetentionClass};
 use crate::registry;
 use crate::store::configuration::{self as store, Limits};
-use crate::store::partitions;
 use crate::store::registry::{self as registry_rows, SourceRow};
+use crate::store::{partitions, removed_sources};
 pub(crate) use written::FileSettings;
 
 /// How long a lower limit is announced before it takes effect by itself. The time covers a weekend.
@@ -52,6 +52,8 @@ pub(crate) async fn put(tx: &mut PgConnection, file: &FileSettings, force: bool)
     }
     registry::declare_on(tx, &sources, handlers, file.release, &file.sources).await?;
     if has_sources {
+        let names: Vec<&str> = file.sources.iter().map(|source| &*source.name).collect();
+        removed_sources::unmark(tx, &names).await?;
         changed |= store::set_digests(tx, "source", &file.source_digests, file.release).await?;
     }
     if has_handlers {

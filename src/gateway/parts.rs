@@ -127,6 +127,7 @@ pub(super) async fn start(
     });
     let inspector = super::intake_logs::inspect(&process, &mut running)?;
     ingest_state.receiving.logs.bucket.clone_from(&inspector);
+    process.own.logs.get_or_init(|| ingest_state.receiving.logs.clone());
     let vitals = Vitals {
         pool: process.pools.operator.clone(),
         recording: Arc::clone(&ingest_state.recording),

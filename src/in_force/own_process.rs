@@ -2,7 +2,7 @@
 //! is that configuration.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
@@ -15,6 +15,7 @@ use super::report::{self, About, Notice};
 use super::{FileSettings, announcement};
 use crate::config::{ProcessRole, Retention};
 use crate::database::{polled, query, single, with_timeout};
+use crate::receive::intake::Logs;
 use crate::store::configuration::Limits;
 use crate::store::processes::{self, ProcessRow};
 use crate::store::registry;
@@ -39,6 +40,8 @@ pub(crate) struct OwnProcess {
     pub(crate) retention: Arc<ArcSwap<Retention>>,
     /// Notified when the retention in force has changed.
     pub(crate) retention_changed: Arc<Notify>,
+    /// Set once the logs are open.
+    pub(crate) logs: OnceLock<Logs>,
     state: Mutex<FileState>,
 }
 
@@ -84,6 +87,7 @@ impl OwnProcess {
             takes_reloads: can_reload && file.runs(ProcessRole::Operator),
             retention: Arc::new(ArcSwap::from_pointee(Limits::default().retention())),
             retention_changed: Arc::default(),
+            logs: OnceLock::new(),
             state: Mutex::new(FileState {
                 file,
                 compared: None,
@@ -128,7 +132,8 @@ impl OwnProcess {
         let received: Vec<&str> = received.map(|source| &*source.name).collect();
         let asks_for: Vec<String> =
             found.asks_for.iter().map(|(setting, value)| format!("{setting}={value}")).collect();
-        processes::put(&mut conn, &row, &received, &asks_for, file.intake_log).await?;
+        let log_state = (file.intake_log, self.holds_requests());
+        processes::put(&mut conn, &row, &received, &asks_for, log_state, &file.secret_marks).await?;
         let notices: Vec<Notice> =
             Notice::of_process(&row).into_iter().chain(report::shared(&mut conn).await?).collect();
         conn.done().await?;
@@ -139,6 +144,10 @@ impl OwnProcess {
         let is_in_force = row.differences.is_empty() && !row.asks_for_less;
         let (is_routed_otherwise, lacks_handlers) = (found.is_routed_otherwise, found.lacks_handlers);
         Ok(Verdict { is_in_force, is_routed_otherwise, lacks_handlers, notices })
+    }
+
+    fn holds_requests(&self) -> bool {
+        self.logs.get().is_none_or(Logs::may_hold_requests)
     }
 
     fn step(&self, highest: i64) -> String {
@@ -164,7 +173,8 @@ impl OwnProcess {
 
     async fn poll(&self, state: &mut FileState, beaten: &mut Instant) -> sqlx::Result<()> {
         if beaten.elapsed() >= BEAT {
-            let beat = query(&self.pool, async |conn| processes::beat(conn, self.id).await);
+            let holds_requests = self.holds_requests();
+            let beat = query(&self.pool, async |conn| processes::beat(conn, self.id, holds_requests).await);
             if !polled(beat).await? {
                 state.compared = None;
             }

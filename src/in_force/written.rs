@@ -7,6 +7,7 @@ use serde_json::Value;
 use sha2::{Digest, Sha256};
 
 use crate::config::{OnConflict, ProcessRole, RetentionClass, Settings, show_duration, show_size, significant};
+use crate::receive::secret_usage::usage_id_of;
 use crate::store::configuration::{
     ARCHIVE, FOR_EVER, KEEP, LONG, Limits, RECEIPTS, REQUESTS, SHORT, SIZE, STANDARD, StoredSource,
 };
@@ -20,6 +21,8 @@ pub(crate) struct FileSettings {
     pub(super) roles: BTreeSet<ProcessRole>,
     /// The value of `intake.log`.
     pub(super) intake_log: &'static str,
+    /// The ids under which the uses of its secrets are stored.
+    pub(super) secret_marks: Vec<i32>,
     pub(super) limits: Limits,
     pub(super) sources: Vec<SourceRow>,
     pub(super) handlers: Vec<HandlerRow>,
@@ -60,6 +63,7 @@ impl FileSettings {
             release: config.registry.release,
             fingerprint: config.fingerprint(),
             roles: config.server.roles.clone(),
+            secret_marks: config.sources.values().flat_map(|source| source.keys.iter().map(usage_id_of)).collect(),
             intake_log: match (config.intake.bucket(), config.intake.has_log()) {
                 (Some(_), _) => "s3",
                 (None, true) => "local",

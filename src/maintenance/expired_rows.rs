@@ -1,6 +1,7 @@
-//! Deletes the rows that outlive their payloads: idle lanes, receipts, and what guards handlers' effects.
+//! Deletes the rows that outlive their payloads: idle lanes, receipts, what guards handlers' effects, and records of
+//! replays and of secrets' uses.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use chrono::TimeDelta;
 use sqlx::PgPool;
@@ -11,7 +12,10 @@ use crate::database::{query, single};
 use crate::store::expired::{self, GUARDS};
 use crate::store::partitions::{self, first_id_at};
 use crate::store::receipts::origins;
-use crate::store::{calls, lanes, missing, receipts, restored};
+use crate::store::{calls, lanes, missing, receipts, replays, restored, secret_uses};
+
+/// The time between two sweeps of `secret_uses`, which has a row for each endpoint.
+const SELDOM: Duration = Duration::from_secs(3600);
 
 /// The sweeps of these tables. In each method, `horizon` is `retention.receipts`.
 #[derive(Debug)]
@@ -22,6 +26,8 @@ pub(super) struct ExpiredRows {
     receipts: Sweep,
     expired_receipts: Sweep,
     erased_events: Sweep,
+    replays: [Sweep; 2],
+    secret_uses: (Sweep, Option<Instant>),
 }
 
 impl ExpiredRows {
@@ -34,6 +40,8 @@ impl ExpiredRows {
             receipts,
             expired_receipts,
             erased_events,
+            replays: [Sweep::one_of(2), Sweep::one_of(2)],
+            secret_uses: Default::default(),
         }
     }
 
@@ -72,6 +80,26 @@ impl ExpiredRows {
         self.expired_receipts.by_index(pool, |conn, rows| Box::pin(origins::forget_expired(conn, rows))).await
     }
 
+    /// Deletes the records of replays whose deliveries are gone, and bulk replays that have long ended.
+    pub(super) async fn replays(&mut self, pool: &PgPool, horizon: Duration) -> sqlx::Result<()> {
+        let Some(end) = first_kept(pool, horizon).await? else { return Ok(()) };
+        let [one, bulk] = &mut self.replays;
+        one.by_index(pool, |conn, rows| Box::pin(replays::purge(conn, end, rows))).await?;
+        bulk.by_index(pool, |conn, rows| Box::pin(replays::purge_bulk(conn, horizon, rows))).await
+    }
+
+    /// Deletes the times at which former secrets were last used.
+    pub(super) async fn secret_uses(&mut self, pool: &PgPool, horizon: Duration) -> sqlx::Result<()> {
+        let (sweep, swept_at) = &mut self.secret_uses;
+        if swept_at.is_none_or(|at| at.elapsed() >= SELDOM) {
+            sweep
+                .by_pages(pool, "secret_uses", |conn, (on, rows)| Box::pin(secret_uses::purge(conn, on, horizon, rows)))
+                .await?;
+            *swept_at = Some(Instant::now());
+        }
+        Ok(())
+    }
+
     /// Deletes what keeps repair from bringing back erased events, once no provider lists them.
     pub(super) async fn erased_events(&mut self, pool: &PgPool) -> sqlx::Result<()> {
         self.erased_events.by_index(pool, |conn, rows| Box::pin(missing::forget_erased(conn, rows))).await
@@ -79,7 +107,7 @@ impl ExpiredRows {
 }
 
 /// The first delivery id that is not older than `horizon`, by the database's clock. `None` if no id can be older.
-async fn first_kept(pool: &PgPool, horizon: Duration) -> sqlx::Result<Option<Uuid>> {
+pub(super) async fn first_kept(pool: &PgPool, horizon: Duration) -> sqlx::Result<Option<Uuid>> {
     let horizon = TimeDelta::from_std(horizon).unwrap_or(TimeDelta::MAX);
     Ok(partitions::now(&mut *single(pool).await?).await?.checked_sub_signed(horizon).map(first_id_at))
 }

@@ -10,6 +10,7 @@ mod held_days;
 pub(crate) mod incidents;
 mod kept_days;
 pub(crate) mod key_rotation;
+mod removed_sources;
 mod retention;
 mod round;
 mod sweep;

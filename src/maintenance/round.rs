@@ -9,6 +9,7 @@ use tokio::sync::Notify;
 use tokio::time::interval;
 
 use super::expired_rows::ExpiredRows;
+use super::removed_sources::RemovedSources;
 use super::{TIME_LIMIT, archiving, held_days, kept_days, noted, retention};
 use crate::config::Retention;
 use crate::database::{begin, partition_creation, query, single, with_timeout, without_rows};
@@ -73,6 +74,7 @@ pub(super) async fn run_forever(
 ) {
     let mut tick = interval(SLOW);
     let mut rows = ExpiredRows::new();
+    let mut removed = RemovedSources::default();
     let mut kept = kept_days::KeptDays::default();
     let mut held = held_days::HeldDays::new(data_keys);
     // The first run covers the changes until now.
@@ -107,6 +109,9 @@ pub(super) async fn run_forever(
         round.run("receipts", async { rows.receipts(pool, links_kept(pool).await?).await }).await;
         round.run("expired_receipts", rows.expired_receipts(pool)).await;
         round.run("erased_events", rows.erased_events(pool)).await;
+        round.run("replays", async { rows.replays(pool, in_force(pool).await?.receipts.max(ANSWER_KEPT)).await }).await;
+        round.run("former_secrets", async { rows.secret_uses(pool, in_force(pool).await?.receipts).await }).await;
+        round.run("removed_sources", async { removed.run(pool, links_kept(pool).await?).await }).await;
         round.run("scripts", query(pool, async |conn| scripts::forget_unused(conn).await)).await;
         round.end(pool).await;
     }

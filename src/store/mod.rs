@@ -61,6 +61,7 @@ pub(crate) mod receipts;
 pub(crate) mod record;
 pub(crate) mod refusals;
 pub(crate) mod registry;
+pub(crate) mod removed_sources;
 pub(crate) mod repeats;
 pub(crate) mod replays;
 pub(crate) mod replication;

@@ -11,6 +11,8 @@ use super::statement::sql;
 
 /// SQL condition: the process is running. A process reports every five seconds.
 pub(crate) const RUNNING: &str = "seen_at > clock_timestamp() - interval '20 seconds'";
+/// SQL condition: the process is running, or may only be cut off from the database.
+pub(super) const RECENT: &str = "seen_at > now() - interval '1 day'";
 
 /// A running process.
 #[derive(Debug, Clone, Serialize, Deserialize, FromRow, JsonSchema)]
@@ -35,14 +37,16 @@ pub(crate) struct ProcessRow {
     pub(crate) seen_at: Stamp,
 }
 
-/// Stores a process with the sources that it receives, the lower limits that it asks for, and its `intake.log`. Deletes
+/// Stores a process with the sources that it receives, the lower limits that it asks for, and its `intake.log` with
+/// whether that holds requests, and the ids of its secrets. Deletes
 /// the rows of processes that have ended: those that have long been silent, and the one that had this address before.
 pub(crate) async fn put(
     conn: &mut PgConnection,
     process: &ProcessRow,
     sources: &[&str],
     asks_for: &[String],
-    intake_log: &str,
+    (intake_log, holds_requests): (&str, bool),
+    secret_marks: &[i32],
 ) -> sqlx::Result<()> {
     let query = "\
          with ended as (
@@ -53,22 +57,40 @@ pub(crate) async fn put(
                               for update skip locked)
          )
          insert into hookgate.processes
-                (id, host, pid, address, roles, release, fingerprint, differences, step, sources, asks_for, intake_log)
-         values ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12)
+                (id, host, pid, address, roles, release, fingerprint, differences, step, sources, asks_for, intake_log,
+                 holds_requests, secret_marks)
+         values ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14)
              on conflict (id) do update
             set release = excluded.release, fingerprint = excluded.fingerprint, differences = excluded.differences,
                 step = excluded.step, sources = excluded.sources, asks_for = excluded.asks_for,
+                holds_requests = excluded.holds_requests, secret_marks = excluded.secret_marks,
                 seen_at = clock_timestamp()";
     let ProcessRow { id, host, pid, address, roles, release, fingerprint, differences, step, .. } = process;
-    sql!(query, id, host, pid, address, roles, release, fingerprint, differences, step, sources, asks_for, intake_log)
-        .run(conn)
-        .await
+    sql!(
+        query,
+        id,
+        host,
+        pid,
+        address,
+        roles,
+        release,
+        fingerprint,
+        differences,
+        step,
+        sources,
+        asks_for,
+        intake_log,
+        holds_requests,
+        secret_marks
+    )
+    .run(conn)
+    .await
 }
 
 /// Notes that a process still runs. Returns `false` if it has no row.
-pub(crate) async fn beat(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<bool> {
-    let query = "update hookgate.processes set seen_at = clock_timestamp() where id = $1";
-    Ok(sql!(query, id).affected(conn).await? == 1)
+pub(crate) async fn beat(conn: &mut PgConnection, id: Uuid, holds_requests: bool) -> sqlx::Result<bool> {
+    let query = "update hookgate.processes set seen_at = clock_timestamp(), holds_requests = $2 where id = $1";
+    Ok(sql!(query, id, holds_requests).affected(conn).await? == 1)
 }
 
 pub(crate) async fn leave(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<()> {

@@ -1,5 +1,7 @@
 //! Queries for replays. They find the state of each subscription's jobs for a delivery, and queue new jobs.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
@@ -192,4 +194,27 @@ fn queue_sql() -> String {
       from wanted j left join lane l on l.lane = j.lane
      order by j.n
         on conflict do nothing")
+}
+
+/// Deletes up to `limit` records of replays whose delivery is older than `end` and gone, and returns how many. The
+/// numbers come from a sequence, so none is used again.
+pub(crate) async fn purge(conn: &mut PgConnection, end: Uuid, limit: i64) -> sqlx::Result<u64> {
+    let query = "\
+         delete from hookgate.replays
+          where run = any(array(select run from hookgate.replays r
+                                 -- A scalar subquery makes one index lookup per row, and is never planned as a join.
+                                 where delivery < $1
+                                   and (select d.id from hookgate.deliveries d where d.id = r.delivery limit 1) is null
+                                 order by delivery limit $2 for update skip locked))";
+    sql!(query, end, limit).affected(conn).await
+}
+
+/// Deletes up to `limit` bulk replays that ended more than `age` ago, and returns how many. Their `Idempotency-Key` can
+/// then be used again.
+pub(crate) async fn purge_bulk(conn: &mut PgConnection, age: Duration, limit: i64) -> sqlx::Result<u64> {
+    let query = "\
+         delete from hookgate.bulk_replays
+          where id = any(array(select id from hookgate.bulk_replays where now() - ended_at > make_interval(secs => $1)
+                                order by id limit $2 for update skip locked))";
+    sql!(query, age.as_secs_f64(), limit).affected(conn).await
 }

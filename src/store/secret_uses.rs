@@ -1,9 +1,14 @@
 //! Queries for the table `secret_uses`, which records when each secret of a source last verified a request.
 
+use std::ops::Range;
+use std::time::Duration;
+
 use chrono::{DateTime, Utc};
 use serde::Serialize;
-use sqlx::{FromRow, PgConnection};
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
+use super::pages::ON_PAGES;
+use super::processes::RECENT;
 use super::search::Stamp;
 use super::statement::sql;
 
@@ -56,4 +61,23 @@ pub(crate) async fn of(conn: &mut PgConnection, sources: &[&str]) -> sqlx::Resul
           where s.name = any($1)
           order by s.name, w.mark";
     sql!(query, sources).all(conn).await
+}
+
+/// Deletes up to `limit` uses on these pages that are older than `age`, and returns how many. The use of a secret that a
+/// file or a pairing still has stays, and so does the last use of each source.
+pub(crate) async fn purge(conn: &mut PgConnection, pages: Range<i64>, age: Duration, limit: i64) -> sqlx::Result<u64> {
+    let query = format!(
+        "delete from hookgate.secret_uses
+          where ctid = any(array(
+                select ctid from hookgate.secret_uses u
+                 where {ON_PAGES} and now() - used_at > make_interval(secs => $3)
+                   and exists (select from hookgate.secret_uses n where n.source = u.source and n.used_at > u.used_at offset 0)
+                   and not exists (select from hookgate.paired_secrets p
+                                    where p.source = u.source and p.number = u.mark and p.sealed is not null offset 0)
+                   and mark not in (select unnest(secret_marks) from hookgate.processes where {RECENT})
+                   and (select bool_or('ingest' = any(roles)) and bool_and(secret_marks is not null)
+                          from hookgate.processes where {RECENT})
+                 limit $4 for update skip locked))"
+    );
+    sql!(AssertSqlSafe(query), pages.start, pages.end, age.as_secs_f64(), limit).affected(conn).await
 }

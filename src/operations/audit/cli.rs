@@ -13,7 +13,7 @@ use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocati
 #[derive(Debug, clap::Parser)]
 #[command(name = "audit")]
 pub(super) struct Args {
-    /// Only changes made by the token with this name; * matches any characters
+    /// Only changes made by the person or token with this name; * matches any characters
     #[arg(long, value_name = "NAME")]
     by: Option<String>,
     /// Only changes of this kind, such as "lane.*"
@@ -22,6 +22,9 @@ pub(super) struct Args {
     /// Only changes to objects whose name matches this pattern, such as "*billing*"
     #[arg(long)]
     object: Option<String>,
+    /// Only changes to objects whose description or name matches this pattern, such as "*from stripe"
+    #[arg(long)]
+    about: Option<String>,
     /// Only changes within this period before now, such as 30m, 1h or 2d
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, conflicts_with = "after")]
     since: Option<Duration>,
@@ -45,6 +48,7 @@ impl Run for Args {
             ("actor", self.by.clone()),
             ("action", self.action.clone()),
             ("object", self.object.clone()),
+            ("about", self.about.clone()),
             ("after", self.since.and_then(ago).or_else(|| self.after.clone())),
             ("before", self.before.clone()),
         ]);
@@ -64,7 +68,12 @@ fn table(items: &[ApiResponse<AuditEntry>]) -> Table {
         .column("WHEN", |item| time(item.at))
         .column("WHO", |item| text(&item.actor))
         .column("WHAT", |item| text(&item.action))
-        .column("ON", |item| text(&item.object))
+        .column("ON", |item| match &item.about {
+            // The description of a numbered object has its number.
+            Some(about) if item.object.parse::<i64>().is_ok() => text(about),
+            Some(about) => text(&format!("{about} ({})", item.object)),
+            None => text(&item.object),
+        })
         .column("BEFORE", |item| text(&item.detail.get("before")))
         .column("AFTER", |item| text(&item.detail.get("after")))
         .column("MORE", |item| more(&item.detail))

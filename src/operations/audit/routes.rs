@@ -14,9 +14,10 @@ pub(super) fn table(routes: Routes) -> Routes {
 const EXAMINED: i64 = 10_000;
 
 const SEARCH: &[Parameter] = &[
-    Parameter::text("actor", "The name of a token, or `local`; `*` matches any characters"),
+    Parameter::text("actor", "The name of a person or a token, or `local`; `*` matches any characters"),
     Parameter::text("action", "The action, such as `lane.*`"),
     Parameter::text("object", "The changed object, such as `handler billing`; `*` matches any characters"),
+    Parameter::text("about", "The changed object in words, such as `*from stripe`; `*` matches any characters"),
     Parameter::time("after", "Changes from this time on"),
     Parameter::time("before", "Changes before this time"),
     LIMIT,
@@ -30,6 +31,7 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
         actor: parameters.get("actor").map(like),
         action: parameters.get("action").map(like),
         object: parameters.get("object").map(like),
+        about: parameters.get("about").map(like),
         after: parameters.time("after")?,
         before: parameters.time("before")?,
     };

@@ -12,6 +12,7 @@ pub(super) struct Filter {
     pub(super) actor: Option<String>,
     pub(super) action: Option<String>,
     pub(super) object: Option<String>,
+    pub(super) about: Option<String>,
     pub(super) after: Option<DateTime<Utc>>,
     pub(super) before: Option<DateTime<Utc>>,
 }
@@ -34,18 +35,18 @@ pub(super) async fn list(
     limit: i64,
 ) -> sqlx::Result<Vec<AuditEntry>> {
     let query = "\
-         select id, at, actor, action, object, detail
+         select id, at, actor, action, object, about, detail
            from (select * from hookgate.audit where id < $1 order by id desc limit $2) a
           where ($3::text is null or actor like $3)
             and ($4::text is null or action like $4)
             and ($5::text is null or object like $5)
             and ($6::timestamptz is null or at >= $6)
             and ($7::timestamptz is null or at < $7)
+            and ($9::text is null or coalesce(about, object) like $9)
           order by id desc
           limit $8";
-    sql!(query, below, examined, &filter.actor, &filter.action, &filter.object, filter.after, filter.before, limit)
-        .all(conn)
-        .await
+    let Filter { actor, action, object, about, after, before } = filter;
+    sql!(query, below, examined, actor, action, object, *after, *before, limit, about).all(conn).await
 }
 
 /// Returns the id and time of the `rows`-th newest audit entry below the id `below`, or `None` if there are too few.

@@ -57,6 +57,14 @@ pub(crate) struct BucketReport {
 }
 
 impl Logs {
+    /// Whether requests wait or are set aside in a log of this process, or one can't be read.
+    pub(crate) fn may_hold_requests(&self) -> bool {
+        let holds = |status: LogStatus| status.deliveries + status.set_aside > 0;
+        let leftover = self.leftover.as_ref().and_then(|leftover| leftover.status());
+        self.own.as_ref().is_some_and(|own| holds(own.status()))
+            || leftover.is_some_and(|status| status.map_or(true, holds))
+    }
+
     /// Lists the bucket again, if there is one and it answers soon.
     pub(crate) async fn refresh(&self) {
         if let Some(bucket) = &self.bucket {
