@@ -119,7 +119,9 @@ pub(super) async fn pauses(conn: &mut PgConnection, _: &Receiving) -> sqlx::Resu
             (Some(handler), Some(source)) => format!("handler {handler} on source {source}"),
             (Some(handler), None) => format!("handler {handler}"),
             (None, Some(source)) => format!("source {source}"),
-            (None, None) => "all handlers".to_owned(),
+            (None, None) => {
+                pause.tenant.as_ref().map_or_else(|| "all handlers".to_owned(), |tenant| format!("tenant {tenant}"))
+            }
         };
         let (summary, advice) = (format!("A pause is in force for {about}"), "See `hookgate handlers list`");
         Finding::new("pause.active", &about, summary, advice).detail(json!(pause)).notice()

@@ -15,14 +15,19 @@ pub(crate) enum Scope<'a> {
     All,
     Source(&'a str),
     Handler(&'a str),
-    Subscription { source: &'a str, handler: &'a str },
+    Subscription {
+        source: &'a str,
+        handler: &'a str,
+    },
+    /// Every source and endpoint of a tenant, including later ones.
+    Tenant(&'a str),
 }
 
 impl Scope<'_> {
     /// Returns the part of an UPDATE statement that selects the row storing this pause. The caller replaces `{}` with
-    /// the assignments. `$1` is the handler's name and `$2` is the source's name.
-    fn row(self) -> &'static str {
-        match self {
+    /// the assignments. `$1` is the handler's name and `$2` is the source's name. A tenant has no such row.
+    fn row(self) -> Option<&'static str> {
+        Some(match self {
             Self::All => "hookgate.registry p set {} where $1::text is null and $2::text is null",
             Self::Source(_) => "hookgate.sources p set {} where $1::text is null and p.name = $2",
             Self::Handler(_) => "hookgate.handlers p set {} where p.name = $1 and $2::text is null",
@@ -30,20 +35,25 @@ impl Scope<'_> {
                 "hookgate.subscriptions p set {} from hookgate.handlers h, hookgate.sources s
                   where h.id = p.handler and s.id = p.source and h.name = $1 and s.name = $2"
             }
-        }
+            Self::Tenant(_) => return None,
+        })
+    }
+
+    pub(crate) fn tenant(&self) -> Option<&str> {
+        if let Self::Tenant(tenant) = self { Some(tenant) } else { None }
     }
 
     pub(crate) fn handler(&self) -> Option<&str> {
         match self {
             Self::Handler(handler) | Self::Subscription { handler, .. } => Some(handler),
-            Self::All | Self::Source(_) => None,
+            Self::All | Self::Source(_) | Self::Tenant(_) => None,
         }
     }
 
     pub(crate) fn source(&self) -> Option<&str> {
         match self {
             Self::Source(source) | Self::Subscription { source, .. } => Some(source),
-            Self::All | Self::Handler(_) => None,
+            Self::All | Self::Handler(_) | Self::Tenant(_) => None,
         }
     }
 }
@@ -63,7 +73,13 @@ pub(crate) async fn set(
     actor: &str,
     reason: Option<&str>,
 ) -> sqlx::Result<bool> {
-    let update = scope.row().replace("{}", "paused_at = now(), paused_by = $3, paused_reason = $4");
+    let Some(row) = scope.row() else {
+        let query = "\
+             insert into hookgate.tenant_pauses (tenant, paused_by, paused_reason) values ($1, $2, $3) on conflict do nothing";
+        mark_endpoints(conn, scope.tenant(), true).await?;
+        return Ok(sql!(query, scope.tenant(), actor, reason).affected(conn).await? > 0);
+    };
+    let update = row.replace("{}", "paused_at = now(), paused_by = $3, paused_reason = $4");
     let query = format!("update {update} and p.paused_at is null");
     Ok(sql!(AssertSqlSafe(query), scope.handler(), scope.source(), actor, reason).affected(conn).await? > 0)
 }
@@ -71,9 +87,35 @@ pub(crate) async fn set(
 /// Removes the pause on exactly this scope, keeping any broader or narrower pauses. Returns `false` if this scope had
 /// no pause of its own.
 pub(crate) async fn lift(conn: &mut PgConnection, scope: Scope<'_>) -> sqlx::Result<bool> {
-    let update = scope.row().replace("{}", "paused_at = null, paused_by = null, paused_reason = null");
+    let Some(row) = scope.row() else {
+        mark_endpoints(conn, scope.tenant(), false).await?;
+        return Ok(
+            sql!("delete from hookgate.tenant_pauses where tenant = $1", scope.tenant()).affected(conn).await? > 0
+        );
+    };
+    let update = row.replace("{}", "paused_at = null, paused_by = null, paused_reason = null");
     let query = format!("update {update} and p.paused_at is not null");
     Ok(sql!(AssertSqlSafe(query), scope.handler(), scope.source()).affected(conn).await? > 0)
+}
+
+/// Notes a tenant's pause in the rows of its endpoints.
+async fn mark_endpoints(conn: &mut PgConnection, tenant: Option<&str>, is_paused: bool) -> sqlx::Result<()> {
+    let query = "\
+         update hookgate.sources set tenant_paused = $2 where tenant = $1 and template is not null and tenant_paused <> $2";
+    sql!(query, tenant, is_paused).run(conn).await
+}
+
+/// Gives an endpoint its own subscription to a handler of its template, so that this can be paused before its first job.
+pub(crate) async fn subscribe(conn: &mut PgConnection, source: &str, handler: &str) -> sqlx::Result<()> {
+    let query = "\
+         select s.id, p.id from hookgate.sources s
+           join hookgate.subscriptions p on p.source = s.template
+           join hookgate.handlers h on h.id = p.handler
+          where s.name = $1 and h.name = $2";
+    match sql!(query, source, handler).optional::<(i32, i32)>(conn).await? {
+        Some((endpoint, parent)) => super::sources::subscribe_endpoints(conn, &[endpoint], &[parent]).await,
+        None => Ok(()),
+    }
 }
 
 /// Copies the pause of a handler's subscription from the source `old` to the source `new`, and with `whole_source` also
@@ -100,15 +142,32 @@ pub(crate) async fn inherit(
 }
 
 /// Updates `subscriptions.paused` from the pauses of all scopes. Writes only the rows that change.
+///
+/// An endpoint's subscription has only the pauses of itself, its endpoint and its tenant, because the view `routes` adds
+/// those of its parent. So no endpoint is read unless it is or was paused in one of these ways.
 pub(crate) async fn resolve(conn: &mut PgConnection) -> sqlx::Result<()> {
     let query = "\
          update hookgate.subscriptions u set paused = w.paused
-           from (select u.id, coalesce(r.paused_at, s.paused_at, h.paused_at, u.paused_at) is not null as paused
+           from (select u.id, coalesce(r.paused_at, s.paused_at, h.paused_at, u.paused_at, t.paused_at) is not null as paused
                    from hookgate.subscriptions u
-                   join hookgate.sources s on s.id = u.source
+                  cross join lateral (select paused_at, tenant from hookgate.sources where id = u.source offset 0) s
                    join hookgate.handlers h on h.id = u.handler
-                  cross join hookgate.registry r) w
-          where u.id = w.id and u.paused <> w.paused";
+                   left join hookgate.tenant_pauses t on t.tenant = s.tenant
+                  cross join hookgate.registry r
+                  where u.parent is null) w
+          where u.parent is null and u.id = w.id and u.paused <> w.paused";
+    sql!(query).run(&mut *conn).await?;
+    let query = "\
+         update hookgate.subscriptions u set paused = not u.paused
+          where u.id = any(array(
+                    select id from hookgate.subscriptions where paused_at is not null or paused and parent is not null
+                     union
+                    select x.id from hookgate.sources s
+                     cross join lateral (select id from hookgate.subscriptions where source = s.id offset 0) x
+                     where s.paused_at is not null or s.tenant_paused))
+            and u.parent is not null
+            and u.paused <> (u.paused_at is not null
+                             or (select s.paused_at is not null or s.tenant_paused from hookgate.sources s where s.id = u.source))";
     sql!(query).run(conn).await
 }
 
@@ -119,6 +178,7 @@ states! {
         Source = "source",
         Handler = "handler",
         Subscription = "subscription",
+        Tenant = "tenant",
     }
 }
 
@@ -126,10 +186,11 @@ states! {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, FromRow, JsonSchema)]
 #[schemars(rename = "Pause")]
 pub(crate) struct PauseRow {
-    /// The kind of pause: `all`, `source`, `handler` or `subscription`.
+    /// The kind of pause: `all`, `source`, `handler`, `subscription` or `tenant`.
     pub(crate) scope: PauseKind,
     pub(crate) source: Option<String>,
     pub(crate) handler: Option<String>,
+    pub(crate) tenant: Option<String>,
     pub(crate) paused_at: Stamp,
     pub(crate) paused_by: String,
     pub(crate) reason: Option<String>,
@@ -138,19 +199,22 @@ pub(crate) struct PauseRow {
 /// Lists the active pauses, broadest scope first.
 pub(crate) async fn list(conn: &mut PgConnection) -> sqlx::Result<Vec<PauseRow>> {
     let query = "\
-         select scope, source, handler, paused_at, coalesce(paused_by, '') as paused_by, paused_reason as reason
-           from (select 1 as width, 'all' as scope, null as source, null as handler, paused_at, paused_by, paused_reason
+         select scope, source, handler, tenant, paused_at, coalesce(paused_by, '') as paused_by, paused_reason as reason
+           from (select 1 as width, 'all' as scope, null::text as source, null::text as handler, null::text as tenant, paused_at, paused_by,
+                        paused_reason
                    from hookgate.registry
                   union all
-                 select 2, 'source', name, null, paused_at, paused_by, paused_reason from hookgate.sources
+                 select 2, 'tenant', null, null, tenant, paused_at, paused_by, paused_reason from hookgate.tenant_pauses
                   union all
-                 select 3, 'handler', null, name, paused_at, paused_by, paused_reason from hookgate.handlers
+                 select 3, 'source', name, null, null, paused_at, paused_by, paused_reason from hookgate.sources
                   union all
-                 select 4, 'subscription', s.name, h.name, u.paused_at, u.paused_by, u.paused_reason
+                 select 4, 'handler', null, name, null, paused_at, paused_by, paused_reason from hookgate.handlers
+                  union all
+                 select 5, 'subscription', s.name, h.name, null, u.paused_at, u.paused_by, u.paused_reason
                    from hookgate.subscriptions u
                    join hookgate.sources s on s.id = u.source
                    join hookgate.handlers h on h.id = u.handler) p
           where paused_at is not null
-          order by width, source, handler";
+          order by width, tenant, source, handler";
     sql!(query).all(conn).await
 }

@@ -21,6 +21,11 @@ pub(crate) async fn named(conn: &mut PgConnection, name: &str) -> sqlx::Result<O
     sql!(query, name).optional(conn).await
 }
 
+/// Whether a source or an endpoint has this tenant, even one that is no longer in the file or was deleted.
+pub(crate) async fn has_sources(conn: &mut PgConnection, tenant: &str) -> sqlx::Result<bool> {
+    sql!("select exists (select from hookgate.sources where tenant = $1)", tenant).value(conn).await
+}
+
 /// SQL condition: the source whose id is `column` is the source `id`, or an endpoint of it. It costs one lookup for each
 /// row, and none if `id` has no endpoints. If the row is joined to its source `s`, write `id in (s.id, s.template)`.
 pub(crate) fn is_of(column: &str, id: &str) -> String {
@@ -80,10 +85,11 @@ pub(crate) async fn own_ids(conn: &mut PgConnection, names: &[String]) -> sqlx::
 pub(crate) async fn subscribe_endpoints(conn: &mut PgConnection, sources: &[i32], parents: &[i32]) -> sqlx::Result<()> {
     let query = "\
          insert into hookgate.subscriptions (source, handler, parent, patterns, ordering, active, paused)
-         select w.source, p.handler, w.parent, '{}', 'none', false, s.paused_at is not null
+         select w.source, p.handler, w.parent, '{}', 'none', false, s.paused_at is not null or s.tenant_paused
            from (select distinct * from unnest($1::int[], $2::int[]) as w(source, parent) order by source, parent) w
           cross join lateral (select source, handler from hookgate.subscriptions where id = w.parent offset 0) p
-          cross join lateral (select template, paused_at from hookgate.sources where id = w.source offset 0 for share) s
+          cross join lateral (select template, paused_at, tenant_paused from hookgate.sources
+                               where id = w.source offset 0 for share) s
           where s.template = p.source
             -- A conflict would use up an id.
             and (select id from hookgate.subscriptions where source = w.source and handler = p.handler) is null

@@ -13,8 +13,13 @@ pub(crate) struct PauseRequest {
     /// Selects every handler on every source. Can't be combined with `source` or `handler`.
     #[serde(default)]
     pub(crate) all: bool,
+    /// The name of a source or an endpoint, or of a template for all of its endpoints.
     pub(crate) source: Option<String>,
     pub(crate) handler: Option<String>,
+    /// Selects every handler on the tenant's sources and endpoints, including later ones. Can't be combined.
+    // Left out if unset, because the previous release refuses it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) tenant: Option<String>,
     /// The reason for the pause, at most 500 characters. Omit it when resuming.
     pub(crate) reason: Option<String>,
 }

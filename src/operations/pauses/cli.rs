@@ -43,18 +43,27 @@ struct Target {
     /// Every handler on every source
     #[arg(long, conflicts_with_all = ["source", "handler"])]
     all: bool,
-    /// Every handler on this source; with --handler, only that handler on this source
+    /// Every handler on this source, endpoint or template; with --handler, only that handler on this source
     #[arg(long, value_name = "SOURCE", value_parser = Name::of_source)]
     source: Option<Name>,
     /// This handler on every source
     #[arg(long, value_name = "HANDLER")]
     handler: Option<Name>,
+    /// Every handler on this tenant's sources and endpoints, including later ones
+    #[arg(long, conflicts_with_all = ["all", "source", "handler"])]
+    tenant: Option<String>,
 }
 
 impl Target {
     fn request(&self, reason: Option<String>) -> PauseRequest {
         let name = |name: &Option<Name>| name.as_ref().map(Name::to_string);
-        PauseRequest { all: self.all, source: name(&self.source), handler: name(&self.handler), reason }
+        PauseRequest {
+            all: self.all,
+            source: name(&self.source),
+            handler: name(&self.handler),
+            tenant: self.tenant.clone(),
+            reason,
+        }
     }
 
     fn subject(&self) -> String {
@@ -62,7 +71,10 @@ impl Target {
             (Some(source), Some(handler)) => format!("Handler {} on source {}", handler.as_str(), source.as_str()),
             (Some(source), None) => format!("Source {}", source.as_str()),
             (None, Some(handler)) => format!("Handler {}", handler.as_str()),
-            (None, None) => "Everything".to_owned(),
+            (None, None) => self
+                .tenant
+                .as_ref()
+                .map_or_else(|| "Everything".to_owned(), |tenant| format!("Tenant {}", text(tenant))),
         }
     }
 }
@@ -111,6 +123,7 @@ fn table(pauses: &[PauseRow]) -> Table {
             PauseKind::Source => format!("source {source}"),
             PauseKind::Handler => format!("handler {handler}"),
             PauseKind::Subscription => format!("handler {handler} on source {source}"),
+            PauseKind::Tenant => format!("tenant {}", text(&pause.tenant)),
             _ => "everything".to_owned(),
         };
         table.row([what, text(&pause.paused_at), text(&pause.paused_by), text(&pause.reason)]);

@@ -1,6 +1,6 @@
 //! Pauses and resumes the processing of jobs. A paused handler starts no jobs, but its events are still recorded.
 //!
-//! A pause covers everything, a source, a handler, or a handler on one source. The transaction that stores a pause also
+//! A pause covers everything, a tenant, a source, a handler, or a handler on one source. The transaction that stores a pause also
 //! recomputes `subscriptions.paused`. Workers check that column when they claim jobs, so no gateway claims a paused job
 //! after the commit. Running jobs finish. A worker that has already claimed a lane stops starting its jobs once the
 //! worker sees the pause.
@@ -16,7 +16,9 @@ use super::{Command, Feature, must_exist};
 use crate::api::ApiError;
 use crate::database::begin;
 use crate::store::audit::audit;
+use crate::store::endpoints;
 use crate::store::pauses::{self, Scope};
+use crate::store::sources::has_sources;
 use api::PauseChange;
 
 pub(super) const FEATURE: Feature =
@@ -45,8 +47,20 @@ async fn set_paused(
     actor: &str,
 ) -> Result<PauseChange, ApiError> {
     let mut tx = begin(pool).await?;
-    must_exist(&mut tx, scope.handler(), scope.source()).await?;
     pauses::raise(&mut tx).await?;
+    if scope.source().or(scope.tenant()).is_some() {
+        // An endpoint that is made meanwhile either sees this pause, or is seen by it.
+        endpoints::lock(&mut tx).await?;
+    }
+    if let Scope::Subscription { source, handler } = scope {
+        pauses::subscribe(&mut tx, source, handler).await?;
+    }
+    must_exist(&mut tx, scope.handler(), scope.source()).await?;
+    if let Some(tenant) = scope.tenant().filter(|_| pausing.is_some())
+        && !has_sources(&mut tx, tenant).await?
+    {
+        return Err(ApiError::NotFound("no endpoint or source has this tenant; names are compared exactly"));
+    }
     let (changed, action) = match pausing {
         Some(reason) => (pauses::set(&mut tx, scope, actor, reason).await?, "pause"),
         None => (pauses::lift(&mut tx, scope).await?, "resume"),
@@ -58,7 +72,7 @@ async fn set_paused(
             (Some(handler), Some(source)) => format!("handler {handler} on source {source}"),
             (Some(handler), None) => format!("handler {handler}"),
             (None, Some(source)) => format!("source {source}"),
-            (None, None) => "all".to_owned(),
+            (None, None) => scope.tenant().map_or_else(|| "all".to_owned(), |tenant| format!("tenant {tenant}")),
         };
         let (before, after) = if pausing.is_some() { ("running", "paused") } else { ("paused", "running") };
         let detail = json!({ "reason": pausing.flatten(), "before": before, "after": after });

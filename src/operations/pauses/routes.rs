@@ -38,15 +38,21 @@ async fn resume(operator: OperatorState, caller: Caller, Body(asked): Body<Pause
 }
 
 fn scope(asked: &PauseRequest) -> Result<Scope<'_>, ApiError> {
+    if let Some(tenant) = &asked.tenant {
+        if asked.all || asked.source.is_some() || asked.handler.is_some() {
+            return Err(ApiError::invalid("\"tenant\" can't be combined with \"all\", \"source\" or \"handler\""));
+        }
+        return Ok(Scope::Tenant(tenant));
+    }
     match (asked.all, asked.source.as_deref(), asked.handler.as_deref()) {
         (true, None, None) => Ok(Scope::All),
         (false, Some(source), None) => Ok(Scope::Source(source)),
         (false, None, Some(handler)) => Ok(Scope::Handler(handler)),
         (false, Some(source), Some(handler)) => Ok(Scope::Subscription { source, handler }),
         (true, ..) => Err(ApiError::invalid("\"all\" can't be combined with \"source\" or \"handler\"")),
-        (false, None, None) => {
-            Err(ApiError::invalid("specify a scope: {\"all\": true}, a \"source\", a \"handler\", or both names"))
-        }
+        (false, None, None) => Err(ApiError::invalid(
+            "specify a scope: {\"all\": true}, a \"tenant\", a \"source\", a \"handler\", or the last two",
+        )),
     }
 }
 

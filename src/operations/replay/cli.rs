@@ -102,8 +102,16 @@ async fn blockers(client: &Client, id: Uuid, done: &Replayed) -> Result<Vec<Stri
     }
     let found = client.all::<DeliverySummary>(&format!("deliveries?id={id}")).await?;
     let source = found.first().map_or("", |delivery| delivery.source.as_str());
+    let tenant = found.first().and_then(|delivery| delivery.tenant.as_ref());
     for pause in client.all::<PauseRow>("pauses").await? {
-        reasons.extend(paused(pause.source.as_deref(), pause.handler.as_deref(), source, &queued));
+        reasons.extend(match &pause.tenant {
+            None => paused(pause.source.as_deref(), pause.handler.as_deref(), source, &queued),
+            Some(name) => (Some(name) == tenant).then(|| {
+                format!(
+                    "The job can't start yet: tenant {name} is paused. `hookgate resume --tenant {name}` starts it."
+                )
+            }),
+        });
     }
     for breaker in client.all::<Breaker>("breakers").await? {
         reasons.extend(breaker_warning(&breaker, &queued));
@@ -116,8 +124,8 @@ async fn blockers(client: &Client, id: Uuid, done: &Replayed) -> Result<Vec<Stri
 
 /// Returns a warning if the pause of this source and handler covers one of the `queued` handlers on `source`.
 fn paused(of_source: Option<&str>, of_handler: Option<&str>, source: &str, queued: &[&str]) -> Option<String> {
-    let is_about =
-        of_source.is_none_or(|paused| paused == source) && of_handler.is_none_or(|handler| queued.contains(&handler));
+    let is_about = of_source.is_none_or(|paused| paused == source || paused == crate::config::declared_name(source))
+        && of_handler.is_none_or(|handler| queued.contains(&handler));
     let (what, scope) = match (of_source, of_handler) {
         (None, None) => ("everything is paused".to_owned(), "--all".to_owned()),
         (Some(source), None) => (format!("source {source} is paused"), format!("--source {source}")),
