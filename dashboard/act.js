@@ -12,6 +12,15 @@ export function notify(text, isBad = false) {
   setTimeout(() => notice.remove(), isBad ? 12_000 : 5_000);
 }
 
+/** Runs `work`, and shows its failure as a notification. */
+export async function attempt(work) {
+  try {
+    await work();
+  } catch (problem) {
+    notify(`${problem.message} ${problem.action ?? ''}`, true);
+  }
+}
+
 /**
  * Creates a button that posts `body` to the API's `path`, then shows `done(answer)` and refreshes the page. If `ask` is
  * given, the button first opens a confirmation dialog with the heading `title` and the text `ask`. Returns false if the
@@ -23,12 +32,10 @@ export function notify(text, isBad = false) {
  */
 export function act(words, { path, body, ask, title = `${words}?`, done, kind = '' }) {
   const run = async () => {
-    try {
+    await attempt(async () => {
       const answer = await post(path, body);
       notify(typeof done === 'function' ? done(answer) : (done ?? `${words}: done`));
-    } catch (problem) {
-      notify(`${problem.message} ${problem.action}`, true);
-    }
+    });
     await refresh();
   };
   const start = ask ? () => confirm({ title, content: h('p', null, ask), words, run }) : run;
@@ -45,14 +52,19 @@ export function button(words, onclick, kind = '') {
 /** Opens a dialog with a form. On submit, calls `run` with the form's data. If `run` fails, the dialog stays open. */
 export function confirm({ title, content, words, run, kind = 'primary' }) {
   const error = h('p', { class: 'bad', role: 'alert' });
+  let isRunning = false;
   const submit = async (event) => {
     event.preventDefault();
+    // A second click must not make a second token, or rotate a URL twice.
+    if (isRunning) return;
+    isRunning = true;
     try {
       await run(new FormData(event.target));
       dialog.close();
     } catch (problem) {
       error.textContent = `${problem.message} ${problem.action ?? ''}`;
     }
+    isRunning = false;
   };
   const dialog = h(
     'dialog',
@@ -71,6 +83,17 @@ export function confirm({ title, content, words, run, kind = 'primary' }) {
       ),
     ),
   );
+  open(dialog);
+}
+
+/** Opens a dialog that only shows something. */
+export function inform(title, ...content) {
+  const close = h('div', { class: 'row end' }, h('button', { type: 'button', onclick: () => dialog.close() }, 'Close'));
+  const dialog = h('dialog', { 'aria-label': title }, h('form', null, h('h2', null, title), content, close));
+  open(dialog);
+}
+
+function open(dialog) {
   dialog.addEventListener('close', () => dialog.remove());
   document.body.append(dialog);
   dialog.showModal();

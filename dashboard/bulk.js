@@ -1,5 +1,5 @@
 // Replays many deliveries: first a plan, then a confirmation.
-import { confirm, notify } from './act.js';
+import { attempt, confirm, notify } from './act.js';
 import { post } from './api.js';
 import { h } from './dom.js';
 import { count, duration, many, when } from './format.js';
@@ -20,16 +20,13 @@ import { refresh } from './refresh.js';
  * @param {() => void} started
  */
 export async function planReplay(request, started) {
-  try {
+  await attempt(async () => {
     /** @type {Plan} */
     const plan = await post('replays', { ...request, plan: true });
     const isOver = request.filter.ids && !request.force && plan.deliveries === 0 && plan.done > 0;
     if (isOver) await planReplay({ ...request, force: true }, started);
     else offer(request, plan, started);
-  } catch (error) {
-    const { message, action } = /** @type {import('./api.js').Problem} */ (error);
-    notify(`${message} ${action ?? ''}`, true);
-  }
+  });
 }
 
 /**

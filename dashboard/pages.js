@@ -2,7 +2,7 @@
 //
 // The file exports two functions. `load(route, signal)` reads data from the API, and `view(data, route)` renders that
 // data as an element. Both are called again every few seconds while the page is visible. To change this interval,
-// export `every`, in milliseconds.
+// export `every`, in milliseconds. A page without a `title` is not in the navigation, and marks the one it is `under`.
 
 export const pages = {
   '': { title: 'Overview', load: () => import('./pages/overview.js') },
@@ -13,6 +13,7 @@ export const pages = {
   lanes: { title: 'Lanes', load: () => import('./pages/lanes.js') },
   sources: { title: 'Sources', load: () => import('./pages/sources.js'), one: () => import('./pages/source.js') },
   endpoints: { title: 'Endpoints', load: () => import('./pages/endpoints.js'), one: () => import('./pages/endpoint.js') },
+  tenants: { under: 'endpoints', load: () => import('./pages/tenant.js') },
   handlers: { title: 'Handlers', load: () => import('./pages/handlers.js'), one: () => import('./pages/handler.js') },
   breakers: { title: 'Breakers', load: () => import('./pages/breakers.js') },
   intake: { title: 'Intake log', load: () => import('./pages/intake.js') },

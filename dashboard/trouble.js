@@ -119,7 +119,13 @@ const VIEWS = {
 
 /** @type {(finding: Finding) => (typeof VIEWS)[string] | undefined} */
 function viewOf({ kind }) {
-  return /^(repair|endpoint)\./.test(kind) ? (finding) => [...plain(finding), look(to('sources', finding.about))] : VIEWS[kind];
+  return /^(repair|endpoint)\./.test(kind) ? ofRepair : VIEWS[kind];
+}
+
+/** The summary of a template's finding names the first of its endpoints. */
+function ofRepair(finding) {
+  const [endpoint] = finding.detail.endpoints ?? [];
+  return [...plain(finding), look(endpoint ? to('endpoints', endpoint) : to('sources', finding.about))];
 }
 
 /** @type {(finding: Finding) => unknown[]} */

@@ -112,8 +112,8 @@ test('a tenant is paused, gets a token that shows only its own, and is deleted',
 
   await submit('Revoke');
   await page.getByRole('row', { name: /support.*revoked/ }).waitFor();
-  await submit('Delete…', { 'To confirm, type globex': 'globex' });
-  await closed();
+  await submit('Delete and erase…', { 'To confirm, type globex': 'globex' });
+  await page.getByText(/is deleted, and erasure \d+ has started/).waitFor();
   await stage.visit(page, 'endpoints/store.globex', 'store.globex deleted');
   await stage.visit(page, 'endpoints/store.initech', 'store.initech enabled');
 });

@@ -1,0 +1,116 @@
+// Shows a tenant's endpoints, tokens and newest deliveries, with buttons to pause and to delete the tenant.
+import { attempt, button, confirm, notify } from '../act.js';
+import { Problem, get, isAdmin, post } from '../api.js';
+import { h } from '../dom.js';
+import { endpointTable } from '../endpoint.js';
+import { labelled } from '../fields.js';
+import { many, moment } from '../format.js';
+import { badge, page, part } from '../parts.js';
+import { pauseButton, resumeButton } from '../pause.js';
+import { newest } from '../recent.js';
+import { refresh } from '../refresh.js';
+import { to } from '../route.js';
+import { tokenSection } from '../tokens.js';
+import { item } from '../trouble.js';
+
+/**
+ * @typedef {import('../pause.js').Pause & {paused_at: string, paused_by: string, reason: string | null}} Pause
+ * @typedef {{deliveries: number, refusals: number, unfinished: number, left_unfinished: number, held: number,
+ *   held_refusals: number, archive_unread: number}} Content
+ * @typedef {{endpoints: number, tokens: number, sources_in_file: string[], tokens_in_file: number, content: Content | null}} Plan
+ */
+
+const SHOWN = 10;
+
+/**
+ * @param {import('../history.js').Route} route
+ * @param {AbortSignal} signal
+ */
+export async function load({ id: tenant, query }, signal) {
+  if (!tenant) throw new Problem(404, { detail: 'No such tenant', action: 'The page Endpoints leads to each endpoint’s tenant.' });
+  const [endpoints, tokens, deliveries, pauses] = await Promise.all([
+    get('endpoints', { tenant, limit: SHOWN }, signal),
+    get('tenant-tokens', { tenant, limit: SHOWN, cursor: query.cursor }, signal),
+    get('deliveries', { tenant, limit: SHOWN }, signal),
+    get('pauses', {}, signal),
+  ]);
+  /** @type {Pause[]} */
+  const all = pauses.items;
+  return { tenant, endpoints, tokens, deliveries, pauses: all.filter((pause) => pause.tenant === tenant) };
+}
+
+/**
+ * @param {Awaited<ReturnType<typeof load>>} data
+ * @param {import('../history.js').Route} route
+ */
+export function view({ tenant, endpoints, tokens, deliveries, pauses }, route) {
+  const isPaused = pauses.some(({ handler, source }) => !handler && !source);
+  /** @param {Pause} pause */
+  const card = (pause) =>
+    item(
+      'warn',
+      `${pause.source ?? 'This tenant'} is paused${pause.handler ? ` for ${pause.handler}` : ''}`,
+      [`By ${pause.paused_by} `, moment(pause.paused_at), pause.reason && `: ${pause.reason}`],
+      (pause.handler || pause.source) && resumeButton(pause),
+    );
+  const all = endpoints.next && h('a', { class: 'button', href: to('endpoints', '', { tenant }) }, 'All endpoints');
+  return page(
+    [`Tenant ${tenant} `, isPaused && badge('paused')],
+    h('div', { class: 'row' }, pauseButton('tenant', tenant, isPaused), isAdmin() && [false, true].map((erase) => deleteButton(tenant, erase))),
+    pauses.length > 0 && h('ul', { class: 'troubles' }, pauses.map(card)),
+    part('Endpoints', all, endpoints.items.length > 0 ? endpointTable(endpoints.items) : h('p', null, 'None.')),
+    tokenSection(tenant, tokens, route),
+    newest(deliveries, { tenant }),
+  );
+}
+
+/**
+ * The button first asks for the plan. To carry it out, the user must type the tenant's name.
+ *
+ * @param {string} tenant
+ * @param {boolean} erase
+ */
+function deleteButton(tenant, erase) {
+  const path = `tenants/${encodeURIComponent(tenant)}/delete`;
+  const words = erase ? 'Delete and erase' : 'Delete';
+  const ask = async () => {
+    /** @type {Plan} */
+    const plan = await post(path, { erase, plan: true });
+    const count = plan.content ? plan.content.deliveries + plan.content.archive_unread : undefined;
+    /** @param {FormData} form */
+    const run = async (form) => {
+      if (form.get('name') !== tenant) throw new Error(`That is not the tenant’s name. Type ${tenant}.`);
+      const { erasure } = await post(path, { erase, count, reason: form.get('reason') || undefined });
+      notify(`Tenant ${tenant} is deleted${erasure ? `, and erasure ${erasure.id} has started` : ''}`);
+      await refresh();
+    };
+    const content = [
+      effects(plan).map((sentence) => sentence && h('p', null, sentence)),
+      labelled('Reason', h('input', { name: 'reason', maxlength: 500, placeholder: 'for the audit trail' })),
+      labelled(`To confirm, type ${tenant}`, h('input', { name: 'name', required: true, autocomplete: 'off' })),
+    ];
+    confirm({ title: `${words} the tenant ${tenant}?`, content, words, run, kind: 'danger' });
+  };
+  return button(`${words}…`, () => attempt(ask), 'danger');
+}
+
+/** @param {Plan} plan */
+function effects({ endpoints, tokens, sources_in_file: sources, tokens_in_file: fixed, content }) {
+  /** @type {(number: number) => string} */
+  const deliveries = (number) => many(number, 'delivery', 'deliveries');
+  const inFile = [...sources.map((name) => `the source ${name}`), fixed > 0 && many(fixed, 'token')].filter(Boolean);
+  const first = [
+    `Deletes ${many(endpoints, 'endpoint')} and revokes ${many(tokens, 'token')}. This can’t be undone.`,
+    inFile.length > 0 && `These stay until you remove them from hookgate.toml: ${inFile.join(', ')}.`,
+  ];
+  if (!content) return [...first, 'Its deliveries stay until they expire.'];
+  const { refusals, unfinished, left_unfinished: left, held, held_refusals: heldRefusals, archive_unread: unread } = content;
+  return [
+    ...first,
+    `Erases the content of ${deliveries(content.deliveries)} and ${many(refusals, 'refused request')}.`,
+    unread > 0 && `${deliveries(unread)} in the archive could not be read. Those of this tenant are erased too.`,
+    unfinished > left && `Cancels the unfinished jobs of ${deliveries(unfinished - left)}.`,
+    left > 0 && `Leaves ${deliveries(left)} whose work can’t be cancelled.`,
+    held + heldRefusals > 0 && `A legal hold keeps ${deliveries(held)} and ${many(heldRefusals, 'refused request')}.`,
+  ];
+}
