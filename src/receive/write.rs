@@ -26,7 +26,7 @@ use crate::sealing::DataKeys;
 use crate::startup::Startup;
 use crate::store::receipts::of_objects;
 use crate::store::record::{self as store, Batch, RecordedBatch};
-use crate::store::sources;
+use crate::store::scope;
 use crate::telemetry::{self, outage};
 use crate::wake::Wake;
 
@@ -111,7 +111,7 @@ impl Writer {
         let in_file = self.routing_table().source(source).map(|source| source.id);
         match in_file {
             Some(id) => Ok(Some(id)),
-            None => Ok(sources::named(conn, source).await?.map(|source| source.id)),
+            None => scope::source_id(conn, source, None).await,
         }
     }
 

@@ -1,39 +1,11 @@
-//! Finds sources by name, and selects a template together with its endpoints. Nothing here reads a row for each
-//! endpoint of a template.
+//! Finds the ids of endpoints and of their subscriptions, and creates the latter on first use. Nothing here reads a row
+//! for each endpoint of a template.
 
 use std::collections::HashMap;
 
-use sqlx::{FromRow, PgConnection};
+use sqlx::PgConnection;
 
 use super::statement::sql;
-
-/// A source of the file, a template or an endpoint.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, FromRow)]
-pub(crate) struct NamedSource {
-    pub(crate) id: i32,
-    /// The id of the source whose settings and subscriptions apply: an endpoint's template, or else `id`.
-    pub(crate) declared: i32,
-}
-
-/// The source with this name, even if it is no longer in the file or was deleted.
-pub(crate) async fn named(conn: &mut PgConnection, name: &str) -> sqlx::Result<Option<NamedSource>> {
-    let query = "select id, coalesce(template, id) as declared from hookgate.sources where name = $1";
-    sql!(query, name).optional(conn).await
-}
-
-/// Whether a source or an endpoint has this tenant, even one that is no longer in the file or was deleted.
-pub(crate) async fn has_sources(conn: &mut PgConnection, tenant: &str) -> sqlx::Result<bool> {
-    sql!("select exists (select from hookgate.sources where tenant = $1)", tenant).value(conn).await
-}
-
-/// SQL condition: the source whose id is `column` is the source `id`, or an endpoint of it. It costs one lookup for each
-/// row, and none if `id` has no endpoints. If the row is joined to its source `s`, write `id in (s.id, s.template)`.
-pub(crate) fn is_of(column: &str, id: &str) -> String {
-    format!(
-        "({column} = {id} or (select true from hookgate.sources its where its.template = {id} order by its.name limit 1) is true
-                         and (select its.template from hookgate.sources its where its.id = {column}) is not distinct from {id})"
-    )
-}
 
 /// SQL condition: the subscription whose id is `column` is in the array `ids`, or is an endpoint's and has its parent
 /// there. `column` must name its table. This is how the ids from [`super::registry::places`] select jobs.

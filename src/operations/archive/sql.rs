@@ -32,13 +32,13 @@ impl Numbered for Restore {
     }
 }
 
-/// SQL condition: the object `o` is of the source $1 and the days from $2 to $3, which have left Postgres.
-const ASKED: &str = "o.source = $1 and o.day between $2 and $3 and o.state = 'stored'";
+/// SQL condition: the object `o` is of the source or template $1 and the days from $2 to $3, which have left Postgres.
+const ASKED: &str = "$1 in (o.source, split_part(o.source, '.', 1)) and o.day between $2 and $3 and o.state = 'stored'";
 
 /// SQL: until when finished restores keep the day of the objects `o`.
 const RESTORED_UNTIL: &str = "(select max(r.kept_until) from hookgate.restored_days d
     join hookgate.restores r on r.id = d.restore
-   where d.day = o.day and r.source = o.source and r.kept_until > now())";
+   where d.day = o.day and r.source in (o.source, split_part(o.source, '.', 1)) and r.kept_until > now())";
 
 /// Selects the days to list.
 #[derive(Debug)]
@@ -58,7 +58,7 @@ pub(super) async fn days(conn: &mut PgConnection, listing: &Listing<'_>, limit: 
            from (select day, source, sum(deliveries) as deliveries, sum(erased) as erased, sum(attempts) as attempts,
                         count(*) as objects, sum(bytes)::bigint as bytes
                    from hookgate.archive_objects
-                  where state = 'stored' and ($1::text is null or source = $1) and day between $2 and $3
+                  where state = 'stored' and ($1::text is null or $1 in (source, split_part(source, '.', 1))) and day between $2 and $3
                     and ($4::date is null or day < $4 or day = $4 and source > $5)
                   group by day, source having $6::bigint[] is null or bool_or(id = any($6))
                   order by day desc, source limit $7) o
@@ -243,7 +243,8 @@ pub(in crate::operations) async fn covering(
     }
     let query = format!(
         "select {} from hookgate.archive_objects
-          where day = any($1) and ($2::text is null or source = $2) and state in ('copied', 'stored')
+          where day = any($1) and ($2::text is null or $2 in (source, split_part(source, '.', 1)))
+            and state in ('copied', 'stored')
             and exists (select from unnest($3::uuid[]) as n(delivery) where delivery between first_id and last_id)
           order by id",
         catalog::COLUMNS

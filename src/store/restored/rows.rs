@@ -5,6 +5,8 @@ use sqlx::types::Json;
 use sqlx::{AssertSqlSafe, PgConnection};
 
 use super::DEAD_COLUMNS;
+use crate::config::declared_name;
+use crate::store::sources::subscribe_endpoints;
 use crate::store::statement::sql;
 
 /// Rows as JSON objects, whose members have the names of the columns.
@@ -80,7 +82,8 @@ pub(crate) async fn reserve_runs(conn: &mut PgConnection, run: i32) -> sqlx::Res
     sql!(query, i64::from(run)).run(conn).await
 }
 
-/// Returns the id of the source with this name. An unknown one gets a row that any configuration overwrites.
+/// Returns the id of the source with this name. An unknown one gets a row that any configuration overwrites, and so does
+/// an endpoint's unknown template. An endpoint that is made here receives nothing.
 pub(crate) async fn source(
     conn: &mut PgConnection,
     name: &str,
@@ -88,15 +91,41 @@ pub(crate) async fn source(
     tenant: Option<&str>,
 ) -> sqlx::Result<i32> {
     let query = "\
-         insert into hookgate.sources (name, provider, tenant, release)
-         select $1, $2, $3, 0 where not exists (select from hookgate.sources where name = $1) on conflict do nothing";
-    sql!(query, name, provider, tenant).run(conn).await?;
+         insert into hookgate.sources (name, provider, tenant, is_template, template, release)
+         select $1, $2, $3, $4, (select id from hookgate.sources where name = $5), 0
+          where not exists (select from hookgate.sources where name = $1) on conflict do nothing";
+    let template = Some(declared_name(name)).filter(|declared| *declared != name);
+    if let Some(template) = template {
+        sql!(query, template, provider, None::<&str>, true, None::<&str>).run(conn).await?;
+    }
+    sql!(query, name, provider, tenant, false, template).run(conn).await?;
     sql!("select id from hookgate.sources where name = $1", name).value(conn).await
 }
 
 /// Returns the id of each handler's subscription to the source. An unknown handler is inserted as retired, and an
 /// unknown subscription as inactive, so neither changes where events go.
 pub(crate) async fn subscriptions(
+    conn: &mut PgConnection,
+    source: i32,
+    handlers: &[&str],
+) -> sqlx::Result<Vec<(String, i32)>> {
+    let declared: i32 =
+        sql!("select coalesce(template, id) from hookgate.sources where id = $1", source).value(conn).await?;
+    let mut found = declared_subscriptions(conn, declared, handlers).await?;
+    if declared != source {
+        let parents: Vec<i32> = found.iter().map(|(_, parent)| *parent).collect();
+        subscribe_endpoints(conn, &vec![source; parents.len()], &parents).await?;
+        found = sql!(SUBSCRIPTIONS, source, handlers).all(conn).await?;
+    }
+    Ok(found)
+}
+
+const SUBSCRIPTIONS: &str = "\
+     select h.name, u.id from hookgate.subscriptions u join hookgate.handlers h on h.id = u.handler
+      where u.source = $1 and h.name = any($2)";
+
+/// Like [`subscriptions`], for a source that is not an endpoint.
+async fn declared_subscriptions(
     conn: &mut PgConnection,
     source: i32,
     handlers: &[&str],
@@ -113,8 +142,5 @@ pub(crate) async fn subscriptions(
           where h.name = any($2) and not exists (select from hookgate.subscriptions u where (u.source, u.handler) = ($1, h.id))
              on conflict do nothing";
     sql!(query, source, handlers).run(conn).await?;
-    let query = "\
-         select h.name, u.id from hookgate.subscriptions u join hookgate.handlers h on h.id = u.handler
-          where u.source = $1 and h.name = any($2)";
-    sql!(query, source, handlers).all(conn).await
+    sql!(SUBSCRIPTIONS, source, handlers).all(conn).await
 }
