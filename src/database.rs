@@ -21,8 +21,8 @@ use crate::store::session::forget;
 
 pub(crate) use client_timeouts::{is_spent, polled, serves, with_timeout};
 pub(crate) use connections::{
-    KeptConnection, Single, acquire, begin, begin_on, begin_snapshot, begin_with, engine_session_names, query, single,
-    single_on,
+    KeptConnection, Single, acquire, begin, begin_on, begin_snapshot, begin_with, engine_session_names, is_pooled,
+    query, single, single_on,
 };
 pub(crate) use error_text::without_rows;
 pub(crate) use migrations::{migrate, pending, refuse_other_schema, refuse_unwritable};

@@ -42,6 +42,8 @@ pub(super) async fn maintenance(conn: &mut PgConnection, _: &Receiving) -> sqlx:
             }
             "partitions" => "New partitions can't be made, and webhooks will be refused when the existing ones run out",
             "days" => "Expired deliveries can't be deleted",
+            "indexes" => "Closed days can't be indexed, so searches are slow",
+            "sums" => "Past hours can't be summed up, so the overview is slow and may lack later attempts",
             "archive" => "The archive fails",
             _ => "A maintenance step fails",
         };

@@ -61,7 +61,8 @@ pub(super) const OPERATOR: SessionLimits = SessionLimits {
     settings: &[("lock_timeout", "2s"), ("statement_timeout", "5s"), IDLE_TIMEOUT],
     // The best plan for an operator's search depends on its filters and on the current table sizes. So each execution
     // is planned for its own parameters.
-    planning: &[("plan_cache_mode", "force_custom_plan")],
+    // Compiling a search for every partition would take longer than running it.
+    planning: &[("plan_cache_mode", "force_custom_plan"), ("jit", "off")],
 };
 
 /// Begins a transaction at the level of [`ISOLATION`].
@@ -120,6 +121,11 @@ impl SessionLimits {
         let set = self.all().map(|(name, value)| format!("; set local {name} = '{value}'"));
         format!("{begin}{}; deallocate all", set.collect::<String>())
     }
+}
+
+/// Whether the pool connects through a pooler, so that a session's settings would reach other clients.
+pub(crate) fn is_pooled(pool: &PgPool) -> bool {
+    SessionLimits::of_lent(pool).is_some()
 }
 
 /// How long `acquire` waits for a new connection before it also checks whether one was returned to the pool.

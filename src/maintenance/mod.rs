@@ -1,5 +1,5 @@
 //! Runs background maintenance: creates partitions ahead of time, requeues the jobs of crashed workers, corrects lane
-//! counters, and archives and deletes expired data.
+//! counters, keeps searches quick, and archives and deletes expired data.
 //!
 //! Any number of gateways may run maintenance at once. Every task is safe to repeat, and none blocks incoming webhooks.
 
@@ -13,6 +13,7 @@ pub(crate) mod key_rotation;
 mod removed_sources;
 mod retention;
 mod round;
+mod search;
 mod sweep;
 
 use std::sync::Arc;
@@ -72,6 +73,7 @@ pub(crate) async fn run(
         // As often as crash recovery, because a worker whose lease expires may have been the last to run a handler.
         every(lease / 4, "handlers", || report_unserved(pool, lease)),
         following_clock,
+        search::run_forever(pool),
         round::run_forever(pool, &data_keys, &retention_changed, (archive.is_some(), &archiving_due)),
         archiving::run_forever(pool, archive.as_ref(), &data_keys, lease, &archiving_due),
         archiving::unadopted::watch(pool, archive.as_ref()),

@@ -19,7 +19,7 @@ use crate::receive::stored_keys;
 use crate::store::partitions::{first_id_at, now};
 use crate::store::scope::{self, Scope};
 use crate::store::search::like;
-use crate::store::search::scan::Range;
+use crate::store::search::scan::{Range, just_before};
 use crate::terminal::format::ago;
 
 /// The time limit for counting the deliveries that a filter selects, and for reading their keys.
@@ -128,10 +128,6 @@ impl DeliveryFilter {
             tenant: self.tenant.clone(),
         })
     }
-}
-
-fn just_before(id: Uuid) -> Uuid {
-    Uuid::from_u128(id.as_u128().saturating_sub(1))
 }
 
 /// Returns an id above those of all deliveries that have arrived by now.

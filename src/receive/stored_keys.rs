@@ -23,7 +23,8 @@ use crate::sealing::DataKeys;
 use crate::store::deliveries::{self, Stored};
 use crate::store::ordering_keys::{self as store, Unread};
 use crate::store::refusals::{self, StoredRefusal};
-use crate::store::search::scan::{self, Range};
+use crate::store::search::hours;
+use crate::store::search::scan::{self, Order, Range, Window};
 
 /// The number of requests that one query examines.
 const EXAMINED: i64 = 5_000;
@@ -39,28 +40,50 @@ const TYPES: usize = 1_000;
 pub(crate) async fn read_range(
     pool: &PgPool,
     keys: &DataKeys,
-    (mut range, source): (Range, Option<i32>),
+    (range, source): (Range, Option<i32>),
     deadline: Instant,
 ) -> sqlx::Result<bool> {
-    if !store::are_defined(&mut *single(pool).await?).await? {
-        return Ok(true);
-    }
-    loop {
-        let mut tx = begin(pool).await?;
-        store::without_jit(&mut tx).await?;
-        let end = scan::nth(&mut tx, range, EXAMINED).await?;
-        let unread = store::unread_in(&mut tx, range, EXAMINED, source).await?;
-        tx.commit().await?;
-        for batch in unread.chunks(BATCH) {
-            read_batch(pool, keys, batch).await?;
-            // Give up only after some progress, so that repeated calls come to an end.
-            if Instant::now() > deadline {
-                return Ok(false);
+    let parts = unchecked(&mut *single(pool).await?, range).await?;
+    for mut range in parts {
+        loop {
+            let mut tx = begin(pool).await?;
+            store::without_jit(&mut tx).await?;
+            let end = scan::nth(&mut tx, range, Order::OldestFirst, EXAMINED).await?;
+            let window = Window::whole(range.up_to(end, Order::OldestFirst), Order::OldestFirst);
+            let unread = store::unread_in(&mut tx, &window, source).await?;
+            tx.commit().await?;
+            for batch in unread.chunks(BATCH) {
+                read_batch(pool, keys, batch).await?;
+                // Give up only after some progress, so that repeated calls come to an end.
+                if Instant::now() > deadline {
+                    return Ok(false);
+                }
             }
+            let Some(end) = end else { break };
+            range.after = end;
         }
-        let Some(end) = end else { return Ok(true) };
-        range.after = end;
     }
+    Ok(true)
+}
+
+/// The parts of a range in which keys may be missing, oldest first.
+async fn unchecked(conn: &mut PgConnection, range: Range) -> sqlx::Result<Vec<Range>> {
+    if store::are_defined(conn).await? { hours::with_unread_keys(conn, range).await } else { Ok(Vec::new()) }
+}
+
+/// How far one step of a search by key may go, so that [`read_range`] has little to examine for it. `None` is the whole
+/// range.
+pub(crate) async fn reach(conn: &mut PgConnection, range: Range, order: Order) -> sqlx::Result<Option<Uuid>> {
+    let mut parts = unchecked(conn, range).await?;
+    if order == Order::NewestFirst {
+        parts.reverse();
+    }
+    for part in parts {
+        if let Some(end) = scan::border(conn, part, order, EXAMINED).await? {
+            return Ok(Some(end));
+        }
+    }
+    Ok(None)
 }
 
 /// Reads the missing keys of these deliveries, and returns whether any were missing. Transaction: one for each batch.

@@ -12,7 +12,7 @@ use super::LaneKey;
 use super::refusals::AS_DELIVERIES;
 use super::scope::{COLUMNS, RequestKind, Scope, covers, given, is_held};
 use super::search::Stamp;
-use super::search::scan::{Range, oldest_first};
+use super::search::scan::Window;
 use super::statement::sql;
 use crate::config::OUTBOX;
 
@@ -38,22 +38,20 @@ pub(crate) struct Member {
 const MESSAGES: &str =
     "(select delivery, message from hookgate.published union all select delivery, message from hookgate.compensations)";
 
-/// Scans the first `examined` deliveries of the range, and returns up to `limit` that match the scope and are not
-/// erased yet, oldest first.
+/// Returns up to `limit` deliveries of the window that match the scope and are not erased yet, oldest first.
 pub(crate) async fn next(
     conn: &mut PgConnection,
-    range: Range,
-    examined: i64,
+    window: &Window,
     scope: &Scope,
     limit: i64,
 ) -> sqlx::Result<Vec<Uuid>> {
     let query = format!(
         "select d.id from ({}) d, {} f where d.erased_at is null and {} order by d.id limit $11",
-        oldest_first(COLUMNS),
+        window.rows(COLUMNS),
         given(4),
         covers("f")
     );
-    sql!(AssertSqlSafe(query), range.after, range.last, examined, scope, limit).values(conn).await
+    sql!(AssertSqlSafe(query), window, scope, limit).values(conn).await
 }
 
 /// The SQL columns `message` and `is_compensation` of a [`Member`], for the delivery `d` and its source `s`.

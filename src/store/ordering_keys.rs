@@ -10,7 +10,7 @@ use sqlx::types::Json;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::search::scan::{Range, oldest_first};
+use super::search::scan::{Range, Window};
 use super::statement::sql;
 
 /// SQL condition: the request `d` has the ordering key that the SQL expression `key` gives.
@@ -67,22 +67,48 @@ pub(crate) struct Unread {
 
 const COLUMNS: &str = "id, retention, source, received_at, handler_keys, erased_at";
 
-/// Scans the first `examined` deliveries of the range, and returns those with unread keys, oldest first.
+/// Returns the deliveries of the window that have unread keys, oldest first.
 pub(crate) async fn unread_in(
     conn: &mut PgConnection,
-    range: Range,
-    examined: i64,
+    window: &Window,
     source: Option<i32>,
 ) -> sqlx::Result<Vec<Unread>> {
     let query = format!(
         "select d.id, d.retention, {} from ({}) d where {} and {} order by d.id",
         places(),
-        oldest_first(COLUMNS),
+        window.rows(COLUMNS),
         super::scope::selects("d.source", "$4::int", "null::text"),
         is_unread()
     );
-    sql!(AssertSqlSafe(query), range.after, range.last, examined, source).all(conn).await
+    sql!(AssertSqlSafe(query), window, source).all(conn).await
 }
+
+/// Whether a delivery of the range has unread keys. Deliveries that have read the same places are alike in this, and a
+/// place applies until some time. So only the oldest of them is examined.
+pub(crate) async fn any_unread(conn: &mut PgConnection, range: Range) -> sqlx::Result<bool> {
+    if !are_defined(conn).await? {
+        return Ok(false);
+    }
+    let query = format!(
+        "select exists (
+             select from (select source, min(received_at) as received_at, null::timestamptz as erased_at,
+                                 (select jsonb_object_agg(p #>> '{{}}', 0) from jsonb_array_elements(places) p) as handler_keys
+                            from (select source, received_at,
+                                         jsonb_path_query_array(handler_keys, '$.keyvalue().key', silent => true) as places
+                                    from hookgate.deliveries where id > $1 and id <= $2 and erased_at is null) r
+                           group by source, places offset 0) d
+              where {})",
+        is_unread()
+    );
+    sql!(AssertSqlSafe(query), range.after, range.last).value(conn).await
+}
+
+/// SQL: a hash of all that [`is_unread`] reads apart from the request.
+pub(super) const PLACES_HASH: &str = "(select md5(coalesce(string_agg(
+            concat_ws(' ', u.id, u.routing -> 'ordering_key', u.routing -> 'former_keys', extract(epoch from n.retired_at)),
+            ',' order by u.id), ''))
+       from hookgate.subscriptions u join hookgate.handlers n on n.id = u.handler
+      where u.parent is null and u.routing ?| array['ordering_key', 'former_keys'])";
 
 /// Returns those of these deliveries that have unread keys, oldest first.
 pub(crate) async fn unread_among(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<Vec<Unread>> {

@@ -1,9 +1,12 @@
-//! Contains the read-only queries of the operator API. Nothing here writes or locks rows.
+//! Finds deliveries for the operator API. Only the upkeep of indexes and sums (`days.rs`, `hours.rs`) writes anything.
 //!
 //! The row types are serialised directly as API resources, except that `admin/` first masks headers, bodies and URL
 //! targets. The caller uses a read-only transaction with a statement timeout.
 
 pub(crate) mod attention;
+pub(crate) mod days;
+pub(crate) mod hours;
+pub(crate) mod lookup;
 pub(crate) mod scan;
 
 use std::borrow::Cow;
@@ -44,14 +47,25 @@ pub(crate) fn like(pattern: &str) -> String {
 
 /// SQL that computes the state of the delivery `d`; the state is never stored. A parked delivery (stored, but given to
 /// no handler) has the state `conflict` until an operator releases it. From then on, its jobs determine the state.
-pub(crate) const STATE: &str = "case
-    when exists (select from hookgate.dead x where x.delivery = d.id and x.redriven_to is null)
-      or exists (select from hookgate.restored_dead x where x.delivery = d.id and x.redriven_to is null) then 'dead'
-    when exists (select from hookgate.jobs x where x.delivery = d.id) then 'pending'
-    when exists (select from hookgate.attempts x where x.retention = d.retention and x.delivery = d.id) then 'done'
-    when d.conflict_with is not null then 'conflict'
-    when d.filtered is not null then 'filtered'
-    else 'unhandled' end";
+///
+/// `of` is an SQL array of subscriptions. With it, only their jobs count.
+pub(crate) fn state(of: Option<&str>) -> String {
+    let (counts, is_filtered) = match of {
+        Some(of) => (format!("x.subscription = any({of})"), format!("d.filtered && {of}")),
+        None => ("true".to_owned(), "d.filtered is not null".to_owned()),
+    };
+    format!(
+        "case when exists (select from hookgate.dead x where x.delivery = d.id and x.redriven_to is null and {counts})
+                or exists (select from hookgate.restored_dead x
+                            where x.delivery = d.id and x.redriven_to is null and {counts}) then 'dead'
+              when exists (select from hookgate.jobs x where x.delivery = d.id and {counts}) then 'pending'
+              when exists (select from hookgate.attempts x
+                            where x.retention = d.retention and x.delivery = d.id and {counts}) then 'done'
+              when d.conflict_with is not null then 'conflict'
+              when {is_filtered} then 'filtered'
+              else 'unhandled' end"
+    )
+}
 
 #[cfg(test)]
 mod tests {

@@ -13,7 +13,7 @@ use crate::config::OUTBOX;
 use crate::outbox::children;
 use crate::store::erase;
 use crate::store::expired::Day;
-use crate::store::search::{STATE, Stamp};
+use crate::store::search::{Stamp, state};
 use crate::store::statement::sql;
 
 /// A record, and the columns that JSON can't carry.
@@ -43,12 +43,13 @@ const HANDLER: &str =
 
 /// Reads those of these deliveries that exist.
 pub(super) async fn read(conn: &mut PgConnection, day: &Day, ids: &[Uuid]) -> sqlx::Result<Vec<Row>> {
+    let state = state(None);
     let query = format!(
         "select to_json(line) as record, d.headers, d.body, d.data_key, d.origins
            from {deliveries} d left join hookgate.sources s on s.id = d.source
           cross join lateral (
                 select d.id, coalesce(s.name, d.source::text) as source, coalesce(s.provider, '') as provider, s.tenant,
-                       {STATE} as state, d.received_at, d.recorded_at, d.event_type, d.provider_id, d.ordering_key,
+                       {state} as state, d.received_at, d.recorded_at, d.event_type, d.provider_id, d.ordering_key,
                        d.version, d.events, d.content_type, d.retention, d.conflict_with, d.repeats, d.erased_at,
                        d.method, d.target, d.secret as secret_index, not d.no_dedup as deduplicated,
                        d.batch, d.own, d.handler_keys, d.reused, d.sender,

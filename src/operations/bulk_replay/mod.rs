@@ -28,7 +28,7 @@ use crate::database::{begin, single};
 use crate::sealing::DataKeys;
 use crate::store::audit::audit;
 use crate::store::search::like;
-use crate::store::search::scan::{self, Range};
+use crate::store::search::scan::Range;
 use crate::store::{registry, scope, session};
 use crate::wake::Wake;
 use api::BulkReplay;
@@ -203,17 +203,20 @@ async fn search(
     range: Range,
     limit: i64,
 ) -> sqlx::Result<(Vec<(Uuid, i32)>, Option<Uuid>)> {
-    let mut tx = begin(pool).await?;
-    let criteria = selection.criteria(&mut tx).await?;
-    session::plan_by_index(&mut tx).await?;
-    // Fast path: the next `limit` deliveries often all match, which makes a wider search unnecessary.
-    let nearest = sql::next(&mut tx, range, limit, &criteria, limit).await?;
-    if nearest.len() as i64 == limit {
-        let end = nearest.last().map(|(id, _)| *id);
-        return Ok((nearest, end));
+    let criteria = selection.criteria(&mut *single(pool).await?).await?;
+    // The next `limit` candidates often all match, which makes a wider search unnecessary.
+    let mut found = (Vec::new(), None);
+    for most in [limit, EXAMINED] {
+        let mut tx = begin(pool).await?;
+        let window = criteria.window(&mut tx, range, most).await?;
+        // Only now, because these settings rule out the index of terms.
+        session::plan_by_index(&mut tx).await?;
+        found = (sql::next(&mut tx, &window, &criteria, limit).await?, window.end);
+        if found.0.len() as i64 == limit || window.end.is_none() {
+            break;
+        }
     }
-    let end = scan::nth(&mut tx, range, EXAMINED).await?;
-    Ok((sql::next(&mut tx, range, EXAMINED, &criteria, limit).await?, end))
+    Ok(found)
 }
 
 /// Replays one batch. Returns `false` if the cursor is not at `from` any more, or the replay was stopped.

@@ -11,7 +11,7 @@ use crate::operations::batch::EXAMINED;
 use crate::operations::filter::COUNTING;
 use crate::operations::replay::PartState;
 use crate::store::registry;
-use crate::store::search::scan::{self, Range};
+use crate::store::search::scan::Range;
 
 /// Counts the deliveries that a bulk replay would cover. Returns `None` if counting times out.
 pub(super) async fn plan(
@@ -27,8 +27,8 @@ pub(super) async fn plan(
     let mut plan = ReplayPlan::default();
     let mut parts = BTreeMap::new();
     loop {
-        let end = scan::nth(&mut *conn, range, EXAMINED).await?;
-        for count in sql::count(&mut *conn, range, EXAMINED, &criteria).await? {
+        let window = criteria.window(&mut *conn, range, EXAMINED).await?;
+        for count in sql::count(&mut *conn, &window, &criteria).await? {
             match (count.subscription.and_then(|id| names.get(&id)), count.state) {
                 (Some(handler), Some(state)) => {
                     let unguarded = count.is_unguarded.unwrap_or_default();
@@ -50,7 +50,7 @@ pub(super) async fn plan(
                 }
             }
         }
-        match end {
+        match window.end {
             Some(_) if started.elapsed() > COUNTING => return Ok(None),
             Some(end) => range.after = end,
             None => break,

@@ -15,7 +15,9 @@ use crate::store::ordering_keys::has_key;
 use crate::store::replays::ORPHANED_CALL;
 use crate::store::restored::{UNGUARDED, all_dead};
 use crate::store::scope::selects;
-use crate::store::search::scan::{Range, oldest_first, takes};
+use crate::store::search::lookup::{self, Clue, Lead};
+use crate::store::search::scan::{Order, Range, Window, takes};
+use crate::store::search::state;
 use crate::store::statement::{Statement, sql};
 
 const COLUMNS: &str =
@@ -125,12 +127,25 @@ pub(super) struct Criteria {
     pub(super) force: bool,
 }
 
-/// Returns SQL that filters the deliveries in `rows` (alias `d`). Each delivery is joined with one row (alias `w`) per
+impl Criteria {
+    /// The first window of the range, with up to `most` deliveries. The plan and the replay both go by these.
+    pub(super) async fn window(&self, conn: &mut PgConnection, range: Range, most: i64) -> sqlx::Result<Window> {
+        let state =
+            self.states.as_deref().and_then(|states| if let [only] = states { Some(only.as_str()) } else { None });
+        let clue = Clue::of(self.ids.as_deref(), self.ordering_key.as_deref(), state);
+        let sources = lookup::sources(conn, self.source, self.tenant.as_deref()).await?;
+        lookup::window(conn, &Lead { clue, sources }, (range, Order::OldestFirst), most).await
+    }
+}
+
+/// Returns SQL that filters the deliveries of the window (alias `d`). Each delivery is joined with one row (alias `w`) per
 /// subscribed handler, which holds the state of that handler's job. The criteria and `w` name subscriptions of the file,
 /// which for an endpoint's delivery are its template's.
-fn matching(rows: &str) -> String {
+fn matching(window: &Window, criteria: &Criteria) -> String {
+    let rows = window.rows(SEARCHED);
     let dead = all_dead();
     let of = "array(select u.id from hookgate.subscriptions u where u.source = d.source and coalesce(u.parent, u.id) = any($9))";
+    let state = state(criteria.of.as_ref().map(|_| of));
     format!(
         "from ({rows}) d
          cross join lateral (
@@ -183,19 +198,7 @@ fn matching(rows: &str) -> String {
            and ($5::text is null or {})
            and ($6::text is null or {})
            and ($7::uuid[] is null or d.id = any($7))
-           and ($8::text[] is null or
-                case when exists (select from {dead} x
-                                   where x.delivery = d.id and x.redriven_to is null
-                                     and ($9::int[] is null or x.subscription = any({of}))) then 'dead'
-                     when exists (select from hookgate.jobs x
-                                   where x.delivery = d.id
-                                     and ($9::int[] is null or x.subscription = any({of}))) then 'pending'
-                     when exists (select from hookgate.attempts x
-                                   where x.retention = d.retention and x.delivery = d.id
-                                     and ($9::int[] is null or x.subscription = any({of}))) then 'done'
-                     when d.conflict_with is not null then 'conflict'
-                     when d.filtered is not null and ($9::int[] is null or d.filtered && {of}) then 'filtered'
-                     else 'unhandled' end = any($8))",
+           and ($8::text[] is null or {state} = any($8))",
         takes("t.pattern"),
         selects("d.source", "$4::int", "$15::text"),
         takes("$5"),
@@ -204,10 +207,10 @@ fn matching(rows: &str) -> String {
 }
 
 /// Binds the parameters of [`matching`] in their order.
-fn search(query: String, range: Range, examined: i64, criteria: &Criteria) -> Statement {
+fn search(query: String, window: &Window, criteria: &Criteria) -> Statement {
     let (subscriptions, sources, patterns): (Vec<_>, Vec<_>, Vec<_>) = criteria.takes.iter().cloned().collect();
     let Criteria { source, tenant, event, ordering_key, ids, states, of, replayed, force, .. } = criteria;
-    sql!(AssertSqlSafe(query), range.after, range.last, examined, source, event, ordering_key, ids, states, of)
+    sql!(AssertSqlSafe(query), window, source, event, ordering_key, ids, states, of)
         .bind(subscriptions)
         .bind(sources)
         .bind(patterns)
@@ -216,21 +219,20 @@ fn search(query: String, range: Range, examined: i64, criteria: &Criteria) -> St
         .bind(tenant)
 }
 
-/// Scans the first `examined` deliveries of the range. Returns up to `limit` deliveries that need a replay, oldest
-/// first, each as its id and its number of events.
+/// Returns up to `limit` deliveries of the window that need a replay, oldest first,
+/// each as its id and its number of events.
 pub(super) async fn next(
     conn: &mut PgConnection,
-    range: Range,
-    examined: i64,
+    window: &Window,
     criteria: &Criteria,
     limit: i64,
 ) -> sqlx::Result<Vec<(Uuid, i32)>> {
     let query = format!(
         "select distinct on (d.id) d.id, d.events {} and w.state = any($13::text[]) and ($14 or not {UNGUARDED})
           order by d.id limit $16",
-        matching(&oldest_first(SEARCHED))
+        matching(window, criteria)
     );
-    search(query, range, examined, criteria).bind(limit).all(conn).await
+    search(query, window, criteria).bind(limit).all(conn).await
 }
 
 /// The columns of `deliveries` that the search reads. Headers and bodies are left out.
@@ -256,14 +258,9 @@ pub(super) struct Count {
     pub(super) newest: Option<Stamp>,
 }
 
-/// Scans the first `examined` deliveries of the range and counts the matches. Returns one row per subscription and job
+/// Counts the matches in the window. Returns one row per subscription and job
 /// state, plus a total. `oldest` and `newest` cover only the deliveries that would be replayed.
-pub(super) async fn count(
-    conn: &mut PgConnection,
-    range: Range,
-    examined: i64,
-    criteria: &Criteria,
-) -> sqlx::Result<Vec<Count>> {
+pub(super) async fn count(conn: &mut PgConnection, window: &Window, criteria: &Criteria) -> sqlx::Result<Vec<Count>> {
     let query = format!(
         "select subscription, state, is_unguarded, count(distinct id) as deliveries,
                 count(distinct id) filter (where runs) as replayed,
@@ -273,7 +270,7 @@ pub(super) async fn count(
                         {UNGUARDED} as is_unguarded {}) f
           cross join lateral (select is_due and ($14 or not is_unguarded) as runs) r
           group by grouping sets ((subscription, state, is_unguarded), ())",
-        matching(&oldest_first(SEARCHED))
+        matching(window, criteria)
     );
-    search(query, range, examined, criteria).all(conn).await
+    search(query, window, criteria).all(conn).await
 }

@@ -67,9 +67,15 @@ pub(super) struct List {
 /// The options that select deliveries.
 #[derive(Debug, clap::Args)]
 pub(super) struct Filters {
-    /// Only deliveries of this source
+    /// Only deliveries of this source or endpoint, or of all endpoints of this template
     #[arg(long)]
     source: Option<String>,
+    /// Only deliveries of this tenant
+    #[arg(long)]
+    tenant: Option<String>,
+    /// Only deliveries that this handler got; the state is then that of its jobs
+    #[arg(long)]
+    handler: Option<String>,
     /// Only event types that match this pattern, such as "invoice.*"
     #[arg(long)]
     event: Option<String>,
@@ -174,6 +180,8 @@ impl Filters {
         let is_retrying = self.retrying || self.state.as_deref() == Some("retrying");
         query([
             ("source", self.source.clone()),
+            ("tenant", self.tenant.clone()),
+            ("handler", self.handler.clone()),
             ("event", self.event.clone()),
             ("state", self.state.clone().filter(|state| state != "retrying")),
             ("id", self.id.clone()),
@@ -200,6 +208,7 @@ fn table(items: &[ApiResponse<DeliverySummary>]) -> Table {
         .column("COPIES", |item| text(&item.copies))
         .column("BYTES", |item| text(&item.body_size))
         .column("PROVIDER ID", |item| text(&item.provider_id))
+        .column_if(items.iter().any(|item| item.error.is_some()), "ERROR", |item| text(&item.error))
         .table()
 }
 

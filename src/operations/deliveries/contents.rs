@@ -15,6 +15,8 @@ use crate::api::{ApiError, Operator, Page, cursor};
 use crate::config::OUTBOX;
 use crate::headers;
 use crate::store::deliveries::{self, Stored};
+use crate::store::search::lookup;
+use crate::store::search::scan::Order;
 
 /// The time limit for one page. When it expires, the matches so far are returned and the next page resumes the search.
 const TIME: Duration = Duration::from_secs(2);
@@ -106,9 +108,9 @@ pub(super) async fn page(
     let until = |id: Uuid| Some(cursor::of_delivery(id));
     loop {
         let mut reading = operator.read().await?;
-        let end = sql::nth_newest(&mut reading, range, EXAMINED).await?;
-        let part = Range { from: end.unwrap_or(range.from), ..range };
-        let candidates = sql::list(&mut reading, part, EXAMINED, filter, BATCH).await?;
+        let lead = filter.lead(&mut reading).await?;
+        let window = lookup::window(&mut reading, &lead, (range.scanned(), Order::NewestFirst), EXAMINED).await?;
+        let candidates = sql::list(&mut reading, &operator.data_keys, &window, filter, BATCH).await?;
         let more = candidates.len() as i64 == BATCH;
         for batch in batches(candidates) {
             let ids: Vec<Uuid> = batch.iter().map(|summary| summary.id).collect();
@@ -132,7 +134,7 @@ pub(super) async fn page(
                 return Ok(Page { items: found, next: until(range.below) });
             }
         }
-        match end {
+        match window.end {
             _ if more => {}
             None => return Ok(Page { items: found, next: None }),
             Some(end) => range.below = end,

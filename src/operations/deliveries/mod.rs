@@ -25,6 +25,8 @@ use crate::api::path::Segment;
 use crate::api::{ApiError, Operator, Page, cursor, masking};
 use crate::handler::envelope::Envelope;
 use crate::headers;
+use crate::store::search::lookup::{self, Clue};
+use crate::store::search::scan::{self, Order};
 use crate::store::{deliveries, replays};
 use api::{Body, Delivery, DeliverySummary};
 use sql::{Detail, Filter};
@@ -33,6 +35,8 @@ pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &
 
 /// How many deliveries a filtered search examines for one page.
 const EXAMINED: i64 = 5_000;
+/// How many deliveries one page examines if they are chosen by state, key, id or source, so that most of them match.
+const CANDIDATES: i64 = 1_000;
 /// How many deliveries one page examines if the parameter `search` is given. The limit is lower than `EXAMINED`,
 /// because this search also reads the bodies.
 const EXAMINED_BODIES: i64 = 1_000;
@@ -54,31 +58,39 @@ impl Range {
         let cursor = parameters.get("cursor").map_or(Ok(Uuid::max()), cursor::delivery)?;
         Ok(Self { from, below: before.min(cursor) })
     }
+
+    pub(crate) fn scanned(self) -> scan::Range {
+        scan::Range::below(self.from, self.below)
+    }
 }
 
-/// Returns a page of the newest matching deliveries. Only a limited number of rows is scanned, so the page may be short
-/// even if more deliveries match.
+/// Returns a page of the newest matching deliveries. Only one window is examined, so the page may be short even if more
+/// deliveries match. The next page then starts where the window ended.
 async fn page(
+    operator: &Operator,
     reading: &mut PgConnection,
-    mut range: Range,
+    range: Range,
     filter: &Filter,
     limit: i64,
 ) -> Result<Page<DeliverySummary>, ApiError> {
-    // A filtered search scans at most `most` rows. If the page is not full, the next page starts where the scan ended.
-    let most = if filter.search.is_some() { EXAMINED_BODIES } else { EXAMINED };
-    let end = if filter.is_open() { None } else { sql::nth_newest(reading, range, most).await? };
-    let examined = if filter.is_open() { limit + 1 } else { most };
-    range.from = end.unwrap_or(range.from);
-    let found = sql::list(reading, range, examined, filter, limit + 1).await?;
+    let lead = filter.lead(reading).await?;
+    let most = match lead.clue {
+        _ if filter.is_open() => limit + 1,
+        _ if filter.search.is_some() => EXAMINED_BODIES,
+        Clue::None if lead.sources.is_none() => EXAMINED,
+        _ => CANDIDATES.max(limit + 1),
+    };
+    let window = lookup::window(reading, &lead, (range.scanned(), Order::NewestFirst), most).await?;
+    let found = sql::list(reading, &operator.data_keys, &window, filter, limit + 1).await?;
     let page = Page::cut(found, limit, |last| cursor::of_delivery(last.id));
-    Ok(Page { next: page.next.or(end.map(cursor::of_delivery)), ..page })
+    Ok(Page { next: page.next.or(window.end.map(cursor::of_delivery)), ..page })
 }
 
 /// Reads a delivery with all its details, and masks its credentials.
 async fn read(operator: &Operator, id: Uuid) -> Result<Delivery, ApiError> {
     let mut reading = operator.read().await?;
     let Detail { summary, method, secret, deduplicated, unguarded } =
-        sql::detail(&mut reading, id).await?.ok_or(NO_DELIVERY)?;
+        sql::detail(&mut reading, &operator.data_keys, id).await?.ok_or(NO_DELIVERY)?;
     let stored = deliveries::load(&mut reading, &operator.data_keys, id, None).await?.ok_or(NO_DELIVERY)?;
     let provider = operator.settings().configured.provider(&summary.source, &summary.provider);
     let conflicts = match &summary.provider_id {

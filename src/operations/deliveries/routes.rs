@@ -7,19 +7,22 @@ use super::body::Download;
 use super::contents::{self, BodyCondition};
 use super::events;
 use super::sql::{self, Filter};
-use super::{DeliveryId, EXAMINED, NO_DELIVERY, ROWS, Range, jobs_sql, must_exist, page, sent};
-use crate::api::parameters::{AFTER, BEFORE, CURSOR, LIMIT, Parameter, Parameters, SOURCE};
+use super::{DeliveryId, NO_DELIVERY, ROWS, Range, jobs_sql, must_exist, page, sent};
+use crate::api::parameters::{AFTER, BEFORE, CURSOR, LIMIT, Parameter, Parameters, SOURCE, TENANT};
 use crate::api::path::Path;
 use crate::api::{ApiError, Json, JsonResult, Operator, OperatorState, Page, Routes, cursor};
 use crate::operations::archive::or_archived;
 use crate::operations::filter::{self, stored_key};
+use crate::receive::arrival::storable_key;
+use crate::receive::stored_keys;
 use crate::store::deliveries;
-use crate::store::search::{like, scan};
+use crate::store::search::like;
+use crate::store::search::scan::Order;
 
 #[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {
     routes
-        .get("/deliveries", "Searches deliveries, newest first", SEARCH, list)
+        .get_for_tenants("/deliveries", "Searches deliveries, newest first", SEARCH, list)
         .get("/deliveries/{id}", "Shows a delivery with its headers, body, jobs, attempts and history", &[], show)
         .get("/deliveries/{id}/body", "Sends the body as it was received", &[], body)
         .get("/deliveries/{id}/events", "Lists a delivery's events, of which a batch has many", events::PARAMETERS, events::list)
@@ -43,6 +46,8 @@ const LATE: &[Parameter] = &[
 
 const SEARCH: &[Parameter] = &[
     SOURCE,
+    TENANT,
+    Parameter::text("handler", "Deliveries that this handler got. Only its jobs then decide the state and the error"),
     EVENT,
     Parameter::word("state", DeliveryState::NAMES, "Deliveries in this state"),
     Parameter::word("retrying", &["true", "false"], "Whether a failed attempt will be retried"),
@@ -50,6 +55,10 @@ const SEARCH: &[Parameter] = &[
     Parameter::text("id", "hookgate's delivery id, or the provider's id"),
     Parameter::text("operation", "A `hookgate-operation-id`: the webhook or command, its messages and compensations"),
     Parameter::text("key", "Exactly this ordering key, the source's or a handler's own"),
+    Parameter::text(
+        "exact",
+        "Exactly this delivery id, event id, ordering key or tenant. Unlike `search`, it uses indexes",
+    ),
     Parameter::text("search", "An id, an ordering key, a part of the event type, or text in a body"),
     Parameter::text("pointer", "Deliveries whose JSON has a value at this JSON pointer. It needs `after`"),
     Parameter::text("equals", "The value to match at `pointer`, written without quotes"),
@@ -61,6 +70,8 @@ const SEARCH: &[Parameter] = &[
 
 async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<DeliverySummary>> {
     let mut filter = Filter {
+        tenant: parameters.get("tenant").map(str::to_owned),
+        handler: parameters.get("handler").map(str::to_owned),
         state: parameters.word("state")?,
         retrying: parameters.word("retrying")?.map(|word| word == "true"),
         held: parameters.word("held")?.map(|word| word == "true"),
@@ -79,7 +90,16 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
         if id.or(text).or(parameters.get("operation")).is_some() || condition.is_some() {
             return Err(ApiError::invalid("key can't be combined with id, operation, search or pointer"));
         }
-        read_keys(&operator, range).await?;
+    }
+    if let Some(exact) = parameters.get("exact") {
+        if id.or(text).or(parameters.get("operation")).is_some() || filter.key.is_some() || condition.is_some() {
+            return Err(ApiError::invalid("exact can't be combined with id, key, operation, search or pointer"));
+        }
+        filter.exact = Some(storable_key(exact));
+        filter.or_ids.extend(Uuid::parse_str(exact).ok());
+    }
+    if filter.key.is_some() || filter.exact.is_some() {
+        return by_key(&operator, range, &filter, limit).await.map(Json);
     }
     if let Some(operation) = parameters.get("operation").map(str::to_owned) {
         if id.or(text).is_some() || condition.is_some() {
@@ -96,17 +116,23 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
     }
     let mut reading = operator.read().await?;
     if let Some(id) = id.or(text) {
-        let key = (operator.receipt_key)(id);
-        let ids = sql::meant_by(&mut reading, Uuid::parse_str(id).ok(), &key).await?;
-        if !ids.is_empty() {
-            let found = sql::among(&mut reading, &ids, range, &filter, limit + 1).await?;
-            return Ok(Json(Page::cut(found, limit, |last| cursor::of_delivery(last.id))));
+        let own = Uuid::parse_str(id).ok();
+        let ids = sql::meant_by(&mut reading, own, &(operator.receipt_key)(id)).await?;
+        // `sql::meant_by` looks for an event id only in the receipts (deduplication records) of the file's sources. But
+        // not every event is deduplicated by its id, and an endpoint may have the same id.
+        let is_all = !ids.is_empty()
+            && filter.tenant.is_none()
+            && (text.is_some()
+                || own.is_some_and(|own| ids.contains(&own))
+                || !sql::has_endpoints(&mut reading).await?);
+        if is_all {
+            filter.ids = Some(ids);
+        } else {
+            (filter.provider_id, filter.search) = (parameters.get("id").map(str::to_owned), text.map(str::to_owned));
+            filter.or_ids = ids;
         }
-        // `sql::meant_by` found nothing. It looks for an event id only in the receipts (deduplication records). But
-        // not every event is deduplicated by its id, so search the deliveries themselves too.
-        (filter.provider_id, filter.search) = (parameters.get("id").map(str::to_owned), text.map(str::to_owned));
     }
-    Ok(Json(page(&mut reading, range, &filter, limit).await?))
+    Ok(Json(page(&operator, &mut reading, range, &filter, limit).await?))
 }
 
 fn by_source_and_event(parameters: &Parameters) -> Filter {
@@ -119,11 +145,18 @@ fn by_source_and_event(parameters: &Parameters) -> Filter {
     }
 }
 
-/// Reads the missing keys of the deliveries that the first page of this range examines.
-async fn read_keys(operator: &Operator, range: Range) -> Result<(), ApiError> {
-    let end = sql::nth_newest(&mut *operator.read().await?, range, EXAMINED + 1).await?;
-    let after = end.unwrap_or(Uuid::from_u128(range.from.as_u128().saturating_sub(1)));
-    filter::read_keys(operator, scan::Range { after, last: range.below }).await
+/// Returns a page of a search by key. First reads the missing keys of the deliveries that the page covers.
+async fn by_key(
+    operator: &Operator,
+    range: Range,
+    filter: &Filter,
+    limit: i64,
+) -> Result<Page<DeliverySummary>, ApiError> {
+    let reach = stored_keys::reach(&mut *operator.read().await?, range.scanned(), Order::NewestFirst).await?;
+    let range = Range { from: reach.unwrap_or(range.from), ..range };
+    filter::read_keys(operator, range.scanned()).await?;
+    let page = page(operator, &mut *operator.read().await?, range, filter, limit).await?;
+    Ok(Page { next: page.next.or(reach.map(cursor::of_delivery)), ..page })
 }
 
 async fn conflicts(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<DeliverySummary>> {
@@ -132,7 +165,7 @@ async fn conflicts(operator: OperatorState, parameters: Parameters) -> JsonResul
     let range = Range::of(&parameters)?;
     let limit = parameters.limit()?;
     let mut reading = operator.read().await?;
-    Ok(Json(page(&mut reading, range, &filter, limit).await?))
+    Ok(Json(page(&operator, &mut reading, range, &filter, limit).await?))
 }
 
 /// A delivery's id has the time at which it was received. So a delivery that is released, or that waited in an intake
@@ -144,7 +177,8 @@ async fn late(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
     let below = parameters.get("cursor").map_or(Ok(Uuid::max()), cursor::delivery)?;
     let mut reading = operator.read().await?;
     let ids = Page::cut(sql::late(&mut reading, from, below, limit + 1).await?, limit, |id| cursor::of_delivery(*id));
-    let items = sql::among(&mut reading, &ids.items, Range { from: Uuid::nil(), below }, &filter, limit).await?;
+    let filter = Filter { ids: Some(ids.items), ..filter };
+    let items = page(&operator, &mut reading, Range { from: Uuid::nil(), below }, &filter, limit).await?.items;
     Ok(Json(Page { items, next: ids.next }))
 }
 

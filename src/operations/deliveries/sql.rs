@@ -1,34 +1,47 @@
 //! Lists deliveries by filter, newest first, and shows one in full.
 //!
-//! To keep ingest fast, the only index on `deliveries` is the primary key (retention, id). A search therefore scans a
-//! limited number of rows in descending id order. The caller resumes from the last scanned id.
+//! A page examines one window of deliveries (`store/search/lookup.rs`), and the caller resumes from the window's end.
 
 use chrono::{DateTime, Utc};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::Range;
 use super::api::{DeliverySummary, Duplicate};
 use crate::config::OUTBOX;
+use crate::sealing::DataKeys;
 use crate::store::ordering_keys::has_key;
-use crate::store::partitions::CLASSES;
-use crate::store::restored::UNGUARDED;
-use crate::store::search::{STATE, like};
+use crate::store::restored::{UNGUARDED, all_dead};
+use crate::store::search::lookup::{self, Clue, Lead};
+use crate::store::search::scan::{Window, just_before};
+use crate::store::search::{like, state};
 use crate::store::statement::sql;
+use crate::store::{data_keys, scope};
+
+/// The most characters of an error that a summary shows.
+const ERROR: usize = 500;
 
 /// Selects the deliveries to list.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Filter {
+    /// A source, or a template for all of its endpoints.
     pub(super) source: Option<String>,
+    pub(super) tenant: Option<String>,
+    /// With a handler, only its jobs decide the state, `retrying`, `held` and the error.
+    pub(super) handler: Option<String>,
     /// A LIKE pattern for the event type.
     pub(super) event: Option<String>,
     pub(super) state: Option<&'static str>,
+    pub(super) ids: Option<Vec<Uuid>>,
     pub(super) provider_id: Option<String>,
     /// An ordering key in its stored form.
     pub(super) key: Option<String>,
+    /// An event id, an ordering key or a tenant, in its stored form.
+    pub(super) exact: Option<String>,
     /// Text to search for. It can match the provider's event id, the ordering key, part of the event type, or part of
     /// the body.
     pub(super) search: Option<String>,
+    /// Deliveries that count as matches of `provider_id`, `exact` or `search`.
+    pub(super) or_ids: Vec<Uuid>,
     /// Selects deliveries that may have this operation id. The filter lets all outbox messages through: their operation
     /// id is in their headers, which may be encrypted, so SQL can't check it.
     pub(super) operation: Option<String>,
@@ -43,13 +56,79 @@ impl Filter {
     pub(super) fn is_open(&self) -> bool {
         *self == Self::default()
     }
+
+    /// What all matches have in common.
+    pub(super) async fn lead(&self, conn: &mut PgConnection) -> sqlx::Result<Lead> {
+        let source = match &self.source {
+            // No source has the id 0.
+            Some(name) => Some(scope::source_id(conn, name, self.tenant.as_deref()).await?.unwrap_or(0)),
+            None => None,
+        };
+        let mut sources = lookup::sources(conn, source, self.tenant.as_deref()).await?;
+        if let (None, Some(handler)) = (&sources, &self.handler) {
+            sources = lookup::sources_of_handler(conn, handler).await?;
+        }
+        let clue = match (self.exact.as_ref().or(self.provider_id.as_ref()), &self.ids, &self.key) {
+            (Some(text), None, _) => {
+                let or_sources = lookup::sources(conn, None, self.exact.as_deref()).await?.unwrap_or_default();
+                Clue::Term { text: text.clone(), or_ids: self.or_ids.clone(), or_sources }
+            }
+            (_, None, None) if self.retrying == Some(true) => Clue::Retrying,
+            (_, None, None) if self.held == Some(true) => Clue::Held,
+            (_, ids, key) => Clue::of(ids.as_deref(), key.as_deref(), self.state),
+        };
+        Ok(Lead { clue, sources })
+    }
 }
 
-/// SQL condition: a job of the delivery `d` has failed and will be retried.
-const RETRYING: &str = "exists (select from hookgate.jobs x where x.delivery = d.id and x.failures > 0)";
+/// SQL: the columns `state`, `retrying` and `held` of the delivery `d`. `of` is as for [`state`].
+fn states(of: Option<&str>) -> String {
+    let jobs = format!("select from hookgate.jobs x where x.delivery = d.id and {}", counts(of));
+    format!(
+        "{} as state, exists ({jobs} and x.failures > 0) as retrying, exists ({jobs} and x.state = 'held') as held",
+        state(of)
+    )
+}
 
-/// SQL condition: a job of the delivery `d` awaits approval.
-const HELD: &str = "exists (select from hookgate.jobs x where x.delivery = d.id and x.state = 'held')";
+/// SQL condition: the job `x` counts.
+fn counts(of: Option<&str>) -> String {
+    of.map_or_else(|| "true".to_owned(), |of| format!("x.subscription = any({of})"))
+}
+
+/// Adds the columns `error` and `error_handler` to a query for summaries, and sorts them. They are those of the dead or
+/// retrying job that failed last. `handler` is an SQL expression for a name, and may be null. The deliveries must be in
+/// the range of $1 and $2, as for a window.
+fn with_errors(summaries: &str, handler: &str) -> String {
+    format!(
+        "select d.*, f.error, f.error_handler
+           from ({summaries}) d
+           left join lateral (
+                select f.error, h.name as error_handler
+                  from (select x.subscription, x.error, x.died_at as at from {} x
+                         where x.delivery = d.id and x.redriven_to is null
+                         union all
+                        select x.subscription, a.error, a.ended_at from hookgate.jobs x,
+                               lateral (select a.error, a.ended_at from hookgate.attempts a
+                                         where (a.retention, a.delivery, a.event, a.subscription, a.run)
+                                             = (d.retention, d.id, x.event, x.subscription, x.run)
+                                           and a.delivery > $1 and a.delivery <= $2
+                                           and a.outcome not in ('snoozed', 'held') and a.error is not null
+                                         order by a.attempt desc limit 1) a
+                         where x.delivery = d.id and x.failures > 0) f
+                  join hookgate.handlers h
+                    on h.id = (select u.handler from hookgate.subscriptions u where u.id = f.subscription)
+                 where f.error is not null and ({handler} is null or h.name = {handler})
+                 order by f.at desc limit 1) f on true
+          order by d.id desc",
+        all_dead()
+    )
+}
+
+/// Decrypts and shortens the error.
+async fn open_error(conn: &mut PgConnection, keys: &DataKeys, summary: &mut DeliverySummary) {
+    data_keys::open_text(conn, keys, summary.id, &mut summary.error).await;
+    summary.error = summary.error.take().map(|error| error.chars().take(ERROR).collect());
+}
 
 /// SQL condition: an event type of the delivery `d` matches the pattern $5. `event_type` holds only the first event's
 /// type, so `batch` is searched too.
@@ -74,64 +153,59 @@ const SUMMARY: &str =
     octet_length(d.body) - case when d.data_key is null then 0 else 40 end as body_size, d.content_type, d.retention, d.conflict_with,
     d.repeats, d.erased_at, d.restored_at, coalesce(d.sender ? 'fetched', false) as fetched";
 
-/// Selects rows with ids $1 ≤ id < $2, newest first, at most $3.
-///
-/// The query is a union with one subquery per retention class, because the primary key yields ids in order only for a
-/// fixed `retention`. Postgres can then merge backward index scans and stop early, however many partitions there are.
-fn newest_first(columns: &str) -> String {
-    let arms: Vec<String> = CLASSES
-        .iter()
-        .map(|class| {
-            format!(
-                "(select {columns} from hookgate.deliveries
-                   where retention = '{class}' and id >= $1 and id < $2 order by id desc limit $3)"
-            )
-        })
-        .collect();
-    format!("{} order by id desc limit $3", arms.join(" union all "))
-}
-
-/// The id of the `rows`-th newest delivery of the range, or `None` if there are fewer.
-pub(crate) async fn nth_newest(conn: &mut PgConnection, range: Range, rows: i64) -> sqlx::Result<Option<Uuid>> {
-    let query = format!("select id from ({}) w offset $3 - 1", newest_first("id"));
-    sql!(AssertSqlSafe(query), range.from, range.below, rows).optional_value(conn).await
-}
-
-/// Scans the newest `examined` deliveries in the range, and returns up to `limit` that match the filter, newest first.
+/// Returns up to `limit` deliveries of the window that match the filter, newest first. The window must come from the
+/// filter's [`Filter::lead`].
 pub(super) async fn list(
     conn: &mut PgConnection,
-    range: Range,
-    examined: i64,
+    keys: &DataKeys,
+    window: &Window,
     filter: &Filter,
     limit: i64,
 ) -> sqlx::Result<Vec<DeliverySummary>> {
-    let query = format!(
+    if window.is_empty() {
+        return Ok(Vec::new());
+    }
+    let subscription = "array(select u.id from hookgate.subscriptions u
+                               where u.source = d.source and u.handler = (select id from hookgate.handlers where name = $17))";
+    let of = filter.handler.as_ref().map(|_| subscription);
+    // As in a bulk replay, a handler without a state selects the deliveries that it got.
+    let of_handler = match (of, filter.state) {
+        (None, _) => "true".to_owned(),
+        (Some(_), None) => "v.state in ('dead', 'pending', 'done')".to_owned(),
+        (Some(of), Some(_)) => format!("cardinality({of}) > 0"),
+    };
+    let has_id =
+        |id: &str| format!("d.provider_id = {id} or d.batch @> jsonb_build_array(jsonb_build_object('id', {id}))");
+    let summaries = format!(
         "select {SUMMARY}
            from ({}) d
-           join hookgate.sources s on s.id = d.source
-          cross join lateral (select {STATE} as state, {RETRYING} as retrying, {HELD} as held) v
-          where ($4::text is null or s.name = $4)
+          cross join lateral (select name, provider, tenant from hookgate.sources where id = d.source offset 0) s
+          cross join lateral (select {}) v
+          where {} and {of_handler}
             and ($5::text is null or {EVENT_LIKE})
-            and ($6::text is null or d.provider_id = $6
-                 or d.batch @> jsonb_build_array(jsonb_build_object('id', $6)))
+            and ($6::text is null or d.id = any($19) or {})
             and (not $7 or d.conflict_with is not null)
             and ($8::text is null or v.state = $8)
             and ($10::bool is null or v.retrying = $10)
-            and ($11::text is null or {} or {SEARCHED})
+            and ($11::text is null or d.id = any($19) or {} or {SEARCHED})
             and ($15::text is null or {})
+            and ($18::text is null or d.id = any($19) or s.tenant = $18 or {} or {})
             and ($13::bool is null or v.held = $13)
             and ($14::text is null or s.name = '{OUTBOX}' or $14 in (d.id::text, d.provider_id))
           order by d.id desc
           limit $9",
-        newest_first("*"),
+        window.rows("*"),
+        states(of),
+        scope::selects_by_name("d.source", "$4::text", "$16::text"),
+        has_id("$6"),
         has_key("$11"),
-        has_key("$15")
+        has_key("$15"),
+        has_id("$18"),
+        has_key("$18")
     );
-    sql!(
-        AssertSqlSafe(query),
-        range.from,
-        range.below,
-        examined,
+    let mut found: Vec<DeliverySummary> = sql!(
+        AssertSqlSafe(with_errors(&summaries, "$17::text")),
+        window,
         &filter.source,
         &filter.event,
         &filter.provider_id,
@@ -143,57 +217,41 @@ pub(super) async fn list(
         filter.search.as_ref().map(|text| format!("%{}%", like(&text.to_lowercase()))),
         filter.held,
         &filter.operation,
-        &filter.key
+        &filter.key,
+        &filter.tenant,
+        &filter.handler,
+        &filter.exact,
+        &filter.or_ids
     )
     .all(conn)
-    .await
-}
-
-/// Returns the deliveries in `ids` that match the filter, newest first.
-pub(super) async fn among(
-    conn: &mut PgConnection,
-    ids: &[Uuid],
-    range: Range,
-    filter: &Filter,
-    limit: i64,
-) -> sqlx::Result<Vec<DeliverySummary>> {
-    let query = format!(
-        "select {SUMMARY}
-           from hookgate.deliveries d
-           join hookgate.sources s on s.id = d.source
-          cross join lateral (select {STATE} as state, {RETRYING} as retrying, {HELD} as held) v
-          where d.id = any($1) and d.id >= $2 and d.id < $3
-            and ($4::text is null or s.name = $4)
-            and ($5::text is null or {EVENT_LIKE})
-            and (not $6 or d.conflict_with is not null)
-            and ($7::text is null or v.state = $7)
-            and ($9::bool is null or v.retrying = $9)
-            and ($10::bool is null or v.held = $10)
-          order by d.id desc
-          limit $8"
-    );
-    let Filter { source, event, state, conflicts_only, retrying, held, .. } = filter;
-    let Range { from, below } = range;
-    sql!(AssertSqlSafe(query), ids, from, below, source, event, conflicts_only, state, limit, retrying, held)
-        .all(conn)
-        .await
+    .await?;
+    for summary in &mut found {
+        open_error(conn, keys, summary).await;
+    }
+    Ok(found)
 }
 
 /// Finds deliveries by an id that may be either a hookgate delivery id or a provider's event id. `own` is the id parsed
-/// as a delivery id. `key` is the id hashed as a dedup key. Each source's receipts and conflicts are searched for that
-/// hash, using their primary key indexes, and so are the restored events.
+/// as a delivery id. `key` is the id hashed as a dedup key. The receipts and conflicts of the file's sources are searched
+/// for that hash, using their primary key indexes, and so are the restored events. Endpoints are too many for that.
 pub(super) async fn meant_by(conn: &mut PgConnection, own: Option<Uuid>, key: &[u8; 16]) -> sqlx::Result<Vec<Uuid>> {
     let query = "\
          select id from hookgate.deliveries where id = $1
           union
-         select r.delivery from hookgate.sources s
-           join hookgate.receipts r on r.source = s.id and r.key = $2
-          union
-         select c.delivery from hookgate.sources s
-           join hookgate.conflicts c on c.source = s.id and c.key = $2
+         select r.delivery from hookgate.sources s,
+                lateral (select delivery from hookgate.receipts where source = s.id and key = $2
+                          union all
+                         select delivery from hookgate.conflicts where source = s.id and key = $2
+                         offset 0) r
+          where s.template is null
           union
          select delivery from hookgate.restored_events where key = $2";
     sql!(query, own, key.as_slice()).values(conn).await
+}
+
+/// Whether any source is an endpoint.
+pub(super) async fn has_endpoints(conn: &mut PgConnection) -> sqlx::Result<bool> {
+    sql!("select max(template) is not null from hookgate.sources").value(conn).await
 }
 
 /// A delivery's data without its payload.
@@ -208,15 +266,21 @@ pub(super) struct Detail {
 }
 
 /// Returns a delivery's metadata, or `None` if the delivery is unknown or was purged.
-pub(super) async fn detail(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<Option<Detail>> {
-    let query = format!(
+pub(super) async fn detail(conn: &mut PgConnection, keys: &DataKeys, id: Uuid) -> sqlx::Result<Option<Detail>> {
+    let summary = format!(
         "select {SUMMARY}, d.method, d.secret, not d.no_dedup as deduplicated, {UNGUARDED} as unguarded
            from hookgate.deliveries d
            join hookgate.sources s on s.id = d.source
-          cross join lateral (select {STATE} as state, {RETRYING} as retrying, {HELD} as held) v
-          where d.id = $1"
+          cross join lateral (select {}) v
+          where d.id = $2",
+        states(None)
     );
-    sql!(AssertSqlSafe(query), id).optional(conn).await
+    let query = with_errors(&summary, "null::text");
+    let mut found: Option<Detail> = sql!(AssertSqlSafe(query), just_before(id), id).optional(conn).await?;
+    if let Some(detail) = &mut found {
+        open_error(conn, keys, &mut detail.summary).await;
+    }
+    Ok(found)
 }
 
 /// Whether the delivery is stored.

@@ -33,7 +33,8 @@ use crate::receive::{erased_refusals, stored_keys};
 use crate::sealing::DataKeys;
 use crate::store::audit::audit;
 use crate::store::scope::Scope;
-use crate::store::search::scan::{self, Range};
+use crate::store::search::lookup::{self, Clue, Lead};
+use crate::store::search::scan::{Order, Range};
 use crate::store::{LaneKey, deliveries, erase as content, ordering_keys, refusals, restored};
 use api::Erasure;
 pub(crate) use buckets::Buckets;
@@ -142,22 +143,31 @@ async fn search(
     (range, limit): (Range, i64),
     deadline: Instant,
 ) -> sqlx::Result<Option<Matches>> {
-    let end = scan::nth(&mut *single(pool).await?, range, EXAMINED).await?;
-    let range = Range { last: end.unwrap_or(range.last), ..range };
+    let reach = match scope.ordering_key {
+        Some(_) => stored_keys::reach(&mut *single(pool).await?, range, Order::OldestFirst).await?,
+        None => None,
+    };
+    let range = range.up_to(reach, Order::OldestFirst);
     if scope.ordering_key.is_some() && !stored_keys::read_range(pool, keys, (range, scope.source), deadline).await? {
         return Ok(None);
     }
+    let clue = Clue::of(scope.ids.as_deref(), scope.ordering_key.as_deref(), None);
+    let sources = lookup::sources(&mut *single(pool).await?, scope.source, scope.tenant.as_deref()).await?;
+    // Where most candidates match, more than `limit` of them would be found again in the next step.
+    let most =
+        if scope.event.is_none() && (sources.is_some() || scope.ordering_key.is_some()) { limit } else { EXAMINED };
+    let lead = Lead { clue, sources };
     let mut has_read = false;
     loop {
         let mut tx = begin(pool).await?;
         ordering_keys::without_jit(&mut tx).await?;
-        // Deliveries may have been recorded in the range since `end` was found, so the scan must not stop short of it.
-        let ids = content::next(&mut tx, range, 2 * EXAMINED, scope, limit).await?;
+        let window = lookup::window(&mut tx, &lead, (range, Order::OldestFirst), most).await?;
+        let ids = content::next(&mut tx, &window, scope, limit).await?;
         let families = Families::of(&mut tx, scope, &ids).await?;
         tx.commit().await?;
         // A delivery with unread keys counts as held. Read its keys, and look again.
         if has_read || !stored_keys::read(pool, keys, &families.held()).await? {
-            let end = if ids.len() as i64 == limit { ids.last().copied() } else { end };
+            let end = if ids.len() as i64 == limit { ids.last().copied() } else { window.end.or(reach) };
             return Ok(Some(Matches { ids, families, end }));
         }
         has_read = true;

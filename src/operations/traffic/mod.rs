@@ -1,8 +1,10 @@
 //! Counts deliveries, attempts and unfinished jobs.
 
 pub(crate) mod api;
+mod page;
 mod routes;
 pub(crate) mod sql;
+pub(crate) mod sums;
 
 use super::Feature;
 

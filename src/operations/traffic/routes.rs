@@ -4,46 +4,48 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::api::{Backlog, Traffic};
+use super::page::{self, Asked};
 use super::sql;
-use crate::api::parameters::{AFTER, BEFORE, CURSOR, Parameter, Parameters};
-use crate::api::{ApiError, Json, JsonResult, OperatorState, Page, Routes, Stamp, cursor};
+use crate::api::parameters::{AFTER, BEFORE, CURSOR, Parameter, Parameters, TENANT};
+use crate::api::{ApiError, Json, JsonResult, OperatorState, Page, Routes, Stamp};
 use crate::config::parse_duration;
 use crate::operations::deliveries::Range;
 use crate::operations::deliveries::api::JobState;
-use crate::operations::deliveries::sql::nth_newest;
 use crate::store::partitions::stamped_at;
 
 #[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {
     routes
-        .get("/traffic", "Counts deliveries and attempts over time", SEARCH, show)
+        .get_for_tenants("/traffic", "Counts deliveries and attempts over time", SEARCH, show)
         .get("/backlog", "Counts unfinished and dead jobs by handler", &[], backlog)
 }
 
-/// The maximum number of deliveries counted for one page. Counting this many takes about 20 ms.
-const COUNTED: i64 = 10_000;
 /// The maximum number of unfinished jobs that are scanned, oldest first, to find each handler's oldest event.
 const EXAMINED: i64 = 5_000;
 const STEP: Duration = Duration::from_secs(60);
 const SHORTEST: Duration = Duration::from_secs(1);
 const LONGEST: Duration = Duration::from_secs(86_400);
 
-const SEARCH: &[Parameter] =
-    &[AFTER, BEFORE, Parameter::text("step", "The length of each interval, from 1s to 1d; 1m by default"), CURSOR];
+const SEARCH: &[Parameter] = &[
+    AFTER,
+    BEFORE,
+    Parameter::text(
+        "step",
+        "The length of each interval, from 1s to 1d; 1m by default. Whole minutes are much quicker",
+    ),
+    Parameter::text("handler", "Only this handler's attempts, and no sources"),
+    TENANT,
+    CURSOR,
+];
 
 async fn show(operator: OperatorState, parameters: Parameters) -> JsonResult<Traffic> {
-    let step = step(parameters.get("step"))?;
-    let mut range = Range::of(&parameters)?;
-    let mut reading = operator.read().await?;
-    let end = nth_newest(&mut reading, range, COUNTED).await?;
-    range.from = end.unwrap_or(range.from);
-    let seconds = step.as_secs_f64();
-    Ok(Json(Traffic {
-        step_seconds: step.as_secs(),
-        sources: sql::received(&mut reading, range, seconds).await?,
-        handlers: sql::handled(&mut reading, range, seconds).await?,
-        next: end.map(cursor::of_delivery),
-    }))
+    let asked = Asked {
+        step: step(parameters.get("step"))?,
+        range: Range::of(&parameters)?.scanned(),
+        tenant: parameters.get("tenant"),
+        handler: parameters.get("handler"),
+    };
+    Ok(Json(page::count(&mut *operator.read().await?, &asked).await?))
 }
 
 fn step(text: Option<&str>) -> Result<Duration, ApiError> {

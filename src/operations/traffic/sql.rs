@@ -1,45 +1,10 @@
-//! Counts deliveries and attempts per time interval, and the jobs that are unfinished or dead.
-//!
-//! The counts are not stored, because updating them would slow down ingest. Those per interval are computed over a range
-//! of delivery ids, which the caller keeps small.
+//! Counts the jobs that are unfinished or dead.
 
 use sqlx::{FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::api::{Handled, Received};
-use crate::operations::deliveries::Range;
 use crate::operations::deliveries::api::JobState;
 use crate::store::statement::sql;
-
-/// Counts the deliveries in the range, grouped by source and by time intervals that are `seconds` long.
-pub(super) async fn received(conn: &mut PgConnection, range: Range, seconds: f64) -> sqlx::Result<Vec<Received>> {
-    let query = "\
-         select date_bin($3 * interval '1 second', d.received_at, timestamptz 'epoch') as at, s.name as source,
-                count(*) as deliveries, coalesce(sum(c.copies), 0)::bigint as copies, max(d.received_at) as newest
-           from hookgate.deliveries d
-           join hookgate.sources s on s.id = d.source
-           left join (select delivery, count(*) as copies from hookgate.copies
-                       where delivery >= $1 and delivery < $2 group by delivery) c on c.delivery = d.id
-          where d.id >= $1 and d.id < $2
-          group by 1, 2
-          order by 1, 2";
-    sql!(query, range.from, range.below, seconds).all(conn).await
-}
-
-/// Counts the attempts for the deliveries in the range, grouped by handler and by the interval in which each ended.
-pub(super) async fn handled(conn: &mut PgConnection, range: Range, seconds: f64) -> sqlx::Result<Vec<Handled>> {
-    let query = "\
-         select date_bin($3 * interval '1 second', a.ended_at, timestamptz 'epoch') as at, h.name as handler,
-                count(*) filter (where a.outcome = 'ok') as done,
-                count(*) filter (where a.outcome in ('failed', 'timeout', 'panic')) as failed
-           from hookgate.attempts a
-           join hookgate.subscriptions u on u.id = a.subscription
-           join hookgate.handlers h on h.id = u.handler
-          where a.delivery >= $1 and a.delivery < $2
-          group by 1, 2
-          order by 1, 2";
-    sql!(query, range.from, range.below, seconds).all(conn).await
-}
 
 /// The number of a handler's unfinished jobs in one state.
 #[derive(Debug, Clone, PartialEq, FromRow)]

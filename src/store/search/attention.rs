@@ -7,7 +7,7 @@ use std::time::Duration;
 use chrono::{DateTime, TimeDelta, Utc};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
-use super::{STATE, Stamp};
+use super::{Stamp, state};
 use crate::config::OUTBOX;
 use crate::config::builtin_source::SOURCE;
 use crate::store::incidents::{Heard, are_wanted};
@@ -183,6 +183,7 @@ pub(crate) async fn conflicts(conn: &mut PgConnection) -> sqlx::Result<Vec<(Stri
 /// last day). Only reused ids have a table. Deliveries that were parked for another reason are found among the newest
 /// deliveries.
 pub(crate) async fn parked(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, i64, bool)>> {
+    let state = state(None);
     let query = format!(
         "select s.name, count(*), max(d.received_at) > now() - interval '1 day'
            from hookgate.deliveries d join hookgate.sources s on s.id = d.source
@@ -190,7 +191,7 @@ pub(crate) async fn parked(conn: &mut PgConnection) -> sqlx::Result<Vec<(String,
                                   union
                                  select id from (select id, conflict_with from hookgate.deliveries order by id desc limit $2) n
                                   where conflict_with is not null))
-            and d.erased_at is null and d.restored_at is null and s.name <> $1 and {STATE} = 'conflict'
+            and d.erased_at is null and d.restored_at is null and s.name <> $1 and {state} = 'conflict'
           group by s.name order by s.name"
     );
     sql!(AssertSqlSafe(query), SOURCE, EXAMINED).all(conn).await
