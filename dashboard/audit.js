@@ -1,4 +1,5 @@
 // Formats audit trail entries as sentences.
+import { link } from './access.js';
 import { h } from './dom.js';
 import { inWords } from './filter.js';
 import { count, many, when } from './format.js';
@@ -68,6 +69,15 @@ const SENTENCES = {
   'repair.cancel': ({ object, detail }) => `cancelled repair ${detail.repair} of ${object}`,
   'repair.dismiss': ({ object, detail: { gaps = [] } }) =>
     `dismissed ${many(gaps.length, 'gap')} of ${object}: ${list(gaps.map(({ since, until }) => `${when(since)} to ${when(until)}`))}`,
+  'endpoint.create': ({ object }) => ['created the endpoint ', link('endpoints', object)],
+  'endpoint.change': ({ object, detail }) => [`changed the ${list(detail.set)} of `, link('endpoints', object)],
+  'endpoint.rotate_url': ({ object }) => ['replaced the URL of ', link('endpoints', object)],
+  'endpoint.disable': ({ object }) => ['disabled the endpoint ', link('endpoints', object)],
+  'endpoint.enable': ({ object }) => ['enabled the endpoint ', link('endpoints', object)],
+  'endpoint.delete': ({ object }) => ['deleted the endpoint ', link('endpoints', object)],
+  'tenant.delete': ({ object, detail }) => ['deleted the tenant ', link('tenants', object), detail.erase && ', and had its content erased'],
+  'tenant_token.add': ({ detail }) => [`made the token ${detail.name} for `, link('tenants', detail.tenant)],
+  'tenant_token.revoke': ({ detail }) => [`revoked the token ${detail.name} of `, link('tenants', detail.tenant)],
   'source.pair': ({ object, detail }) => `let ${object} accept a new secret for ${detail.for}`,
   'source.paired': ({ object, detail }) => `got secret ${detail.secret} for ${object} from its provider`,
   'source.forget': ({ object, detail }) => `forgot secret ${detail.secret} of ${object}`,
