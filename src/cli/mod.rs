@@ -16,6 +16,7 @@ mod listen;
 mod man;
 mod migrate;
 mod mock;
+mod named_source;
 mod openapi;
 mod probe;
 mod providers;
@@ -35,7 +36,6 @@ use std::process::ExitCode;
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use crate::config::{Settings, SourceSettings};
 use crate::gateway::Builder;
 use crate::operations::{self, FEATURES};
 use crate::terminal::exit::{Exit, Failure};
@@ -201,15 +201,6 @@ fn definition() -> clap::Command {
 fn parse(version: &'static str, args: impl IntoIterator<Item = OsString>) -> Result<(Cli, ArgMatches), clap::Error> {
     let matches = definition().version(version).try_get_matches_from(args)?;
     Ok((Cli::from_arg_matches(&matches)?, matches))
-}
-
-/// The configured source of this name, or a failure that lists the names.
-fn source_named<'c>(config: &'c Settings, name: &str) -> Result<&'c SourceSettings, Failure> {
-    let names = || config.sources.keys().map(|name| name.as_str()).collect::<Vec<_>>().join(", ");
-    config.sources.get(name).ok_or_else(|| {
-        Failure::new(Exit::NotFound, format!("no source is called \"{name}\""))
-            .advise(format!("the configured sources are: {}", names()))
-    })
 }
 
 #[cfg(test)]

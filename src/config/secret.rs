@@ -31,6 +31,11 @@ impl Secret {
         Self { name: None, reference: Reference::Literal, value: value.into() }
     }
 
+    /// Wraps the value of a variable that a command was given.
+    pub(super) fn of_variable(variable: &str, value: &str) -> Self {
+        Self { name: None, reference: Reference::Env(variable.to_owned()), value: value.into() }
+    }
+
     /// The secret's name in the configuration. It lets operators see which of a source's secrets verified a request.
     pub fn name(&self) -> Option<&Name> {
         self.name.as_ref()

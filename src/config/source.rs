@@ -154,6 +154,17 @@ declare! {
     }
 }
 
+impl SourceSettings {
+    /// This template as its endpoint `name`, whose secret is the value of `variable`.
+    pub(crate) fn as_endpoint(&self, name: Name, variable: &str, secret: &str) -> Result<Self, String> {
+        let mut endpoint = self.clone();
+        endpoint.frozen.keys = vec![provider::endpoint_key(&self.provider, secret)?];
+        endpoint.frozen.secrets = vec![Secret::of_variable(variable, secret)];
+        endpoint.frozen.name = name;
+        Ok(endpoint)
+    }
+}
+
 fn up_to_100(weight: &u16) -> Result<(), String> {
     refuse_if(
         !(1..=100).contains(weight),

@@ -52,14 +52,22 @@ macro_rules! select_rows {
     };
 }
 
-/// The history that the database is in, and the version of the last change in it.
-///
-/// After a restored backup, or a failover that lost commits, versions are given out a second time. Either comes with a
-/// new server process or new tables, and so with another history.
-pub(crate) async fn last_change(conn: &mut PgConnection) -> sqlx::Result<(String, i64)> {
+/// How far the changes of endpoints have come.
+#[derive(Debug, FromRow)]
+pub(crate) struct LastChange {
+    /// After a restored backup, or a failover that lost commits, versions are given out a second time. Either comes with
+    /// a new server process or new tables, and so with another value here.
+    pub(crate) history: String,
+    pub(crate) version: i64,
+    /// A reader that has not come this far may have missed a deletion, whose row is gone.
+    pub(crate) forgotten: i64,
+}
+
+pub(crate) async fn last_change(conn: &mut PgConnection) -> sqlx::Result<LastChange> {
     let query = "\
          select concat_ws(' ', extract(epoch from pg_postmaster_start_time()), tableoid,
-                          (select oid from pg_database where datname = current_database())), version
+                          (select oid from pg_database where datname = current_database())) as history,
+                version, forgotten
            from hookgate.endpoint_changes";
     sql!(query).one(conn).await
 }

@@ -22,9 +22,12 @@ use captured::Captured;
 The file is an HTTP/1 request as text: the request line, the headers, a blank line, the body. To capture one, point the
 sender (or a proxy) at `nc -l 9000 > captured.http`. Exits with 0 when it would be accepted, with 1 when refused.")]
 pub(super) struct Args {
-    /// The source that the request was sent to
-    #[arg(long, value_name = "NAME")]
+    /// The source or endpoint that the request was sent to
+    #[arg(long, value_name = "NAME", value_parser = Name::of_source)]
     source: Name,
+    /// For an endpoint: the environment variable with its secret
+    #[arg(long, value_name = "VARIABLE")]
+    secret_env: Option<String>,
     /// The captured request; `-` is standard input
     #[arg(long, value_name = "FILE")]
     request: PathBuf,
@@ -39,7 +42,8 @@ pub(super) struct Args {
 pub(super) fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure> {
     let mut captured = captured(args)?;
     let config = invocation.config(Mode::Dev)?;
-    let source = super::source_named(&config, args.source.as_str())?;
+    let source =
+        &super::named_source::with_secrets(invocation, &config, args.source.as_str(), args.secret_env.as_deref())?;
     let retired =
         args.old_secret_env.iter().map(|variable| old_secret(invocation, variable)).collect::<Result<Vec<_>, _>>()?;
     // Show what `hookgate check` finds wrong with this source's secrets, since that may explain the refusal.

@@ -12,23 +12,30 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::sample::{Signed, Wish, signed};
-use super::{providers, source_named};
-use crate::config::{Mode, Settings, SourceSettings};
+use super::{named_source, providers};
+use crate::config::{Mode, Settings, SourceSettings, declared_name};
 use crate::error::with_causes;
+use crate::operations::endpoints::api::EndpointShown;
+use crate::terminal::client::{Api, Client};
 use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::table::{Table, sanitize};
 use crate::terminal::{Invocation, client, local_url};
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Exits with 0 when every request was accepted; with --tamper, when every one was refused.")]
+#[command(
+    after_help = "Exits with 0 when every request was accepted; with --tamper, when every one was refused.\nThe operator API is asked only for the URL of an endpoint."
+)]
 pub(super) struct Args {
-    /// The provider, "hmac", or the name of a source
+    /// The provider, "hmac", or the name of a source or endpoint
     provider: String,
     /// The event; without it, the provider's samples are listed
     event: Option<String>,
-    /// The source to post to [default: the first source with that provider]
+    /// The source or endpoint to post to [default: the first source with that provider]
     #[arg(long, value_name = "NAME")]
     source: Option<String>,
+    /// For an endpoint: the environment variable with its secret
+    #[arg(long, value_name = "VARIABLE")]
+    secret_env: Option<String>,
     /// Where to post [default: the source at server.ingest on this machine]
     #[arg(long, value_name = "URL")]
     to: Option<Url>,
@@ -50,6 +57,8 @@ pub(super) struct Args {
     /// Send the provider's handshakes instead, and show the answers
     #[arg(long, conflicts_with_all = ["event", "times", "same_id", "id", "tamper", "data"])]
     handshake: bool,
+    #[command(flatten)]
+    api: Api,
 }
 
 /// The gateway's answer.
@@ -83,15 +92,16 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
         None => return list(invocation, args),
     };
     let config = invocation.config(Mode::Dev)?;
-    let source = choose(&config, args)?;
+    let source = &choose(invocation, &config, args)?;
+    let path = if source.template { endpoint_path(invocation, args, source).await? } else { source.ingest_path() };
     let to = match &args.to {
         Some(url) => url.clone(),
-        None => below(&local_url(config.server.ingest), &source.ingest_path())?,
+        None => below(&local_url(config.server.ingest), &path)?,
     };
     let data = args.data.as_ref().map(std::fs::read).transpose();
     let data = data.map_err(|error| Failure::usage(format!("--data cannot be read: {error}")))?;
     let public = match source.public_url.as_ref().or(config.server.public_url.as_ref()).map(|url| Url::parse(url)) {
-        Some(Ok(base)) => below(&base, &source.ingest_path())?,
+        Some(Ok(base)) => below(&base, &path)?,
         _ => to.clone(),
     };
     let plan = Plan { args, event, source, data, to, public };
@@ -227,11 +237,15 @@ fn host(url: &Url) -> String {
     url.origin().ascii_serialization()
 }
 
-fn choose<'c>(config: &'c Settings, args: &Args) -> Result<&'c SourceSettings, Failure> {
+fn choose(invocation: &Invocation, config: &Settings, args: &Args) -> Result<SourceSettings, Failure> {
+    let named = |name: &str| named_source::with_secrets(invocation, config, name, args.secret_env.as_deref());
     let Some(name) = &args.source else {
-        let of_provider = config.sources.values().find(|source| source.provider.name == args.provider);
-        if let Some(source) = of_provider.or_else(|| config.sources.get(args.provider.as_str())) {
-            return Ok(source);
+        let of_provider = config.sources.values().filter(|source| source.provider.name == args.provider);
+        if let Some(source) = of_provider.min_by_key(|source| source.template) {
+            return named(source.name.as_str());
+        }
+        if config.sources.contains_key(declared_name(&args.provider)) {
+            return named(&args.provider);
         }
         if args.provider != "hmac" {
             providers::known(&args.provider)?;
@@ -239,8 +253,8 @@ fn choose<'c>(config: &'c Settings, args: &Args) -> Result<&'c SourceSettings, F
         return Err(Failure::new(Exit::NotFound, format!("no source has the provider {}", args.provider))
             .advise(format!("add one with `hookgate init {}`", args.provider)));
     };
-    let source = source_named(config, name)?;
-    if source.provider.name != args.provider && source.name.as_str() != args.provider {
+    let source = named(name)?;
+    if ![source.provider.name, name.as_str(), declared_name(name)].contains(&args.provider.as_str()) {
         return Err(Failure::usage(format!(
             "source {name} has the provider {}, not {}: a sample with another provider's signature would be refused",
             source.provider.name, args.provider
@@ -249,12 +263,25 @@ fn choose<'c>(config: &'c Settings, args: &Args) -> Result<&'c SourceSettings, F
     Ok(source)
 }
 
+/// The path of an endpoint's URL. Its key is not in the file, so it comes from `--to` or from the gateway.
+async fn endpoint_path(invocation: &Invocation, args: &Args, endpoint: &SourceSettings) -> Result<String, Failure> {
+    if let Some(to) = &args.to {
+        return Ok(to.path()[to.path().find(&endpoint.ingest_path()).unwrap_or_default()..].to_owned());
+    }
+    let client = Client::connect(invocation, &args.api)?;
+    let shown = client.get::<EndpointShown>(&format!("endpoints/{}", endpoint.name), &[]).await?;
+    shown.path.clone().filter(|path| !path.ends_with("***")).ok_or_else(|| {
+        Failure::no(format!("the gateway does not show the URL of {}", endpoint.name))
+            .advise("that needs the role `operate` and an endpoint that is not deleted; or give the URL with --to")
+    })
+}
+
 fn list(invocation: &Invocation, args: &Args) -> Result<Exit, Failure> {
     let mut provider = args.provider.as_str();
     if provider != "hmac" && hookgate_providers::find(provider).is_none() {
         // No provider has this name, so try it as a source's name. Skip this if the configuration can't be loaded.
         let config = invocation.config(Mode::Dev).ok();
-        let source = config.as_ref().and_then(|config| config.sources.get(provider));
+        let source = config.as_ref().and_then(|config| config.sources.get(declared_name(provider)));
         provider = source.map_or(provider, |source| source.provider.name);
     }
     if provider == "hmac" {

@@ -68,6 +68,12 @@ impl OneSource {
             }
             let settings = Settings::read(&part.table(Settings::declared())?, reader)?;
             let source = settings.sources.get(name).cloned().ok_or(Stop::Refused)?;
+            if source.template {
+                reader.errors.push(format!(
+                    "`source.{name}` is a template, so it has no URL and no secret to set up: create an endpoint with \
+                     `hookgate endpoints put {name}.ID`"
+                ));
+            }
             let mut handlers = interests::<ForwardSettings>(root, "forward", reader)?;
             handlers.extend(interests::<PullSettings>(root, "pull", reader)?);
             let mut one = Self { settings, source, secrets: Vec::new(), blanks: Vec::new(), handlers };

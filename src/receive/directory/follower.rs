@@ -10,7 +10,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::Directory;
 use crate::receive::database_timeouts::ingest_query;
-use crate::store::{endpoints, pairing};
+use crate::store::endpoints::{self, LastChange};
+use crate::store::pairing;
 use crate::telemetry::outage;
 
 /// The pause between two readings, and the shortest one if a request waits.
@@ -20,8 +21,6 @@ const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
 const PATIENCE: Duration = Duration::from_secs(2);
 /// The most rows that one statement reads.
 const PAGE: usize = 2000;
-/// After so long without a reading, the rows that tell of deletions may have been removed.
-const OUT_OF_TOUCH: Duration = Duration::from_secs(3600);
 
 #[derive(Debug, Default)]
 pub(super) struct Follower {
@@ -43,8 +42,8 @@ enum Reading {
 /// How far the changes have been read.
 #[derive(Debug, Default)]
 struct Cursor {
-    /// The history that `version` belongs to, and when it was last seen.
-    history: Option<(String, Instant)>,
+    /// The history that `version` belongs to.
+    history: Option<String>,
     version: i64,
     pass: u32,
     /// Whether this pass has reached the last row once.
@@ -96,12 +95,12 @@ impl Directory {
 
     async fn read_changes(&self, cursor: &mut Cursor) -> sqlx::Result<()> {
         let pool = &self.writer.pool;
-        let (history, version) = ingest_query(pool, async |conn| endpoints::last_change(conn).await).await?;
-        let goes_on = |(known, seen): &(String, Instant)| *known == history && seen.elapsed() < OUT_OF_TOUCH;
-        if !cursor.history.as_ref().is_some_and(goes_on) || version < cursor.version {
+        let LastChange { history, version, forgotten } =
+            ingest_query(pool, async |conn| endpoints::last_change(conn).await).await?;
+        if cursor.history.as_ref() != Some(&history) || !(forgotten..=version).contains(&cursor.version) {
             cursor.begin_again();
+            cursor.history = Some(history);
         }
-        cursor.history = Some((history, Instant::now()));
         let mut has_more = cursor.version < version || !cursor.is_through;
         while has_more {
             let after = cursor.version;
