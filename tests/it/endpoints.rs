@@ -1,3 +1,3 @@
 //! Tests endpoints, which are made at run time from a template.
 
-mod support;
+pub(crate) mod support;

@@ -2,6 +2,7 @@
 
 mod chargebee;
 mod conformance;
+mod endpoints;
 mod github;
 mod gitlab;
 mod paddle;
