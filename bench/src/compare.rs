@@ -11,6 +11,7 @@ mod handlers;
 mod hookgate;
 mod idle;
 mod intake;
+mod many;
 mod node;
 mod outcome;
 mod print;
@@ -74,6 +75,15 @@ pub(crate) struct Options {
     folder: PathBuf,
     #[command(flatten)]
     failover: failover::Options,
+    #[command(flatten)]
+    many: many::Options,
+}
+
+impl Options {
+    /// The same options for the scenario `many` alone.
+    pub(crate) fn of_many(self) -> Self {
+        Self { scenarios: vec![Scenario::Many], ..self }
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -93,6 +103,7 @@ enum Scenario {
     Both,
     Latency,
     Handlers,
+    Many,
     Backup,
     Replay,
     Storage,
@@ -193,6 +204,7 @@ impl Scenario {
             Self::Both => flow::both(stage, rounds).await,
             Self::Latency => flow::latency(stage).await,
             Self::Handlers => handlers::run(stage, rounds).await,
+            Self::Many => return many::run(stage, &options.many).await?.into_iter().try_for_each(finish),
             Self::Backup => {
                 let length = options.minutes.map(|minutes| Duration::from_secs(60 * minutes));
                 let usual = Duration::from_secs(if stage.smoke { 2 } else { 600 });

@@ -70,6 +70,13 @@ impl Feed {
         run(&Options { to, path: "/in/github".to_owned(), feed: self }).await
     }
 
+    /// Sends the events from this process, spread evenly over these paths and not in their order.
+    pub(crate) async fn spread(self, to: SocketAddr, paths: &[String]) -> Result<(), Failed> {
+        // A prime step reaches every path before it repeats one.
+        let path = |event: usize| paths[(self.first + event) * 1_000_003 % paths.len()].parse::<Uri>();
+        send_all(to, self, (0..self.events).map(path).collect::<Result<_, _>>()?).await.map(drop)
+    }
+
     /// Works like [`Self::send`], but posts to `path`, for gateways other than hookgate.
     pub(crate) async fn send_to(self, to: SocketAddr, path: &str) -> Result<(), Failed> {
         let mut command = Command::new(std::env::current_exe()?);
@@ -93,16 +100,20 @@ impl Feed {
 
 /// Sends the events. Returns each event's acknowledgement latency in microseconds.
 pub(crate) async fn run(options: &Options) -> Result<Vec<u32>, Failed> {
+    send_all(options.to, options.feed, Arc::new([options.path.parse::<Uri>()?])).await
+}
+
+/// Posts each event to the next of `paths`.
+async fn send_all(to: SocketAddr, feed: Feed, paths: Arc<[Uri]>) -> Result<Vec<u32>, Failed> {
     let signed = Arc::new(Signed::of(documents::all())?);
-    let feed = options.feed;
     let mut connections = Vec::with_capacity(feed.connections);
     for _ in 0..feed.connections {
-        connections.push(connect(options.to).await?);
+        connections.push(connect(to).await?);
     }
     let started = Instant::now();
     let mut senders = JoinSet::new();
     for (number, connection) in connections.into_iter().enumerate() {
-        senders.spawn(sender(number, connection, feed, Arc::clone(&signed), options.path.parse()?, started));
+        senders.spawn(sender(number, connection, feed, Arc::clone(&signed), Arc::clone(&paths), started));
     }
     let mut times = vec![0; feed.events];
     while let Some(sent) = senders.join_next().await {
@@ -118,13 +129,13 @@ async fn sender(
     mut connection: SendRequest<Full<Bytes>>,
     feed: Feed,
     signed: Arc<Signed>,
-    path: Uri,
+    paths: Arc<[Uri]>,
     started: Instant,
 ) -> Result<Vec<(usize, u32)>, Failed> {
     let mut times = Vec::new();
     for event in (0..feed.events).filter(|event| feed.connection(*event) == number) {
         let mut request = signed.request(event)?;
-        *request.uri_mut() = path.clone();
+        *request.uri_mut() = paths[event % paths.len()].clone();
         // If an event is sent behind schedule, add that delay to its measured latency.
         let late = if feed.rate > 0.0 {
             let due = started + Duration::from_secs_f64(event as f64 / feed.rate);

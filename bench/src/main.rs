@@ -51,6 +51,8 @@ enum Scenario {
     Edge(edge::Options),
     /// Measures memory use and the latency of small events while many clients send large events.
     Large(large::Options),
+    /// Compares 100,000 endpoints with one, and thousands of sources in the file with one. The same as `compare many`.
+    Many(compare::Options),
     /// The measured gateway, in a separate process.
     #[command(hide = true)]
     Gateway(gateway::Options),
@@ -80,6 +82,7 @@ async fn main() -> ExitCode {
         Scenario::Gateway(options) => gateway::run(&options).await,
         Scenario::Load(options) => load::run(&options).await,
         Scenario::Compare(options) => compare::run(&options).await,
+        Scenario::Many(options) => compare::run(&options.of_many()).await,
         Scenario::Feed(options) => feed::run(&options).await.map(drop),
         Scenario::Serve(options) => serve::run(&options).await,
         Scenario::Sink(expected) => sink::run(&expected).await,

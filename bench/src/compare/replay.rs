@@ -104,10 +104,10 @@ pub(crate) async fn run(stage: &Stage<'_>) -> Result<Outcome, Failed> {
 }
 
 /// The operator API of a gateway.
-struct Operator(SocketAddr);
+pub(super) struct Operator(pub(super) SocketAddr);
 
 impl Operator {
-    async fn call(&self, method: Method, path: &str, body: &Value) -> Result<Value, Failed> {
+    pub(super) async fn call(&self, method: Method, path: &str, body: &Value) -> Result<Value, Failed> {
         let request = Request::builder()
             .method(method)
             .uri(format!("/api/v1/{path}"))
