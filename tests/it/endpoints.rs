@@ -1,3 +1,6 @@
 //! Tests endpoints, which are made at run time from a template.
 
+mod changing;
+mod programs;
+mod secrecy;
 pub(crate) mod support;

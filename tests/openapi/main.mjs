@@ -11,6 +11,7 @@ import { Gateway } from '../interop/gateway.mjs';
 
 const LONGEST_MS = 600_000;
 const SECRET = 'whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw';
+const SEALING_KEY = Buffer.alloc(32, 1).toString('base64');
 
 const here = dirname(fileURLToPath(import.meta.url));
 const binary = process.argv[2];
@@ -23,7 +24,7 @@ const destination = await Destination.start();
 let gateway;
 try {
   const toml = configuration(destination.url, hash);
-  gateway = await Gateway.run({ binary, folder, toml, env: { SECRET, HOOKGATE_TOKEN: token } });
+  gateway = await Gateway.run({ binary, folder, toml, env: { SECRET, SEALING_KEY, HOOKGATE_TOKEN: token } });
   // Create a delivery with a duplicate, a second delivery and a refused request.
   for (const more of ['--same-id --times 2', '--times 1', '--tamper']) {
     const args = ['send', 'shop', 'user.updated', ...more.split(' '), '--to', new URL('in/shop', gateway.ingest).href];
@@ -64,6 +65,11 @@ data = "${join(folder, 'data')}"
 name = "schemathesis"
 role = "admin"
 secret = "${hash}"
+[secrets]
+sealing_key = { env = "SEALING_KEY" }
+[source.shopify]
+provider = "shopify"
+template = true
 [source.shop]
 provider = "standard-webhooks"
 secrets = [{ env = "SECRET" }]

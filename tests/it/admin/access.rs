@@ -26,14 +26,19 @@ fn guarded(delivery: Uuid) -> Vec<Guarded> {
     });
     let routes = routes.filter_map(|(method, path, role)| Some((method, path, role.as_str()?.to_owned())));
     let granted = |method: &str, path: &str| match (method, path) {
-        // These routes refer to something that the test does not create: a lane, a handler, a refused request or an
-        // intake log.
+        // These routes refer to something that the test does not create: a lane, a handler, a refused request, an
+        // endpoint or an intake log.
         (
             _,
             "/api/v1/lanes/{id}"
             | "/api/v1/lanes/{id}/{act}"
             | "/api/v1/handlers/{name}/retire"
             | "/api/v1/refusals/{id}"
+            | "/api/v1/endpoints/{name}"
+            | "/api/v1/endpoints/{name}/rotate-url"
+            | "/api/v1/endpoints/{name}/disable"
+            | "/api/v1/endpoints/{name}/enable"
+            | "/api/v1/endpoints/{name}/delete"
             | "/api/v1/intake"
             | "/api/v1/intake/set-aside",
         ) => StatusCode::NOT_FOUND,
@@ -57,7 +62,8 @@ fn guarded(delivery: Uuid) -> Vec<Guarded> {
     };
     let filled = |path: &str| {
         let id = if path.contains("/lanes/") { "0".repeat(32) } else { delivery.to_string() };
-        path.replace("{id}", &id).replace("{name}", "stripe").replace("{act}", "pause")
+        let name = if path.contains("/endpoints/") { "shop.acme" } else { "stripe" };
+        path.replace("{id}", &id).replace("{name}", name).replace("{act}", "pause")
     };
     let each = routes.map(|(method, path, role)| {
         let granted = granted(&method, path);

@@ -16,8 +16,8 @@ use crate::support::witness::witness;
 use crate::support::work::{attempts, execute, job, number, tried, unfinished};
 
 /// Each key is 32 bytes long.
-const KEY: &str = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
-const NEXT_KEY: &str = "ZmVkY2JhOTg3NjU0MzIxMGZlZGNiYTk4NzY1NDMyMTA=";
+pub(crate) const KEY: &str = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
+pub(crate) const NEXT_KEY: &str = "ZmVkY2JhOTg3NjU0MzIxMGZlZGNiYTk4NzY1NDMyMTA=";
 
 /// A marker for detecting plaintext leaks. Tests put it in bodies, headers, a query string, a response and an error.
 const MARK: &str = "marker5f1c";
