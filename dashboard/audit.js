@@ -6,17 +6,19 @@ import { count, many, when } from './format.js';
 import { to } from './route.js';
 
 const list = (names = []) => names.join(', ');
-const delivery = (id, words = 'a delivery') => h('a', { href: to('deliveries', id) }, words);
+const delivery = (id, words) => h('a', { href: to('deliveries', id) }, words ?? 'a delivery');
+/** @type {(line: { object: string, about?: string }, noun: string) => string} */
+const named = ({ object, about }, noun) => about ?? `${noun} ${object}`;
 const deliveries = (number) => (number === 1 ? 'delivery' : 'deliveries');
 const left = ({ left = 0 }) => left > 0 && `, and ${many(left, 'event')} left it`;
 
 /** The text for each action. The page shows it after the actor's name. */
 const SENTENCES = {
-  'delivery.replay': ({ object, detail: { force, result = {} } }) => {
+  'delivery.replay': ({ object, about, detail: { force, result = {} } }) => {
     const names = [...new Set([...(result.queued ?? []), ...(result.redriven ?? []), ...(result.hastened ?? [])])];
     return [
       'replayed ',
-      delivery(object),
+      delivery(object, about),
       names.length > 0 ? ` for ${list(names)}` : ', and nothing was left to run',
       force && ', also finished handlers',
     ];
@@ -26,15 +28,15 @@ const SENTENCES = {
     h('a', { href: to('replays') }, inWords(request.filter, deliveries(expected))),
     ` (replay ${object})`,
   ],
-  'replay.pause': ({ object }) => `paused replay ${object}`,
-  'replay.resume': ({ object }) => `resumed replay ${object}`,
-  'replay.cancel': ({ object }) => `cancelled replay ${object}`,
+  'replay.pause': (line) => `paused ${named(line, 'replay')}`,
+  'replay.resume': (line) => `resumed ${named(line, 'replay')}`,
+  'replay.cancel': (line) => `cancelled ${named(line, 'replay')}`,
   pause: ({ object }) => `paused ${object === 'all' ? 'everything' : `the ${object}`}`,
   resume: ({ object }) => `resumed ${object === 'all' ? 'everything' : `the ${object}`}`,
-  'lane.pause': ({ detail }) => ['paused a lane', left(detail)],
-  'lane.resume': ({ detail }) => ['resumed a lane', left(detail)],
-  'lane.skip': () => 'skipped the first job of a lane',
-  'lane.cancel': ({ detail }) => `cancelled ${many(detail.left ?? 0, 'job')} of a lane`,
+  'lane.pause': ({ about, detail }) => ['paused ', about ?? 'a lane', left(detail)],
+  'lane.resume': ({ about, detail }) => ['resumed ', about ?? 'a lane', left(detail)],
+  'lane.skip': ({ about }) => `skipped the first job of ${about ?? 'a lane'}`,
+  'lane.cancel': ({ about, detail }) => `cancelled ${many(detail.left ?? 0, 'job')} of ${about ?? 'a lane'}`,
   'breaker.open': ({ object, detail }) => `opened the breaker of ${object} for ${detail.for}`,
   'breaker.close': ({ object }) => `closed the breaker of ${object}`,
   'jobs.cancel': ({ detail: { asked = {}, cancelled = 0 } }) => [
@@ -47,18 +49,21 @@ const SENTENCES = {
   'handler.redrive': ({ object, detail }) => `moved ${many(detail.moved ?? 0, 'job')} from ${object} to ${detail.to}`,
   'refusals.release': ({ detail: { filter, requests = 0 } }) =>
     `asked to release ${count(requests)} refused ${inWords(filter, requests === 1 ? 'request' : 'requests')}`,
-  'job.approve': ({ object, detail }) => [`approved a job of ${detail.handler} for `, delivery(object)],
-  'job.confirm': ({ object, detail }) => [`confirmed that a call of ${detail.handler} did happen for `, delivery(object)],
-  'job.reject': ({ object, detail }) => [`rejected a job of ${detail.handler} for `, delivery(object)],
+  'job.approve': ({ object, about, detail }) => [`approved a job of ${detail.handler} for `, delivery(object, about)],
+  'job.confirm': ({ object, about, detail }) => [
+    `confirmed that a call of ${detail.handler} did happen for `,
+    delivery(object, about),
+  ],
+  'job.reject': ({ object, about, detail }) => [`rejected a job of ${detail.handler} for `, delivery(object, about)],
   'erasure.start': ({ detail: { request = {}, expected = 0 } }) =>
     `erased ${count(expected)} ${inWords(request.filter ?? request, deliveries(expected))}`,
-  'erasure.cancel': ({ object }) => `cancelled erasure ${object}`,
+  'erasure.cancel': (line) => `cancelled ${named(line, 'erasure')}`,
   'restore.start': ({ object, detail }) => `restored ${detail.source} from the archive, ${detail.from} to ${detail.to} (restore ${object})`,
-  'restore.release': ({ object }) => `let the days of restore ${object} go`,
+  'restore.release': (line) => `let the days of ${named(line, 'restore')} go`,
   'archive.discard': ({ object }) => `gave up the archived object ${object}`,
   'archive.adopt': ({ object }) => `adopted the archived object ${object}`,
   'legal_hold.add': ({ detail: { filter } }) => `put a legal hold on ${inWords(filter)}`,
-  'legal_hold.release': ({ object }) => `released legal hold ${object}`,
+  'legal_hold.release': (line) => `released ${named(line, 'legal hold')}`,
   'config.reload': ({ detail: { changes = [] } }) =>
     changes.length > 0
       ? ['changed the configuration: ', h('span', { class: 'mono' }, list(changes))]
@@ -78,6 +83,7 @@ const SENTENCES = {
   'tenant.delete': ({ object, detail }) => ['deleted the tenant ', link('tenants', object), detail.erase && ', and had its content erased'],
   'tenant_token.add': ({ detail }) => [`made the token ${detail.name} for `, link('tenants', detail.tenant)],
   'tenant_token.revoke': ({ detail }) => [`revoked the token ${detail.name} of `, link('tenants', detail.tenant)],
+  'session.start': ({ object, detail }) => `signed in with the role ${detail.role}, as ${object} of ${detail.issuer}`,
   'source.pair': ({ object, detail }) => `let ${object} accept a new secret for ${detail.for}`,
   'source.paired': ({ object, detail }) => `got secret ${detail.secret} for ${object} from its provider`,
   'source.forget': ({ object, detail }) => `forgot secret ${detail.secret} of ${object}`,

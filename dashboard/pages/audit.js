@@ -22,7 +22,7 @@ export function view({ items, next }) {
         )
       : empty(
           'Nobody has changed anything yet',
-          h('p', null, 'Every replay, pause and other change is listed here, with the name of its token.'),
+          h('p', null, 'Every replay, pause and other change is listed here, with the name of its person or token.'),
         ),
     next && h('a', { href: to('audit', '', { cursor: next }) }, 'Earlier changes'),
   );

@@ -6,6 +6,7 @@
 
 mod admin;
 mod archiving;
+mod audit;
 mod batches;
 mod ceilings;
 mod certain_failures;
@@ -35,6 +36,7 @@ mod hosting;
 mod in_force;
 mod incidents;
 mod layers;
+mod leftovers;
 mod legal_holds;
 mod limits;
 mod lock_order;
@@ -60,6 +62,7 @@ mod sent;
 mod service;
 mod several_gateways;
 mod shutdown;
+mod sign_in;
 mod smoke;
 mod starting;
 mod steering;

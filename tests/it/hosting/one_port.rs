@@ -73,7 +73,8 @@ async fn the_operator_side_needs_a_token_and_goes_with_the_last_one() {
     let builder = Gateway::builder().settings(settings(&database, TOKEN));
     let running = builder.reload_settings_with(move || Ok(read.lock().unwrap().clone())).start().await.unwrap();
     let at = address(&running);
-    for (method, path) in operator_routes().iter().filter(|(_, path)| path != "/login" && path != "/logout") {
+    let open = ["/login", "/logout", "/oidc-start", "/oidc-finish"];
+    for (method, path) in operator_routes().iter().filter(|(_, path)| !open.contains(&path.as_str())) {
         assert_eq!(ask(at, method, path).await, 401, "{method} {path}");
     }
     let get = |path: &str| client().get(format!("http://{at}{path}"));
