@@ -38,8 +38,7 @@ impl Bucket {
     /// The part of a gateway's file that puts the intake log and the archive here.
     pub(crate) fn options(&self) -> String {
         self.server.section()
-            + "[intake]\nlog = 's3'\nurl = 's3://hooks/intake'\n[archive]\nurl = 's3://hooks/archive'\n\
-               [secrets]\nsealing_key = { env = 'SEALING_KEY' }\n"
+            + "[intake]\nlog = 's3'\nurl = 's3://hooks/intake'\n[archive]\nurl = 's3://hooks/archive'\n"
     }
 
     /// The objects of the intake log that wait, or were set aside.

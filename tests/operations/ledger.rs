@@ -17,6 +17,16 @@ pub(crate) enum Source {
     Sms,
     /// Commands.
     Pay,
+    /// Like `Bank`, to an endpoint of a template.
+    Customer,
+}
+
+/// An endpoint that is not deleted, as its provider knows it.
+#[derive(Debug, Clone)]
+pub(crate) struct Endpoint {
+    pub(crate) path: String,
+    pub(crate) secret: String,
+    pub(crate) is_enabled: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -51,7 +61,7 @@ impl Event {
         match self.source {
             Source::Shop if file.is_narrow && self.kind != "invoice.paid" => &["books", "mirror", "shop_rows"],
             Source::Shop => &["app", "books", "mirror", "shop_rows"],
-            Source::Bank | Source::Sms => &["feeds", "digest", "agent", "program", "feed_rows"],
+            Source::Bank | Source::Sms | Source::Customer => &["feeds", "digest", "agent", "program", "feed_rows"],
             Source::Pay => &["charge", "receipt"],
         }
     }
@@ -111,6 +121,7 @@ pub(crate) struct Ledger {
     /// For each event that was recorded, the index of its request.
     pub(crate) recorded: BTreeMap<usize, usize>,
     pub(crate) work: BTreeMap<(usize, &'static str), Work>,
+    pub(crate) endpoints: BTreeMap<&'static str, Endpoint>,
     /// Legal holds: their keys by their numbers.
     pub(crate) holds: BTreeMap<u64, &'static str>,
     /// `all`, or names of handlers and sources.

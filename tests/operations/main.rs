@@ -104,6 +104,12 @@ const WRITTEN: &[(&str, &str, &[&str])] = &[
         &["skipped by a script", "status was red", "rolled back", "programs run", "rows written"],
     ),
     (
+        "an endpoint's events outlive its URL, its deletion and a restore",
+        "customer; dump; customer feed-customers.b cus_2 rejected; endpoint; outage cus_1 crash; restore; pause all; \
+         customer; endpoint feed-customers.a delete; resume; customer; duplicate 1; erase cus_1",
+        &["sent to an endpoint in an outage", "endpoint changed", "restored", "duplicates", "erased"],
+    ),
+    (
         "the bucket log outlives a gateway and its disk",
         "failover cus_1 replaced; bucket-away stopped both",
         &["spooled", "started during an outage", "sent without the bucket", "refused with both away"],

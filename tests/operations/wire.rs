@@ -65,7 +65,7 @@ pub(crate) fn request(events: &[&Event], secret: &str) -> Wire {
             let body = json!({"id": format!("evt_{number}"), "type": event.kind, "object": object}).to_string();
             Wire { target: path, headers: vec![("x-signature", sign(&body))], body: Some(body) }
         }
-        Source::Bank => {
+        Source::Bank | Source::Customer => {
             let element = |event: &&Event| {
                 json!({
                     "id": format!("EV{}", event.number), "resource_type": "payments", "action": "confirmed",

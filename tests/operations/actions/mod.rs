@@ -3,6 +3,7 @@
 //! invariants check that nothing has changed.
 
 mod buckets;
+mod customers;
 mod deploying;
 mod erasing;
 mod repairing;
@@ -44,6 +45,8 @@ pub(crate) static ACTIONS: &[Action] = &[
     action("text", 2, &[KEYS, FATES], sending::text),
     action("batch", 3, &[KEYS, KEYS, FATES, &["new", "overlapping"]], sending::batch),
     action("command", 4, &[&["ok", "lost", "rejected"], FATES, &["plain", "query"]], sending::command),
+    action("customer", 4, &[customers::NAMES, KEYS, FATES], customers::customer),
+    action("endpoint", 3, &[customers::NAMES, &["rotate", "disable", "enable", "delete"]], customers::change),
     action("duplicate", 4, &[WHICH], sending::duplicate),
     action("refuse", 4, &[KEYS, ACCOUNTS], sending::refuse),
     action("release", 3, &[], sending::release),

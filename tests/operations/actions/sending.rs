@@ -6,7 +6,7 @@ use chrono::Utc;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::{Values, deploying, pick};
+use super::{Values, customers, deploying, pick};
 use crate::destination::Fate;
 use crate::fault::{Checked, Rule, eventually};
 use crate::gateway::{self, Gateway, Process};
@@ -22,7 +22,7 @@ fn receiver(world: &World) -> &Gateway {
 }
 
 /// Makes an event whose first call to each handler has this fate.
-fn event(world: &mut World, source: Source, key: &'static str, fate: &str) -> usize {
+pub(super) fn event(world: &mut World, source: Source, key: &'static str, fate: &str) -> usize {
     let number = world.events.len();
     let (happened_at, is_listed) = (Utc::now(), source == Source::Shop && world.provider.is_some());
     let kind = "invoice.paid";
@@ -51,7 +51,12 @@ pub(super) fn deliver(world: &mut World, events: &[usize]) -> Checked {
         Source::Bank => "feed-bank",
         Source::Sms => "feed-sms",
         Source::Pay => "pay",
+        Source::Customer => first.sent_to,
     };
+    let endpoint = world.ledger.endpoints.get(name).filter(|endpoint| endpoint.is_enabled);
+    if first.source == Source::Customer && endpoint.is_none() {
+        return Ok(());
+    }
     // Under another name it would be an event of another source.
     let is_bound = first.is_listed && !first.sent_to.is_empty();
     if name != first.sent_to && (is_bound || world.ledger.requests_with(first.number).next().is_some()) {
@@ -59,7 +64,12 @@ pub(super) fn deliver(world: &mut World, events: &[usize]) -> Checked {
     }
     let named: Vec<Event> =
         events.iter().map(|event| Event { sent_to: name, ..world.events[*event].clone() }).collect();
-    let answer = gateway.send(&wire::request(&named.iter().collect::<Vec<_>>(), SECRET));
+    let secret = endpoint.map_or(SECRET, |endpoint| endpoint.secret.as_str());
+    let mut request = wire::request(&named.iter().collect::<Vec<_>>(), secret);
+    if let Some(endpoint) = endpoint {
+        request.target.clone_from(&endpoint.path);
+    }
+    let answer = gateway.send(&request);
     Rule::Reached.forbid(!answer.is_2xx(), "a genuine request is refused", &answer)?;
     events.iter().for_each(|event| world.events[*event].sent_to = name);
     if world.events[events[0]].source == Source::Shop && name != world.ledger.in_force.shop {
@@ -159,8 +169,8 @@ pub(super) fn release(world: &mut World, _: Values) -> Checked {
     deploying::read_again(world, &[]).map(drop)
 }
 
-/// Sends two events and a duplicate while the database is away. The gateway may crash before the database is back,
-/// and start again after that or before.
+/// Sends two events, a duplicate and a customer's event while the database is away. The gateway may crash before the
+/// database is back, and start again after that or before.
 pub(super) fn outage(world: &mut World, values: Values) -> Checked {
     // The order of requests in the intake logs of several gateways is not promised.
     world.stop_second()?;
@@ -174,6 +184,7 @@ pub(super) fn outage(world: &mut World, values: Values) -> Checked {
         send(world, &[values[0], "acct_10", "ok", "invoice.paid"])?;
     }
     duplicate(world, &["1"])?;
+    customers::send(world, &[customers::NAMES[0], values[0], "ok"])?;
     if values[1] != "calm" {
         world.listener = None;
         world.gateway.kill();
