@@ -79,7 +79,7 @@ ingress:
   # Let the controller accept bodies as large as `server.max_body`.
   annotations: {}
 
-# Opens the API, the dashboard and /metrics to the cluster, on port 8081. It needs an [[operator.token]].
+# Opens the API, the dashboard and /metrics to the cluster, on port 8081. It needs an [[operator.token]] or a sign-in.
 # `kubectl exec` and `kubectl port-forward` work without it.
 operatorService:
   enabled: false

@@ -15,8 +15,8 @@
 {{- if kindIs "string" (dig "database" "url" dict $file) -}}
 {{- fail "`config` has a `database.url`, which would be readable in a ConfigMap: remove it, since the URL comes from `database.secretName`" -}}
 {{- end -}}
-{{- if and .Values.operatorService.enabled (not (dig "operator" "token" list $file)) -}}
-{{- fail "`operatorService.enabled` would make everyone in the cluster admin: add an [[operator.token]] to `config`" -}}
+{{- if and .Values.operatorService.enabled (not (or (dig "operator" "token" list $file) (dig "operator" "oidc" dict $file) (dig "operator" "proxy" dict $file))) -}}
+{{- fail "`operatorService.enabled` would make everyone in the cluster admin: add an [[operator.token]] or a sign-in to `config`" -}}
 {{- end -}}
 {{- range .Values.env -}}
 {{- if regexMatch "^HOOKGATE_(CONFIG|TOML|PLATFORM|_SERVER__(INGEST|OPERATOR|HEALTH|ROLES|SHUTDOWN_GRACE)|_DATABASE__URL|_INTAKE__(LOG|FOLDER))$" (upper .name) -}}
