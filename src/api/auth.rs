@@ -14,6 +14,7 @@ use subtle::{Choice, ConstantTimeEq};
 use super::Operator;
 use super::error::ApiError;
 use super::login::{self, Logouts};
+use super::tenant_tokens;
 use crate::config::{TokenHash, TokenRole};
 
 /// The role of a token's holder. Each role includes the ones before it.
@@ -117,10 +118,16 @@ pub(crate) async fn identify(
 ) -> Result<Response, ApiError> {
     let (mut parts, body) = request.into_parts();
     let settings = operator.settings();
-    let caller = if settings.tokens.is_empty() {
-        Caller::named("local", Role::Admin)
-    } else if let Some(token) = bearer(&parts.headers).and_then(|given| holder(&settings.tokens, given)) {
+    let given = bearer(&parts.headers).unwrap_or_default();
+    let caller = if let Some(token) = holder(&settings.tokens, given).filter(|_| !given.is_empty()) {
         Caller::of(token)
+    } else if let Some(confined) = tenant_tokens::holder(&operator, given).await? {
+        confined.caller
+    } else if tenant_tokens::is_made(given) {
+        // It has expired or is revoked. Its holder must not get more that way, as on a gateway without tokens.
+        return Err(ApiError::Unauthorized);
+    } else if settings.tokens.is_empty() {
+        Caller::named("local", Role::Admin)
     } else if let Some(person) = settings.configured.sign_in.by_proxy(&parts)? {
         person
     } else {
@@ -152,7 +159,7 @@ pub(crate) fn holder<'t>(tokens: &'t [OperatorToken], given: &[u8]) -> Option<&'
     let mut found = None;
     for token in tokens {
         let secret = token.secret.expose_secret();
-        let known = TokenHash::parse(secret).unwrap_or_else(|| TokenHash::of(secret.as_bytes()));
+        let known = TokenHash::of_secret(secret);
         let same = known.0.ct_eq(&given.0);
         // Never match a token whose secret is empty. Otherwise a caller could authenticate with an empty string.
         let set = Choice::from(u8::from(!secret.is_empty()));

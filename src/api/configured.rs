@@ -28,6 +28,7 @@ pub struct Configured {
     /// Changes of endpoints run one at a time. They wait here, so that they leave the pool's connections to heartbeats.
     pub(crate) changing_endpoints: tokio::sync::Mutex<()>,
     pub(crate) sign_in: SignIn,
+    pub(crate) tenant_tokens: super::tenant_tokens::InFile,
     pub(crate) archive: Option<Archive>,
     /// The names of the circuit breakers that the configured forwards use.
     pub(crate) breakers: BTreeSet<String>,
@@ -127,6 +128,7 @@ impl Configured {
             templates: templates.map(|(name, source)| (name.to_string(), source.clone())).collect(),
             changing_endpoints: tokio::sync::Mutex::default(),
             sign_in: SignIn::of(config),
+            tenant_tokens: super::tenant_tokens::InFile::of(config),
             archive,
             breakers,
             destinations: destinations.collect(),

@@ -32,13 +32,14 @@ use crate::telemetry::outage;
 /// If a claimed key has no stored response after this many seconds, the gateway that claimed it has probably crashed.
 const LONGEST_RUN: f64 = 60.0;
 
-/// Whether this module handles `Idempotency-Key` for a route. It handles the API's POST routes, with three exceptions:
+/// Whether this module handles `Idempotency-Key` for a route. It handles the API's POST routes, with these exceptions:
 ///
 /// - `/replays` has its own check, and stores the key with the replay.
 /// - `/pull/…` recognizes a repeated request by the id of its claim.
 /// - `/reload` must run on every gateway that receives the request, even if another gateway has seen the key.
+/// - `/tenant-tokens` answers with a token, which must not be stored. A repeated request makes another.
 pub(crate) fn covers(route: &Route) -> bool {
-    let is_own = |path: &str| path == "/replays" || path == "/reload" || path.starts_with("/pull/");
+    let is_own = |path: &str| ["/replays", "/reload", "/tenant-tokens"].contains(&path) || path.starts_with("/pull/");
     route.method == "POST" && route.path.strip_prefix(API).is_some_and(|path| !is_own(path))
 }
 
@@ -51,7 +52,9 @@ pub(crate) async fn once(
     next: Next,
 ) -> Result<Response, Problem> {
     let Some(key) = contract::optional_key(request.headers())? else { return Ok(next.run(request).await) };
-    let digest = Sha256::digest([&*caller.name, route.as_str(), &key].join("\0"));
+    // Names are unique only within a tenant, and a stored response must never reach another.
+    let named = caller.tenant.as_deref().into_iter().chain([&*caller.name, route.as_str(), &key]);
+    let digest = Sha256::digest(named.collect::<Vec<_>>().join("\0"));
     let id = Uuid::from_bytes(std::array::from_fn(|at| digest[at]));
     let (parts, body) = request.into_parts();
     let largest = if route.as_str().ends_with("/endpoints/bulk") { LARGEST_BULK_BODY } else { LARGEST_BODY };

@@ -27,6 +27,7 @@ use super::body::{Body, RequestBody};
 use super::error::ApiError;
 use super::openapi::{Answers, Description, Reads};
 use super::routes::{JsonResult, OperatorState};
+use super::tenant_tokens;
 use cookie::Signed;
 pub(crate) use logouts::Logouts;
 pub(crate) use people::SignIn;
@@ -128,8 +129,15 @@ pub(crate) async fn login(
     if !auth::is_json(&headers) {
         return Err(ApiError::invalid("a login must be sent as application/json"));
     }
-    let token = auth::holder(&settings.tokens, asked.token.trim().as_bytes()).ok_or_else(|| auth::unknown(&headers))?;
-    let (signed, value) = cookie::issue(&settings, token, Utc::now().timestamp() + LENGTH.as_secs() as i64);
+    let (given, end) = (asked.token.trim().as_bytes(), Utc::now().timestamp() + LENGTH.as_secs() as i64);
+    let (signed, value) = if let Some(token) = auth::holder(&settings.tokens, given) {
+        cookie::issue(&settings, token, end)
+    } else {
+        let holder = tenant_tokens::holder(&operator, given).await?.ok_or_else(|| auth::unknown(&headers))?;
+        let (mut signed, value) = cookie::issue_confined(&settings, holder.hash, end);
+        signed.caller = Caller { csrf: signed.caller.csrf.take(), ..holder.caller };
+        (signed, value)
+    };
     logouts.opened(&signed.login);
     Ok(([(header::SET_COOKIE, cookie::set(COOKIE, &value, LENGTH, &headers)?)], Json(Session::of(signed.caller, None))))
 }
@@ -173,12 +181,16 @@ pub(crate) async fn caller(operator: &Operator, logouts: &Logouts, request: &Par
     let mut given = cookie::given(&operator.settings(), &request.headers, Utc::now().timestamp());
     // Of several logins, the page uses the one whose CSRF token it has.
     given.sort_by_key(|signed| !is_own(&signed.caller));
-    for Signed { login, caller, .. } in given {
+    for Signed { login, mut caller, confined, .. } in given {
         match logouts.has(operator, &login).await {
             Ok(true) => continue,
             Ok(false) => {}
             Err(_) if DURING_OUTAGES.contains(&request.uri.path()) && logouts.was_open(&login) => {}
             Err(error) => return Err(error.into()),
+        }
+        if let Some(hash) = confined {
+            let Some(holder) = tenant_tokens::by_hash(operator, hash).await? else { continue };
+            caller = Caller { csrf: caller.csrf, ..holder.caller };
         }
         return if request.method.is_safe() || is_own(&caller) { Ok(caller) } else { Err(ApiError::NoCsrfToken) };
     }

@@ -22,6 +22,7 @@ pub(crate) mod path;
 pub(crate) mod reading;
 pub(crate) mod routes;
 pub(crate) mod settings;
+pub(crate) mod tenant_tokens;
 
 use std::sync::Arc;
 use std::time::Duration;

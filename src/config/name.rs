@@ -16,6 +16,14 @@ pub(crate) fn declared_name(source: &str) -> &str {
     source.split_once('.').map_or(source, |(template, _)| template)
 }
 
+/// Accepts every id of an endpoint, and every tenant that a source of the file can have.
+pub(crate) fn check_tenant(tenant: &str) -> Result<(), &'static str> {
+    if (1..=128).contains(&tenant.len()) && tenant.bytes().all(|b| b.is_ascii_alphanumeric() || b"._:@-".contains(&b)) {
+        return Ok(());
+    }
+    Err("a tenant has 1 to 128 of A-Z, a-z, 0-9, `.`, `_`, `:`, `@` and `-`")
+}
+
 /// A checked name: 1 to 64 of `a-z`, `0-9`, `_` and `-`. It needs no escaping in a URL path, a log field or a header.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]

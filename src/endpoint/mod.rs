@@ -6,7 +6,9 @@ mod credentials;
 mod names;
 
 pub(crate) use credentials::{Credentials, Hidden, RepairOptions, TooMany};
-pub(crate) use names::{EndpointName, check_metadata, check_tenant};
+pub(crate) use names::{EndpointName, check_metadata};
+
+pub(crate) use crate::config::check_tenant;
 
 crate::states::states! {
     /// Whether an endpoint receives requests. Only an enabled one does.

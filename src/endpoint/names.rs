@@ -1,4 +1,4 @@
-//! Checks the names, tenants and metadata of endpoints.
+//! Checks the names and metadata of endpoints.
 
 use std::fmt;
 use std::str::FromStr;
@@ -40,18 +40,6 @@ impl fmt::Display for EndpointName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
-}
-
-fn is_word(text: &str, longest: usize, marks: &[u8]) -> bool {
-    (1..=longest).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_alphanumeric() || marks.contains(&b))
-}
-
-/// Accepts every id of an endpoint, and every tenant that the file can have.
-pub(crate) fn check_tenant(tenant: &str) -> Result<(), &'static str> {
-    if is_word(tenant, 128, b"._:@-") {
-        return Ok(());
-    }
-    Err("a tenant has 1 to 128 of A-Z, a-z, 0-9, `.`, `_`, `:`, `@` and `-`")
 }
 
 pub(crate) fn check_metadata(metadata: &Map<String, Value>) -> Result<(), String> {

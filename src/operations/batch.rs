@@ -60,6 +60,11 @@ pub(super) trait BulkOperation: Numbered + Serialize + DeserializeOwned + JsonSc
     const SAME: &str;
 
     fn state(&self) -> &BulkState;
+
+    /// The exit code of a command that has waited for it.
+    fn exit(&self) -> Exit {
+        if *self.state() == BulkState::Done { Exit::Done } else { Exit::No }
+    }
 }
 
 /// Works on the running operations until the future is dropped. In each round, `advance` gets each row of the query
@@ -204,21 +209,31 @@ pub(super) async fn control_command<B: BulkOperation>(
     Ok(Exit::Done)
 }
 
-/// Waits until an operation has stopped running, and calls `progress` with every reading, the last one included.
+/// Like [`until_stopped`], as the end of a command.
 pub(super) async fn follow<B: BulkOperation>(
     invocation: &Invocation,
     client: &Client,
-    mut operation: ApiResponse<B>,
+    operation: ApiResponse<B>,
     progress: impl Fn(&B),
 ) -> Result<Exit, Failure> {
+    let operation = until_stopped(client, operation, progress).await?;
+    invocation.screen.value(&operation);
+    Ok(operation.exit())
+}
+
+/// Waits until an operation has stopped running, and calls `progress` with every reading, the last one included.
+pub(super) async fn until_stopped<B: BulkOperation>(
+    client: &Client,
+    mut operation: ApiResponse<B>,
+    progress: impl Fn(&B),
+) -> Result<ApiResponse<B>, Failure> {
     progress(&operation);
     while *operation.state() == BulkState::Running {
         tokio::time::sleep(POLL).await;
         operation = client.get(&format!("{}/{}", B::PATH, operation.id()), &[]).await?;
         progress(&operation);
     }
-    invocation.screen.value(&operation);
-    Ok(if *operation.state() == BulkState::Done { Exit::Done } else { Exit::No })
+    Ok(operation)
 }
 
 /// Draws how far an operation has got.

@@ -31,6 +31,7 @@ pub(crate) mod replay;
 pub(crate) mod runs;
 pub(crate) mod sources;
 pub(crate) mod status;
+mod tenants;
 pub(crate) mod traffic;
 
 use clap::ArgMatches;
@@ -65,6 +66,7 @@ pub(crate) const FEATURES: &[Feature] = &[
     breakers::FEATURE,
     sources::FEATURE,
     endpoints::FEATURE,
+    tenants::FEATURE,
     audit::FEATURE,
     pull::FEATURE,
     reload::FEATURE,

@@ -127,8 +127,10 @@ pub(crate) struct Written {
 /// the right index while the tables grow faster than their statistics.
 pub(crate) async fn write(conn: &mut PgConnection, endpoints: &[Written]) -> sqlx::Result<()> {
     let query = "\
-         insert into hookgate.sources (name, template, tenant, provider, retention, on_conflict, weight, release)
-         select w.name, t.id, w.tenant, t.provider, t.retention, t.on_conflict, t.weight, t.release
+         insert into hookgate.sources (name, template, tenant, provider, retention, on_conflict, weight, release,
+                                       tenant_paused)
+         select w.name, t.id, w.tenant, t.provider, t.retention, t.on_conflict, t.weight, t.release,
+                exists (select from hookgate.tenant_pauses p where p.tenant = w.tenant)
            from unnest($1::text[], $2::int[], $3::text[]) as w(name, template, tenant)
           cross join lateral (select * from hookgate.sources where id = w.template offset 0) t
           where (select id from hookgate.sources where name = w.name) is null";
@@ -150,7 +152,7 @@ pub(crate) async fn write(conn: &mut PgConnection, endpoints: &[Written]) -> sql
          ), subscribed as (
              insert into hookgate.subscriptions (source, handler, parent, patterns, ordering, active, paused)
              select w.source, p.handler, p.id, '{}', 'none', false,
-                    (select paused_at is not null from hookgate.sources where id = w.source)
+                    (select paused_at is not null or tenant_paused from hookgate.sources where id = w.source)
                from w cross join lateral (select * from hookgate.subscriptions where source = w.template offset 0) p
                join hookgate.handlers h on h.id = p.handler and h.retired_at is null
               where w.state <> 'deleted' and p.active

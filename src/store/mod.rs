@@ -76,6 +76,7 @@ pub(crate) mod session;
 pub(crate) mod set_aside;
 pub(crate) mod sources;
 pub(crate) mod statement;
+pub(crate) mod tenant_tokens;
 pub(crate) mod unserved;
 pub(crate) mod waiting;
 pub(crate) mod workers;

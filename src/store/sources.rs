@@ -69,3 +69,8 @@ pub(crate) async fn subscribe_endpoints(conn: &mut PgConnection, sources: &[i32]
              on conflict (source, handler) do nothing";
     sql!(query, sources, parents).run(conn).await
 }
+
+/// Whether a source or an endpoint has this tenant, even one that is no longer in the file or was deleted.
+pub(crate) async fn has_sources(conn: &mut PgConnection, tenant: &str) -> sqlx::Result<bool> {
+    sql!("select exists (select from hookgate.sources where tenant = $1)", tenant).value(conn).await
+}

@@ -18,7 +18,7 @@ use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
 use super::COOKIE;
-use crate::api::auth::{Caller, OperatorToken};
+use crate::api::auth::{Caller, OperatorToken, Role};
 use crate::api::error::ApiError;
 use crate::api::settings::Settings;
 use crate::config::TokenHash;
@@ -34,6 +34,8 @@ pub(super) struct Signed {
     pub(super) caller: Caller,
     /// Where a person can log out at their provider too.
     pub(super) logout_url: Option<String>,
+    /// The hash of a token that is confined to a tenant. Whether that is still valid, and whose it is, must be looked up.
+    pub(super) confined: Option<TokenHash>,
 }
 
 impl Signed {
@@ -41,7 +43,7 @@ impl Signed {
     fn new(settings: &Settings, token: &OperatorToken, terms: &str, end: i64) -> Self {
         let id = Sha256::digest(mac(settings, token, "session", terms)).into();
         let caller = Caller { csrf: Some(mac(settings, token, "csrf", terms)), ..Caller::of(token) };
-        Self { login: Login { id, token: token.name.clone(), end }, caller, logout_url: None }
+        Self { login: Login { id, token: token.name.clone(), end }, caller, logout_url: None, confined: None }
     }
 }
 
@@ -49,6 +51,19 @@ impl Signed {
 pub(super) fn issue(settings: &Settings, token: &OperatorToken, end: i64) -> (Signed, String) {
     let terms = format!("{end}.{:032x}", rand::random::<u128>());
     (Signed::new(settings, token, &terms, end), format!("{terms}.{}", mac(settings, token, "session", &terms)))
+}
+
+/// Like [`issue`] for a token that is confined to a tenant. Its cookie begins with its hash and `~`, so that the MAC can be
+/// checked before the database is asked.
+pub(super) fn issue_confined(settings: &Settings, hash: TokenHash, end: i64) -> (Signed, String) {
+    let (signed, value) = issue(settings, &stand_in(hash), end);
+    (signed, format!("{hash}~{value}"))
+}
+
+/// Signs for a confined token. No other token's name has a space.
+fn stand_in(hash: TokenHash) -> OperatorToken {
+    let name = format!("confined {}", hex::encode(&hash.0[..8]));
+    OperatorToken { name, role: Role::Read, secret: hash.to_string().into() }
 }
 
 /// Builds the `Set-Cookie` header, marked `Secure` if the browser loaded the dashboard over HTTPS. The `Origin` header
@@ -81,11 +96,22 @@ pub(super) fn values<'h>(headers: &'h HeaderMap, name: &'static str) -> impl Ite
 }
 
 fn read(settings: &Settings, cookie: &str, now: i64) -> Option<Signed> {
+    let Some((hash, cookie)) = cookie.split_once('~') else {
+        return signed_by(&settings.tokens, settings, cookie, now);
+    };
+    let hash = TokenHash::parse(hash)?;
+    let mut signed = signed_by(&[stand_in(hash)], settings, cookie, now)?;
+    // Until it is looked up, the caller is confined to a tenant that can't exist.
+    (signed.confined, signed.caller.tenant) = (Some(hash), Some(" ".into()));
+    Some(signed)
+}
+
+fn signed_by(tokens: &[OperatorToken], settings: &Settings, cookie: &str, now: i64) -> Option<Signed> {
     let (terms, given) = cookie.rsplit_once('.').filter(|(_, given)| !given.is_empty())?;
     let end: i64 = terms.split('.').next()?.parse().ok().filter(|end| *end > now)?;
     let signed =
         |token: &&OperatorToken| bool::from(mac(settings, token, "session", terms).as_bytes().ct_eq(given.as_bytes()));
-    let mut usable = settings.tokens.iter().filter(|token| !token.secret.expose_secret().is_empty());
+    let mut usable = tokens.iter().filter(|token| !token.secret.expose_secret().is_empty());
     usable.find(signed).map(|token| Signed::new(settings, token, terms, end))
 }
 
@@ -117,7 +143,6 @@ fn signed(key: &[u8], text: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::auth::Role;
 
     fn token(name: &str, secret: &str) -> OperatorToken {
         OperatorToken { name: name.to_owned(), role: Role::Operate, secret: secret.to_owned().into() }

@@ -63,6 +63,23 @@ fn listeners(config: &Settings, found: &mut Findings) {
             token.name
         ));
     }
+    let hash = |secret: &crate::config::Secret| crate::config::TokenHash::of_secret(secret.expose()).0;
+    let mut hashes: BTreeSet<_> = config.operator.tokens.iter().map(|token| hash(&token.secret)).collect();
+    for token in config.operator.tenant_token.iter().flatten() {
+        let name = format!("{}/{}", token.tenant.escape_debug(), token.name);
+        if !config.operator.is_guarded() {
+            found.error(format!(
+                "`operator.tenant_token` has {name}, but `operator.token` is empty, so a caller without a token would \
+                 see every tenant: add an [[operator.token]]"
+            ));
+        }
+        if !hashes.insert(hash(&token.secret.0)) {
+            found.error(format!(
+                "the `secret` of {name} in `operator.tenant_token` is also that of another token, so its holder could \
+                 see more than one tenant: make a new one with `hookgate token`"
+            ));
+        }
+    }
     if !config.operator.is_guarded() && !server.platform {
         if operator.ip().is_loopback() {
             found.note(format!(

@@ -7,11 +7,11 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use super::sign_in::{GroupsSettings, OidcSettings, ProxySettings};
-use crate::config::Name;
 use crate::config::declare::{Declared, Group, Read, declare, settings};
 use crate::config::reader::{Entry, Reader, Stop, Table};
 use crate::config::secret::{Secret, SecretLocation, WrittenSecret};
-use crate::config::value::{Value, values};
+use crate::config::value::{Shown, Value, values};
+use crate::config::{Name, check_tenant};
 
 settings! {
     /// Access to the operator listener. Without a token or a sign-in, everyone who can reach it is admin. That suits a
@@ -28,6 +28,66 @@ settings! {
         /// is refused if none does. Names are compared exactly.
         #[option(reload)]
         groups: Option<GroupsSettings>,
+        /// A bearer token that is confined to one tenant. `hookgate tenants add-token` makes such tokens at run time.
+        #[option(reload)]
+        tenant_token: Option<Vec<TenantToken>>,
+    }
+}
+
+settings! {
+    /// A bearer token that is confined to one tenant.
+    struct TenantToken {
+        /// The tenant whose deliveries the holder sees.
+        #[option(example = "acme", check = (|tenant: &String| check_tenant(tenant).map_err(|why| format!("is invalid: {why}"))))]
+        tenant: String,
+        /// The audit trail names the holder `TENANT/NAME`.
+        #[option(example = "portal")]
+        name: Name,
+        /// `"read"`: see the tenant's deliveries, including payloads. `"operate"`: also replay one of them.
+        #[option(default = "read", check = confinable)]
+        role: TokenRole,
+        /// The token or its hash, as in `operator.token`.
+        #[option(example = { env = "HOOKGATE_ACME_TOKEN" })]
+        secret: TokenSecret,
+    }
+}
+
+fn confinable(role: &TokenRole) -> Result<(), String> {
+    match role {
+        TokenRole::Read | TokenRole::Operate => Ok(()),
+        TokenRole::Work | TokenRole::Admin => Err("concerns every tenant: use \"read\" or \"operate\"".into()),
+    }
+}
+
+/// A token or its hash.
+#[derive(Debug, Clone)]
+pub(crate) struct TokenSecret(pub(crate) Secret);
+
+impl TokenSecret {
+    fn fetch(setting: &str, secret: WrittenSecret, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+        // A hash is not a secret, so it may be written in the configuration.
+        let is_hash = matches!(&secret.place, SecretLocation::Literal(text) if text.expose_secret().starts_with(TokenHash::PREFIX));
+        let keyring = &reader.keyring;
+        let secret = if is_hash { keyring.fetch_any(setting, secret) } else { keyring.fetch(setting, secret) };
+        reader.accept(secret.and_then(|secret| usable(setting, secret))).map(Self)
+    }
+}
+
+impl Value for TokenSecret {
+    const KIND: &'static str = Secret::KIND;
+
+    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+        Self::fetch(&entry.key, entry.deserialize()?, reader)
+    }
+
+    fn secrets(&self) -> Vec<Vec<u8>> {
+        self.0.secrets()
+    }
+}
+
+impl Shown for TokenSecret {
+    fn shown(&self) -> Option<toml::Value> {
+        self.0.shown()
     }
 }
 
@@ -89,12 +149,7 @@ impl Value for Token {
         let name = table.get("name", reader)?;
         let role = table.get("role", reader)?;
         let secret: WrittenSecret = table.get("secret", reader)?;
-        let setting = table.key("secret");
-        // A hash is not a secret, so it may be written in the configuration.
-        let is_hash = matches!(&secret.place, SecretLocation::Literal(text) if text.expose_secret().starts_with(TokenHash::PREFIX));
-        let keyring = &reader.keyring;
-        let secret = if is_hash { keyring.fetch_any(&setting, secret) } else { keyring.fetch(&setting, secret) };
-        Ok(Self { name, role, secret: reader.accept(secret.and_then(|secret| usable(&setting, secret)))? })
+        Ok(Self { name, role, secret: TokenSecret::fetch(&table.key("secret"), secret, reader)?.0 })
     }
 
     fn options() -> Vec<Declared> {
@@ -145,6 +200,11 @@ impl TokenHash {
 
     pub(crate) fn of(token: &[u8]) -> Self {
         Self(Sha256::digest(token).into())
+    }
+
+    /// The hash of a configured secret, which is a token or its hash.
+    pub(crate) fn of_secret(secret: &str) -> Self {
+        Self::parse(secret).unwrap_or_else(|| Self::of(secret.as_bytes()))
     }
 
     /// Parses a `sha256:…` hash. Returns `None` for any other text, such as a plain token.

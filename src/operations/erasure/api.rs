@@ -5,22 +5,23 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sqlx::FromRow;
 
-use crate::api::{RequestBody, Stamp};
+use crate::api::confirmation::{UNCONFIRMED, is_confirmed};
+use crate::api::{ApiError, RequestBody, Stamp};
 use crate::operations::batch::BulkState;
 use crate::operations::filter::DeliveryFilter;
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
-pub(super) struct ErasureRequest {
+pub(in crate::operations) struct ErasureRequest {
     /// Selects the deliveries. Set at least one field; `handler` and `state` are not allowed.
-    pub(super) filter: DeliveryFilter,
+    pub(in crate::operations) filter: DeliveryFilter,
     /// Also erase deliveries with waiting jobs, and cancel these jobs.
-    pub(super) unfinished: bool,
-    pub(super) reason: Option<String>,
+    pub(in crate::operations) unfinished: bool,
+    pub(in crate::operations) reason: Option<String>,
     /// Only count the affected deliveries, without changing anything.
-    pub(super) plan: bool,
+    pub(in crate::operations) plan: bool,
     /// The number of deliveries that you expect, accurate to within 10%. Required if more than 1,000 match.
-    pub(super) count: Option<i64>,
+    pub(in crate::operations) count: Option<i64>,
 }
 
 impl RequestBody for ErasureRequest {
@@ -59,7 +60,7 @@ pub(crate) struct ErasurePlan {
     /// Published messages to delete before they become deliveries. Always 0 unless the request sets `unfinished`.
     #[serde(default)]
     pub(super) messages: i64,
-    /// Idle lanes that show the filter's ordering key, and lose it.
+    /// Idle lanes that show the filter's ordering key or a key of its tenant, and lose it.
     #[serde(default)]
     pub(super) lanes: i64,
     /// Requests that wait in the bucket log, whether they match or not. Those that match are erased once they are
@@ -85,11 +86,27 @@ impl ErasurePlan {
         let is_narrow = filter.ordering_key.is_some() || filter.ids.is_some();
         self.deliveries + if is_narrow { 0 } else { self.archive_unread }
     }
+
+    /// Returns that number, unless it is large and the operator's `count` does not confirm it.
+    pub(in crate::operations) fn confirmed(
+        &self,
+        filter: &DeliveryFilter,
+        count: Option<i64>,
+    ) -> Result<i64, ApiError> {
+        let expected = self.to_confirm(filter);
+        if expected > UNCONFIRMED && !is_confirmed(expected, count) {
+            let most = if expected > self.deliveries { "up to " } else { "" };
+            return Err(ApiError::Conflict(format!(
+                "this erases {most}{expected} deliveries permanently: confirm it with \"count\": {expected} (--count {expected})"
+            )));
+        }
+        Ok(expected)
+    }
 }
 
 /// An erasure as the API shows it.
 #[derive(Debug, Serialize, Deserialize, FromRow, JsonSchema)]
-pub(super) struct Erasure {
+pub(in crate::operations) struct Erasure {
     pub(super) id: i64,
     pub(super) state: BulkState,
     pub(super) asked_at: Stamp,

@@ -9,7 +9,7 @@ use crate::operations::batch::{self, BulkOperation, BulkState, Control};
 use crate::operations::filter::ScopeArgs;
 use crate::plural::counted;
 use crate::terminal::format::{text, time};
-use crate::terminal::{Api, Client, Columns, Exit, Failure, Invocation, Run, Table};
+use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, Run, Table};
 
 /// Permanently erase the content of deliveries
 #[derive(Debug, clap::Parser)]
@@ -83,19 +83,32 @@ impl Args {
             return Ok(Exit::Done);
         }
         let erasure = client.post::<Erasure>(Erasure::PATH, &request).await?;
-        screen.line(format!("Erasure {} continues in the gateway if this command exits.", erasure.id));
-        let said = Mutex::new(None);
-        batch::follow(invocation, &client, erasure, |erasure| {
-            let before = std::mem::replace(&mut *locked(&said), erasure.waits_for.clone());
-            if let Some(what) = erasure.waits_for.as_ref().filter(|what| before.as_ref() != Some(what)) {
-                screen.line(format!("It waits for {}.", text(what)));
-            }
-            if erasure.state != BulkState::Running {
-                screen.line(result(erasure, self.unfinished));
-            }
-        })
-        .await
+        let erasure = watch(invocation, &client, erasure, self.unfinished).await?;
+        screen.value(&erasure);
+        Ok(erasure.exit())
     }
+}
+
+/// Says how an erasure goes on, until it has stopped running.
+pub(in crate::operations) async fn watch(
+    invocation: &Invocation,
+    client: &Client,
+    erasure: ApiResponse<Erasure>,
+    unfinished: bool,
+) -> Result<ApiResponse<Erasure>, Failure> {
+    let screen = invocation.screen;
+    screen.line(format!("Erasure {} continues in the gateway if this command exits.", erasure.id));
+    let said = Mutex::new(None);
+    batch::until_stopped(client, erasure, |erasure| {
+        let before = std::mem::replace(&mut *locked(&said), erasure.waits_for.clone());
+        if let Some(what) = erasure.waits_for.as_ref().filter(|what| before.as_ref() != Some(what)) {
+            screen.line(format!("It waits for {}.", text(what)));
+        }
+        if erasure.state != BulkState::Running {
+            screen.line(result(erasure, unfinished));
+        }
+    })
+    .await
 }
 
 const NO_MATCH: &str = " Nothing that is stored matches the filter: keys are compared exactly, and what is erased or \
@@ -173,7 +186,8 @@ fn set_aside(deleted: i64, left: i64) -> String {
     said
 }
 
-fn summary(plan: &ErasurePlan, request: &ErasureRequest) -> String {
+/// Says what a plan found, and how to go on.
+pub(in crate::operations) fn summary(plan: &ErasurePlan, request: &ErasureRequest) -> String {
     let unfinished = request.unfinished;
     let mut erased = Vec::new();
     if plan.deliveries > 0 {

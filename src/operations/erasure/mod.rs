@@ -36,11 +36,13 @@ use crate::store::scope::Scope;
 use crate::store::search::lookup::{self, Clue, Lead};
 use crate::store::search::scan::{Order, Range};
 use crate::store::{LaneKey, deliveries, erase as content, ordering_keys, refusals, restored};
-use api::Erasure;
+pub(super) use api::{Erasure, ErasurePlan, ErasureRequest};
 pub(crate) use buckets::Buckets;
 use buckets::Cleaning;
+pub(super) use cli::{summary, watch};
 use families::{Families, Verdict};
 pub(super) use plan::plan;
+pub(super) use routes::ask;
 use sql::{NewErasure, RunningErasure};
 
 pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Args>()] };
@@ -247,14 +249,18 @@ async fn lanes(conn: &mut PgConnection, keys: &BTreeMap<i32, Vec<String>>) -> sq
     Ok(lanes)
 }
 
-/// Finds the idle lanes that show the scope's key. A lane can outlive its deliveries, so it can't always be found
+/// Finds the idle lanes that show the scope's key, or without one any key of its tenant. A lane can outlive its deliveries, so it can't always be found
 /// through them. A scope that is restricted by event type, id or start time does not ask for the lane's past, and finds none.
 async fn idle_lanes(conn: &mut PgConnection, scope: &Scope) -> sqlx::Result<Vec<LaneKey>> {
-    if scope.ordering_key.is_none() || scope.event.is_some() || scope.ids.is_some() || !scope.after.is_nil() {
+    let names_no_owner = scope.ordering_key.is_none() && scope.tenant.is_none();
+    if names_no_owner || scope.event.is_some() || scope.ids.is_some() || !scope.after.is_nil() {
         return Ok(Vec::new());
     }
     let subscriptions = sql::subscriptions_in(conn, scope).await?;
-    let lanes: Vec<LaneKey> = subscriptions.into_iter().map(|id| lane(id, scope.ordering_key.as_deref()).0).collect();
+    let lanes = match &scope.ordering_key {
+        Some(key) => subscriptions.into_iter().map(|id| lane(id, Some(key)).0).collect(),
+        None => sql::named_lanes(conn, &subscriptions).await?,
+    };
     content::idle_lanes(conn, &lanes).await
 }
 

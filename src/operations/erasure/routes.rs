@@ -4,10 +4,10 @@ use serde_json::json;
 
 use super::api::{Erasure, ErasurePlan, ErasureRequest};
 use super::sql::{self, NewErasure};
-use crate::api::confirmation::{UNCONFIRMED, is_confirmed, reason};
+use crate::api::confirmation::reason;
 use crate::api::parameters::{CURSOR, LIMIT};
 use crate::api::path::{Number, Path};
-use crate::api::{ApiError, Body, Caller, Json, JsonResult, OperatorState, Role, Routes};
+use crate::api::{ApiError, Body, Caller, Json, JsonResult, Operator, OperatorState, Role, Routes};
 use crate::operations::batch::{self, Control, Started};
 use crate::operations::filter::{COUNTING, end_of_arrived};
 use crate::operations::numbered;
@@ -26,6 +26,15 @@ async fn start(
     caller: Caller,
     Body(asked): Body<ErasureRequest>,
 ) -> Result<Started<ErasurePlan, Erasure>, ApiError> {
+    ask(&operator, &asked, &caller.name).await
+}
+
+/// Plans or starts the erasure that a request asks for.
+pub(in crate::operations) async fn ask(
+    operator: &Operator,
+    asked: &ErasureRequest,
+    actor: &str,
+) -> Result<Started<ErasurePlan, Erasure>, ApiError> {
     let reason = reason(asked.reason.as_deref())?;
     let unfinished = asked.unfinished;
     let request = json!({ "filter": asked.filter, "unfinished": unfinished });
@@ -38,7 +47,7 @@ async fn start(
         return Ok(Started::Same(there));
     }
     drop(reading);
-    let Some(mut plan) = super::plan(&operator, &scope, unfinished, COUNTING).await? else {
+    let Some(mut plan) = super::plan(operator, &scope, unfinished, COUNTING).await? else {
         return Err(ApiError::invalid(
             "filter: it matches too many deliveries to count in 20 s; narrow it with after and before, or ask again \
              if a handler's `ordering_key` is new",
@@ -54,14 +63,8 @@ async fn start(
         }
         return Ok(Started::Planned(plan));
     }
-    let expected = plan.to_confirm(&asked.filter);
-    if expected > UNCONFIRMED && !is_confirmed(expected, asked.count) {
-        let most = if expected > plan.deliveries { "up to " } else { "" };
-        return Err(ApiError::Conflict(format!(
-            "this erases {most}{expected} deliveries permanently: confirm it with \"count\": {expected} (--count {expected})"
-        )));
-    }
-    let new = NewErasure { asked_by: &caller.name, reason, request: &request, unfinished, expected };
+    let expected = plan.confirmed(&asked.filter, asked.count)?;
+    let new = NewErasure { asked_by: actor, reason, request: &request, unfinished, expected };
     Ok(Started::New(super::start(&operator.pool, &scope, &new).await?))
 }
 

@@ -9,6 +9,8 @@ use super::api::Erasure;
 use super::families::Verdict;
 use crate::api::ApiError;
 use crate::operations::numbered::Numbered;
+use crate::receive::arrival::NO_KEY;
+use crate::store::LaneKey;
 use crate::store::scope::Scope;
 use crate::store::statement::sql;
 
@@ -102,6 +104,12 @@ pub(super) async fn subscriptions_in(conn: &mut PgConnection, scope: &Scope) -> 
          select u.id from hookgate.sources s join hookgate.subscriptions u on u.source = s.id
           where ($1::int is null or s.id = $1 or s.template = $1) and ($2::text is null or s.tenant = $2)";
     sql!(query, scope.source, &scope.tenant).values(conn).await
+}
+
+/// Returns the lanes of these subscriptions that show an ordering key.
+pub(super) async fn named_lanes(conn: &mut PgConnection, subscriptions: &[i32]) -> sqlx::Result<Vec<LaneKey>> {
+    let query = "select lane from hookgate.lanes where subscription = any($1) and label not in ('', $2)";
+    sql!(query, subscriptions, NO_KEY).values(conn).await
 }
 
 /// Stores what the erasure waits for, if that has changed.

@@ -151,7 +151,7 @@ impl Oidc {
         let login = Login { id: Sha256::digest(&csrf).into(), token: format!("oidc {subject}"), end };
         let mut caller = sign_in.caller(&Person { name, groups }, "the session").ok()?;
         caller.csrf = Some(csrf);
-        Some(Signed { login, caller, logout_url })
+        Some(Signed { login, caller, logout_url, confined: None })
     }
 
     /// A cookie opens only for its purpose, and only while the provider, the client and its secret stay the same.
