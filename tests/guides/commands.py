@@ -24,6 +24,7 @@ PLACEHOLDERS: dict[str, Callable[[Gateway], str]] = {
     "OLD": Gateway.removed_handler,
     "NEW": lambda _: "analytics",
     "CODE": Gateway.announcement,
+    "SHOPIFY_SECRET": lambda _: "SECRET",
 }
 
 

@@ -137,5 +137,6 @@ def gateway(hookgate: Path, folder: Path) -> Iterator[Gateway]:
         with running([hookgate, "dev"], folder, seeded.env, log) as process:
             wait_until_listening(seeded.operator, process, log)
             seeded.dead_delivery()
+            seeded.run("endpoints", "put", "shopify.acme", "--secret-env", "SECRET")
             yield seeded
         app.shutdown()
