@@ -18,6 +18,7 @@ mod print;
 mod qhook;
 mod race;
 mod replay;
+pub(crate) mod search;
 mod stage;
 mod storage;
 mod transaction;
@@ -107,6 +108,7 @@ enum Scenario {
     Backup,
     Replay,
     Storage,
+    Search,
     BucketLog,
     Failover,
 }
@@ -212,6 +214,7 @@ impl Scenario {
             }
             Self::Replay => replay::run(stage).await,
             Self::Storage => storage::run(stage).await,
+            Self::Search => search::compared(stage, rounds).await,
             Self::BucketLog => bucket_log::run(stage, rounds, !options.scenarios.is_empty()).await,
             Self::Failover => {
                 failover::run(&options.failover, &options.folder, stage.smoke, !options.scenarios.is_empty()).await

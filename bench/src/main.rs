@@ -53,6 +53,8 @@ enum Scenario {
     Large(large::Options),
     /// Compares 100,000 endpoints with one, and thousands of sources in the file with one. The same as `compare many`.
     Many(compare::Options),
+    /// Times searches, plans and the overview among millions of deliveries, and what recording loses.
+    Search(compare::search::Options),
     /// The measured gateway, in a separate process.
     #[command(hide = true)]
     Gateway(gateway::Options),
@@ -79,6 +81,7 @@ async fn main() -> ExitCode {
         Scenario::Ingest(options) => ingest::run(&options).await,
         Scenario::Edge(options) => edge::run(&options).await,
         Scenario::Large(options) => large::run(&options).await,
+        Scenario::Search(options) => compare::search::run(&options).await,
         Scenario::Gateway(options) => gateway::run(&options).await,
         Scenario::Load(options) => load::run(&options).await,
         Scenario::Compare(options) => compare::run(&options).await,

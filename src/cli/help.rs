@@ -22,6 +22,7 @@ Examples:
   hookgate send stripe invoice.paid            post a signed sample to it
   hookgate status                              show problems that need attention
   hookgate failures --since 1h                 which events failed, and why
+  hookgate search evt_1                        find an event by its id, key or tenant
   hookgate explain --source stripe --request captured.http
                                                explain why a request was refused
   hookgate replay ID --handler billing         run one handler of one delivery again

@@ -29,6 +29,7 @@ pub(crate) mod reload;
 mod repair;
 pub(crate) mod replay;
 pub(crate) mod runs;
+mod search;
 pub(crate) mod sources;
 pub(crate) mod status;
 mod tenants;
@@ -49,6 +50,7 @@ pub(crate) const FEATURES: &[Feature] = &[
     intake::FEATURE,
     traffic::FEATURE,
     failures::FEATURE,
+    search::FEATURE,
     deliveries::FEATURE,
     jobs::FEATURE,
     approval::FEATURE,

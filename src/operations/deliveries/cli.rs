@@ -197,7 +197,7 @@ impl Filters {
     }
 }
 
-fn table(items: &[ApiResponse<DeliverySummary>]) -> Table {
+pub(crate) fn table(items: &[ApiResponse<DeliverySummary>]) -> Table {
     Columns::of(items)
         .column("DELIVERY", |item| text(&item.id))
         .column("RECEIVED", |item| time(item.received_at))

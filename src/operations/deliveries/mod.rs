@@ -29,6 +29,7 @@ use crate::store::search::lookup::{self, Clue};
 use crate::store::search::scan::{self, Order};
 use crate::store::{deliveries, replays};
 use api::{Body, Delivery, DeliverySummary};
+pub(super) use cli::table;
 use sql::{Detail, Filter};
 
 pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Command>()] };

@@ -24,7 +24,7 @@ pub(crate) struct RecentRefusals {
 
 /// The summary of a refused request, as shown in lists.
 #[derive(Debug, Serialize, Deserialize, FromRow, JsonSchema)]
-pub(super) struct RefusalSummary {
+pub(crate) struct RefusalSummary {
     pub(super) id: Uuid,
     pub(super) at: Stamp,
     pub(super) source: String,

@@ -160,7 +160,7 @@ async fn list(invocation: &Invocation, args: &List) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-fn kept_table(items: &[ApiResponse<RefusalSummary>]) -> Table {
+pub(crate) fn kept_table(items: &[ApiResponse<RefusalSummary>]) -> Table {
     Columns::of(items)
         .column("REFUSAL", |item| text(&item.id))
         .column("REFUSED", |item| time(item.at))

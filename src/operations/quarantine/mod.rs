@@ -3,7 +3,10 @@
 pub(crate) mod api;
 mod cli;
 mod routes;
+mod search;
 mod sql;
+
+pub(super) use cli::kept_table;
 
 use super::{Command, Feature};
 use crate::config::declared_name;

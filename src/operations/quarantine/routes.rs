@@ -9,7 +9,7 @@ use super::api::{
     Explanation, KeptRefusal, RecentRefusals, RefusalFilter, RefusalSummary, ReleaseRequest, ReleaseStatus, Released,
     ReleasedItem,
 };
-use super::sql;
+use super::{search, sql};
 use crate::api::confirmation::{UNCONFIRMED, is_confirmed};
 use crate::api::parameters::{AFTER, BEFORE, CURSOR, LIMIT, Parameter, Parameters, SOURCE, bound};
 use crate::api::path::{Path, Segment};
@@ -34,7 +34,18 @@ pub(super) fn table(routes: Routes) -> Routes {
 /// The maximum number of quarantined requests that one API call releases.
 const MOST: usize = 500;
 
-const SEARCH: &[Parameter] = &[SOURCE, Parameter::text("reason", "The kind of refusal"), AFTER, BEFORE, LIMIT, CURSOR];
+const SEARCH: &[Parameter] = &[
+    SOURCE,
+    Parameter::text("reason", "The kind of refusal"),
+    Parameter::text(
+        "search",
+        "The id, source, tenant, reason or sender, or text in the body, the target or an unmasked header",
+    ),
+    AFTER,
+    BEFORE,
+    LIMIT,
+    CURSOR,
+];
 
 async fn recent(operator: OperatorState, parameters: Parameters) -> JsonResult<RecentRefusals> {
     let limit = parameters.limit()? as usize;
@@ -46,6 +57,9 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
     let range = Range::of(&parameters)?;
     let text = |name| parameters.get(name).map(str::to_owned);
     let filter = RefusalFilter { source: text("source"), reason: text("reason"), ..RefusalFilter::default() };
+    if let Some(text) = parameters.get("search") {
+        return search::page(&operator, range, &filter, text, limit).await.map(Json);
+    }
     let items = sql::list(&mut *operator.read().await?, range, &filter, limit + 1).await?;
     Ok(Json(Page::cut(items, limit, |last| cursor::of_delivery(last.id))))
 }

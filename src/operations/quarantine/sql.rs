@@ -48,3 +48,9 @@ pub(super) async fn count(conn: &mut PgConnection, range: Range, filter: &Refusa
     let query = format!("select count(*) {CHOSEN}");
     chosen(query, range, filter).value(conn).await
 }
+
+/// The ids of the refused requests to this tenant's sources.
+pub(super) async fn of_tenant(conn: &mut PgConnection, tenant: &str) -> sqlx::Result<Vec<Uuid>> {
+    let query = "select r.id from hookgate.sources s join hookgate.refusals r on r.source = s.id where s.tenant = $1";
+    sql!(query, tenant).values(conn).await
+}
