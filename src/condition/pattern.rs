@@ -1,7 +1,10 @@
 //! Matches names against wildcard patterns. `*` matches any sequence of characters, including dots. Every other
 //! character matches itself.
 
+use std::borrow::Borrow;
+use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::Bound;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
@@ -20,6 +23,15 @@ impl Pattern {
     /// Whether the pattern is a literal, with no `*` wildcard.
     pub fn is_exact(&self) -> bool {
         !self.0.contains('*')
+    }
+
+    /// The values whose keys match, in order. Only the keys that begin like the pattern are looked at.
+    pub(crate) fn among<'m, K: Borrow<str> + Ord, T>(&self, map: &'m BTreeMap<K, T>) -> Vec<&'m T> {
+        let Some((start, _)) = self.0.split_once('*') else { return map.get(self.as_str()).into_iter().collect() };
+        let from_start = map.range::<str, _>((Bound::Included(start), Bound::Unbounded));
+        let named = from_start.map(|(key, value)| (<K as Borrow<str>>::borrow(key), value));
+        let alike = named.take_while(|(key, _)| key.starts_with(start));
+        alike.filter(|(key, _)| self.matches(key)).map(|(_, value)| value).collect()
     }
 
     /// Whether some string matches both patterns.
@@ -216,6 +228,16 @@ mod tests {
         fn a_pattern_without_a_star_matches_only_itself(text in "[a-z.]{1,12}", event in "[a-z.]{0,12}") {
             prop_assert!(pattern(&text).matches(&text));
             prop_assert_eq!(pattern(&text).matches(&event), text == event);
+        }
+    }
+
+    #[test]
+    fn a_pattern_selects_from_a_map_what_it_matches() {
+        let map: BTreeMap<String, &str> = ["a", "ab", "abc", "b", "bc"].map(|name| (name.to_owned(), name)).into();
+        for text in ["a", "ab", "c", "a*", "ab*", "*c", "a*c", "*", "c*"] {
+            let pattern: Pattern = text.parse().unwrap();
+            let matching: Vec<_> = map.values().filter(|name| pattern.matches(name)).collect();
+            assert_eq!(pattern.among(&map), matching, "{text}");
         }
     }
 }

@@ -45,8 +45,7 @@ fn whole_event(provider: &Provider, pattern: &str) -> Option<String> {
 /// The providers of the sources that match a handler's `from`. If no configured source matches, as on a worker without
 /// `[source]` sections, `from` is treated as a provider name.
 pub(crate) fn providers_of<'c>(config: &'c Settings, from: &Pattern) -> Vec<&'c Provider> {
-    let sources = config.sources.values().filter(|source| from.matches(source.name.as_str()));
-    let taken: Vec<&Provider> = sources.map(|source| &source.provider).collect();
+    let taken: Vec<&Provider> = from.among(&config.sources).into_iter().map(|source| &source.provider).collect();
     if taken.is_empty() { hookgate_providers::find(from.as_str()).into_iter().collect() } else { taken }
 }
 
@@ -66,6 +65,9 @@ pub(crate) enum Doubt {
 /// Says why a pattern may match no event of a source. Returns `None` if the pattern looks right, or if hookgate does
 /// not know the source's event names. The names are unknown if, for example, the source sets `event_type` itself.
 pub(crate) fn doubt(source: &Source, pattern: &str) -> Option<Doubt> {
+    if pattern == "*" {
+        return None;
+    }
     let provider = &source.provider;
     if provider.event_type.is_empty() && !provider.takes_commands() {
         let advice = "its events have no type, so write \"*\" or set the source's `event_type`";

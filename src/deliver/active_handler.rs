@@ -3,7 +3,7 @@
 //! After a reload, running jobs finish with the old settings. Claimed jobs that have not started return to the queue,
 //! and are claimed again with the new settings.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
@@ -106,16 +106,21 @@ impl Worker {
         config_hash: String,
     ) {
         let before = self.handlers.load_full();
+        let mut former: HashMap<&str, _> = before.all.iter().map(|active| (&*active.handler.name, active)).collect();
+        let mut replaced = Vec::new();
         let all = handlers.into_iter().map(|handler| {
             handler.breaker.iter().for_each(|name| self.breakers.watch(name));
-            match before.all.iter().find(|active| active.handler.name == handler.name) {
+            match former.remove(&*handler.name) {
                 Some(same) if !changed.contains(&*handler.name) => Arc::clone(same),
-                old => Arc::new(ActiveHandler::new(handler, self.settings.shares, old.map(Arc::as_ref))),
+                old => {
+                    replaced.extend(old);
+                    Arc::new(ActiveHandler::new(handler, self.settings.shares, old.map(Arc::as_ref)))
+                }
             }
         });
         let list = Arc::new(HandlerList { all: all.collect(), release, config_hash });
-        self.handlers.store(Arc::clone(&list));
-        for old in before.all.iter().filter(|old| !list.all.iter().any(|new| Arc::ptr_eq(new, old))) {
+        self.handlers.store(list);
+        for old in replaced.into_iter().chain(former.into_values()) {
             old.is_replaced.store(true, Ordering::Release);
         }
     }

@@ -13,7 +13,7 @@ use tokio::sync::Mutex;
 
 use super::acceptance::AcceptedConfig;
 use super::parts::{ProcessState, forget_former_breakers, written};
-use super::{Program, worker};
+use super::{Loader, Program, worker};
 use crate::admin::{ReloadRequest, Reloaded};
 use crate::config::{Changes, ProcessRole, Settings};
 use crate::database::{begin, single, with_timeout};
@@ -41,6 +41,14 @@ pub(super) struct Reload {
     pub(super) worker: Option<Arc<Worker>>,
 }
 
+/// A configuration that was read and accepted, and how it differs from the active one.
+struct Prepared {
+    accepted: AcceptedConfig,
+    changes: Changes,
+    file: FileSettings,
+    former_fingerprint: String,
+}
+
 impl Reload {
     /// Reads the configuration again and applies it. Returns a line for each change.
     pub(super) async fn run(self: Arc<Self>, actor: String, asked: ReloadRequest) -> Result<Reloaded, Error> {
@@ -59,32 +67,36 @@ impl Reload {
         applied.await.unwrap_or_else(|panicked| resume_unwind(panicked.into_panic()))
     }
 
-    async fn apply(&self, actor: &str, asked: ReloadRequest) -> Result<Reloaded, Error> {
+    async fn apply(self: &Arc<Self>, actor: &str, asked: ReloadRequest) -> Result<Reloaded, Error> {
         let mut config = self.config.lock().await;
-        let loader = self.program.loader.as_ref().ok_or_else(|| {
-            Error::contradiction(
-                "this program built its configuration itself, so there is none to read again: restart it, or let it call \
-                 `Builder::reload_with`",
-            )
-        })?;
+        self.loader()?;
         if !self.process.startup.is_complete() {
             return Err(Error::contradiction(
                 "the start still waits for the database, and a reload needs it: reload when it is back, or restart",
             ));
         }
-        let accepted = self.program.accept((loader.0)().map_err(Error::configuration)?)?;
+        // With thousands of sources this takes long, and requests must not wait for the thread.
+        let (this, before) = (Arc::clone(self), config.clone());
+        let prepared = match tokio::task::spawn_blocking(move || this.prepare(&before)).await {
+            Ok(prepared) => prepared?,
+            Err(ended) => resume_unwind(ended.into_panic()),
+        };
+        let Prepared { accepted, changes, file, former_fingerprint } = prepared;
         accepted.log_remarks();
         let AcceptedConfig { config: next, handlers, .. } = accepted;
-        let changes = config.changes_to(&next).map_err(Error::configuration)?;
         let mut warnings = self.consequences(&config, &next, asked.yes).await?;
         let mut own = self.process.own.lock().await;
         if asked.force || !changes.lines.is_empty() {
-            let file = written(&next, &handlers);
-            let declared = self.declare((&*config, &next), (&file, &handlers), &changes, (actor, asked.force));
+            let declared = self.declare(
+                (&*config, &former_fingerprint, &next),
+                (&file, &handlers),
+                &changes,
+                (actor, asked.force),
+            );
             with_timeout(TIME_LIMIT, declared)
                 .await
                 .map_err(Error::database("the database did not take the new sources and handlers: reload again"))?;
-            self.replace(&next, handlers, &changes);
+            self.replace(&next, &file.fingerprint, handlers, &changes);
             own.replace(file);
             *config = next;
         }
@@ -103,6 +115,23 @@ impl Reload {
             routed_otherwise: verdict.is_some_and(|verdict| verdict.is_routed_otherwise),
             warnings,
         })
+    }
+
+    fn loader(&self) -> Result<&Loader, Error> {
+        self.program.loader.as_ref().ok_or_else(|| {
+            Error::contradiction(
+                "this program built its configuration itself, so there is none to read again: restart it, or let it call \
+                 `Builder::reload_with`",
+            )
+        })
+    }
+
+    /// Does all that needs no database. None of it may be left until the registry is locked, which stops recording.
+    fn prepare(&self, before: &Settings) -> Result<Prepared, Error> {
+        let accepted = self.program.accept((self.loader()?.0)().map_err(Error::configuration)?)?;
+        let changes = before.changes_to(&accepted.config).map_err(Error::configuration)?;
+        let file = written(&accepted.config, &accepted.handlers);
+        Ok(Prepared { accepted, changes, file, former_fingerprint: before.fingerprint() })
     }
 
     /// Says whom the new configuration turns away or lets in. Fails if that needs a `yes` which was not given. A source
@@ -133,7 +162,7 @@ impl Reload {
     /// Transaction: the sources and handlers, their breakers and repair, the worker's row and the audit entry commit together.
     async fn declare(
         &self,
-        (before, config): (&Settings, &Settings),
+        (before, former_fingerprint, config): (&Settings, &str, &Settings),
         (file, handlers): (&FileSettings, &[Handler]),
         changes: &Changes,
         (actor, force): (&str, bool),
@@ -151,21 +180,21 @@ impl Reload {
         if let Some(worker) = &self.worker {
             forget_former_breakers(&mut tx, before, handlers).await?;
             let names = handlers.iter().map(|handler| handler.name.to_string()).collect();
-            let row = worker.introduction_of(names, config.registry.release, config.fingerprint());
+            let row = worker.introduction_of(names, config.registry.release, file.fingerprint.clone());
             workers::introduce(&mut tx, &row).await?;
         }
         let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
-        let (before, after) = (before.fingerprint(), config.fingerprint());
+        let (before, after) = (former_fingerprint, &file.fingerprint);
         let detail = json!({ "changes": changes.lines, "before": before, "after": after, "force": force });
         audit(&mut tx, actor, "config.reload", &host, &detail).await?;
         tx.commit().await
     }
 
-    fn replace(&self, config: &Settings, handlers: Vec<Handler>, changes: &Changes) {
+    fn replace(&self, config: &Settings, fingerprint: &str, handlers: Vec<Handler>, changes: &Changes) {
         if let Some(worker) = &self.worker {
             worker.breakers.follow(worker::policy(&config.breaker));
             let handlers = handlers.into_iter().map(|handler| worker::limited(handler, config)).collect();
-            worker.set_handlers(handlers, &changes.forwards, config.registry.release, config.fingerprint());
+            worker.set_handlers(handlers, &changes.forwards, config.registry.release, fingerprint.to_owned());
             worker.wake.notify_local();
         }
         self.process.endpoints.replace(config, &changes.sources);

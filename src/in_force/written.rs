@@ -17,7 +17,7 @@ use crate::store::registry::{HandlerRow, SourceRow};
 #[derive(Debug)]
 pub(crate) struct FileSettings {
     pub(super) release: i64,
-    pub(super) fingerprint: String,
+    pub(crate) fingerprint: String,
     pub(super) roles: BTreeSet<ProcessRole>,
     /// The value of `intake.log`.
     pub(super) intake_log: &'static str,

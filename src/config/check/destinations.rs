@@ -93,7 +93,9 @@ fn own(forward: &ForwardSettings, config: &Settings) -> Vec<String> {
     let listeners = [("server.ingest", server.ingest)].into_iter().chain(operator);
     let listeners = listeners.filter(|(_, listener)| reaches(&forward.to, *listener));
     let is_under = |public_url: &Option<String>| public_url.as_ref().is_some_and(|url| is_below(&forward.to, url));
-    let sources = config.sources.values().filter(|source| is_under(&source.public_url));
+    // Most forwards need not be compared with each source.
+    let sources = forward.to.path().contains("/in/").then(|| config.sources.values()).into_iter().flatten();
+    let sources = sources.filter(|source| is_under(&source.public_url));
     (listeners.map(|(setting, _)| (*setting).to_owned()))
         .chain(is_under(&server.public_url).then(|| "server.public_url".to_owned()))
         .chain(sources.map(|source| format!("source.{}.public_url", source.name)))

@@ -19,7 +19,7 @@ fn doubts<'p>(
     from: &Pattern,
     patterns: impl Iterator<Item = &'p str>,
 ) -> Vec<Problem> {
-    let sources: Vec<_> = config.sources.values().filter(|source| from.matches(source.name.as_str())).collect();
+    let sources = from.among(&config.sources);
     let told = |pattern: &str| {
         let doubts: Option<Vec<Doubt>> = sources.iter().map(|source| doubt(source, pattern)).collect();
         let (doubt, source) = (doubts?.into_iter().next()?, sources.first()?);

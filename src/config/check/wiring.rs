@@ -184,7 +184,7 @@ fn origin(handler: &ConfiguredHandler<'_>, config: &Settings, found: &mut Findin
     if handler.from.as_str() == builtin_source::SOURCE {
         return own_events(handler, found);
     }
-    if handler.from.as_str() == OUTBOX || config.sources.keys().any(|name| handler.from.matches(name.as_str())) {
+    if handler.from.as_str() == OUTBOX || !handler.from.among(&config.sources).is_empty() {
         return;
     }
     let sentence = format!("`{}.from` is \"{}\", which matches no [source.NAME]", handler.section, handler.from);

@@ -114,7 +114,7 @@ impl WrittenSigning {
             )),
             (Sign::StandardWebhooks, Some(secret)) => standard_webhooks(prefix, secret, keyring),
             (Sign::Provider, secret) => {
-                let taken: Vec<_> = sources.values().filter(|source| from.matches(source.name.as_str())).collect();
+                let taken = from.among(sources);
                 // Don't report "no source matches" if `errors` already has an error. `from` may name a source that
                 // is missing from `sources` only because its settings are invalid.
                 if taken.is_empty() && errors.any() {
