@@ -3,4 +3,5 @@
 mod changing;
 mod programs;
 mod secrecy;
+mod serving;
 pub(crate) mod support;

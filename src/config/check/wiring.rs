@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use super::{ConfiguredHandler, Findings};
 use crate::config::phrase::nearest;
-use crate::config::{IntakeLog, Network, OUTBOX, ProcessRole, ServerTls, Settings, builtin_source};
+use crate::config::{IntakeLog, Network, OUTBOX, ProcessRole, ServerTls, Settings, builtin_source, declared_name};
 
 pub(super) fn check(config: &Settings, found: &mut Findings) {
     listeners(config, found);
@@ -186,6 +186,13 @@ fn origin(handler: &ConfiguredHandler<'_>, config: &Settings, found: &mut Findin
     }
     if handler.from.as_str() == OUTBOX || !handler.from.among(&config.sources).is_empty() {
         return;
+    }
+    let template = config.sources.get(declared_name(handler.from.as_str())).filter(|source| source.template);
+    if let Some(template) = template {
+        return found.error(format!(
+            "`{}.from` is \"{}\", and a handler takes all endpoints of a template: write from = \"{}\"",
+            handler.section, handler.from, template.name
+        ));
     }
     let sentence = format!("`{}.from` is \"{}\", which matches no [source.NAME]", handler.section, handler.from);
     if !handler.from.is_exact() {

@@ -1,0 +1,143 @@
+//! Every gateway learns of changes, and serves what it knows while the database is away.
+
+use hookgate::{EndpointSpec, on};
+
+use super::status;
+use crate::endpoints::support::{Customer, SHOP, start};
+use crate::support::eventually::eventually;
+use crate::support::postgres::database;
+use crate::support::proxy::Proxy;
+use crate::support::rows::count;
+use crate::support::s3::S3;
+use crate::support::witness::witness;
+use crate::support::work::execute;
+
+fn sealing_key(letter: char) -> String {
+    format!("[secrets]\nsealing_key = {{ literal = '{}A=' }}\n", letter.to_string().repeat(42))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_gateway_accepts_at_once_what_is_new_and_soon_refuses_what_is_gone() {
+    let database = database().await;
+    let (here, there) = (start(&database, SHOP, vec![]).await, start(&database, SHOP, vec![]).await);
+    for n in 0..10 {
+        assert_eq!(status(&Customer::of(&here, &format!("shop.{n}")).await, &there).await, 200);
+    }
+    let (endpoints, acme) = (here.endpoints(), Customer::of(&here, "shop.acme").await);
+    assert_eq!(status(&acme, &there).await, 200);
+    endpoints.disable("shop.acme").await.unwrap();
+    eventually("it is disabled", 404, async || status(&acme, &there).await).await;
+    endpoints.enable("shop.acme").await.unwrap();
+    assert_eq!(status(&acme, &there).await, 200);
+
+    endpoints.delete("shop.acme").await.unwrap();
+    let again = Customer::of(&here, "shop.acme").await;
+    assert_eq!([status(&again, &there).await, status(&acme, &there).await], [200, 404]);
+    tokio::join!(here.shutdown(), there.shutdown());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_outage_stops_no_known_endpoint_and_calls_none_unknown() {
+    let (database, folder) = (database().await, tempfile::tempdir().unwrap());
+    let (proxy, through) = Proxy::before(&database).await;
+    let (handler, mut runs) = witness(on("shop", &["*"]).name("book"));
+    let direct = start(&database, SHOP, vec![]).await;
+    // More than one page, so the last is known only if the start has read them all.
+    let many = (0..2001).map(|n| EndpointSpec::new(format!("shop.{n}")));
+    direct.endpoints().put_all(many.collect()).await.unwrap();
+    let known = Customer::of(&direct, "shop.known").await;
+    let file = format!("[intake]\nlog = 'local'\nfolder = {:?}\n{SHOP}", folder.path());
+    let gateway = start(&through, &file, vec![handler]).await;
+
+    proxy.cut();
+    let spooled = known.send(&gateway, "1").await;
+    assert_eq!(spooled.outcome(), "spooled");
+    let fresh = Customer::of(&direct, "shop.fresh").await;
+    assert_eq!(status(&fresh, &gateway).await, 503);
+    assert_eq!(crate::erase::get(&gateway, "intake").await["sources"]["shop"]["deliveries"], 1);
+    direct.endpoints().delete("shop.known").await.unwrap();
+
+    proxy.open();
+    assert_eq!(runs.next().await, spooled.id(), "what was acknowledged outlives its endpoint");
+    eventually("the fresh one is served", 200, async || status(&fresh, &gateway).await).await;
+    assert_eq!(status(&known, &gateway).await, 404);
+    tokio::join!(direct.shutdown(), gateway.shutdown());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn any_gateway_records_what_another_left_in_the_bucket_for_a_disabled_endpoint() {
+    let (database, s3) = (database().await, S3::start().await);
+    let (proxy, through) = Proxy::before(&database).await;
+    let file = format!("{}[intake]\nlog = 's3'\nurl = 's3://hooks/intake'\n{}{SHOP}", s3.section(), sealing_key('A'));
+    let cut_off = start(&through, &file, vec![]).await;
+    let acme = Customer::of(&cut_off, "shop.acme").await;
+    assert_eq!(status(&acme, &cut_off).await, 200);
+    proxy.cut();
+    assert_eq!(acme.send(&cut_off, "2").await.outcome(), "spooled");
+
+    let without_log = start(&database, &format!("{}{SHOP}", sealing_key('A')), vec![]).await;
+    without_log.endpoints().disable("shop.acme").await.unwrap();
+    let (pool, other) = (database.pool().await, start(&database, &file, vec![]).await);
+    let of_acme = "deliveries d join hookgate.sources s on s.id = d.source where s.name = 'shop.acme'";
+    eventually("it is recorded", 2, async || count(&pool, of_acme).await).await;
+    proxy.open();
+    tokio::join!(cut_off.shutdown(), without_log.shutdown(), other.shutdown());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_gateway_that_has_never_read_the_endpoints_asks_senders_to_retry() {
+    let (database, folder) = (database().await, tempfile::tempdir().unwrap());
+    let (proxy, through) = Proxy::before(&database).await;
+    let direct = start(&database, SHOP, vec![]).await;
+    let acme = Customer::of(&direct, "shop.acme").await;
+    proxy.cut();
+    let gateway =
+        start(&through, &format!("[intake]\nlog = 'local'\nfolder = {:?}\n{SHOP}", folder.path()), vec![]).await;
+    let answer = acme.send(&gateway, "1").await;
+    assert!(answer.status == 503 && answer.headers.contains_key("retry-after"), "{answer:?}");
+    proxy.open();
+    gateway.started().await.unwrap();
+    assert_eq!(status(&acme, &gateway).await, 200);
+    tokio::join!(direct.shutdown(), gateway.shutdown());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_endpoint_that_is_gone_without_a_trace_is_forgotten() {
+    let database = database().await;
+    let (pool, gateway) = (database.pool().await, start(&database, SHOP, vec![]).await);
+    let stays = Customer::of(&gateway, "shop.stays").await;
+    let ways = [
+        ("an older backup", "update hookgate.endpoint_changes set version = version - 1"),
+        (
+            "a backup that has caught up in versions",
+            "create table hookgate.restored (like hookgate.endpoint_changes including all);
+             insert into hookgate.restored table hookgate.endpoint_changes;
+             drop table hookgate.endpoint_changes; alter table hookgate.restored rename to endpoint_changes",
+        ),
+        ("a purged deletion", "update hookgate.endpoint_changes set version = version + 1, forgotten = version + 1"),
+    ];
+    for (n, (way, sql)) in ways.into_iter().enumerate() {
+        let lost = Customer::of(&gateway, &format!("shop.lost{n}")).await;
+        assert_eq!(status(&lost, &gateway).await, 200);
+        let its_id = format!("(select id from hookgate.sources where name = 'shop.lost{n}')");
+        execute(&pool, &format!("delete from hookgate.endpoints where source = {its_id}; {sql}")).await;
+        eventually(way, 404, async || status(&lost, &gateway).await).await;
+        assert_eq!(status(&stays, &gateway).await, 200, "{way}");
+    }
+    gateway.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_endpoint_that_cannot_be_unsealed_gets_503_and_blocks_no_other() {
+    let database = database().await;
+    let developing = start(&database, SHOP, vec![]).await;
+    let of_dev = Customer::of(&developing, "shop.of-dev").await;
+    let keyed = start(&database, &format!("{}{SHOP}", sealing_key('B')), vec![]).await;
+    let sealed = Customer::of(&keyed, "shop.sealed").await;
+    let later = Customer::of(&developing, "shop.later").await;
+
+    assert_eq!([status(&sealed, &developing).await, status(&later, &developing).await], [503, 200]);
+    assert!(crate::erase::get(&developing, "refusals").await.to_string().contains("endpoint_unreadable"));
+    assert_eq!([status(&sealed, &keyed).await, status(&of_dev, &keyed).await], [200, 200]);
+    tokio::join!(developing.shutdown(), keyed.shutdown());
+}
