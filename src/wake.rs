@@ -181,3 +181,26 @@ async fn check_listener(operators: &PgPool, listener: &mut PgListener) -> sqlx::
     listener.recv().await?;
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hints_reach_other_processes_in_a_payload_that_fits() {
+        let (sender, other) = (Wake::default(), Wake::default());
+        let queues: HashSet<Queue> = Queue::all_of(i32::MAX).collect();
+        sender.hint(queues.clone());
+        assert_eq!(sender.take_hints().len(), 6);
+        let payload = sender.take_payload();
+        [&sender, &other].into_iter().for_each(|wake| wake.hear(&payload));
+        assert_eq!(sender.take_hints(), [], "its own notification");
+        assert_eq!(other.take_hints().into_iter().collect::<HashSet<_>>(), queues);
+
+        sender.hint((i32::MAX - 2000..i32::MAX).flat_map(Queue::all_of));
+        assert!(sender.take_payload().len() < 8000);
+        assert_eq!(sender.take_hints().len(), MOST_HINTS);
+        ["", "x y -1 99999999999999"].into_iter().for_each(|payload| other.hear(payload));
+        assert_eq!(other.take_hints(), []);
+    }
+}

@@ -106,7 +106,7 @@ impl Worker {
         let reading = async {
             let table = with_timeout(self.timeout(), self.routing_table(table)).await?;
             self.breakers.refresh().await;
-            let step_in = with_timeout(self.timeout(), self.survey(table.generation)).await?;
+            let step_in = with_timeout(self.timeout(), self.survey(table.generation, Instant::now())).await?;
             Ok::<_, sqlx::Error>((table, step_in))
         };
         // While the database is away, this is where a search waits. Unlike a claim, it can be given up at any point.

@@ -148,7 +148,8 @@ impl Worker {
         let table = self.routing_table(&mut table).await?;
         self.breakers.refresh().await;
         // A delay of zero would mean that jobs were claimed.
-        let step_in = self.survey(table.generation).await?.map(|wait| wait.max(Duration::from_millis(1)));
+        let step_in =
+            self.survey(table.generation, Instant::now()).await?.map(|wait| wait.max(Duration::from_millis(1)));
         let slots = most.min(active.handler.concurrency);
         let request = match ClaimRequest::new(self, active, slots, table, Instant::now()) {
             Ok(request) => request,

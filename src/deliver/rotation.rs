@@ -161,3 +161,6 @@ impl Rotation {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

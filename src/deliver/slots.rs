@@ -172,6 +172,23 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn an_endpoints_prefetched_claims_leave_slots_and_claims_for_others() {
+        let (slots, stop, ahead) = (Slots::new(4, None), CancellationToken::new(), 100);
+        let most = slots.room(0, slots.free(ahead), ahead);
+        let claims: Vec<_> = (0..most).map(|_| (slots.of_endpoint(1), Arc::clone(&slots.claims))).collect();
+        assert_eq!(slots.room(slots.held()[&1], slots.free(ahead), ahead), 0);
+        assert!(slots.free(ahead) > 0);
+        let mut running = Vec::new();
+        for (own, _) in &claims[..5] {
+            running.extend(slots.acquire_for(Some(own), Duration::ZERO, &stop).await);
+        }
+        assert_eq!(running.len(), 3);
+        assert!(slots.acquire_for(Some(&slots.of_endpoint(2)), Duration::ZERO, &stop).await.is_some());
+        drop(claims);
+        assert!(slots.held().is_empty());
+    }
+
+    #[tokio::test]
     async fn runs_under_old_settings_count_for_the_new_concurrency() {
         let stop = CancellationToken::new();
         let three = Slots::new(3, None);

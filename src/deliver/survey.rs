@@ -32,6 +32,9 @@ pub(super) struct Survey {
     round: tokio::sync::Mutex<Round>,
     /// Whether the worker was woken since the current round began, so that another round must follow.
     is_owed: AtomicBool,
+    /// Makes the survey serve every handler, however small the file is.
+    #[cfg(test)]
+    pub(super) serves_all: AtomicBool,
 }
 
 /// The subscriptions of the handlers that the survey serves.
@@ -44,9 +47,9 @@ struct Catalog {
 }
 
 impl Catalog {
-    fn new(generation: i64, declared: Vec<Declared>) -> Self {
+    fn new(generation: i64, declared: Vec<Declared>, is_large: bool) -> Self {
         let mut surveyed: HashMap<String, Vec<i32>> = HashMap::new();
-        for row in declared.iter().filter(|row| row.has_endpoints || declared.len() > FEW) {
+        for row in declared.iter().filter(|row| row.has_endpoints || is_large) {
             surveyed.entry(row.handler.clone()).or_default();
         }
         for row in &declared {
@@ -62,12 +65,12 @@ impl Catalog {
 struct Round {
     /// The last queue read in the index of jobs and in that of lanes. `None` once the index is read to its end.
     at: [Option<Position>; 2],
-    rests_until: Instant,
+    rests_until: Option<Instant>,
 }
 
 impl Default for Round {
     fn default() -> Self {
-        Self { at: FRONT, rests_until: Instant::now() }
+        Self { at: FRONT, rests_until: None }
     }
 }
 
@@ -83,7 +86,8 @@ impl Round {
             self.at = FRONT;
         }
         // A step that found much new work was worth its time.
-        self.rests_until = Instant::now() + if new >= STEP / 2 { Duration::ZERO } else { low_water::rest(took) };
+        let rest = if new >= STEP / 2 { Duration::ZERO } else { low_water::rest(took) };
+        self.rests_until = (!rest.is_zero()).then(|| Instant::now() + rest);
     }
 }
 
@@ -123,19 +127,22 @@ impl Survey {
 impl Worker {
     /// Follows the hints, and makes the next step unless the survey rests. `generation` is that of the registry.
     /// Returns the time until a further step is needed, if it must not wait for the next poll.
-    pub(super) async fn survey(&self, generation: i64) -> sqlx::Result<Option<Duration>> {
-        let Survey { catalog: known, round, is_owed } = &self.survey;
+    pub(super) async fn survey(&self, generation: i64, now: Instant) -> sqlx::Result<Option<Duration>> {
+        let Survey { catalog: known, round, is_owed, .. } = &self.survey;
         let mut round = round.lock().await;
         if known.load().generation != Some(generation) {
             let declared = due::declared(&mut *single(&self.pool).await?).await?;
-            known.store(Arc::new(Catalog::new(generation, declared)));
+            let is_large = declared.len() > FEW;
+            #[cfg(test)]
+            let is_large = is_large || self.survey.serves_all.load(Ordering::Relaxed);
+            known.store(Arc::new(Catalog::new(generation, declared, is_large)));
             *round = Round::default();
         }
         let (catalog, hinted) = (known.load_full(), self.wake.take_hints());
         if catalog.surveyed.is_empty() {
             return Ok(None);
         }
-        let steps = round.rests_until <= Instant::now();
+        let steps = round.rests_until.is_none_or(|until| until <= now);
         if steps && round.at == FRONT {
             is_owed.store(false, Ordering::Relaxed);
         }
@@ -149,7 +156,8 @@ impl Worker {
             }
         }
         let goes_on = round.at != FRONT || is_owed.load(Ordering::Relaxed);
-        Ok(goes_on.then(|| round.rests_until.saturating_duration_since(Instant::now())))
+        let left = |until: Instant| until.saturating_duration_since(Instant::now());
+        Ok(goes_on.then(|| round.rests_until.map_or(Duration::ZERO, left)))
     }
 
     /// Adds the queues to their handlers' rotations. Returns how many were new there, apart from those of hints.

@@ -132,3 +132,54 @@ pub(crate) async fn next_waiting(conn: &mut PgConnection, declared: &[i32], afte
                                       from hookgate.routes r where r.id = w.id) limit 1))";
     sql!(query, declared, after).value(conn).await
 }
+
+#[cfg(test)]
+mod tests {
+    use sqlx::Executor as _;
+
+    use super::*;
+    use crate::deliver::model::postgres::database;
+    use crate::store::session::plan_by_index;
+
+    /// Of 3,000 endpoints, each has a retry tomorrow, and three have a backlog.
+    const ENDPOINTS: &str = "
+        insert into hookgate.sources (id, name, provider, release, is_template) overriding system value
+        values (1, 't', 'stripe', 1, true);
+        insert into hookgate.sources (id, name, provider, release, template) overriding system value
+        select n, 't.' || n, 'stripe', 1, 1 from generate_series(2, 3001) n;
+        insert into hookgate.handlers (name, kind, sources, patterns, ordering, release)
+        values ('h', 'forward', '*', '{*}', 'none', 1);
+        insert into hookgate.subscriptions (id, source, handler, patterns, ordering, parent, paused) overriding system value
+        select s.id, s.id, h.id, '{}', 'none', s.template, s.id in (2, 2000) from hookgate.sources s, hookgate.handlers h;
+        insert into hookgate.jobs (delivery, event, subscription, run, retention, class, due, state)
+        select gen_random_uuid(), 0, n, 0, 'standard', 1, now() + '1 day', 'waiting' from generate_series(2, 3001) n
+         union all
+        select gen_random_uuid(), 0, n % 3 * 1000 + 1000, 0, 'standard', 0, now(), 'ready' from generate_series(1, 900) n";
+
+    async fn rows_read(conn: &mut PgConnection) -> i64 {
+        let query = "select sum(seq_tup_read + idx_tup_fetch)::bigint from pg_stat_xact_user_tables";
+        sqlx::query_scalar(query).fetch_one(conn).await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn only_queues_with_due_work_are_read() {
+        let database = database().await;
+        let pool = database.pool().await;
+        pool.execute(ENDPOINTS).await.unwrap();
+        let mut tx = pool.begin().await.unwrap();
+        plan_by_index(&mut tx).await.unwrap();
+        let before = rows_read(&mut tx).await;
+        assert!(matches!(declared(&mut tx).await.unwrap()[..], [Declared { id: 1, has_endpoints: true, .. }]));
+        let mut step = async |after, hinted: &[Queue]| -> Vec<_> {
+            let found = queues(&mut tx, [Some(after), Some(START)], 2, hinted).await.unwrap();
+            found.iter().map(|queue| (queue.subscription, queue.declared)).collect()
+        };
+        assert_eq!(step(START, &[]).await, [(1000, Some(1)), (2000, None)]);
+        let hint = Queue { subscription: 7, class: 0, in_lanes: true };
+        assert_eq!(step((2000, 0), &[hint]).await, [(3000, Some(1)), (7, Some(1))]);
+        assert_eq!(next_waiting(&mut tx, &[1], 0).await.unwrap(), Some(3));
+        assert_eq!(next_waiting(&mut tx, &[1], 3001).await.unwrap(), None);
+        let read = rows_read(&mut tx).await - before;
+        assert!(read < 100, "{read} rows");
+    }
+}

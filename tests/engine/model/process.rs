@@ -101,6 +101,12 @@ impl Process {
         Self { worker: Arc::new(worker), table: Some(table), polls: 0, started, slots: Vec::new() }
     }
 
+    /// Makes the worker find its work as it does for endpoints: by a survey.
+    pub(super) fn surveying(self) -> Self {
+        self.worker.survey.serves_all.store(true, std::sync::atomic::Ordering::Relaxed);
+        self
+    }
+
     pub(super) fn id(&self) -> Uuid {
         self.worker.id
     }
@@ -117,9 +123,13 @@ impl Process {
         // in the future that these marks have expired, so that each queue is scanned from the front.
         self.polls += 1;
         let now = Instant::now() + LEASE * self.polls;
-        let (mut requests, _) = worker.claim_requests(self.read_registry().await?, now);
+        let table = self.read_registry().await?;
+        worker.survey(table.generation, now).await.map_err(|error| error.to_string())?;
+        let (mut requests, _) = worker.claim_requests(table, now);
         if requests.is_empty() {
-            return Ok(None);
+            // With free slots, this means that the survey has found nothing, which the reference must confirm.
+            let has_slots = worker.handlers.load().all.iter().any(|active| active.free_slots(1) > 0);
+            return Ok(has_slots.then(|| tokio::spawn(async { Ok(Polled { claims: Vec::new(), rests: true }) })));
         }
         Ok(Some(tokio::spawn(async move {
             let (claims, again_in) = claiming::claim(&worker, &mut requests, None).await?;

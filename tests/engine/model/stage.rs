@@ -212,10 +212,11 @@ impl Stage {
         Ok(())
     }
 
-    /// Creates simulated worker process `n` (0 or 1).
+    /// Creates simulated worker process `n` (0 or 1). They find their work in different ways.
     pub(super) fn process(&self, n: usize) -> Process {
         let (pool, engine, wake) = (self.pool.clone(), self.engines[n].clone(), Arc::clone(&self.wakes[n]));
-        Process::new(pool, engine, self.table.clone(), wake, self.policy)
+        let process = Process::new(pool, engine, self.table.clone(), wake, self.policy);
+        if n == 1 { process.surveying() } else { process }
     }
 
     /// A signed and verified request.

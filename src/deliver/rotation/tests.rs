@@ -1,0 +1,114 @@
+use super::*;
+
+const CLASSES: [u32; 3] = [6, 3, 1];
+
+/// A rotation, and the number of jobs in each queue.
+struct Backlog {
+    rotation: Rotation,
+    waiting: HashMap<Queue, i64>,
+    taken: HashMap<Queue, i64>,
+}
+
+fn queue(subscription: i32, class: i16) -> Queue {
+    Queue { subscription, class, in_lanes: false }
+}
+
+impl Backlog {
+    fn new() -> Self {
+        Self { rotation: Rotation::new(CLASSES), waiting: HashMap::new(), taken: HashMap::new() }
+    }
+
+    fn add(&mut self, queue: Queue, weight: f64, jobs: i64) {
+        *self.waiting.entry(queue).or_default() += jobs;
+        self.rotation.add(queue, weight, true);
+    }
+
+    /// Simulates a claim query, and returns how many queues it asked for.
+    fn claim(&mut self, slots: i64) -> usize {
+        let turn = self.rotation.turn(slots, |_, _| i64::MAX);
+        let (mut read, mut left) = (Vec::new(), slots);
+        for &(queue, at_most) in &turn.queues {
+            if left == 0 {
+                break;
+            }
+            let waiting = self.waiting.entry(queue).or_default();
+            let got = at_most.min(*waiting).min(left);
+            (*waiting, left) = (*waiting - got, left - got);
+            *self.taken.entry(queue).or_default() += got;
+            read.push((queue, got, got == at_most || left == 0));
+        }
+        self.rotation.charge(turn.planned_at, &read);
+        turn.queues.len()
+    }
+
+    /// The queue's part of all jobs that were taken.
+    fn part(&self, queue: Queue) -> f64 {
+        self.taken.get(&queue).copied().unwrap_or(0) as f64 / self.taken.values().sum::<i64>() as f64
+    }
+}
+
+#[test]
+fn sources_share_by_weight_then_by_class_then_evenly() {
+    let lanes = Queue { in_lanes: true, ..queue(1, 0) };
+    let shares = [
+        (queue(1, 0), 3.0, 0.225),
+        (lanes, 3.0, 0.225),
+        (queue(1, 1), 3.0, 0.225),
+        (queue(1, 2), 3.0, 0.075),
+        (queue(2, 2), 1.0, 0.25),
+    ];
+    for slots in [1, 2, 7, 100] {
+        let mut backlog = Backlog::new();
+        shares.iter().for_each(|&(queue, weight, _)| backlog.add(queue, weight, 1_000_000));
+        for _ in 0..1000 {
+            backlog.claim(slots);
+        }
+        for (queue, _, share) in shares {
+            assert!((backlog.part(queue) - share).abs() < 0.02, "{slots} slots: {queue:?} got {}", backlog.part(queue));
+        }
+    }
+}
+
+#[test]
+fn a_newcomer_waits_for_one_turn_of_a_flood_at_most() {
+    let mut backlog = Backlog::new();
+    backlog.add(queue(1, 0), 1.0, 1_000_000);
+    for newcomer in 2..100 {
+        backlog.add(queue(newcomer, 0), 1.0, 1);
+        (0..2).for_each(|_| _ = backlog.claim(1));
+        assert_eq!(backlog.waiting[&queue(newcomer, 0)], 0, "{newcomer}");
+    }
+}
+
+#[test]
+fn newcomers_that_could_fill_every_slot_do_not_starve_a_backlog() {
+    let mut backlog = Backlog::new();
+    backlog.add(queue(0, 0), 1.0, 1_000_000);
+    for newcomer in 1..1000 {
+        backlog.add(queue(newcomer, 0), 1.0, 1);
+        backlog.claim(1);
+    }
+    assert!(backlog.taken[&queue(0, 0)] > 20, "{}", backlog.taken[&queue(0, 0)]);
+}
+
+#[test]
+fn a_claim_asks_for_few_of_many_busy_queues_and_each_leaves_when_it_is_empty() {
+    let mut backlog = Backlog::new();
+    (0..2000).for_each(|subscription| backlog.add(queue(subscription, 0), 1.0, 1));
+    for _ in 0..=200 {
+        assert!(backlog.claim(10) <= FEWEST_TRIED);
+    }
+    assert_eq!(backlog.waiting.values().sum::<i64>(), 0);
+    (0..3).for_each(|_| _ = backlog.claim(10));
+    assert!(backlog.rotation.is_empty() && backlog.rotation.line.is_empty());
+}
+
+#[test]
+fn a_queue_that_got_work_during_a_claim_stays() {
+    let mut rotation = Rotation::new(CLASSES);
+    assert!(rotation.add(queue(1, 0), 1.0, true));
+    let turn = rotation.turn(1, |_, _| 1);
+    assert!(!rotation.add(queue(1, 0), 1.0, true));
+    rotation.charge(turn.planned_at, &[(queue(1, 0), 0, false)]);
+    assert!(!rotation.is_empty());
+}
