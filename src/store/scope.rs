@@ -51,11 +51,29 @@ pub(crate) fn selects_by_name(of: &str, name: &str, tenant: &str) -> String {
     selects(of, &id, tenant)
 }
 
+/// SQL condition: the subscription whose id is `of` belongs to `tenant`, unless that is null. The tenant's subscriptions are
+/// read once, so this is cheap enough for a scan that skips other tenants' rows.
+pub(crate) fn serves(of: &str, tenant: &str) -> String {
+    format!(
+        "({tenant} is null
+          or {of} = any(array(select y.id from hookgate.sources z join hookgate.subscriptions y on y.source = z.id
+                               where z.tenant = {tenant})))"
+    )
+}
+
 /// The id of the source, template or endpoint with this name. With `tenant`, only a template or a source of that tenant
 /// is found.
 pub(crate) async fn source_id(conn: &mut PgConnection, name: &str, tenant: Option<&str>) -> sqlx::Result<Option<i32>> {
     let query = "select id from hookgate.sources where name = $1 and ($2::text is null or is_template or tenant = $2)";
     sql!(query, name, tenant).optional_value(conn).await
+}
+
+/// Whether this delivery is in Postgres, and belongs to the tenant.
+pub(crate) async fn is_delivery_of(conn: &mut PgConnection, id: Uuid, tenant: &str) -> sqlx::Result<bool> {
+    let query = "\
+         select exists (select from hookgate.deliveries d join hookgate.sources s on s.id = d.source
+                         where d.id = $1 and s.tenant = $2)";
+    sql!(query, id, tenant).value(conn).await
 }
 
 /// The columns of `deliveries` that [`covers`] and [`is_held`] read.

@@ -324,9 +324,11 @@ fn unreadable(cause: &str) -> Failure {
 /// Fails if the source does not exist. Commands call this when they find nothing, because the user may have misspelt
 /// `--source`.
 pub(crate) async fn refuse_unknown_source(client: &Client, source: Option<&str>) -> Result<(), Failure> {
-    match source {
-        Some(source) => client.get::<IgnoredAny>(&format!("sources/{}", segment(source)), &[]).await.map(|_| ()),
-        None => Ok(()),
+    let Some(source) = source else { return Ok(()) };
+    match client.get::<IgnoredAny>(&format!("sources/{}", segment(source)), &[]).await {
+        // A token that is confined to a tenant may not ask which sources exist.
+        Err(failure) if failure.exit != Exit::NotAllowed => Err(failure),
+        _ => Ok(()),
     }
 }
 

@@ -5,7 +5,7 @@ use serde_json::value::RawValue;
 
 use super::api::{DecisionMade, DecisionRequest, HeldJob, HeldState};
 use crate::config::Name;
-use crate::terminal::format::text;
+use crate::terminal::format::{query, text};
 use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, Run, Table};
 
 /// See the jobs that wait for approval, and approve, confirm or reject them
@@ -30,6 +30,12 @@ pub(crate) struct List {
     /// Only jobs of this handler
     #[arg(long)]
     handler: Option<Name>,
+    /// Only jobs of this source
+    #[arg(long)]
+    source: Option<String>,
+    /// Only jobs of this tenant
+    #[arg(long)]
+    tenant: Option<String>,
     /// How many jobs to show
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
@@ -86,6 +92,7 @@ async fn list(invocation: &Invocation, args: &List) -> Result<Exit, Failure> {
     let client = Client::connect(invocation, &args.api)?;
     let mut filters = vec![("state", args.state.clone())];
     filters.extend(args.handler.as_ref().map(|name| ("handler", name.as_str().to_owned())));
+    filters.extend(query([("source", args.source.clone()), ("tenant", args.tenant.clone())]));
     let (items, next) = client.list::<HeldJob>("held", &filters, args.limit as usize).await?;
     invocation.screen.table(&table(&items));
     // The table cuts long cells short, and a person must see all of a call before deciding on it.

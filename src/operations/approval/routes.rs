@@ -6,7 +6,7 @@ use super::api::{DecisionMade, DecisionRequest, HeldJob, HeldState};
 use super::sql;
 use super::{CONFIRMED, Decision, HeldError};
 use crate::api::confirmation::reason;
-use crate::api::parameters::{CURSOR, HANDLER, LIMIT, Parameter, Parameters};
+use crate::api::parameters::{CURSOR, HANDLER, LIMIT, Parameter, Parameters, SOURCE, TENANT};
 use crate::api::path::{ActionPath, Number, Segment};
 use crate::api::{ApiError, Body, Caller, Json, JsonResult, OperatorState, Page, Role, Routes, cursor};
 use crate::handler::pull;
@@ -14,13 +14,15 @@ use crate::handler::pull;
 #[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {
     routes
-        .get("/held", "Lists jobs that wait for approval, newest first", SEARCH, list)
+        .get_for_tenants("/held", "Lists jobs that wait for approval, newest first", SEARCH, list)
         .post(Role::Operate, "/held/{id}/{act}", "Approves or rejects a held job, or confirms that its call did happen", decide)
 }
 
 const SEARCH: &[Parameter] = &[
     Parameter::word("state", HeldState::NAMES, "Held jobs in this state; `waiting` by default"),
     HANDLER,
+    SOURCE,
+    TENANT,
     LIMIT,
     CURSOR,
 ];
@@ -30,8 +32,8 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
     let state = parameters.word("state")?.unwrap_or("waiting");
     let below = parameters.get("cursor").map(cursor::number).transpose()?.unwrap_or(i64::MAX);
     let mut reading = operator.read().await?;
-    let handler = parameters.get("handler");
-    let items = sql::list(&mut reading, &operator.data_keys, state, handler, below, limit + 1).await?;
+    let whose = (parameters.get("handler"), parameters.get("source"), parameters.get("tenant"));
+    let items = sql::list(&mut reading, &operator.data_keys, state, whose, below, limit + 1).await?;
     Ok(Json(Page::cut(items, limit, |last| cursor::of_number(last.id))))
 }
 

@@ -1,11 +1,12 @@
 //! Lists jobs that await approval, and past approval decisions.
 
-use sqlx::{FromRow, PgConnection};
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::api::HeldJob;
 use crate::sealing::DataKeys;
 use crate::store::data_keys;
+use crate::store::scope::selects_by_name;
 use crate::store::search::Stamp;
 use crate::store::statement::sql;
 
@@ -14,12 +15,12 @@ pub(crate) async fn list(
     conn: &mut PgConnection,
     keys: &DataKeys,
     state: &str,
-    handler: Option<&str>,
+    (handler, source, tenant): (Option<&str>, Option<&str>, Option<&str>),
     below: i64,
     limit: i64,
 ) -> sqlx::Result<Vec<HeldJob>> {
-    let query = "\
-         select o.id, o.delivery, o.event, o.run, o.source, o.handler, coalesce(d.element ->> 'type', d.event_type) as event_type,
+    let query = format!(
+        "select o.id, o.delivery, o.event, o.run, o.source, o.handler, coalesce(d.element ->> 'type', d.event_type) as event_type,
                 coalesce(d.element ->> 'id', d.provider_id) as provider_id, coalesce(o.decision, 'waiting') as state, o.held_at,
                 o.expires_at, o.why, o.decided_at, o.decided_by, o.reason,
                 (select name from hookgate.durable_steps where key = o.step) as step
@@ -29,6 +30,7 @@ pub(crate) async fn list(
                    join hookgate.handlers h on h.id = u.handler
                    join hookgate.sources s on s.id = u.source
                   where o.id < $1 and o.decision is not distinct from nullif($2, 'waiting') and ($3::text is null or h.name = $3)
+                    and {}
                     -- Hide an undecided hold if its job is no longer held, for example because the job was cancelled.
                     and (o.decision is not null
                          or exists (select from hookgate.jobs j
@@ -37,8 +39,11 @@ pub(crate) async fn list(
                   order by o.id desc limit $4) o
            left join lateral (select event_type, provider_id, batch -> o.event as element
                                 from hookgate.deliveries where id = o.delivery limit 1) d on true
-          order by o.id desc";
-    let mut rows: Vec<HeldJob> = sql!(query, below, state, handler, limit).all(conn).await?;
+          order by o.id desc",
+selects_by_name("s.id", "$5::text", "$6::text")
+    );
+    let mut rows: Vec<HeldJob> =
+        sql!(AssertSqlSafe(query), below, state, handler, limit, source, tenant).all(conn).await?;
     for row in &mut rows {
         data_keys::open_text(&mut *conn, keys, row.delivery, &mut row.why).await;
     }

@@ -4,9 +4,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::{DeliveryId, NO_DELIVERY};
+use super::{NO_DELIVERY, Visible};
 use crate::api::parameters::{Parameter, Parameters};
-use crate::api::path::Path;
 use crate::api::{Json, JsonResult, OperatorState, Page};
 use crate::operations::archive::or_archived;
 use crate::store::batch_events::BatchEvent;
@@ -31,7 +30,7 @@ pub(crate) struct DeliveryEvent {
 
 pub(super) async fn list(
     operator: OperatorState,
-    Path(DeliveryId(id)): Path<DeliveryId>,
+    Visible(id): Visible,
     parameters: Parameters,
 ) -> JsonResult<Page<DeliveryEvent>> {
     let mut reading = operator.read().await?;

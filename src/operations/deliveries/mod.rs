@@ -13,6 +13,7 @@ pub(crate) mod samples;
 mod sent;
 pub(crate) mod sql;
 mod timeline;
+mod visible;
 
 use hookgate_providers::Request;
 use serde_json::{Value, json};
@@ -31,6 +32,7 @@ use crate::store::{deliveries, replays};
 use api::{Body, Delivery, DeliverySummary};
 pub(super) use cli::table;
 use sql::{Detail, Filter};
+pub(crate) use visible::Visible;
 
 pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Command>()] };
 

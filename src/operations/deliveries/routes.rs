@@ -7,9 +7,8 @@ use super::body::Download;
 use super::contents::{self, BodyCondition};
 use super::events;
 use super::sql::{self, Filter};
-use super::{DeliveryId, NO_DELIVERY, ROWS, Range, jobs_sql, must_exist, page, sent};
+use super::{NO_DELIVERY, ROWS, Range, Visible, jobs_sql, must_exist, page, sent};
 use crate::api::parameters::{AFTER, BEFORE, CURSOR, LIMIT, Parameter, Parameters, SOURCE, TENANT};
-use crate::api::path::Path;
 use crate::api::{ApiError, Json, JsonResult, Operator, OperatorState, Page, Routes, cursor};
 use crate::operations::archive::or_archived;
 use crate::operations::filter::{self, stored_key};
@@ -23,11 +22,11 @@ use crate::store::search::scan::Order;
 pub(super) fn table(routes: Routes) -> Routes {
     routes
         .get_for_tenants("/deliveries", "Searches deliveries, newest first", SEARCH, list)
-        .get("/deliveries/{id}", "Shows a delivery with its headers, body, jobs, attempts and history", &[], show)
-        .get("/deliveries/{id}/body", "Sends the body as it was received", &[], body)
-        .get("/deliveries/{id}/events", "Lists a delivery's events, of which a batch has many", events::PARAMETERS, events::list)
-        .get("/deliveries/{id}/jobs", "Lists a delivery's jobs, at most 1,000", &[], jobs)
-        .get("/deliveries/{id}/attempts", "Lists a delivery's attempts, newest first, at most 1,000", &[], attempts)
+        .get_for_tenants("/deliveries/{id}", "Shows a delivery with its headers, body, jobs, attempts and history", &[], show)
+        .get_for_tenants("/deliveries/{id}/body", "Sends the body as it was received", &[], body)
+        .get_for_tenants("/deliveries/{id}/events", "Lists a delivery's events, of which a batch has many", events::PARAMETERS, events::list)
+        .get_for_tenants("/deliveries/{id}/jobs", "Lists a delivery's jobs, at most 1,000", &[], jobs)
+        .get_for_tenants("/deliveries/{id}/attempts", "Lists a delivery's attempts, newest first, at most 1,000", &[], attempts)
         .get("/deliveries/{id}/sent", "Shows what the attempts of forwards sent, by running their scripts again", sent::PARAMETERS, sent::route)
         .get("/late-deliveries", "Lists deliveries that were recorded long after they were received, newest first", LATE, late)
         .get("/conflicts", "Lists deliveries that reused an id with another body, or were held back because of an earlier one",
@@ -182,18 +181,18 @@ async fn late(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
     Ok(Json(Page { items, next: ids.next }))
 }
 
-async fn show(operator: OperatorState, Path(DeliveryId(id)): Path<DeliveryId>) -> JsonResult<Delivery> {
+async fn show(operator: OperatorState, Visible(id): Visible) -> JsonResult<Delivery> {
     or_archived(&operator, id, super::read(&operator, id).await).await.map(Json)
 }
 
-async fn jobs(operator: OperatorState, Path(DeliveryId(id)): Path<DeliveryId>) -> JsonResult<Page<Job>> {
+async fn jobs(operator: OperatorState, Visible(id): Visible) -> JsonResult<Page<Job>> {
     let mut reading = operator.read().await?;
     must_exist(&mut reading, id).await?;
     let items = jobs_sql::jobs(&mut reading, &operator.data_keys, id, ROWS).await?;
     Ok(Json(Page { items, next: None }))
 }
 
-async fn attempts(operator: OperatorState, Path(DeliveryId(id)): Path<DeliveryId>) -> JsonResult<Page<Attempt>> {
+async fn attempts(operator: OperatorState, Visible(id): Visible) -> JsonResult<Page<Attempt>> {
     let mut reading = operator.read().await?;
     must_exist(&mut reading, id).await?;
     let items = jobs_sql::attempts(&mut reading, &operator.data_keys, id, ROWS).await?;
@@ -202,7 +201,7 @@ async fn attempts(operator: OperatorState, Path(DeliveryId(id)): Path<DeliveryId
 
 /// Returns the body as received. The sender controls these bytes, so they are served as a download that no browser
 /// executes.
-async fn body(operator: OperatorState, Path(DeliveryId(id)): Path<DeliveryId>) -> Result<Download, ApiError> {
+async fn body(operator: OperatorState, Visible(id): Visible) -> Result<Download, ApiError> {
     let mut reading = operator.read().await?;
     if let Some(at) = deliveries::erased_at(&mut reading, id).await? {
         return Err(ApiError::Erased(at));

@@ -29,6 +29,9 @@ pub(super) struct Args {
     /// Only events of this source
     #[arg(long)]
     source: Option<String>,
+    /// Only events of this tenant
+    #[arg(long)]
+    tenant: Option<String>,
     /// Only event types that match this pattern, such as "invoice.*"
     #[arg(long)]
     event: Option<String>,
@@ -50,6 +53,7 @@ impl Run for Args {
         for (name, value) in [("retrying", "true"), ("state", "dead")] {
             let filters = query([
                 ("source", self.source.clone()),
+                ("tenant", self.tenant.clone()),
                 ("event", self.event.clone()),
                 ("after", self.since.and_then(ago)),
                 (name, Some(value.to_owned())),

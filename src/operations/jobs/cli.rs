@@ -29,6 +29,9 @@ pub(crate) struct List {
     /// Only jobs of this source
     #[arg(long, value_parser = Name::of_source)]
     source: Option<Name>,
+    /// Only jobs of this tenant
+    #[arg(long)]
+    tenant: Option<String>,
     /// Only jobs with this ordering key; applies only to handlers that run their jobs in order
     #[arg(long, value_name = "KEY")]
     lane: Option<String>,
@@ -105,6 +108,7 @@ async fn list(invocation: &Invocation, args: &List) -> Result<Exit, Failure> {
         ("state", args.state.clone()),
         ("handler", args.handler.as_ref().map(Name::to_string)),
         ("source", args.source.as_ref().map(Name::to_string)),
+        ("tenant", args.tenant.clone()),
         ("lane", args.lane.clone()),
         ("due", args.due.clone()),
     ]);

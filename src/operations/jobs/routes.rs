@@ -6,7 +6,7 @@ use super::JobFilter;
 use super::api::{CancelRequest, CancelResult, DeadJob, QueuedJob, QueuedState};
 use super::sql::{self, Filter};
 use crate::api::confirmation::{confirm_jobs, reason};
-use crate::api::parameters::{CURSOR, HANDLER, LIMIT, Parameter, Parameters, SOURCE};
+use crate::api::parameters::{CURSOR, HANDLER, LIMIT, Parameter, Parameters, SOURCE, TENANT};
 use crate::api::{ApiError, Body, Caller, Json, JsonResult, OperatorState, Page, Role, Routes, cursor};
 use crate::operations::deliveries::{delivery_id, must_exist};
 use crate::receive::arrival::storable_key;
@@ -15,8 +15,8 @@ use crate::store::{JobKey, registry};
 #[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {
     routes
-        .get("/dead", "Lists dead jobs, those of the newest delivery first", &[HANDLER, LIMIT, CURSOR], dead)
-        .get("/jobs", "Lists unfinished jobs, those of the newest delivery first", SEARCH, list)
+        .get_for_tenants("/dead", "Lists dead jobs, those of the newest delivery first", &[HANDLER, SOURCE, TENANT, LIMIT, CURSOR], dead)
+        .get_for_tenants("/jobs", "Lists unfinished jobs, those of the newest delivery first", SEARCH, list)
         .post(Role::Operate, "/jobs/cancel", "Cancels unfinished jobs, or counts them", cancel)
 }
 
@@ -29,6 +29,7 @@ const SEARCH: &[Parameter] = &[
     Parameter::word("state", QueuedState::NAMES, "Jobs in this state"),
     HANDLER,
     SOURCE,
+    TENANT,
     Parameter::text("lane", "An ordering key"),
     Parameter::word("due", &["now", "later"], "Jobs that are due now, or later"),
     LIMIT,
@@ -44,7 +45,7 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
     // ended.
     let (end, examined) = match filter.is_open() {
         true => (None, limit + 1),
-        false => (sql::nth_newest(&mut reading, below, EXAMINED).await?, EXAMINED),
+        false => (sql::nth_newest(&mut reading, below, EXAMINED, &filter).await?, EXAMINED),
     };
     let items = sql::list(&mut reading, below, examined, &filter, limit + 1).await?;
     let Page { items, next } = Page::cut(items, limit, |last| cursor::of_job(last.key()));
@@ -55,7 +56,8 @@ async fn dead(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
     let limit = parameters.limit()?;
     let below = parameters.get("cursor").map(cursor::job).transpose()?.unwrap_or(LAST);
     let mut reading = operator.read().await?;
-    let items = sql::dead(&mut reading, &operator.data_keys, below, parameters.get("handler"), limit + 1).await?;
+    let whose = (parameters.get("handler"), parameters.get("source"), parameters.get("tenant"));
+    let items = sql::dead(&mut reading, &operator.data_keys, below, whose, limit + 1).await?;
     Ok(Json(Page::cut(items, limit, |last| cursor::of_job(last.key()))))
 }
 
@@ -66,6 +68,7 @@ async fn filter(conn: &mut PgConnection, parameters: &Parameters) -> Result<Filt
         due: parameters.word("due")?.map(|due| due == "now"),
         lane: key.map(storable_key),
         subscriptions: None,
+        tenant: parameters.get("tenant").map(str::to_owned),
     };
     if handler.is_some() || source.is_some() {
         let places = registry::places(conn, handler, source).await?;

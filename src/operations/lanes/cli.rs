@@ -47,6 +47,9 @@ pub(crate) struct List {
     /// Only lanes of this source
     #[arg(long)]
     source: Option<String>,
+    /// Only lanes of this tenant
+    #[arg(long)]
+    tenant: Option<String>,
     /// Only lanes with this ordering key
     #[arg(long)]
     key: Option<String>,
@@ -106,7 +109,13 @@ impl Run for Command {
 
 async fn list(invocation: &Invocation, args: &List) -> Result<Exit, Failure> {
     let client = Client::connect(invocation, &args.api)?;
-    let filters = [("state", &args.state), ("handler", &args.handler), ("source", &args.source), ("key", &args.key)];
+    let filters = [
+        ("state", &args.state),
+        ("handler", &args.handler),
+        ("source", &args.source),
+        ("tenant", &args.tenant),
+        ("key", &args.key),
+    ];
     let filters = query(filters.map(|(name, value)| (name, value.clone())));
     let (items, cursor) = client.list("lanes", &filters, args.limit.into()).await?;
     invocation.screen.table(&table(&items));

@@ -7,7 +7,7 @@ use super::api::{Lane, LaneChange, LaneRequest};
 use super::sql::{self, Filter, STATES};
 use super::{LaneAction, LaneError};
 use crate::api::confirmation::confirm_jobs;
-use crate::api::parameters::{CURSOR, HANDLER, LIMIT, Parameter, Parameters, SOURCE};
+use crate::api::parameters::{CURSOR, HANDLER, LIMIT, Parameter, Parameters, SOURCE, TENANT};
 use crate::api::path::{ActionPath, Path, Segment};
 use crate::api::{ApiError, Body, Caller, Json, JsonResult, Operator, OperatorState, Page, Role, Routes, cursor};
 use crate::receive::arrival::storable_key;
@@ -16,8 +16,8 @@ use crate::store::LaneKey;
 #[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {
     routes
-        .get("/lanes", "Lists lanes that have work, are stopped, or lack a job", SEARCH, list)
-        .get("/lanes/{id}", "Shows a lane with its next job", &[], show)
+        .get_for_tenants("/lanes", "Lists lanes that have work, are stopped, or lack a job", SEARCH, list)
+        .get_for_tenants("/lanes/{id}", "Shows a lane with its next job", &[], show)
         .post(Role::Operate, "/lanes/{id}/{act}", "Pauses or resumes a lane, skips its first job, or cancels all of them", act)
 }
 
@@ -33,6 +33,7 @@ const SEARCH: &[Parameter] = &[
     ),
     HANDLER,
     SOURCE,
+    TENANT,
     Parameter::text("key", "An ordering key"),
     LIMIT,
     CURSOR,
@@ -45,6 +46,7 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
         state: parameters.word("state")?,
         handler: owned("handler"),
         source: owned("source"),
+        tenant: owned("tenant"),
         // A NUL is refused, as in every other filter.
         key: parameters.get("key").map(|key| if key.contains('\0') { key.to_owned() } else { storable_key(key) }),
     };
@@ -59,12 +61,12 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
     Ok(Json(page))
 }
 
-async fn show(operator: OperatorState, Path(Id(lane)): Path<Id>) -> JsonResult<Lane> {
-    Ok(Json(read(&operator, &lane).await?))
+async fn show(operator: OperatorState, caller: Caller, Path(Id(lane)): Path<Id>) -> JsonResult<Lane> {
+    Ok(Json(read(&operator, &caller, &lane).await?))
 }
 
-async fn read(operator: &Operator, lane: &LaneKey) -> Result<Lane, ApiError> {
-    let row = sql::one(&mut *operator.read().await?, &operator.data_keys, lane).await?;
+async fn read(operator: &Operator, caller: &Caller, lane: &LaneKey) -> Result<Lane, ApiError> {
+    let row = sql::one(&mut *operator.read().await?, &operator.data_keys, lane, caller.tenant.as_deref()).await?;
     row.ok_or(ApiError::NotFound(NO_LANE))
 }
 
@@ -75,11 +77,11 @@ async fn act(
     Body(LaneRequest { count }): Body<LaneRequest>,
 ) -> JsonResult<LaneChange> {
     if let Some(count) = count {
-        confirm_jobs(read(&operator, &lane).await?.pending.into(), count)?;
+        confirm_jobs(read(&operator, &caller, &lane).await?.pending.into(), count)?;
     }
     let left = super::act(&operator.pool, &lane, act, &caller.name).await.map_err(explain)?;
     (operator.work_queued)();
-    Ok(Json(LaneChange { left, lane: read(&operator, &lane).await? }))
+    Ok(Json(LaneChange { left, lane: read(&operator, &caller, &lane).await? }))
 }
 
 fn explain(error: LaneError) -> ApiError {

@@ -11,6 +11,7 @@ use uuid::Uuid;
 use super::api::{Lane, LaneHead};
 use crate::sealing::DataKeys;
 use crate::store::lane_actions::DEAD_HEAD;
+use crate::store::scope::serves;
 use crate::store::statement::sql;
 use crate::store::{LaneKey, data_keys, ordering_keys};
 
@@ -20,25 +21,28 @@ pub(crate) struct Filter {
     pub(crate) state: Option<&'static str>,
     pub(crate) handler: Option<String>,
     pub(crate) source: Option<String>,
+    pub(crate) tenant: Option<String>,
     pub(crate) key: Option<String>,
 }
 
 /// The states by which lanes can be filtered. `blocked` and `unapplied` are computed by the query rather than stored.
 pub(crate) const STATES: [&str; 7] = ["ready", "blocked", "claimed", "halted", "paused", "idle", "unapplied"];
 
-/// Returns SQL that selects up to $2 candidate lanes for the filter's state, in key order after the key $1.
-fn examined(filter: &Filter) -> String {
+/// Returns SQL that selects up to $2 candidate lanes for the filter's state, in key order after the key $1. `tenant` is the
+/// parameter with the filter's tenant. The lanes of others do not count, so a cursor tells nothing of them.
+fn examined(filter: &Filter, tenant: &str) -> String {
+    let next = format!("lane > $1 and {} order by lane limit $2", serves("subscription", tenant));
     match filter.state {
         // Halted and paused lanes have an index of their own.
-        Some(state @ ("halted" | "paused")) => format!(
-            "select * from hookgate.lanes
-              where state in ('halted', 'paused') and state = '{state}' and lane > $1 order by lane limit $2"
-        ),
-        Some("unapplied") => "select l.* from (select distinct lane from hookgate.dead
-                                                where lane > $1 order by lane limit $2) d
-                                join hookgate.lanes l using (lane)"
-            .to_owned(),
-        _ => "select * from hookgate.lanes where lane > $1 order by lane limit $2".to_owned(),
+        Some(state @ ("halted" | "paused")) => {
+            format!("select * from hookgate.lanes where state in ('halted', 'paused') and state = '{state}' and {next}")
+        }
+        Some("unapplied") => {
+            format!(
+                "select l.* from (select distinct lane from hookgate.dead where {next}) d join hookgate.lanes l using (lane)"
+            )
+        }
+        _ => format!("select * from hookgate.lanes where {next}"),
     }
 }
 
@@ -105,11 +109,12 @@ pub(crate) async fn list(
                               else coalesce(v.state = $6, l.state <> 'idle'
                                             or exists (select from hookgate.dead d where d.lane = l.lane)) end
           order by l.lane limit $7",
-        examined(filter)
+        examined(filter, "$8::text")
     );
     ordering_keys::without_jit(&mut *conn).await?;
     let rows =
         sql!(AssertSqlSafe(query), after, examine, &filter.handler, &filter.source, &filter.key, filter.state, limit)
+            .bind(&filter.tenant)
             .rows(conn)
             .await?;
     let mut lanes = Vec::with_capacity(rows.len());
@@ -126,16 +131,23 @@ pub(crate) async fn nth(
     examine: i64,
     filter: &Filter,
 ) -> sqlx::Result<Option<Vec<u8>>> {
-    let query = format!("select lane from ({}) l order by lane offset $2 - 1", examined(filter));
-    sql!(AssertSqlSafe(query), after, examine).optional_value(conn).await
+    let query = format!("select lane from ({}) l order by lane offset $2 - 1", examined(filter, "$3::text"));
+    sql!(AssertSqlSafe(query), after, examine, &filter.tenant).optional_value(conn).await
 }
 
-/// Reads the lane with this key.
-pub(crate) async fn one(conn: &mut PgConnection, keys: &DataKeys, lane: &LaneKey) -> sqlx::Result<Option<Lane>> {
-    let query =
-        format!("{SELECT} from hookgate.lanes l {FROM} left join lateral ({DEAD_HEAD}) x on true where l.lane = $1");
+/// Reads the lane with this key, unless `tenant` is given and the lane is not theirs.
+pub(crate) async fn one(
+    conn: &mut PgConnection,
+    keys: &DataKeys,
+    lane: &LaneKey,
+    tenant: Option<&str>,
+) -> sqlx::Result<Option<Lane>> {
+    let query = format!(
+        "{SELECT} from hookgate.lanes l {FROM} left join lateral ({DEAD_HEAD}) x on true
+          where l.lane = $1 and ($2::text is null or s.tenant = $2)"
+    );
     ordering_keys::without_jit(&mut *conn).await?;
-    match sql!(AssertSqlSafe(query), lane.as_slice()).optional_row(conn).await? {
+    match sql!(AssertSqlSafe(query), lane.as_slice(), tenant).optional_row(conn).await? {
         Some(row) => decode(conn, keys, &row).await.map(Some),
         None => Ok(None),
     }

@@ -73,6 +73,8 @@ pub(super) struct RefusalFilter {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) source: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) tenant: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) reason: Option<String>,
     /// The start of the range (inclusive), as a time or an id.
     #[serde(skip_serializing_if = "Option::is_none")]

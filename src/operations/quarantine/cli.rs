@@ -55,6 +55,9 @@ struct FilterArgs {
     /// Only requests to this source
     #[arg(long)]
     source: Option<String>,
+    /// Only requests to the sources and endpoints of this tenant
+    #[arg(long)]
+    tenant: Option<String>,
     /// Only requests that were refused for this reason, such as signature_mismatch
     #[arg(long)]
     reason: Option<String>,
@@ -76,12 +79,12 @@ struct List {
 
 #[derive(Debug, clap::Args)]
 #[command(
-    group(clap::ArgGroup::new("which").required(true).multiple(true).args(["ids", "source", "reason", "since"])),
+    group(clap::ArgGroup::new("which").required(true).multiple(true).args(["ids", "source", "tenant", "reason", "since"])),
     after_help = "Requests are verified with the current secrets, as of the time at which they came. Those that are still refused stay."
 )]
 struct Release {
     /// The ids of the refused requests
-    #[arg(value_name = "ID", conflicts_with_all = ["source", "reason", "since"])]
+    #[arg(value_name = "ID", conflicts_with_all = ["source", "tenant", "reason", "since"])]
     ids: Vec<Uuid>,
     #[command(flatten)]
     filter: FilterArgs,
@@ -95,7 +98,13 @@ struct Release {
 impl FilterArgs {
     fn filter(&self) -> RefusalFilter {
         let after = self.since.and_then(ago);
-        RefusalFilter { source: self.source.clone(), reason: self.reason.clone(), after, ..RefusalFilter::default() }
+        RefusalFilter {
+            source: self.source.clone(),
+            tenant: self.tenant.clone(),
+            reason: self.reason.clone(),
+            after,
+            ..RefusalFilter::default()
+        }
     }
 }
 
@@ -142,8 +151,8 @@ fn table(items: &[Refusal]) -> Table {
 
 async fn list(invocation: &Invocation, args: &List) -> Result<Exit, Failure> {
     let client = Client::connect(invocation, &args.api)?;
-    let RefusalFilter { source, reason, after, .. } = args.filter.filter();
-    let filters = query([("source", source), ("reason", reason), ("after", after)]);
+    let RefusalFilter { source, tenant, reason, after, .. } = args.filter.filter();
+    let filters = query([("source", source), ("tenant", tenant), ("reason", reason), ("after", after)]);
     let (items, next) = client.list::<RefusalSummary>("refusals/kept", &filters, args.limit as usize).await?;
     let screen = invocation.screen;
     if items.is_empty() {

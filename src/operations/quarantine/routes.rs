@@ -11,7 +11,7 @@ use super::api::{
 };
 use super::{search, sql};
 use crate::api::confirmation::{UNCONFIRMED, is_confirmed};
-use crate::api::parameters::{AFTER, BEFORE, CURSOR, LIMIT, Parameter, Parameters, SOURCE, bound};
+use crate::api::parameters::{AFTER, BEFORE, CURSOR, LIMIT, Parameter, Parameters, SOURCE, TENANT, bound};
 use crate::api::path::{Path, Segment};
 use crate::api::{
     ApiError, Body, Caller, Json, JsonResult, Operator, OperatorState, Page, Role, Routes, Stamp, cursor, masking,
@@ -26,9 +26,9 @@ use crate::store::{refusals as store, registry};
 pub(super) fn table(routes: Routes) -> Routes {
     routes
         .get("/refusals", "Lists this process's refusals with reasons, newest first", &[LIMIT], recent)
-        .get("/refusals/kept", "Lists the refused requests that all gateways keep, newest first", SEARCH, list)
+        .get_for_tenants("/refusals/kept", "Lists the refused requests that all gateways keep, newest first", SEARCH, list)
         .post(Role::Operate, "/refusals/release", "Verifies refused requests again, and records those that are accepted now", release)
-        .get("/refusals/{id}", "Shows a quarantined request, and why it is refused", &[], show)
+        .get_for_tenants("/refusals/{id}", "Shows a quarantined request, and why it is refused", &[], show)
 }
 
 /// The maximum number of quarantined requests that one API call releases.
@@ -36,6 +36,7 @@ const MOST: usize = 500;
 
 const SEARCH: &[Parameter] = &[
     SOURCE,
+    TENANT,
     Parameter::text("reason", "The kind of refusal"),
     Parameter::text(
         "search",
@@ -56,7 +57,12 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
     let limit = parameters.limit()?;
     let range = Range::of(&parameters)?;
     let text = |name| parameters.get(name).map(str::to_owned);
-    let filter = RefusalFilter { source: text("source"), reason: text("reason"), ..RefusalFilter::default() };
+    let filter = RefusalFilter {
+        source: text("source"),
+        tenant: text("tenant"),
+        reason: text("reason"),
+        ..RefusalFilter::default()
+    };
     if let Some(text) = parameters.get("search") {
         return search::page(&operator, range, &filter, text, limit).await.map(Json);
     }
@@ -92,8 +98,19 @@ impl Segment for RefusalId {
     }
 }
 
-async fn show(operator: OperatorState, Path(RefusalId(id)): Path<RefusalId>) -> JsonResult<KeptRefusal> {
-    let refusal = store::load(&mut *operator.read().await?, &operator.data_keys, id).await?;
+async fn show(
+    operator: OperatorState,
+    caller: Caller,
+    Path(RefusalId(id)): Path<RefusalId>,
+) -> JsonResult<KeptRefusal> {
+    let tenant = caller.tenant.as_deref().map(str::to_owned);
+    let visible = RefusalFilter { tenant, ids: Some(vec![id]), ..RefusalFilter::default() };
+    let mut reading = operator.read().await?;
+    let refusal = match sql::count(&mut reading, Range { from: id, below: Uuid::max() }, &visible).await? {
+        0 => None,
+        _ => store::load(&mut reading, &operator.data_keys, id).await?,
+    };
+    drop(reading);
     let refusal = refusal.ok_or(ApiError::NotFound(
         "no refused request is kept under this id: it was released, has expired, or was replaced by newer ones",
     ))?;
@@ -123,7 +140,7 @@ async fn show(operator: OperatorState, Path(RefusalId(id)): Path<RefusalId>) -> 
 impl ReleaseRequest {
     fn checked(self) -> Result<Self, ApiError> {
         if self.filter == RefusalFilter::default() {
-            return Err(ApiError::invalid("filter: select requests by source, reason, after, before or ids"));
+            return Err(ApiError::invalid("filter: select requests by source, tenant, reason, after, before or ids"));
         }
         if self.filter.ids.as_ref().is_some_and(|ids| !(1..=MOST).contains(&ids.len())) {
             return Err(ApiError::Invalid(format!("filter.ids must have 1 to {MOST} ids")));

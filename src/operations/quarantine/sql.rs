@@ -9,12 +9,13 @@ use crate::store::statement::{Statement, sql};
 
 /// Selects the requests in a range that match a filter. The range stands for the filter's `after` and `before`.
 const CHOSEN: &str = "from hookgate.refusals r join hookgate.sources s on s.id = r.source
-    where r.id >= $1 and r.id < $2 and ($3::text is null or s.name = $3) and ($4::text is null or r.reason = $4)
-      and ($5::uuid[] is null or r.id = any($5))";
+    where r.id >= $1 and r.id < $2 and ($4::text is null or r.reason = $4) and ($5::uuid[] is null or r.id = any($5))
+      and ($3::text is null or s.name = $3 or s.template = (select id from hookgate.sources where name = $3))
+      and ($6::text is null or s.tenant = $6)";
 
-/// Binds the five parameters of a query that contains [`CHOSEN`].
+/// Binds the six parameters of a query that contains [`CHOSEN`].
 fn chosen(query: String, range: Range, filter: &RefusalFilter) -> Statement {
-    sql!(AssertSqlSafe(query), range.from, range.below, &filter.source, &filter.reason, &filter.ids)
+    sql!(AssertSqlSafe(query), range.from, range.below, &filter.source, &filter.reason, &filter.ids, &filter.tenant)
 }
 
 /// Returns the newest `limit` matches, newest first. The body size excludes the 40 bytes that encryption adds.
@@ -27,7 +28,7 @@ pub(super) async fn list(
     let query = format!(
         "select r.id, r.received_at as at, s.name as source, r.reason, r.peer,
                 octet_length(r.body) - case when r.data_key is null then 0 else 40 end as size
-           {CHOSEN} order by r.id desc limit $6"
+           {CHOSEN} order by r.id desc limit $7"
     );
     chosen(query, range, filter).bind(limit).all(conn).await
 }
@@ -39,7 +40,7 @@ pub(super) async fn oldest(
     filter: &RefusalFilter,
     limit: i64,
 ) -> sqlx::Result<Vec<Uuid>> {
-    let query = format!("select r.id {CHOSEN} order by r.id limit $6");
+    let query = format!("select r.id {CHOSEN} order by r.id limit $7");
     chosen(query, range, filter).bind(limit).values(conn).await
 }
 

@@ -3,21 +3,24 @@
 use super::ReplayError;
 use super::api::{ReplayRequest, Replayed};
 use crate::api::openapi::Accepted;
-use crate::api::path::Path;
 use crate::api::{ApiError, Body, Caller, OperatorState, Role, Routes};
 use crate::operations::archive::or_archived;
-use crate::operations::deliveries::{DeliveryId, NO_DELIVERY};
+use crate::operations::deliveries::{NO_DELIVERY, Visible};
 
 pub(super) fn table(routes: Routes) -> Routes {
-    routes.post(Role::Operate, "/deliveries/{id}/replay", "Runs a delivery's handlers again", post_replay)
+    routes.post_for_tenants(Role::Operate, "/deliveries/{id}/replay", "Runs a delivery's handlers again", post_replay)
 }
 
 async fn post_replay(
     operator: OperatorState,
     caller: Caller,
-    Path(DeliveryId(id)): Path<DeliveryId>,
+    Visible(id): Visible,
     Body(request): Body<ReplayRequest>,
 ) -> Result<Accepted<Replayed>, ApiError> {
+    // Both can repeat an effect, or run a handler that was kept from the event. That is not for a customer to decide.
+    if caller.tenant.is_some() && (request.force || request.handlers.is_some()) {
+        return Err(ApiError::Confined("It can't replay with `force` or `handlers`."));
+    }
     let done = super::replay_delivery(&operator.pool, &operator.data_keys, id, &request, &caller.name).await;
     let done = or_archived(&operator, id, done.map_err(to_api_error)).await?;
     (operator.work_queued)();
