@@ -12,7 +12,7 @@ use crate::config::{Name, Secret, SourceSettings};
 
 impl SourceSettings {
     /// This template as the source that one of its endpoints is, apart from its secrets.
-    pub(crate) fn as_endpoint(&self, name: &str, url_key: &str) -> Result<Self, String> {
+    pub(crate) fn for_repair_of(&self, name: &str, url_key: &str) -> Result<Self, String> {
         let mut source = self.clone();
         source.frozen.name = Name::of_endpoint(name)?;
         source.frozen.url_key = Some(Secret::of_program(url_key.to_owned()));
