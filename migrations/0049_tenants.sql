@@ -52,3 +52,7 @@ create table hookgate.tenant_tokens (
 );
 create index tenant_tokens_of_tenant on hookgate.tenant_tokens (tenant, id);
 create index tenant_tokens_expiry on hookgate.tenant_tokens (expires_at);
+
+-- The tenants that a source of the file had before. Their legal holds go on covering it.
+alter table hookgate.sources add column former_tenants text[] not null default '{}';
+create index sources_with_former_tenants on hookgate.sources (id) where former_tenants <> '{}';

@@ -193,6 +193,9 @@ fn operation(route: &Route, schemas: &mut Schemas) -> Value {
     if let Some(role) = route.role {
         operation["x-hookgate-role"] = json!(role.as_str());
     }
+    if route.is_for_tenants {
+        operation["x-hookgate-tenants"] = json!(true);
+    }
     if let Some(body) = body {
         operation["requestBody"] = body;
     }

@@ -123,6 +123,8 @@ pub(crate) async fn upsert_sources(
                 set provider = excluded.provider, tenant = excluded.tenant, retention = excluded.retention,
                     on_conflict = excluded.on_conflict, release = excluded.release, weight = excluded.weight,
                     is_template = excluded.is_template,
+                    former_tenants = array(select distinct t from unnest(s.former_tenants || s.tenant) t
+                                            where t is not null and t is distinct from excluded.tenant),
                     repaired_since = coalesce(case when s.provider = excluded.provider then s.repaired_since end,
                                               case when excluded.repaired_since is not null
                                                    then date_trunc('second', clock_timestamp()) end)

@@ -177,9 +177,15 @@ pub(crate) fn may_be_held() -> String {
     under_a_hold(&may_cover("h"))
 }
 
+/// A tenant's hold also covers the sources that the file has taken from the tenant, so that no edit of the file ends it.
 fn under_a_hold(covers: &str) -> String {
     format!(
         "exists (select from (select coalesce(source, template) as source, event, ordering_key, ids, after, last, tenant
-                                from hookgate.legal_holds where released_at is null) h where {covers})"
+                                from hookgate.legal_holds where released_at is null
+                               union all
+                              select s.id, l.event, l.ordering_key, l.ids, l.after, l.last, null
+                                from hookgate.legal_holds l join hookgate.sources s on l.tenant = any(s.former_tenants)
+                               where l.released_at is null and s.former_tenants <> '{{}}'
+                                 and coalesce(l.source, l.template, s.id) = s.id) h where {covers})"
     )
 }

@@ -145,7 +145,8 @@ class Writer:
 
 
 def role(route: Json) -> str:
-    return code(route["x-hookgate-role"]) if "x-hookgate-role" in route else "none"
+    confined = ", also confined to a tenant" if "x-hookgate-tenants" in route else ""
+    return code(route["x-hookgate-role"]) + confined if "x-hookgate-role" in route else "none"
 
 
 def page(document: Json) -> str:
