@@ -111,7 +111,7 @@ async fn ingest(
     table: RoutingTable,
     test_server: Option<TestServer>,
 ) -> Result<(Ingest, IngestState, JoinSet<()>), Error> {
-    let ProcessState { config, pools, wake, answers, data_keys, own, endpoints, tracer, startup, .. } = process;
+    let ProcessState { config, pools, wake, answers, data_keys, own, sources, tracer, startup, .. } = process;
     let clock = Arc::new(DatabaseClock::new(chrono::Utc::now()));
     let writer = Writer::new(
         pools.ingest.clone(),
@@ -140,17 +140,13 @@ async fn ingest(
     let (quarantine, keeping) = Quarantine::new(pool, keys, *config.quarantine);
     writers.spawn(startup.then(keeping.run()));
 
-    let pairing = Pairing::new(
-        pools.ingest.clone(),
-        pools.replication.clone(),
-        config.secrets.keys.clone(),
-        Arc::clone(endpoints),
-    );
+    let pairing =
+        Pairing::new(pools.ingest.clone(), pools.replication.clone(), config.secrets.keys.clone(), Arc::clone(sources));
     let pairing = Arc::new(pairing);
-    let directory = Directory::new(Arc::clone(endpoints), Arc::clone(&writer), config.secrets.endpoint_keys.clone());
+    let directory = Directory::new(Arc::clone(sources), Arc::clone(&writer), config.secrets.endpoint_keys.clone());
     let scheme = if config.server.tls.is_some() { "https" } else { "http" };
     let ingest = Ingest {
-        endpoints: Arc::clone(endpoints),
+        sources: Arc::clone(sources),
         directory: Arc::new(directory),
         pairing,
         listens_at: format!("{scheme}://{}", config.server.ingest),
@@ -175,7 +171,7 @@ async fn ingest(
 /// Builds the component that stores verified requests. Its background tasks are added to `tasks`, and exit when the
 /// component is dropped.
 async fn intake(
-    ProcessState { config, endpoints, pools, .. }: &ProcessState,
+    ProcessState { config, sources, pools, .. }: &ProcessState,
     recorder: Recorder,
     writer: Arc<Writer>,
     tasks: &mut JoinSet<()>,
@@ -189,7 +185,7 @@ async fn intake(
     if let Some(url) = config.intake.bucket() {
         let unusable = |why: &dyn std::fmt::Display| Error::contradiction(format!("`intake.url`: {why}"));
         let log = (Bucket::open(url, &config.s3).map_err(|error| unusable(&error))?, pools.operator.clone());
-        let with_bucket = Intake::with_bucket(recorder, writer, log, Arc::clone(endpoints), settings, tasks);
+        let with_bucket = Intake::with_bucket(recorder, writer, log, Arc::clone(sources), settings, tasks);
         return with_bucket.await.map_err(|error| unusable(&error));
     }
     let folder = match config.intake.log {
@@ -202,6 +198,6 @@ async fn intake(
     // Use a blocking thread, because opening the log after a crash reads the whole file.
     let opened = tokio::task::spawn_blocking(move || Local::open(&folder)).await.map_err(|error| unusable(&error))?;
     let log = opened.map_err(|error| unusable(&error))?;
-    let with_log = Intake::with_log(recorder, writer, Arc::new(log), Arc::clone(endpoints), settings, tasks);
+    let with_log = Intake::with_log(recorder, writer, Arc::new(log), Arc::clone(sources), settings, tasks);
     with_log.await.map_err(|error| unusable(&error))
 }

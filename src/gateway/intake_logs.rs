@@ -13,18 +13,18 @@ use crate::receive::write::Writer;
 
 /// Starts watching the bucket log, if there is one.
 pub(super) fn inspect(process: &ProcessState, running: &mut Running) -> Result<Option<Arc<Inspector>>, Error> {
-    let ProcessState { config, data_keys, endpoints, .. } = process;
+    let ProcessState { config, data_keys, sources, .. } = process;
     let Some(url) = config.intake.bucket() else { return Ok(None) };
     let bucket = Bucket::open(url, &config.s3).map_err(|why| Error::contradiction(format!("`intake.url`: {why}")))?;
     let limit = config.intake.size as u64;
-    let inspector = Arc::new(Inspector::new(bucket, Arc::clone(data_keys), Arc::clone(endpoints), limit));
+    let inspector = Arc::new(Inspector::new(bucket, Arc::clone(data_keys), Arc::clone(sources), limit));
     running.at_once(Arc::clone(&inspector).watch());
     Ok(Some(inspector))
 }
 
 /// Starts recording what `intake.folder` still holds, unless that is the log in use.
 pub(super) async fn empty_leftover(
-    ProcessState { config, endpoints, .. }: &ProcessState,
+    ProcessState { config, sources, .. }: &ProcessState,
     running: &mut Running,
     writer: &Arc<Writer>,
 ) -> Option<Arc<Leftover>> {
@@ -34,7 +34,7 @@ pub(super) async fn empty_leftover(
     let batch = (config.recorder.batch, config.recorder.batch_bytes);
     // A gateway without any log may merely share its working directory with one that has a local log.
     let successor = config.intake.bucket().is_some();
-    let (leftover, emptying) = Leftover::find(&config.intake.folder, (writer, endpoints), batch, successor).await?;
+    let (leftover, emptying) = Leftover::find(&config.intake.folder, (writer, sources), batch, successor).await?;
     running.background(emptying);
     Some(leftover)
 }

@@ -25,9 +25,9 @@ use crate::maintenance::key_rotation;
 use crate::operations::status::health::Vitals;
 use crate::operations::{bulk_replay, erasure};
 use crate::outbound::Resolver;
-use crate::receive::endpoints::Endpoints;
 use crate::receive::keys::TestServer;
 use crate::receive::readiness::Recording;
+use crate::receive::sources::Sources;
 use crate::registry::RoutingTable;
 use crate::repair::scheduler::Scheduler;
 use crate::sealing::DataKeys;
@@ -52,8 +52,8 @@ pub(super) struct ProcessState {
     pub(super) archive: Option<Archive>,
     /// The operator API's settings. A reload replaces them.
     pub(super) api_settings: Arc<ArcSwap<admin::Settings>>,
-    /// The sources' webhook endpoints. A reload replaces them. Used only if this process has the ingest role.
-    pub(super) endpoints: Arc<Endpoints>,
+    /// The sources and templates of the file. A reload replaces them. Used only if this process has the ingest role.
+    pub(super) sources: Arc<Sources>,
     /// Gets back the missed events of the sources that this process receives.
     pub(super) repair: Arc<Scheduler>,
     /// The OpenTelemetry tracer, or `None` if tracing is disabled.
@@ -92,7 +92,7 @@ pub(super) async fn start(
     let answers = Arc::new(Answers::new(config.recorder.queue, running.stop_ingest.clone()));
     let api_settings = Arc::new(ArcSwap::from_pointee(admin::Settings::of(&config)));
     running.api_settings = Arc::clone(&api_settings);
-    let endpoints = Arc::new(Endpoints::new(&config));
+    let sources = Arc::new(Sources::new(&config));
     let resolver = Resolver::of_operators(&config.outbound.allow, program.names.clone());
     let repair = Arc::new(Scheduler::new(pools.operator.clone(), &config, &resolver));
     let tls = || destination::Dialer::new(resolver.clone()).tls(config.traces.standard.tls.as_ref());
@@ -110,7 +110,7 @@ pub(super) async fn start(
         own,
         archive,
         api_settings,
-        endpoints,
+        sources,
         repair,
         tracer,
         startup,

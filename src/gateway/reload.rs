@@ -197,7 +197,7 @@ impl Reload {
             worker.set_handlers(handlers, &changes.forwards, config.registry.release, fingerprint.to_owned());
             worker.wake.notify_local();
         }
-        self.process.endpoints.replace(config, &changes.sources);
+        self.process.sources.replace(config, &changes.sources);
         let resolver = Resolver::of_operators(&config.outbound.allow, self.program.names.clone());
         self.process.repair.follow(config, &resolver, &changes.sources);
         self.process.api_settings.store(Arc::new(admin::Settings::of(config)));

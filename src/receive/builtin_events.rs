@@ -29,7 +29,7 @@ impl Receiving {
                 usage_ids: usage_ids.to_vec(),
             }
         };
-        let (sources, templates) = (ingest.endpoints.all(), ingest.endpoints.templates());
+        let (sources, templates) = (ingest.sources.all(), ingest.sources.templates());
         let sources = sources.iter().map(|source| heard(&source.declared, source.secrets.now().usage_ids()));
         sources.chain(templates.iter().map(|template| heard(template, &[]))).collect()
     }

@@ -12,8 +12,8 @@ use chrono::{DateTime, Utc};
 use hookgate_providers::Secret;
 use tokio::time::Instant;
 
-use super::endpoints::Endpoints;
 use super::source::{Declared, Source};
+use super::sources::Sources;
 use super::write::Writer;
 use crate::config::declared_name;
 use crate::endpoint::{Credentials, EndpointState, Hidden};
@@ -27,7 +27,7 @@ pub(crate) use follower::follow_forever;
 /// The endpoints of all templates, as this process last read them.
 #[derive(Debug)]
 pub(crate) struct Directory {
-    endpoints: Arc<Endpoints>,
+    sources: Arc<Sources>,
     writer: Arc<Writer>,
     keys: SealingKeys,
     entries: Mutex<HashMap<Box<str>, Box<Entry>>>,
@@ -75,14 +75,14 @@ enum State {
 }
 
 impl Directory {
-    pub(crate) fn new(endpoints: Arc<Endpoints>, writer: Arc<Writer>, keys: SealingKeys) -> Self {
-        Self { endpoints, writer, keys, entries: Mutex::default(), follower: Follower::default() }
+    pub(crate) fn new(sources: Arc<Sources>, writer: Arc<Writer>, keys: SealingKeys) -> Self {
+        Self { sources, writer, keys, entries: Mutex::default(), follower: Follower::default() }
     }
 
     /// Finds a source of the file, or an endpoint as it was last read. Does no I/O.
     pub(super) fn get(&self, name: &str) -> Result<Arc<Source>, Absent> {
-        let Some(template) = self.endpoints.template(declared_name(name)) else {
-            return self.endpoints.get(name).ok_or(Absent::Unknown);
+        let Some(template) = self.sources.template(declared_name(name)) else {
+            return self.sources.get(name).ok_or(Absent::Unknown);
         };
         let now = self.writer.clock.now();
         locked(&self.entries).get_mut(name).ok_or(Absent::Unknown)?.source(name, &template, &self.keys, now)
@@ -106,7 +106,7 @@ impl Directory {
 
     /// The template that has an endpoint of this name, or could have one.
     pub(super) fn template_of(&self, name: &str) -> Option<Arc<Declared>> {
-        self.endpoints.template(name.split_once('.')?.0)
+        self.sources.template(name.split_once('.')?.0)
     }
 
     /// Takes over rows that have changed. `paired` has their paired secrets, newest first for each endpoint.

@@ -40,7 +40,7 @@ impl Ingest {
 
     /// Answers a request for which no source was found. Also returns the template that its path names, if any.
     pub(super) fn refuse_absent(&self, name: &str, why: Absent, origin: &Origin) -> (Option<Arc<Declared>>, Answered) {
-        let template = self.endpoints.template(declared_name(name));
+        let template = self.sources.template(declared_name(name));
         let now = self.clock.now();
         // Only the name of an endpoint that exists is noted. Any other is the sender's own text.
         let mut source = template.as_ref().map(|template| &*template.label);

@@ -20,7 +20,6 @@ mod decompress;
 pub(crate) mod directory;
 mod duplicates;
 mod endpoint_ids;
-pub(crate) mod endpoints;
 pub(crate) mod erased_refusals;
 pub(crate) mod fetched;
 #[cfg(any(test, fuzzing))]
@@ -48,6 +47,7 @@ pub(crate) mod respond;
 pub(crate) mod secret_usage;
 pub(crate) mod secrets;
 mod source;
+pub(crate) mod sources;
 pub(crate) mod stored_keys;
 mod verify;
 pub(crate) mod write;
@@ -73,7 +73,6 @@ use crate::{hops, telemetry};
 use address::Address;
 use database_clock::DatabaseClock;
 use directory::{Absent, Directory};
-use endpoints::Endpoints;
 use intake::Intake;
 use keys::KeyStore;
 use origin::Origin;
@@ -82,12 +81,13 @@ use quarantine::Quarantine;
 use refusal_log::Refusals;
 use secret_usage::Uses;
 use source::{Declared, Source};
+use sources::Sources;
 use write::Writer;
 
 /// The state that all requests of the ingest listener share.
 #[derive(Debug)]
 pub(crate) struct Ingest {
-    pub(crate) endpoints: Arc<Endpoints>,
+    pub(crate) sources: Arc<Sources>,
     pub(crate) directory: Arc<Directory>,
     /// The listener's base URL, `http(s)://ADDRESS`. Senders are assumed to use this URL, unless `public_url` is set or
     /// a trusted proxy reports another.

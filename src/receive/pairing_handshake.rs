@@ -15,9 +15,9 @@ use sqlx::{PgConnection, PgPool};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::database_timeouts::with_ingest_timeout;
-use super::endpoints::Endpoints;
 use super::handshake::HandshakeOutcome;
 use super::source::Source;
+use super::sources::Sources;
 use crate::database::{self, Replication, acquire, begin_on, single};
 use crate::lock::locked;
 use crate::sealing::SealingKeys;
@@ -40,7 +40,7 @@ pub(crate) struct Pairing {
     pool: PgPool,
     replication: Replication,
     keys: SealingKeys,
-    endpoints: Arc<Endpoints>,
+    sources: Arc<Sources>,
     /// When the last reload of the secrets began. The lock is held during a reload, so that an older result never
     /// replaces a newer one.
     read_at: tokio::sync::Mutex<Option<Instant>>,
@@ -49,8 +49,8 @@ pub(crate) struct Pairing {
 }
 
 impl Pairing {
-    pub(crate) fn new(pool: PgPool, replication: Replication, keys: SealingKeys, endpoints: Arc<Endpoints>) -> Self {
-        Self { pool, replication, keys, endpoints, read_at: tokio::sync::Mutex::default(), told: Mutex::default() }
+    pub(crate) fn new(pool: PgPool, replication: Replication, keys: SealingKeys, sources: Arc<Sources>) -> Self {
+        Self { pool, replication, keys, sources, read_at: tokio::sync::Mutex::default(), told: Mutex::default() }
     }
 
     /// Accepts or refuses a secret that a provider offers in a handshake. If this returns an error, the secret may or
@@ -139,7 +139,7 @@ impl Pairing {
 
     /// Reads the paired secrets of all sources. Returns whether any changed.
     pub(crate) async fn refresh(&self) -> sqlx::Result<bool> {
-        if self.endpoints.all_offering().is_empty() {
+        if self.sources.all_offering().is_empty() {
             return Ok(false);
         }
         let mut read_at = self.read_at.lock().await;
@@ -177,7 +177,7 @@ impl Pairing {
     }
 
     async fn read(&self) -> sqlx::Result<bool> {
-        let sources = self.endpoints.all_offering();
+        let sources = self.sources.all_offering();
         let names: Vec<String> = sources.iter().map(|source| source.name.to_string()).collect();
         let rows =
             with_ingest_timeout(async { pairing::all(&mut *single(&self.pool).await?, Some(&names)).await }).await?;
@@ -210,7 +210,7 @@ pub(crate) async fn refresh_forever(pairing: Arc<Pairing>) {
     loop {
         tick.tick().await;
         // Without such a source nothing is read, so the success would say nothing about the database.
-        if !pairing.endpoints.all_offering().is_empty() {
+        if !pairing.sources.all_offering().is_empty() {
             outage::noted("pairing", &pairing.refresh().await);
         }
     }

@@ -215,7 +215,7 @@ async fn verifier(ingest: &Ingest, refusal: &StoredRefusal) -> sqlx::Result<Opti
         Err(Absent::Unknown) => {}
     }
     let names = registry::new_names(&ingest.writer.pool, &refusal.source).await?;
-    let mut sources = ingest.endpoints.all();
+    let mut sources = ingest.sources.all();
     sources.retain(|source| {
         source.provider.name == refusal.provider && names.iter().any(|name| name.matches(&source.name))
     });

@@ -78,7 +78,7 @@ impl Directory {
     /// Reads what has changed since the last call, and everything at the first. Without a template, it reads nothing.
     pub(crate) async fn read(&self) -> sqlx::Result<()> {
         let mut cursor = self.follower.cursor.lock().await;
-        if !self.endpoints.has_templates() {
+        if !self.sources.has_templates() {
             if cursor.history.is_some() {
                 cursor.begin_again();
                 self.keep_only(cursor.pass);

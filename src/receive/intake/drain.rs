@@ -126,8 +126,7 @@ impl Drain {
         let asking = query(&writer.pool, async |conn| {
             let is_covered = erase::covers_time(conn, source, partitions::first_id_at(*received_at)).await?;
             if is_covered {
-                let request =
-                    Arrival::describe(kept, self.transfer.endpoints.provider(source), &writer.data_keys, None);
+                let request = Arrival::describe(kept, self.transfer.sources.provider(source), &writer.data_keys, None);
                 missing::note_erased_request(conn, &request).await?;
             }
             Ok(is_covered)

@@ -11,7 +11,7 @@ use super::drain::Drain;
 use super::local::{Local, Unopened};
 use super::log::Log;
 use super::transfer::Transfer;
-use crate::receive::endpoints::Endpoints;
+use crate::receive::sources::Sources;
 use crate::receive::write::Writer;
 
 /// How often to look whether the log is empty.
@@ -33,7 +33,7 @@ impl Leftover {
     /// it. A log that another process uses is left alone, unless this one is its `successor` and so waits for it.
     pub(crate) async fn find(
         folder: &Path,
-        (writer, endpoints): (&Arc<Writer>, &Arc<Endpoints>),
+        (writer, sources): (&Arc<Writer>, &Arc<Sources>),
         batch: (usize, usize),
         successor: bool,
     ) -> Option<(Arc<Self>, impl Future<Output = ()> + use<>)> {
@@ -43,7 +43,7 @@ impl Leftover {
         if opened.is_none() && !successor {
             return None;
         }
-        let transfer = Transfer { writer: Arc::clone(writer), endpoints: Arc::clone(endpoints) };
+        let transfer = Transfer { writer: Arc::clone(writer), sources: Arc::clone(sources) };
         let watched = Arc::clone(&leftover);
         let emptying = async move {
             while opened.is_none() && Local::is_in(&watched.folder) {

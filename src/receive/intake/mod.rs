@@ -31,9 +31,9 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::arrival::Arrival;
 use super::body::Memory;
-use super::endpoints::Endpoints;
 use super::recorder::{NotDurable, Recorded, Recorder};
 use super::reply::Status;
+use super::sources::Sources;
 use super::write::Writer;
 use crate::bucket::Bucket;
 use append::Appender;
@@ -134,14 +134,14 @@ impl Intake {
         recorder: Recorder,
         writer: Arc<Writer>,
         log: Arc<dyn Log>,
-        endpoints: Arc<Endpoints>,
+        sources: Arc<Sources>,
         settings: Settings,
         tasks: &mut JoinSet<()>,
     ) -> Result<Self, LogError> {
         let counts = Arc::new(Counts::new(settings.size, log.contents().await?));
         let appended = Arc::new(Notify::new());
         let appender = Appender::start(Arc::clone(&log), Arc::clone(&counts), Arc::clone(&appended), tasks);
-        let transfer = Transfer { writer: Arc::clone(&writer), endpoints };
+        let transfer = Transfer { writer: Arc::clone(&writer), sources };
         let drain = Drain { log, counts: Arc::clone(&counts), transfer, appended, batch: settings.batch };
         let end = CancellationToken::new();
         let _end = end.clone().drop_guard();
@@ -157,11 +157,11 @@ impl Intake {
         recorder: Recorder,
         writer: Arc<Writer>,
         (bucket, locks): (Bucket, PgPool),
-        endpoints: Arc<Endpoints>,
+        sources: Arc<Sources>,
         settings: Settings,
         tasks: &mut JoinSet<()>,
     ) -> Result<Self, LogError> {
-        let spool = BucketSpool::start(bucket, Transfer { writer, endpoints }, locks, settings, tasks).await?;
+        let spool = BucketSpool::start(bucket, Transfer { writer, sources }, locks, settings, tasks).await?;
         Ok(Self { recorder, spool: Some(Spool::Bucket(spool)) })
     }
 

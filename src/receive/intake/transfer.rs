@@ -12,8 +12,8 @@ use crate::database::partition_creation::ensure_day;
 use crate::database::query;
 use crate::receive::arrival::Arrival;
 use crate::receive::database_timeouts::with_ingest_timeout;
-use crate::receive::endpoints::Endpoints;
 use crate::receive::pending::{NotDurable, Pending};
+use crate::receive::sources::Sources;
 use crate::receive::write::Writer;
 use crate::store::{erasures, partitions};
 use crate::telemetry::outage;
@@ -26,7 +26,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 pub(super) struct Transfer {
     pub(super) writer: Arc<Writer>,
     /// Used to look up each source's provider.
-    pub(super) endpoints: Arc<Endpoints>,
+    pub(super) sources: Arc<Sources>,
 }
 
 /// The result of writing one log entry to the database.
@@ -71,7 +71,7 @@ impl Transfer {
     }
 
     fn arrival(&self, kept: &StoredEntry) -> Result<Arrival, String> {
-        let provider = self.endpoints.provider(&kept.entry.source);
+        let provider = self.sources.provider(&kept.entry.source);
         let mut arrival = Arrival::from_log(kept, provider, &self.writer.data_keys)?;
         arrival.prepare(&self.writer.routing_table(), &self.writer.data_keys).map_err(|why| why.to_string())?;
         Ok(arrival)

@@ -66,7 +66,7 @@ impl Inspector {
     /// Describes each request as a filter sees it. With a `table`, that includes the keys of handlers.
     pub(crate) fn describe(&self, requests: &Requests, table: Option<&RoutingTable>) -> Vec<Unrecorded> {
         let describe = |kept: &StoredEntry| {
-            Arrival::describe(kept, self.endpoints.provider(&kept.entry().source), &self.store.keys, table)
+            Arrival::describe(kept, self.sources.provider(&kept.entry().source), &self.store.keys, table)
         };
         requests.entries.iter().map(describe).collect()
     }

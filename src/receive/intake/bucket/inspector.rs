@@ -12,7 +12,7 @@ use super::aside::SetAside;
 use super::name::{ASIDE, Name, WAITING, within};
 use super::store::{Fault, Store};
 use crate::bucket::Bucket;
-use crate::receive::endpoints::Endpoints;
+use crate::receive::sources::Sources;
 use crate::sealing::DataKeys;
 use crate::telemetry;
 
@@ -26,7 +26,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 pub(crate) struct Inspector {
     pub(super) store: Store,
     /// Used to look up each source's provider.
-    pub(super) endpoints: Arc<Endpoints>,
+    pub(super) sources: Arc<Sources>,
     /// `intake.size`.
     pub(crate) limit: u64,
     latest: watch::Sender<Sighting>,
@@ -62,14 +62,8 @@ impl Survey {
 }
 
 impl Inspector {
-    pub(crate) fn new(bucket: Bucket, keys: Arc<DataKeys>, endpoints: Arc<Endpoints>, limit: u64) -> Self {
-        Self {
-            store: Store { bucket, keys },
-            endpoints,
-            limit,
-            latest: watch::Sender::default(),
-            wanted: Notify::new(),
-        }
+    pub(crate) fn new(bucket: Bucket, keys: Arc<DataKeys>, sources: Arc<Sources>, limit: u64) -> Self {
+        Self { store: Store { bucket, keys }, sources, limit, latest: watch::Sender::default(), wanted: Notify::new() }
     }
 
     pub(crate) fn url(&self) -> String {

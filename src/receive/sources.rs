@@ -12,7 +12,7 @@ use crate::config::{Settings, declared_name};
 
 /// The sources that currently accept requests.
 #[derive(Debug)]
-pub(crate) struct Endpoints(ArcSwap<SourceTable>);
+pub(crate) struct Sources(ArcSwap<SourceTable>);
 
 #[derive(Debug, Default)]
 struct SourceTable {
@@ -23,7 +23,7 @@ struct SourceTable {
     providers: HashMap<String, Provider>,
 }
 
-impl Endpoints {
+impl Sources {
     pub(crate) fn new(config: &Settings) -> Self {
         Self(ArcSwap::from_pointee(SourceTable::default().followed_by(config, |_| true)))
     }
