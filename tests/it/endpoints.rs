@@ -3,6 +3,9 @@
 mod changing;
 mod fairness;
 mod programs;
+mod routing;
+mod routing_archived;
+mod routing_to_handlers;
 mod secrecy;
 mod serving;
 pub(crate) mod support;
