@@ -128,16 +128,17 @@ struct Listener {
 }
 
 impl Listener {
-    /// Fetches a delivery and its body, waiting while the gateway can't be reached.
-    async fn fetch(&self, id: Uuid) -> Result<(ApiResponse<Delivery>, Vec<u8>), Failure> {
+    /// Fetches a delivery, its envelope and its body, waiting while the gateway can't be reached.
+    async fn fetch(&self, id: Uuid) -> Result<(ApiResponse<Delivery>, Envelope, Vec<u8>), Failure> {
         let mut contact = Contact::default();
         loop {
-            let fetched = match self.api.get::<Delivery>(&format!("deliveries/{id}"), &[]).await {
-                Ok(delivery) => {
-                    self.api.bytes(&format!("deliveries/{id}/body")).await.map(|body| vec![(delivery, body)])
-                }
-                Err(failure) => Err(failure),
+            let fetching = async {
+                let delivery = self.api.get::<Delivery>(&format!("deliveries/{id}"), &[]).await?;
+                let envelope = envelope(&self.api, &delivery).await?;
+                let body = self.api.bytes(&format!("deliveries/{id}/body")).await?;
+                Ok::<_, Failure>(vec![(delivery, envelope, body)])
             };
+            let fetched = fetching.await;
             let mut found = match fetched {
                 Err(failure) if failure.exit != Exit::Unreachable => return Err(failure),
                 fetched => contact.keep(fetched)?,
@@ -152,11 +153,11 @@ impl Listener {
     /// Posts a delivery to the local program, waiting until the program accepts connections. Returns the response
     /// status and the duration in milliseconds. The status is `None` if the program closed the connection or timed out.
     async fn pass_on(&self, id: Uuid) -> Result<(Option<u16>, f64), Failure> {
-        let (delivery, body) = self.fetch(id).await?;
+        let (delivery, envelope, body) = self.fetch(id).await?;
         let is_wanted = |line: &&HeaderLine| is_kept(&line.name, &self.keep, &self.drop).unwrap_or(!line.of_proxy);
         let lines: Vec<HeaderLine> = delivery.headers.iter().filter(is_wanted).cloned().collect();
         let mut headers = received(&lines, self.signer.as_ref().map(|(provider, _)| provider));
-        let body = add_envelope(&delivery, &mut headers, &body).map_or(body, Into::into);
+        let body = add_envelope(&delivery, &envelope, &mut headers, &body).map_or(body, Into::into);
         headers.push("hookgate-delivery-id", id.to_string());
         if let Some((provider, secret)) = &self.signer {
             let now = Utc::now().timestamp();
@@ -192,22 +193,33 @@ impl Listener {
     }
 }
 
-pub(super) fn envelope(delivery: &Delivery) -> Envelope {
-    Envelope {
+pub(super) async fn envelope(api: &Client, delivery: &Delivery) -> Result<Envelope, Failure> {
+    Ok(Envelope {
         method: delivery.method.clone(),
         path: delivery.path.clone(),
         query: delivery.query.clone(),
         caller: delivery.caller.clone(),
         tenant: delivery.summary.tenant.clone(),
-        metadata: None,
+        metadata: metadata(api, &delivery.summary.source).await?,
         fetched: delivery.summary.fetched,
+    })
+}
+
+/// The metadata of a source that is an endpoint. It is empty if the API does not show the endpoint, as after its deletion.
+async fn metadata(api: &Client, source: &str) -> Result<Option<serde_json::Value>, Failure> {
+    if crate::config::declared_name(source) == source {
+        return Ok(None);
+    }
+    match api.get::<serde_json::Value>(&format!("endpoints/{source}"), &[]).await {
+        Ok(endpoint) => Ok(endpoint.get("metadata").cloned()),
+        Err(failure) if failure.exit == Exit::Unreachable => Err(failure),
+        Err(_) => Ok(Some(serde_json::json!({}))),
     }
 }
 
-/// Adds the headers with the request's method, path, query, caller and tenant, as a forward does. Returns the body to
-/// post instead of `body`, if the event came by GET.
-fn add_envelope(delivery: &Delivery, headers: &mut Headers, body: &[u8]) -> Option<String> {
-    let envelope = envelope(delivery);
+/// Adds the headers with the request's method, path, query, caller, tenant and metadata, as a forward does. Returns the
+/// body to post instead of `body`, if the event came by GET.
+fn add_envelope(delivery: &Delivery, envelope: &Envelope, headers: &mut Headers, body: &[u8]) -> Option<String> {
     headers.extend(envelope.headers());
     let form = envelope.form(find(&delivery.summary.provider).unwrap_or(&Provider::DEFAULT), body)?;
     let others = headers.iter().filter(|(name, _)| !matches!(*name, "content-type" | "content-encoding"));

@@ -76,7 +76,7 @@ pub(super) async fn stored(
         received_at: summary.received_at.0,
         headers: headers::decode_map(&headers::encode(&listen::received(&found.headers, None))),
         content_type: summary.content_type.clone(),
-        envelope: listen::envelope(&found),
+        envelope: listen::envelope(&client, &found).await?,
         ..Delivery::made_up(&summary.source, "", body.into())
     };
     Ok(Received { request, events: events.items.clone() })
