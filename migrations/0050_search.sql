@@ -1,7 +1,12 @@
 -- Why: searches and traffic counts read every delivery, which takes minutes at ten million.
--- Locks taken: none that matter, every object is new. Maintenance builds the indexes of closed days later.
--- Safe with the previous release: yes, because it adds only a function and tables. Postgres keeps the indexes current, and
---   maintenance finds out by itself which summaries another process has outdated.
+-- Locks taken: `erasures` exclusively, for a moment. Maintenance builds the indexes of closed days later.
+-- Safe with the previous release: yes, because it adds only a function, tables and a column with a constant default.
+--   Postgres keeps the indexes current, and maintenance finds out by itself which sums another process has outdated.
+
+set local lock_timeout = '2s';
+
+-- One step of an erasure can now cover a month. It is repeated if a late delivery has raised this number meanwhile.
+alter table hookgate.erasures add column rescans bigint not null default 0;
 
 -- The hashes of a delivery's event ids and ordering keys, by which closed days are indexed. Indexes hold its results, so
 -- never change it. The cost keeps the planner from calling it for each row instead of using the index.

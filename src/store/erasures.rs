@@ -23,6 +23,10 @@ fn rewind(to: &str) -> String {
 /// Moves erasures' cursors back so that they also scan the deliveries from `first` to `last`. These deliveries were
 /// stored long after they were received, so an erasure may have missed them.
 pub(crate) async fn rescan(conn: &mut PgConnection, first: Uuid, last: Uuid) -> sqlx::Result<()> {
+    // An erasure whose cursor is still behind them may be in a step that has searched their range.
+    let query =
+        "update hookgate.erasures set rescans = rescans + 1 where after < $2 and last >= $1 and state = 'running'";
+    sql!(query, first, last).run(conn).await?;
     let query = format!(
         "update hookgate.erasures set {}
           where after < $2 and last >= $1 and (state = 'done' or state = 'running' and cursor >= $1)",

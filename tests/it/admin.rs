@@ -8,6 +8,7 @@ mod logins;
 mod openapi;
 mod request_keys;
 mod rows;
+mod search;
 mod traffic;
 
 use std::sync::Arc;

@@ -85,13 +85,12 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
     }
     let condition = BodyCondition::of(&parameters)?;
     filter.key = stored_key(parameters.get("key"))?;
-    if filter.key.is_some() {
-        if id.or(text).or(parameters.get("operation")).is_some() || condition.is_some() {
-            return Err(ApiError::invalid("key can't be combined with id, operation, search or pointer"));
-        }
+    let is_other_search = id.or(text).or(parameters.get("operation")).is_some() || condition.is_some();
+    if filter.key.is_some() && is_other_search {
+        return Err(ApiError::invalid("key can't be combined with id, operation, search or pointer"));
     }
     if let Some(exact) = parameters.get("exact") {
-        if id.or(text).or(parameters.get("operation")).is_some() || filter.key.is_some() || condition.is_some() {
+        if is_other_search || filter.key.is_some() {
             return Err(ApiError::invalid("exact can't be combined with id, key, operation, search or pointer"));
         }
         filter.exact = Some(storable_key(exact));

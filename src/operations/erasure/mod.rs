@@ -200,6 +200,9 @@ async fn erase_batch(pool: &PgPool, running: &RunningErasure, found: &Matches) -
     let mut tx = begin(pool).await?;
     ordering_keys::without_jit(&mut tx).await?;
     legal_hold::keep_out(&mut tx).await?;
+    if !sql::is_current(&mut tx, running).await? {
+        return Ok(());
+    }
     let end = found.end.unwrap_or(running.scope.last);
     sql::extend_reach(&mut tx, running.id, running.cursor, Some(end)).await?;
     if !batch::move_cursor::<Erasure>(&mut tx, running.id, running.cursor, Some(end)).await? {
@@ -281,6 +284,9 @@ async fn finish(pool: &PgPool, keys: &DataKeys, running: &RunningErasure) -> sql
             sql::tally_rest(&mut tx, running.id, gone, 0, None).await?;
             tx.commit().await?;
             continue;
+        }
+        if !sql::is_current(&mut tx, running).await? {
+            return Ok(());
         }
         let messages = if running.unfinished { content::messages(&mut tx, &running.scope, OUTBOX).await? } else { 0 };
         let (_, held) = content::count_refusals(&mut tx, &running.scope).await?;

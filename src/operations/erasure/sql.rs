@@ -75,14 +75,23 @@ pub(super) struct RunningErasure {
     pub(super) asked_by: String,
     pub(super) unfinished: bool,
     pub(super) cursor: Uuid,
+    rescans: i64,
     #[sqlx(flatten)]
     pub(super) scope: Scope,
 }
 
 /// Selects each [`RunningErasure`].
 pub(super) const RUNNING: &str = "
-    select id, asked_by, unfinished, cursor, nullif(source, 0) as source, event, ordering_key, ids, after, last, tenant
+    select id, asked_by, unfinished, cursor, rescans, nullif(source, 0) as source, event, ordering_key, ids, after, last,
+           tenant
       from hookgate.erasures where state = 'running' order by id";
+
+/// Locks the erasure. Returns `false` if deliveries have been recorded late in its range since it was read, so that the
+/// step's search may have missed them.
+pub(super) async fn is_current(tx: &mut PgConnection, running: &RunningErasure) -> sqlx::Result<bool> {
+    let query = "select rescans from hookgate.erasures where id = $1 for no key update";
+    Ok(sql!(query, running.id).optional_value(tx).await? == Some(running.rescans))
+}
 
 /// Lets the cursor of a tenant's or template's erasure move from `from` to `to`, or with `None` lets the erasure end.
 /// Call it in the transaction that moves the cursor.
