@@ -92,11 +92,6 @@ impl Caller {
             (own, asked) => Ok(own.or(asked)),
         }
     }
-
-    /// Whether the caller may know of something that belongs to `tenant`. If not, answer as if it did not exist.
-    pub(crate) fn sees(&self, tenant: Option<&str>) -> bool {
-        self.tenant.as_deref().is_none_or(|own| Some(own) == tenant)
-    }
 }
 
 impl<S: Sync> FromRequestParts<S> for Caller {

@@ -76,7 +76,7 @@ impl Routes {
     }
 
     /// Like [`Routes::get`], and open to callers who are confined to a tenant. The handler must show nothing of other
-    /// tenants, and answer their ids like unknown ones. See [`Caller::sees`], and [`super::parameters::TENANT`].
+    /// tenants, and answer their ids like unknown ones. A list must take [`super::parameters::TENANT`].
     pub(crate) fn get_for_tenants<T: 'static, H: Handler<T, Arc<Operator>> + Typed<T>>(
         self,
         path: &str,

@@ -13,7 +13,7 @@ use crate::terminal::{Api, Client, Exit, Failure, Invocation, Run, Table};
 #[command(name = "legal-holds")]
 pub(super) enum Command {
     /// Keep matching deliveries, including future ones, until the hold is released
-    Add(Add),
+    Add(Box<Add>),
     /// List the legal holds, newest first
     List(Api),
     /// End a legal hold: retention and erasures apply to its deliveries again
