@@ -22,11 +22,14 @@ alter table hookgate.subscriptions add column parent integer references hookgate
 create index subscriptions_in_file on hookgate.subscriptions (handler, id) where parent is null;
 create index subscriptions_of_parent on hookgate.subscriptions (parent) where parent is not null;
 
--- Subscriptions with the settings that apply to them.
+-- Subscriptions with the settings that apply to them. `offset 0` forces a lookup by id: a join that was planned while the
+-- table was small would read all of it.
 create view hookgate.routes as
 select u.id, u.source, u.handler, u.parent, p.patterns, p.ordering, p.class, p.routing, p.active,
        u.paused or p.paused as paused, u.paused_at, u.paused_by, u.paused_reason
-  from hookgate.subscriptions u join hookgate.subscriptions p on p.id = coalesce(u.parent, u.id);
+  from hookgate.subscriptions u
+ cross join lateral (select patterns, ordering, class, routing, active, paused from hookgate.subscriptions
+                      where id = coalesce(u.parent, u.id) offset 0) p;
 
 create table hookgate.endpoints (
     source integer primary key references hookgate.sources (id),

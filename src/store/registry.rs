@@ -150,9 +150,11 @@ pub(crate) async fn subscriptions(conn: &mut PgConnection, retired: bool) -> sql
                 h.kind = 'forward' and not (u.routing ? 'per_event') as whole
            from hookgate.subscriptions u
           cross join lateral (select name, kind, retired_at from hookgate.handlers where id = u.handler offset 0) h
-          where u.parent is null and ($1 or h.retired_at is null)
-          order by u.id";
-    sql!(query, retired).all(conn).await
+          where u.parent is null and ($1 or h.retired_at is null)";
+    // Postgres would sort them by reading the primary key, with every endpoint's rows.
+    let mut found: Vec<SubscriptionRow> = sql!(query, retired).all(conn).await?;
+    found.sort_unstable_by_key(|subscription| subscription.id);
+    Ok(found)
 }
 
 /// Returns the subscriptions of these sources, without those of retired handlers. An endpoint's have their own ids and
@@ -243,7 +245,7 @@ pub(crate) async fn places(
         "select u.id as subscription, u.source, (select name from hookgate.sources where id = u.source) as source_name
            from hookgate.subscriptions u
           where ($1::text is null or u.handler = (select id from hookgate.handlers where name = $1)) and {of_source}
-          order by u.id"
+          order by u.handler, u.id"
     ));
     sql!(query, handler, source).all(conn).await
 }

@@ -143,7 +143,7 @@ pub(crate) async fn candidates(conn: &mut PgConnection) -> sqlx::Result<Candidat
          select u.id, u.source, u.handler,
                 coalesce(u.paused_at, (select paused_at from hookgate.sources where id = u.source)) is not null as is_paused
            from hookgate.subscriptions u where u.parent is null and u.active
-          order by u.source, u.handler";
+          order by u.handler, u.id";
     Ok(Candidates {
         sources: sql!(sources).all(&mut *conn).await?,
         handlers: sql!(handlers).all(&mut *conn).await?,
