@@ -38,6 +38,5 @@ export function resumeButton(pause) {
  * @param {Pause} pause
  */
 export function scope({ scope: kind, source, handler, tenant }) {
-  if (tenant && !source) return handler ? `${handler} for tenant ${tenant}` : `Tenant ${tenant}`;
-  return { all: 'Everything', source, handler }[kind] ?? `${handler} on ${source}`;
+  return { all: 'Everything', source, handler, tenant: `Tenant ${tenant}` }[kind] ?? `${handler} on ${source}`;
 }

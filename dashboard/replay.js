@@ -1,6 +1,6 @@
 // Runs one delivery again. A dialog first says what each handler will do.
 import { confirm, notify } from './act.js';
-import { mayReplay, post } from './api.js';
+import { mayReplay, post, session } from './api.js';
 import { h } from './dom.js';
 import { refresh } from './refresh.js';
 
@@ -16,7 +16,17 @@ const PLANS = {
 };
 
 export function replayButton(delivery) {
-  return mayReplay() && h('button', { type: 'button', class: 'primary', onclick: () => ask(delivery) }, 'Replay…');
+  const onclick = () => (session.tenant ? askTenant(delivery) : ask(delivery));
+  return mayReplay() && h('button', { type: 'button', class: 'primary', onclick }, 'Replay…');
+}
+
+/** A tenant's own token can neither choose handlers nor run finished ones again. */
+function askTenant({ id }) {
+  const run = async () => {
+    notify(said(await post(`deliveries/${id}/replay`)));
+    await refresh();
+  };
+  confirm({ title: 'Replay this delivery', content: h('p', null, 'What has failed runs again. What is done stays so.'), words: 'Replay', run });
 }
 
 function ask({ id, jobs, unguarded }) {
@@ -71,7 +81,6 @@ function said({ queued, redriven, hastened, skipped }) {
   const names = [...new Set([...queued, ...redriven, ...hastened])];
   const held = skipped.find(({ why }) => why.startsWith('waits for a person'));
   if (held && names.length === 0) return `${held.handler} waits for a person: decide on the page Held.`;
-  return names.length > 0
-    ? `Running again: ${names.join(', ')}`
-    : 'Nothing was left to run. Choose to run finished handlers again.';
+  if (names.length > 0) return `Running again: ${names.join(', ')}`;
+  return `Nothing was left to run.${session.tenant ? '' : ' Choose to run finished handlers again.'}`;
 }

@@ -1,5 +1,4 @@
 // Summarizes a delivery's outcome and its cause in one sentence.
-import { mayOpen } from './access.js';
 import { callNow, parts, why } from './breaker.js';
 import { h } from './dom.js';
 import { readable } from './error.js';
@@ -32,7 +31,7 @@ export function verdicts(delivery, { lanes, pauses, breakers }) {
     found.push({
       tone: 'warn',
       title: [h('b', null, handler), ' waits until a person approves it'],
-      help: mayOpen('held') && h('a', { href: to('held') }, 'See what it would do'),
+      help: h('a', { href: to('held') }, 'See what it would do'),
     });
   }
   for (const job of jobs.filter(({ state }) => UNFINISHED.includes(state))) {

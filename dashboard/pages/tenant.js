@@ -6,12 +6,11 @@ import { endpointTable } from '../endpoint.js';
 import { labelled } from '../fields.js';
 import { many, moment } from '../format.js';
 import { badge, page, part } from '../parts.js';
-import { pauseButton, resumeButton } from '../pause.js';
+import { pauseButton } from '../pause.js';
 import { newest } from '../recent.js';
 import { refresh } from '../refresh.js';
 import { to } from '../route.js';
 import { tokenSection } from '../tokens.js';
-import { item } from '../trouble.js';
 
 /**
  * @typedef {import('../pause.js').Pause & {paused_at: string, paused_by: string, reason: string | null}} Pause
@@ -36,28 +35,19 @@ export async function load({ id: tenant, query }, signal) {
   ]);
   /** @type {Pause[]} */
   const all = pauses.items;
-  return { tenant, endpoints, tokens, deliveries, pauses: all.filter((pause) => pause.tenant === tenant) };
+  return { tenant, endpoints, tokens, deliveries, pause: all.find((pause) => pause.tenant === tenant) };
 }
 
 /**
  * @param {Awaited<ReturnType<typeof load>>} data
  * @param {import('../history.js').Route} route
  */
-export function view({ tenant, endpoints, tokens, deliveries, pauses }, route) {
-  const isPaused = pauses.some(({ handler, source }) => !handler && !source);
-  /** @param {Pause} pause */
-  const card = (pause) =>
-    item(
-      'warn',
-      `${pause.source ?? 'This tenant'} is paused${pause.handler ? ` for ${pause.handler}` : ''}`,
-      [`By ${pause.paused_by} `, moment(pause.paused_at), pause.reason && `: ${pause.reason}`],
-      (pause.handler || pause.source) && resumeButton(pause),
-    );
+export function view({ tenant, endpoints, tokens, deliveries, pause }, route) {
   const all = endpoints.next && h('a', { class: 'button', href: to('endpoints', '', { tenant }) }, 'All endpoints');
   return page(
-    [`Tenant ${tenant} `, isPaused && badge('paused')],
-    h('div', { class: 'row' }, pauseButton('tenant', tenant, isPaused), isAdmin() && [false, true].map((erase) => deleteButton(tenant, erase))),
-    pauses.length > 0 && h('ul', { class: 'troubles' }, pauses.map(card)),
+    [`Tenant ${tenant} `, pause && badge('paused')],
+    h('div', { class: 'row' }, pauseButton('tenant', tenant, pause), isAdmin() && [false, true].map((erase) => deleteButton(tenant, erase))),
+    pause && h('p', null, `Paused by ${pause.paused_by} `, moment(pause.paused_at), pause.reason && `: ${pause.reason}`),
     part('Endpoints', all, endpoints.items.length > 0 ? endpointTable(endpoints.items) : h('p', null, 'None.')),
     tokenSection(tenant, tokens, route),
     newest(deliveries, { tenant }),
