@@ -37,7 +37,7 @@ export async function load({ id }, signal) {
     Promise.all(inLanes.map(({ handler, lane }) => get('lanes', { handler, key: lane, source: delivery.source }, signal))),
     mayBeHeld ? get('pauses', {}, signal) : { items: [] },
     mayBeHeld ? allBreakers(signal) : [],
-    session.tenant ? undefined : loadSent(delivery, signal),
+    session.tenant ? { items: [] } : loadSent(delivery, signal),
   ]);
   const holds = { lanes: lanes.flatMap(({ items }) => items), pauses: pauses.items, breakers };
   return { delivery, handlers: handlers.items, holds, sentList };
