@@ -16,8 +16,8 @@ use crate::startup::Startup;
 
 /// The name under which the audit trail shows a program's changes, unless it gives another.
 const PROGRAM: &str = "program";
-/// The most endpoints in one transaction, and in one page.
-const BATCH: usize = 1_000;
+/// The most endpoints in one list.
+const PAGE: i64 = 1_000;
 
 /// Creates and changes the endpoints of templates. [`Running::endpoints`](crate::Running::endpoints) returns it, and a
 /// clone is cheap. Every gateway serves a change within a second.
@@ -61,20 +61,16 @@ impl Endpoints {
         self.change(spec.asked()).await
     }
 
-    /// Like [`put`](Self::put) for many, with a result for each, in their order. Each 1,000 commit together. After an
-    /// error, call it again with all of them.
+    /// Like [`put`](Self::put) for many, with a result for each, in their order. After an error, some may have been
+    /// changed: call it again with all of them.
     pub async fn put_all(
         &self,
         specs: Vec<EndpointSpec>,
     ) -> Result<Vec<Result<Endpoint, EndpointError>>, EndpointError> {
         let settings = self.ready()?;
         let asked: Vec<Asked> = specs.into_iter().map(EndpointSpec::asked).collect();
-        let mut results = Vec::with_capacity(asked.len());
-        for batch in asked.chunks(BATCH) {
-            let done = actions::apply(&self.pool, &settings.configured, &self.actor, batch).await?;
-            results.extend(done.into_iter().map(|one| one.map(Endpoint::changed).map_err(refused)));
-        }
-        Ok(results)
+        let done = actions::apply(&self.pool, &settings.configured, &self.actor, &asked).await?;
+        Ok(done.into_iter().map(|one| one.map(Endpoint).map_err(refused)).collect())
     }
 
     /// Sets the secret of an endpoint that exists. Its former secrets stay valid for `overlap`, at most 30 days.
@@ -124,7 +120,7 @@ impl Endpoints {
     pub async fn list(&self, filter: &EndpointFilter) -> Result<Vec<Endpoint>, EndpointError> {
         let settings = self.ready()?;
         let mut conn = single(&self.pool).await?;
-        let page = actions::list(&mut conn, &settings.configured, &filter.0, BATCH as i64, true).await?;
+        let page = actions::list(&mut conn, &settings.configured, &filter.0, PAGE, true).await?;
         conn.done().await?;
         Ok(page.items.into_iter().map(Endpoint::read).collect())
     }
@@ -132,7 +128,7 @@ impl Endpoints {
     async fn change(&self, asked: Asked) -> Result<Endpoint, EndpointError> {
         let settings = self.ready()?;
         let done = actions::apply_one(&self.pool, &settings.configured, &self.actor, asked).await?;
-        done.map(Endpoint::changed).map_err(refused)
+        done.map(Endpoint).map_err(refused)
     }
 
     fn ready(&self) -> Result<Arc<Settings>, EndpointError> {
@@ -247,10 +243,6 @@ impl EndpointFilter {
 pub struct Endpoint(EndpointChanged);
 
 impl Endpoint {
-    fn changed(changed: EndpointChanged) -> Self {
-        Self(changed)
-    }
-
     fn read(endpoint: EndpointShown) -> Self {
         Self(EndpointChanged { result: Effect::Unchanged, endpoint })
     }

@@ -23,8 +23,6 @@ use crate::telemetry::outage;
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// How often to check whether a new data key is due.
 const POLL: Duration = Duration::from_secs(600);
-/// How many endpoints are sealed anew in one transaction. Changes of endpoints wait for that long.
-const ENDPOINTS: i64 = 1_000;
 
 /// Why a gateway can't start with its configured keys.
 #[derive(Debug, thiserror::Error)]
@@ -133,7 +131,7 @@ async fn rewrap_endpoints(pool: &PgPool, sealing: &SealingKeys, done: &mut Rewra
     loop {
         let mut tx = begin(pool).await?;
         endpoints::lock(&mut tx).await?;
-        let rows = endpoints::sealed_after(&mut tx, after, ENDPOINTS).await?;
+        let rows = endpoints::sealed_after(&mut tx, after, endpoints::AT_ONCE as i64).await?;
         let Some(last) = rows.last() else { return tx.commit().await };
         after = last.source;
         let mut anew = Vec::new();

@@ -12,6 +12,9 @@ use super::statement::sql;
 use crate::endpoint::{Credentials, EndpointState};
 use crate::sealing::{Sealed, SealingKeys, Unopened};
 
+/// How many endpoints one transaction changes. Sign-ups wait for it, and its session is idle while they are sealed.
+pub(crate) const AT_ONCE: usize = 200;
+
 /// An endpoint as a gateway needs it to receive requests.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]
 pub(crate) struct EndpointRow {

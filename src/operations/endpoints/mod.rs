@@ -51,24 +51,39 @@ pub(crate) async fn apply_one(
 }
 
 /// Makes the changes, and returns a result for each, in their order. One that is refused does not hinder the others.
-/// Transaction: all changes and their audit records commit together.
+/// After an error, some of them may have been made.
 pub(crate) async fn apply(
     pool: &PgPool,
     configured: &Configured,
     actor: &str,
     asked: &[Asked],
 ) -> sqlx::Result<Vec<Result<EndpointChanged, Refusal>>> {
+    let (mut seen, mut results) = (HashSet::new(), Vec::with_capacity(asked.len()));
+    for batch in asked.chunks(store::AT_ONCE) {
+        results.extend(apply_together(pool, configured, actor, batch, &mut seen).await?);
+    }
+    Ok(results)
+}
+
+/// `seen` has the names of earlier batches. Transaction: the changes and their audit records commit together.
+async fn apply_together<'a>(
+    pool: &PgPool,
+    configured: &Configured,
+    actor: &str,
+    asked: &'a [Asked],
+    seen: &mut HashSet<&'a EndpointName>,
+) -> sqlx::Result<Vec<Result<EndpointChanged, Refusal>>> {
     let names: Vec<&str> = asked.iter().flatten().map(|(name, _)| name.as_str()).collect();
     let templates: BTreeSet<&str> = names.iter().copied().map(declared_name).collect();
     let templates: Vec<&str> = templates.into_iter().collect();
     let turn = tokio::time::timeout(TURN, configured.changing_endpoints.lock()).await;
-    let _turn = turn.map_err(|_| sqlx::Error::PoolTimedOut)?;
+    let turn = turn.map_err(|_| sqlx::Error::PoolTimedOut)?;
     let mut tx = begin(pool).await?;
     let now = store::lock(&mut tx).await?;
     let templates: HashMap<String, i32> = sql::templates(&mut tx, &templates).await?.into_iter().collect();
     let mut stored = by_name(sql::named(&mut tx, &names).await?);
 
-    let (mut seen, mut rows, mut lines, mut effects) = (HashSet::new(), Vec::new(), Vec::new(), Vec::new());
+    let (mut rows, mut lines, mut effects) = (Vec::new(), Vec::new(), Vec::new());
     for one in asked {
         let decided = one.as_ref().map_err(Refusal::clone).and_then(|(name, change)| {
             if !seen.insert(name) {
@@ -89,6 +104,7 @@ pub(crate) async fn apply(
         audit_each(&mut tx, actor, &lines).await?;
     }
     tx.commit().await?;
+    drop(turn);
     let results = effects.into_iter().map(|effect| {
         let (name, result) = effect?;
         Ok(EndpointChanged { result, endpoint: shown(stored.get(name).ok_or(Refusal::NotFound)?, configured, true) })

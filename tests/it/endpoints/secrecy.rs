@@ -84,7 +84,7 @@ async fn after_a_rewrap_the_new_key_alone_opens_every_endpoint_but_one_with_anot
     let pool = database.pool().await;
     let sealed_with = |key: &str| format!("[secrets]\nsealing_key = {{ literal = {key:?} }}\n{SHOP}");
     let gateway = start(&database, &sealed_with(KEY), vec![]).await;
-    let more_than_a_page = (0..1_001).map(|n| EndpointSpec::new(format!("shop.{n}"))).collect();
+    let more_than_a_page = (0..201).map(|n| EndpointSpec::new(format!("shop.{n}"))).collect();
     gateway.endpoints().put_all(more_than_a_page).await.unwrap();
     let acme = Customer::of(&gateway, "shop.acme").await;
     gateway.shutdown().await;
@@ -96,7 +96,7 @@ async fn after_a_rewrap_the_new_key_alone_opens_every_endpoint_but_one_with_anot
     .await;
 
     let done: Value = serde_json::from_slice(&rewrap(&database, "{ env = \"OLD\" }", &[]).stdout).unwrap();
-    assert_eq!((&done["sealed"], &done["unreadable"]), (&json!(1_001), &json!(["endpoint shop.7"])));
+    assert_eq!((&done["sealed"], &done["unreadable"]), (&json!(201), &json!(["endpoint shop.7"])));
     let gateway = start(&database, &sealed_with(NEXT_KEY), vec![]).await;
     assert_eq!(acme.send(&gateway, "one").await.status, 202);
     let endpoints = gateway.endpoints();
