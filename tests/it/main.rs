@@ -67,4 +67,5 @@ mod smoke;
 mod starting;
 mod steering;
 mod support;
+mod tenants;
 mod traces;

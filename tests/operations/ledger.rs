@@ -46,7 +46,17 @@ pub(crate) struct Event {
     pub(crate) is_listed: bool,
 }
 
+/// Where a step names a key or a pause, `tenant:NAME` selects a tenant instead.
+pub(crate) fn tenant_in(selector: &str) -> Option<&str> {
+    selector.strip_prefix("tenant:")
+}
+
 impl Event {
+    /// Whether `selector` names the tenant of this event, which is its endpoint's id.
+    fn is_of(&self, selector: &str) -> bool {
+        tenant_in(selector).is_some_and(|tenant| self.sent_to.split_once('.').is_some_and(|(_, id)| id == tenant))
+    }
+
     /// The lane of this event, if the handler is ordered.
     pub(crate) fn lane(&self, handler: &str) -> Option<(&'static str, &'static str)> {
         match handler {
@@ -124,7 +134,7 @@ pub(crate) struct Ledger {
     pub(crate) endpoints: BTreeMap<&'static str, Endpoint>,
     /// Legal holds: their keys by their numbers.
     pub(crate) holds: BTreeMap<u64, &'static str>,
-    /// `all`, or names of handlers and sources.
+    /// `all`, `tenant:NAME`, or names of handlers and sources.
     pub(crate) pauses: BTreeSet<&'static str>,
     /// The file whose sources and handlers are in force.
     pub(crate) in_force: File,
@@ -188,7 +198,8 @@ impl Ledger {
     }
 
     pub(crate) fn has_key(&self, index: usize, events: &[Event], key: &str) -> bool {
-        self.requests[index].events.iter().any(|event| events[*event].key == key || events[*event].account == key)
+        let has = |event: &Event| event.key == key || event.account == key || event.is_of(key);
+        self.requests[index].events.iter().any(|event| has(&events[*event]))
     }
 
     pub(crate) fn is_held(&self, index: usize, events: &[Event]) -> bool {
@@ -197,6 +208,7 @@ impl Ledger {
 
     pub(crate) fn is_paused(&self, handler: &str, event: &Event) -> bool {
         ["all", handler, event.sent_to].iter().any(|scope| self.pauses.contains(scope))
+            || self.pauses.iter().any(|scope| event.is_of(scope))
     }
 
     /// The work that is owed and not done. `mirror` need not get an event if a later one has the same key.

@@ -6,6 +6,7 @@ use std::path::Path;
 use serde_json::json;
 
 use super::intake::{Site, assert_spooled, event};
+use crate::endpoints::support::{Customer, SHOP};
 use crate::erase::{erase, get, post};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
@@ -107,4 +108,31 @@ async fn what_was_recorded_is_in_no_file_of_the_log_and_what_was_set_aside_stays
     let gateway = site.start("", Vec::new()).await;
     site.all_done(22).await;
     gateway.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deleted_tenants_request_is_erased_when_it_leaves_the_log() {
+    let site = Site::new().await;
+    let gateway = site.start(SHOP, Vec::new()).await;
+    let customers = [Customer::of(&gateway, "shop.acme").await, Customer::of(&gateway, "shop.globex").await];
+    for customer in &customers {
+        assert_eq!(customer.send(&gateway, "before").await.status, 202);
+    }
+    site.proxy.cut();
+    for customer in &customers {
+        assert_spooled(&customer.send(&gateway, "during").await);
+    }
+    gateway.shutdown().await;
+    let operator = crate::endpoints::support::start(&site.database, SHOP, Vec::new()).await;
+    assert_eq!(post(&operator, "tenants/acme/delete", json!({"erase": true})).await.1["content"]["deliveries"], 1);
+    eventually("it is done", 1, async || count(&site.pool, "erasures where state = 'done'").await).await;
+    site.proxy.open();
+    let gateway = site.start(SHOP, Vec::new()).await;
+    let of_globex =
+        "deliveries where erased_at is null and source = (select id from hookgate.sources where tenant = 'globex')";
+    let counts = async || {
+        (count(&site.pool, "deliveries where erased_at is not null").await, count(&site.pool, of_globex).await)
+    };
+    eventually("only the tenant's are erased", (2, 2), counts).await;
+    futures_util::future::join_all([operator, gateway].map(hookgate::Running::shutdown)).await;
 }

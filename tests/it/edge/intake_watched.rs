@@ -183,10 +183,12 @@ async fn an_erasure_deletes_what_it_covers_of_the_set_aside_unless_it_is_held() 
     let names = aside(&site);
     let damaged = names[0].replace("/refused/", "/damaged/");
     site.s3().put(&damaged, "no longer what it was");
+    execute(&site.pool, "update hookgate.sources set tenant = 'acme' where name = 'stripe'").await;
     post(&gateway, "legal-holds", json!({"filter": {"ordering_key": "in_held"}, "reason": "case 12"})).await;
     let counts = |said: Value| (said["set_aside"].clone(), said["left_set_aside"].clone());
     for (filter, deleted, left, rest) in [
-        (json!({"ordering_key": "in_erased"}), 1, 1, vec![&damaged, &names[1], &names[2]]),
+        (json!({"tenant": "globex"}), 0, 1, vec![&damaged, &names[0], &names[1], &names[2]]),
+        (json!({"tenant": "acme", "ordering_key": "in_erased"}), 1, 1, vec![&damaged, &names[1], &names[2]]),
         (json!({"before": "2999-01-01T00:00:00Z"}), 2, 1, vec![&names[1]]),
     ] {
         let plan = post(&gateway, "erasures", json!({"filter": filter, "plan": true})).await.1;

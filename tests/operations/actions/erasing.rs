@@ -7,11 +7,15 @@ use serde_json::{Value, json};
 use super::Values;
 use crate::fault::{Checked, Rule, eventually};
 use crate::invariants;
-use crate::ledger::Place;
+use crate::ledger::{Place, tenant_in};
 use crate::wire::content;
 use crate::world::World;
 
-/// Erases by a key. The plan, the result and the ledger must agree on what that selects.
+fn filter(key: &str) -> Value {
+    tenant_in(key).map_or_else(|| json!({"ordering_key": key}), |tenant| json!({"tenant": tenant}))
+}
+
+/// Erases by a key or a tenant. The plan, the result and the ledger must agree on what that selects.
 pub(super) fn erase(world: &mut World, values: Values) -> Checked {
     erase_key(world, values[0], values[1] == "unfinished", false)
 }
@@ -22,7 +26,7 @@ pub(super) fn erase_without_bucket(world: &mut World, values: Values) -> Checked
 }
 
 fn erase_key(world: &mut World, key: &str, with_unfinished: bool, is_bucket_away: bool) -> Checked {
-    let asked = |plan: bool| json!({"filter": {"ordering_key": key}, "unfinished": with_unfinished, "plan": plan});
+    let asked = |plan: bool| json!({"filter": filter(key), "unfinished": with_unfinished, "plan": plan});
     let mut selected = Vec::new();
     for index in [Place::Stored, Place::Quarantined, Place::Archived].map(|place| world.ledger.indexes(place)).concat()
     {
@@ -119,7 +123,7 @@ fn contains(path: &Path, text: &str) -> bool {
 }
 
 pub(super) fn hold(world: &mut World, values: Values) -> Checked {
-    let held = world.gateway.post("legal-holds", &json!({"filter": {"ordering_key": values[0]}, "reason": "a case"}));
+    let held = world.gateway.post("legal-holds", &json!({"filter": filter(values[0]), "reason": "a case"}));
     if held.is_2xx() {
         world.ledger.holds.insert(held.json["id"].as_u64().unwrap(), values[0]);
         world.note("legal holds");

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::{Values, pick};
 use crate::fault::{Checked, Rule, eventually};
-use crate::ledger::Place;
+use crate::ledger::{Place, tenant_in};
 use crate::world::World;
 
 /// A replay may give a request's events to the handlers that subscribe now. Only `force` repeats an effect, and nothing
@@ -70,13 +70,18 @@ fn scope(name: &str) -> Value {
     match name {
         "all" => json!({"all": true}),
         "shop" | "store" => json!({"source": name}),
-        _ => json!({"handler": name}),
+        _ => tenant_in(name).map_or_else(|| json!({"handler": name}), |tenant| json!({"tenant": tenant})),
     }
 }
 
 pub(super) fn pause(world: &mut World, values: Values) -> Checked {
     let name = if values[0] == "source" { world.gateway.file.shop } else { values[0] };
     let paused = world.gateway.post("pause", &scope(name));
+    if tenant_in(name).is_some_and(|tenant| !world.ledger.endpoints.keys().any(|name| name.ends_with(tenant)))
+        && paused.code == 404
+    {
+        return Ok(());
+    }
     Rule::Said.forbid(!paused.is_2xx(), "a pause is refused", paused)?;
     world.ledger.pauses.insert(name);
     world.note("paused");
