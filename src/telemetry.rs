@@ -195,7 +195,7 @@ pub const CLAIM_FAILURES: &str = "hookgate_claim_failures_total";
 pub const REPLAYED: &str = "hookgate_replayed_total";
 /// Unfinished jobs that an operator cancelled.
 pub const CANCELLED: &str = "hookgate_cancelled_total";
-/// Pauses in force. Label `scope`: `all`, `source`, `handler`, `subscription`.
+/// Pauses in force. Label `scope`: `all`, `source`, `handler`, `subscription`, `tenant`.
 pub const PAUSED: &str = "hookgate_paused";
 /// Unfinished jobs whose handler has had no live worker for a minute. Label: `handler`.
 pub const UNSERVED_JOBS: &str = "hookgate_unserved_jobs";
