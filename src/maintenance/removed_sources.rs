@@ -23,7 +23,7 @@ const A_ROUND: Duration = Duration::from_secs(3);
 /// The most sources for which the old deliveries are read once.
 const CANDIDATES: usize = 10_000;
 /// The most sources of one statement. Recording waits while this many are deleted.
-const SOURCES_A_STEP: i64 = 200;
+const SOURCES_A_STEP: i64 = 100;
 const DELIVERIES_A_STEP: i64 = 5000;
 
 #[derive(Debug, Default)]

@@ -56,16 +56,21 @@ pub(crate) async fn older(conn: &mut PgConnection, age: Duration, after: i32, li
 ///
 /// The expired receipts of a source for commands never go, and so neither does the source.
 pub(crate) async fn unneeded(conn: &mut PgConnection, ids: &[i32], age: Duration) -> sqlx::Result<Vec<i32>> {
-    let none_in = |table: &str| format!("not exists (select from hookgate.{table} where source = s.id offset 0)");
-    let guards = ["receipts", "expired_receipts", "erased_events", "refusals"].map(none_in).join(" and ");
+    // With `exists`, Postgres would scan a table in which a few sources have most rows. The order makes it use the index.
+    let none_in = |(table, order): (&str, &str)| {
+        format!("(select true from hookgate.{table} where source = s.id order by {order} limit 1) is null")
+    };
+    let guards = [("receipts", "key"), ("expired_receipts", "key"), ("erased_events", "key"), ("refusals", "id")];
+    let guards = guards.map(none_in).join(" and ");
     let query = format!(
         "select s.id from hookgate.sources s
           where s.id = any($1) and {guards}
             and now() - coalesce(s.removed_at, (select changed_at from hookgate.endpoints
                                                  where source = s.id and state = 'deleted')) > make_interval(secs => $2)
             and s.name not in (select unnest(sources) from hookgate.processes where {RECENT})
-            and not exists (select from hookgate.sources e where e.template = s.id offset 0)
-            and not exists (select from hookgate.archive_objects o where o.source = s.name offset 0)
+            and (s.template is not null
+                 or (select true from hookgate.sources e where e.template = s.id order by e.name limit 1) is null)
+            and (select true from hookgate.archive_objects o where o.source = s.name order by day, first_id limit 1) is null
             and s.name not in (select source from hookgate.restores where state = 'running' or kept_until > now())
             and s.name not in (select source from hookgate.erasure_debts)
             and not exists (select from hookgate.erasures e where e.source = s.id)
