@@ -35,7 +35,7 @@ export function endpointTable(endpoints) {
     link('endpoints', name),
     link('tenants', tenant),
     badge(state),
-    state === 'deleted' ? '–' : secrets.length > 0 ? ['set ', moment(secrets[0].added_at)] : 'none',
+    state === 'deleted' ? '–' : secrets.length > 0 ? h('span', null, 'set ', moment(secrets[0].added_at)) : 'none',
     moment(at),
   ]);
   return table('Endpoints', ['Endpoint', 'Tenant', 'State', 'Secret', '>Created'], rows);

@@ -4,11 +4,11 @@ import { get } from './api.js';
 /** The time ranges to choose from: length and step in seconds. */
 export const RANGES = {
   '15m': { words: '15 min', length: 900, step: 15 },
-  '1h': { words: '1 hour', length: 3600, step: 60 },
-  '6h': { words: '6 hours', length: 21_600, step: 360 },
-  '24h': { words: '24 hours', length: 86_400, step: 1440 },
-  '7d': { words: '7 days', length: 604_800, step: 10_800 },
-  '30d': { words: '30 days', length: 2_592_000, step: 43_200 },
+  '1h': { words: '1 h', length: 3600, step: 60 },
+  '6h': { words: '6 h', length: 21_600, step: 360 },
+  '24h': { words: '24 h', length: 86_400, step: 1440 },
+  '7d': { words: '7 d', length: 604_800, step: 10_800 },
+  '30d': { words: '30 d', length: 2_592_000, step: 43_200 },
 };
 export const USUAL = '1h';
 

@@ -33,11 +33,18 @@ export async function loadTroubles(signal, handler) {
   return { ok, breakers, problems: await Promise.all(explained) };
 }
 
-/** Adds a sample error to a finding about jobs that keep failing. Returns any other finding unchanged. */
+/** Adds a sample error to a finding about jobs that are dead or keep failing. Returns any other finding unchanged. */
 async function withError(finding, signal) {
-  if (finding.kind !== 'job.retrying' || !(finding.detail.failing > 0)) return finding;
-  const { items } = await get('deliveries', { handler: finding.about, retrying: true, limit: 1 }, signal);
+  const { kind, about: handler, detail } = finding;
+  const which = kind === 'job.dead' ? { state: 'dead' } : kind === 'job.retrying' && detail.failing > 0 && { retrying: true };
+  if (!which) return finding;
+  const { items } = await get('deliveries', { handler, ...which, limit: 1 }, signal);
   return { ...finding, error: items[0]?.error };
+}
+
+/** @type {(error: string | undefined, advice: string) => unknown[]} */
+function below(error, advice) {
+  return [error && h('span', { class: 'cause' }, brief(error)), advice];
 }
 
 /**
@@ -65,9 +72,9 @@ export function troubles(data) {
  * @type {Record<string, (finding: Finding, data: Loaded) => unknown[] | undefined>}
  */
 const VIEWS = {
-  'job.dead': ({ about, count }) => [
+  'job.dead': ({ about, count, error }) => [
     [h('b', null, about), ` has ${many(count, 'dead job')}`],
-    'They run again only when you replay them.',
+    below(error, 'They run again only when you replay them.'),
     look(to('deliveries', '', { handler: about, state: 'dead' })),
     replay(about),
   ],
@@ -85,7 +92,7 @@ const VIEWS = {
       ` ${detail.failing > 0 ? 'keeps failing' : 'failed'} on ${many(count, 'event')}`,
       error && statusOf(error) && `: ${statusOf(error)}`,
     ],
-    [error && h('span', { class: 'cause' }, brief(error)), 'They are tried again by themselves.'],
+    below(error, 'They are tried again by themselves.'),
     look(to('deliveries', '', { handler: about, state: 'retrying' })),
   ],
   'job.held': ({ about, count }) => [

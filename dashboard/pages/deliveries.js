@@ -154,7 +154,7 @@ function matches({ items, next }, query) {
 function filters({ sources, handlers }, query) {
   const any = (words, names) => [['', words], ...names.map((name) => [name, name])];
   return filterBar(
-    searchField(query.search, 'Search by id, key, tenant, event or any text  ( / )'),
+    searchField(query.search, 'Search by id, key, tenant or text  ( / )'),
     selectField('state', 'State', query.state, any('Any state', ['retrying', ...STATES])),
     sourceField(sources, query.source, 'Any source'),
     handlers && selectField('handler', 'Handler', query.handler, any('Any handler', handlers)),
