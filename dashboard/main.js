@@ -28,9 +28,11 @@ async function show() {
   if (route.page === '' && !mayOpen('')) return location.replace(to('deliveries'));
   const page = Object.hasOwn(pages, route.page) && mayOpen(route.page) && pages[route.page];
   const isNew = shown.hash !== location.hash;
+  const place = `${route.page}/${route.id}`;
+  // A changed filter patches the page, so that the field keeps its focus and what was typed meanwhile.
+  const isFiltering = place === shown.place && document.activeElement?.closest('.filters');
   if (isNew) {
     shown.stop.abort();
-    const place = `${route.page}/${route.id}`;
     // Clear notifications on navigation, because they refer to the previous page.
     if (place !== shown.place) document.getElementById('notices').replaceChildren();
     shown = { place, hash: location.hash, stop: new AbortController() };
@@ -45,7 +47,7 @@ async function show() {
     const data = await load(route, signal);
     if (signal.aborted) return;
     pause = isPartial?.(data) ? 0 : (every ?? PAUSE_MS);
-    replace(view(data, route), isNew);
+    replace(view(data, route), isNew && !isFiltering);
   } catch (error) {
     if (signal.aborted || error.name === 'AbortError') return;
     if (error.status === 401) return ask();

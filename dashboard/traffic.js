@@ -35,7 +35,8 @@ export async function collect(range, signal) {
   const since = now - length + step;
   // The counts of the current and the previous interval can still change, so only older intervals are cached.
   const border = now - step;
-  const key = `${since} ${step}`;
+  // A retry of an old delivery is counted with that delivery, so even they are read again each minute.
+  const key = `${since} ${step} ${Math.floor(Date.now() / 60_000)}`;
   const isFirst = visit !== signal;
   visit = signal;
   const pages = isFirst ? 1 : PAGES;

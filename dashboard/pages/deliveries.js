@@ -43,7 +43,7 @@ export async function load({ query }, signal) {
     refusals(query, signal),
     list.update(signal),
   ]);
-  return { sources, refused, handlers: handlers?.items.map(({ name }) => name) };
+  return { sources, refused, handlers: handlers?.items.filter((one) => !one.retired_at).map(({ name }) => name) };
 }
 
 /** Converts the page's filters to API parameters. */

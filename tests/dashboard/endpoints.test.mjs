@@ -72,9 +72,11 @@ test('the list is paged and searched, and creating does not overwrite', async ()
   assert.equal(await last.count(), 0);
   await page.getByRole('link', { name: 'Next page' }).click();
   await last.waitFor();
-  await page.getByLabel('Search').fill('c2');
+  const field = await page.getByLabel('Search').elementHandle();
+  await field.fill('c2');
   await page.getByRole('link', { name: 'store.c20' }).waitFor();
   assert.equal(await page.getByRole('link', { name: /^store\./ }).count(), 10);
+  assert.ok(await field.evaluate((input) => input === document.activeElement), 'typing can go on');
 
   await submit('New endpoint…', { Id: 'c20', Secret: 'another-secret' }, 'Create');
   await page.getByText('store.c20 exists already').waitFor();
