@@ -33,7 +33,7 @@ async fn an_endpoint_takes_only_its_own_url_and_secret() {
     let database = database().await;
     let gateway = start(&database, SHOP, vec![]).await;
     let (acme, other) = (Customer::of(&gateway, "shop.acme").await, Customer::of(&gateway, "shop.other").await);
-    assert_eq!(status(&acme, &gateway).await, 200);
+    assert_eq!(status(&acme, &gateway).await, 202);
     assert_eq!(status(&Customer { secret: other.secret.clone(), ..acme.clone() }, &gateway).await, 401);
     let (own, foreign) = (key_of(&acme), key_of(&other));
     for path in [
@@ -60,11 +60,11 @@ async fn a_former_secret_and_a_former_url_work_until_their_overlap_ends() {
     let database = database().await;
     let gateway = start(&database, SHOP, vec![]).await;
     let (endpoints, old) = (gateway.endpoints(), Customer::of(&gateway, "shop.acme").await);
-    assert_eq!(status(&old, &gateway).await, 200);
+    assert_eq!(status(&old, &gateway).await, 202);
 
     endpoints.set_secret("shop.acme", "the-new-secret", HOUR).await.unwrap();
     let new = Customer { secret: "the-new-secret".into(), ..old.clone() };
-    assert_eq!([status(&new, &gateway).await, status(&old, &gateway).await], [200, 200]);
+    assert_eq!([status(&new, &gateway).await, status(&old, &gateway).await], [202, 202]);
     assert_eq!(count(&database.pool().await, "deliveries where secret = 1").await, 1);
     // Nothing is written when the overlap ends.
     endpoints.set_secret("shop.acme", "the-new-secret", Duration::from_secs(1)).await.unwrap();
@@ -72,10 +72,10 @@ async fn a_former_secret_and_a_former_url_work_until_their_overlap_ends() {
 
     let at = |endpoint: hookgate::Endpoint| Customer { path: endpoint.path().unwrap().into(), ..new.clone() };
     let second = at(endpoints.rotate_url("shop.acme", HOUR).await.unwrap());
-    assert_eq!([status(&second, &gateway).await, status(&new, &gateway).await], [200, 200]);
+    assert_eq!([status(&second, &gateway).await, status(&new, &gateway).await], [202, 202]);
     let third = at(endpoints.rotate_url("shop.acme", Duration::from_secs(1)).await.unwrap());
     eventually("the former URL expires", 404, async || status(&second, &gateway).await).await;
-    assert_eq!([status(&third, &gateway).await, status(&new, &gateway).await], [200, 404]);
+    assert_eq!([status(&third, &gateway).await, status(&new, &gateway).await], [202, 404]);
     gateway.shutdown().await;
 }
 
@@ -110,8 +110,8 @@ async fn each_endpoint_has_its_own_limits_which_a_new_secret_does_not_reset() {
         let name = format!("{template}.loud");
         let (loud, quiet) =
             (Customer::of(&gateway, &name).await, Customer::of(&gateway, &format!("{template}.quiet")).await);
-        assert_eq!([status(&quiet, &gateway).await, status(&quiet, &gateway).await], [200, 429]);
-        assert_eq!(status(&loud, &gateway).await, 200);
+        assert_eq!([status(&quiet, &gateway).await, status(&quiet, &gateway).await], [202, 429]);
+        assert_eq!(status(&loud, &gateway).await, 202);
         gateway.endpoints().set_secret(&name, "the-new-secret", HOUR).await.unwrap();
         let loud = Customer { secret: "the-new-secret".into(), ..loud };
         for _ in 0..5 {
@@ -130,7 +130,7 @@ async fn metrics_and_counts_name_the_template_and_the_log_names_the_endpoint() {
     let gateway = start(&database, "[source.labelled]\ntemplate = true\nprovider = 'github'\n", vec![]).await;
     for name in ["labelled.a", "labelled.b"] {
         let customer = Customer::of(&gateway, name).await;
-        assert_eq!(status(&customer, &gateway).await, 200);
+        assert_eq!(status(&customer, &gateway).await, 202);
         assert_eq!(status(&Customer { secret: "wrong".into(), ..customer }, &gateway).await, 401);
     }
     let stranger = Customer { path: "/in/labelled.made-up/key".into(), secret: "any".into() };

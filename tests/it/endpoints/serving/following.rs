@@ -21,18 +21,18 @@ async fn another_gateway_accepts_at_once_what_is_new_and_soon_refuses_what_is_go
     let database = database().await;
     let (here, there) = (start(&database, SHOP, vec![]).await, start(&database, SHOP, vec![]).await);
     for n in 0..10 {
-        assert_eq!(status(&Customer::of(&here, &format!("shop.{n}")).await, &there).await, 200);
+        assert_eq!(status(&Customer::of(&here, &format!("shop.{n}")).await, &there).await, 202);
     }
     let (endpoints, acme) = (here.endpoints(), Customer::of(&here, "shop.acme").await);
-    assert_eq!(status(&acme, &there).await, 200);
+    assert_eq!(status(&acme, &there).await, 202);
     endpoints.disable("shop.acme").await.unwrap();
     eventually("it is disabled", 404, async || status(&acme, &there).await).await;
     endpoints.enable("shop.acme").await.unwrap();
-    assert_eq!(status(&acme, &there).await, 200);
+    assert_eq!(status(&acme, &there).await, 202);
 
     endpoints.delete("shop.acme").await.unwrap();
     let again = Customer::of(&here, "shop.acme").await;
-    assert_eq!([status(&again, &there).await, status(&acme, &there).await], [200, 404]);
+    assert_eq!([status(&again, &there).await, status(&acme, &there).await], [202, 404]);
     tokio::join!(here.shutdown(), there.shutdown());
 }
 
@@ -59,7 +59,7 @@ async fn an_outage_stops_no_known_endpoint_and_calls_none_unknown() {
 
     proxy.open();
     assert_eq!(runs.next().await, spooled.id(), "what was acknowledged outlives its endpoint");
-    eventually("the fresh one is served", 200, async || status(&fresh, &gateway).await).await;
+    eventually("the fresh one is served", 202, async || status(&fresh, &gateway).await).await;
     assert_eq!(status(&known, &gateway).await, 404);
     tokio::join!(direct.shutdown(), gateway.shutdown());
 }
@@ -71,7 +71,7 @@ async fn any_gateway_records_what_another_left_in_the_bucket_for_a_disabled_endp
     let file = format!("{}[intake]\nlog = 's3'\nurl = 's3://hooks/intake'\n{}{SHOP}", s3.section(), sealing_key('A'));
     let cut_off = start(&through, &file, vec![]).await;
     let acme = Customer::of(&cut_off, "shop.acme").await;
-    assert_eq!(status(&acme, &cut_off).await, 200);
+    assert_eq!(status(&acme, &cut_off).await, 202);
     proxy.cut();
     assert_eq!(acme.send(&cut_off, "2").await.outcome(), "spooled");
 
@@ -97,7 +97,7 @@ async fn a_gateway_that_has_never_read_the_endpoints_asks_senders_to_retry() {
     assert!(answer.status == 503 && answer.headers.contains_key("retry-after"), "{answer:?}");
     proxy.open();
     gateway.started().await.unwrap();
-    assert_eq!(status(&acme, &gateway).await, 200);
+    assert_eq!(status(&acme, &gateway).await, 202);
     tokio::join!(direct.shutdown(), gateway.shutdown());
 }
 
@@ -118,11 +118,11 @@ async fn an_endpoint_that_is_gone_without_a_trace_is_forgotten() {
     ];
     for (n, (way, sql)) in ways.into_iter().enumerate() {
         let lost = Customer::of(&gateway, &format!("shop.lost{n}")).await;
-        assert_eq!(status(&lost, &gateway).await, 200);
+        assert_eq!(status(&lost, &gateway).await, 202);
         let its_id = format!("(select id from hookgate.sources where name = 'shop.lost{n}')");
         execute(&pool, &format!("delete from hookgate.endpoints where source = {its_id}; {sql}")).await;
         eventually(way, 404, async || status(&lost, &gateway).await).await;
-        assert_eq!(status(&stays, &gateway).await, 200, "{way}");
+        assert_eq!(status(&stays, &gateway).await, 202, "{way}");
     }
     gateway.shutdown().await;
 }
@@ -136,8 +136,8 @@ async fn an_endpoint_that_cannot_be_unsealed_gets_503_and_blocks_no_other() {
     let sealed = Customer::of(&keyed, "shop.sealed").await;
     let later = Customer::of(&developing, "shop.later").await;
 
-    assert_eq!([status(&sealed, &developing).await, status(&later, &developing).await], [503, 200]);
+    assert_eq!([status(&sealed, &developing).await, status(&later, &developing).await], [503, 202]);
     assert!(crate::erase::get(&developing, "refusals").await.to_string().contains("endpoint_unreadable"));
-    assert_eq!([status(&sealed, &keyed).await, status(&of_dev, &keyed).await], [200, 200]);
+    assert_eq!([status(&sealed, &keyed).await, status(&of_dev, &keyed).await], [202, 202]);
     tokio::join!(developing.shutdown(), keyed.shutdown());
 }

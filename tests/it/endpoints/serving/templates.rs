@@ -45,7 +45,7 @@ async fn a_reload_adds_changes_and_removes_a_template_and_its_endpoints_survive(
     write(SHOP);
     gateway.reload_if_harmless().await.unwrap();
     let acme = Customer::of(&gateway, "shop.acme").await;
-    assert_eq!(status(&acme, &gateway).await, 200);
+    assert_eq!(status(&acme, &gateway).await, 202);
     write(&format!("{SHOP}max_body = '8B'"));
     gateway.reload_if_harmless().await.unwrap();
     assert_eq!(status(&acme, &gateway).await, 413);
@@ -59,7 +59,7 @@ async fn a_reload_adds_changes_and_removes_a_template_and_its_endpoints_survive(
         assert_eq!(status(&acme, &gateway).await, 404);
         write(SHOP);
         gateway.reload().await.unwrap();
-        assert_eq!(status(&acme, &gateway).await, 200);
+        assert_eq!(status(&acme, &gateway).await, 202);
     }
     gateway.shutdown().await;
 }
