@@ -43,7 +43,7 @@ impl Program {
         refuse_file_as_folder(&config)?;
         for source in config.sources.values().filter(|source| source.repair.is_some()) {
             let resolver = Resolver::of_operators(&config.outbound.allow, self.names.clone());
-            crate::repair::open(source, &config, resolver)
+            crate::repair::check(source, &config, resolver)
                 .map_err(|why| Error::contradiction(format!("`source.{}`: {why}", source.name)))?;
         }
         let handlers = self.all_handlers(&config, &mut remarks)?;

@@ -27,4 +27,4 @@ mod unlisted;
 mod ways;
 mod window;
 
-pub(crate) use open::open;
+pub(crate) use open::{check, open};

@@ -23,6 +23,15 @@ impl Kind {
     }
 }
 
+/// Refuses what [`open`] refuses. Of a template only the connection is checked, because its endpoints bring the rest.
+pub(crate) fn check(source: &SourceSettings, settings: &Settings, resolver: Resolver) -> Result<(), String> {
+    let Some(repair) = source.repair.as_ref().filter(|_| source.template) else {
+        return open(source, settings, resolver).map(drop);
+    };
+    let url = repair.api_url.as_ref().map_or("https://unknown.invalid", |url| url.as_str());
+    Client::new(Url::parse(url).map_err(|why| why.to_string())?, repair.connection(), &Dialer::new(resolver)).map(drop)
+}
+
 /// Makes no request, and needs no database. The result keeps to the provider's rates, or to `repair.rate`, and holds
 /// the provider's pauses and temporary tokens: keep it for as long as the settings stay the same.
 pub(crate) fn open(
