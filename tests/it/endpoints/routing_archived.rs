@@ -31,7 +31,7 @@ async fn a_restore_brings_back_all_endpoints_of_a_template_even_if_their_rows_ar
     assert_eq!(get(&second, "archive?source=shop").await["items"].as_array().map(Vec::len), Some(2));
 
     let bolt = "(select id from hookgate.sources where name = 'shop.bolt')";
-    for table in ["receipts", "subscriptions", "endpoints"] {
+    for table in ["receipts", "secret_uses", "subscriptions", "endpoints"] {
         execute(&pool, &format!("delete from hookgate.{table} where source = {bolt}")).await;
     }
     execute(&pool, &format!("delete from hookgate.sources where id = {bolt}")).await;
