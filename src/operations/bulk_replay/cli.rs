@@ -95,7 +95,7 @@ pub(crate) struct StartArgs {
 }
 
 /// The options that select deliveries. Without an id, at least one of them is required.
-pub(crate) const FILTERS: [&str; 7] = ["source", "event", "state", "since", "after", "before", "key"];
+pub(crate) const FILTERS: [&str; 8] = ["source", "tenant", "event", "state", "since", "after", "before", "key"];
 
 fn only() -> impl TypedValueParser<Value = Only> {
     PossibleValuesParser::new(["failed", "unfinished", "unhandled", "all"])
