@@ -253,21 +253,22 @@ impl Search<'_> {
 
     /// A query for the partition's indexes, if it has those that the lead needs.
     fn indexed(&self, partition: &Partition, class: &str) -> Option<String> {
-        let rows = format!("select id from hookgate.deliveries where {class} and id > $1 and id <= $2");
-        // Only the index of sources gives this order, so it is used whatever the statistics say.
+        // `OF_SOURCES` stays outside the scans, or the planner would read a large source's whole index for it.
+        let rows = format!("select id, source from hookgate.deliveries where {class} and id > $1 and id <= $2");
         let order = self.order.sql();
         let of = |parameter: &str, sources: &[i32]| {
+            // Only the index of sources gives this order, so it is used whatever the statistics say.
             (partition.has(Index::Sources) && sources.len() <= SOURCES).then(|| {
                 format!(
-                    "select d.id from unnest({parameter}::int[]) as s(source_id)
-                      cross join lateral ({rows} and {OF_SOURCES}
-                                             and (source, id) > (source_id, $1) and (source, id) <= (source_id, $2)
+                    "select d.id from (select source as wanted from unnest({parameter}::int[]) source where {OF_SOURCES}) s
+                      cross join lateral ({rows} and (source, id) > (wanted, $1) and (source, id) <= (wanted, $2)
                                            order by source {order}, id {order} limit $3) d"
                 )
             })
         };
         let Clue::Term { or_sources, .. } = &self.lead.clue else { return of("$4", self.lead.sources.as_deref()?) };
-        let by_term = format!("({rows} and {TERMS} @> array[hashtext($5)] and {OF_SOURCES} offset 0)");
+        let by_term =
+            format!("select id from ({rows} and {TERMS} @> array[hashtext($5)] offset 0) t where {OF_SOURCES}");
         match partition.has(Index::Terms) {
             true if or_sources.is_empty() => Some(by_term),
             true => Some(format!("{by_term} union all {}", of("$6", or_sources)?)),

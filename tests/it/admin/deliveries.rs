@@ -148,11 +148,16 @@ async fn a_rare_state_is_found_over_short_pages_that_each_examine_a_bounded_numb
     .await
     .unwrap();
 
+    let dead = api.read("/api/v1/deliveries?state=dead").await;
+    assert_eq!((ids(&dead), dead["next"].as_str()), (vec![oldest.to_string()], None), "it starts from the dead jobs");
+    sqlx::query("delete from hookgate.dead").execute(&api.pool).await.unwrap();
+    rows::attempt(&api.pool, oldest, billing, 1, "ok").await;
+
     let mut found = Vec::new();
     let mut pages = 0;
     let mut next = String::new();
     loop {
-        let page = api.read(&format!("/api/v1/deliveries?state=dead&cursor={next}")).await;
+        let page = api.read(&format!("/api/v1/deliveries?state=done&cursor={next}")).await;
         found.extend(ids(&page));
         pages += 1;
         match page["next"].as_str() {

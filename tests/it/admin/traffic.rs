@@ -133,7 +133,7 @@ async fn a_search_finds_ids_objects_and_parts_of_event_types() {
 /// The maximum number of rows that a dashboard query may read. The test's tables are larger, so a full scan exceeds it.
 const MOST_ROWS: f64 = 40_000.0;
 
-pub(super) fn rows_read(node: &Value) -> f64 {
+fn rows_read(node: &Value) -> f64 {
     let number = |name: &str| node[name].as_f64().unwrap_or_default();
     let own = match node["Relation Name"].as_str() {
         Some(_) => (number("Actual Rows") + number("Rows Removed by Filter")) * number("Actual Loops"),

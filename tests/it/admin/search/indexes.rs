@@ -1,11 +1,12 @@
 //! Tests that lookups read few rows and find what a scan finds, and that indexes get built whatever happens.
 
-use serde_json::json;
+use std::io::{Read, Seek, SeekFrom};
+
+use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::History;
 use crate::admin::rows;
-use crate::admin::traffic::rows_read;
 use crate::deliver::plans;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, pooled, start, start_receiving, start_with};
@@ -14,6 +15,16 @@ use crate::support::postgres::database;
 use crate::support::work::{execute, number};
 
 const EACH_DAY: i64 = 12_000;
+
+/// The rows of `deliveries` and `attempts` that a plan has read.
+fn rows_read(node: &Value) -> f64 {
+    let number = |name: &str| node[name].as_f64().unwrap_or_default();
+    let table = node["Relation Name"].as_str().unwrap_or_default();
+    let counts = table.starts_with("deliveries") || table.starts_with("attempts");
+    let own =
+        if counts { (number("Actual Rows") + number("Rows Removed by Filter")) * number("Actual Loops") } else { 0.0 };
+    own + node["Plans"].as_array().into_iter().flatten().map(rows_read).sum::<f64>()
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lookups_find_the_same_with_indexes_and_read_only_the_nearest_deliveries() {
@@ -56,11 +67,12 @@ async fn lookups_find_the_same_with_indexes_and_read_only_the_nearest_deliveries
         ("erasures", json!({"tenant": "acme"}), 24),
     ];
     let log = server.data_folder().join("postgres.log");
-    let length = || std::fs::metadata(&log).unwrap().len() as usize;
-    let read_since = |from: usize| -> f64 {
-        let text = String::from_utf8_lossy(&std::fs::read(&log).unwrap()[from..]).into_owned();
-        let of_history = |text: &str| text.contains("hookgate.deliveries") || text.contains("hookgate.attempts");
-        plans::plans(&text).iter().filter(|(text, _)| of_history(text)).map(|(_, plan)| rows_read(plan)).sum()
+    let length = || std::fs::metadata(&log).unwrap().len();
+    let read_since = |from: u64| -> f64 {
+        let (mut file, mut text) = (std::fs::File::open(&log).unwrap(), String::new());
+        file.seek(SeekFrom::Start(from)).unwrap();
+        file.read_to_string(&mut text).unwrap();
+        plans::plans(&text).iter().map(|(_, plan)| rows_read(plan)).sum()
     };
     for is_maintained in [false, true] {
         if is_maintained {

@@ -78,6 +78,10 @@ async fn sums_give_what_the_rows_give_for_any_range_and_after_every_change() {
     writer.close().await;
     let inserted = format!("select pg_stat_get_tuples_inserted('hookgate.{}'::regclass)", history.table("copies", 1));
     eventually("the statistics", 81, async || number(pool, &inserted).await).await;
+    // A round has a time limit, and begins with the hours that were checked longest ago.
+    let is_next =
+        format!("update hookgate.summed_hours set checked_at = now() - interval '1 hour' where first = '{}'", at(1, 0));
+    execute(pool, &is_next).await;
     let gateway = start_receiving(&history.database, "").await;
     eventually("failed attempts and duplicates", [1, 161], async || [all("failed").await, all("copies").await]).await;
     gateway.shutdown().await;
