@@ -41,8 +41,8 @@ impl Settings {
         changes.compare("operator.token", &tokens(self), &tokens(next));
 
         let mut needing_restart = BTreeSet::new();
-        let before = self.to_json();
-        let after = next.to_json();
+        let before = self.sections_json();
+        let after = next.sections_json();
         for ((section, was), (_, now)) in self.sections().zip(next.sections()) {
             let name = section.name;
             let mut keys =

@@ -25,11 +25,19 @@ impl Settings {
         json(self)
     }
 
+    /// Like [`Self::to_json`], without the sources and forwards, of which there may be thousands.
+    pub(super) fn sections_json(&self) -> Value {
+        let mut sections = self.clone();
+        sections.sources.clear();
+        sections.forwards.clear();
+        json(&sections)
+    }
+
     /// A 16-digit hex digest of the settings that determine how webhooks are handled. Listeners, roles, connections and
     /// folders are excluded, because they differ between machines by design. Secret values are excluded, because the
     /// digest is widely visible and could be used to guess a secret.
     pub fn fingerprint(&self) -> String {
-        let mut shown = self.to_json();
+        let mut shown = self.sections_json();
         for (section, group) in self.sections() {
             remove_unset(&mut shown[section.name], group);
         }

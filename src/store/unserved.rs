@@ -17,10 +17,10 @@ pub(crate) async fn note(conn: &mut PgConnection, lease: Duration) -> sqlx::Resu
          update hookgate.handlers h
             set unserved_since = case when w.served then null else clock_timestamp() end, unserved_told = false
            from (select h.id, h.retired_at is not null
-                        or exists (select from hookgate.workers w
-                                    where h.name = any(w.handlers)
-                                      and coalesce(w.leased_until, w.heartbeat_at + $1 * interval '1 millisecond')
-                                          >= clock_timestamp()) as served
+                        -- This form is planned as a hash table, however many handlers a worker has.
+                        or h.name in (select unnest(w.handlers) from hookgate.workers w
+                                       where coalesce(w.leased_until, w.heartbeat_at + $1 * interval '1 millisecond')
+                                             >= clock_timestamp()) as served
                    from hookgate.handlers h) w
           where h.id = w.id and (h.unserved_since is null) <> w.served";
     sql!(query, lease.as_millis() as f64).run(conn).await
