@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 pub(crate) use super::compose::OwnSchemes;
 use super::compose::{Cause, Composer, Occasion, Outgoing, Unmade};
-use super::pace::Pace;
+use super::pace::Paces;
 use super::recorded::{self, Definition};
 use super::{BoxError, Destination, Dialer, Failure, Kind, Message, Refusal, Retry, retry_safety};
 use crate::breaker::names;
@@ -58,7 +58,7 @@ pub(super) struct Forwarder {
     composer: Composer,
     /// The script as attempts name it.
     script: Option<Arc<ScriptRow>>,
-    pace: Mutex<Pace>,
+    paces: Mutex<Paces>,
 }
 
 impl Forwarder {
@@ -74,7 +74,7 @@ impl Forwarder {
             key_ttl: forward.repeats.remembers(kind.key_ttl),
             script: Definition::row(forward, composer.own_headers())?,
             composer,
-            pace: Mutex::default(),
+            paces: Mutex::default(),
             settings,
         })
     }
@@ -84,7 +84,7 @@ impl Forwarder {
         let end = self.script.as_ref().map(|_| Instant::now() + cx.left() + self.overtime());
         let asking = async {
             self.wait_for_approval(cx).await?;
-            self.wait_for_pause()?;
+            self.wait_for_pause(cx)?;
             self.was_done(cx).await
         };
         if self.until(end, asking).await?? {
@@ -107,7 +107,9 @@ impl Forwarder {
         };
         match sent {
             Ok(accepted) => {
-                locked(&self.pace).accepted();
+                if let Some(pace) = locked(&self.paces).known(cx.delivery().source()) {
+                    pace.accepted();
+                }
                 cx.status = Some(accepted.status);
                 cx.answer = accepted.answer;
                 Ok(())
@@ -129,8 +131,9 @@ impl Forwarder {
 
     /// Postpones the job during the pause that follows a 429. Normally the circuit breaker keeps jobs from starting
     /// then. This check covers forwards without a breaker, and jobs that were about to start when the pause began.
-    fn wait_for_pause(&self) -> Result<(), HandlerError> {
-        let Some(left) = locked(&self.pace).left(std::time::Instant::now()) else { return Ok(()) };
+    fn wait_for_pause(&self, cx: &Context) -> Result<(), HandlerError> {
+        let (source, now) = (cx.delivery().source(), std::time::Instant::now());
+        let Some(left) = locked(&self.paces).known(source).and_then(|pace| pace.left(now)) else { return Ok(()) };
         let why = "not sent: the destination answered 429 to another event, and this forward pauses".to_owned();
         Err(HandlerError::deferred(left, why))
     }
@@ -207,7 +210,7 @@ impl Forwarder {
                 match retry {
                     Retry::Later(None) => HandlerError::because(why),
                     Retry::Later(Some(wait)) => HandlerError::because(why).retry_after(wait),
-                    Retry::AfterPause(asked) => self.pause(&why, asked),
+                    Retry::AfterPause(asked) => self.pause(&why, asked, cx.delivery().source()),
                     Retry::Never => HandlerError::permanently(why),
                 }
             }
@@ -225,14 +228,16 @@ impl Forwarder {
         failure
     }
 
-    /// Pauses all requests of this forward after a 429 response. The returned error postpones the job without counting
-    /// a failure.
-    fn pause(&self, why: &str, asked: Option<Duration>) -> HandlerError {
-        let pause = locked(&self.pace).limited(asked, self.settings.policy.backoff_cap, std::time::Instant::now());
+    /// Pauses the requests of this forward after a 429 response: all of them, or those of one endpoint. The returned
+    /// error postpones the job without counting a failure.
+    fn pause(&self, why: &str, asked: Option<Duration>, source: &str) -> HandlerError {
+        let now = std::time::Instant::now();
+        let pause = locked(&self.paces).of(source, now).limited(asked, self.settings.policy.backoff_cap, now);
         let wait = config::show_duration(pause.wait);
         if pause.is_news {
             tracing::warn!(
                 handler = self.settings.name.as_str(),
+                source,
                 wait,
                 "forward.limited: the destination answers 429, so the forward pauses; this uses up no retries"
             );
