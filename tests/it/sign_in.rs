@@ -29,9 +29,11 @@ struct Site {
 
 impl Site {
     async fn start(database: &TestDatabase, more: &str) -> Self {
-        let file = Arc::new(Mutex::new(toml(database, more)));
+        // This must not make a forwarded address count for a sign-in.
+        let text = toml(database, more).replace("[server]\n", "[server]\ntrusted_proxies = ['127.0.0.1']\n");
+        let builder = Gateway::builder().settings(load(&text));
+        let file = Arc::new(Mutex::new(text));
         let read = Arc::clone(&file);
-        let builder = Gateway::builder().settings(load(&toml(database, more)));
         let running = builder.reload_settings_with(move || Ok(load(&read.lock().unwrap()))).start().await.unwrap();
         Self { running, file }
     }

@@ -241,7 +241,8 @@ async fn a_provider_that_is_set_up_otherwise_is_named_as_the_cause() {
     ];
     for (changes, words) in table {
         issuer.world().description = merged(right.clone(), &changes);
-        site.running.reload().await.unwrap();
+        // Any change makes the gateway ask for the description again.
+        site.change("a-mistaken", "a-mistaken-").await;
         ask(site.post("/oidc-start", &json!({}))).await.is_refused("sign-in-failed", words);
     }
 }

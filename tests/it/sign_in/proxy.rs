@@ -33,7 +33,6 @@ async fn the_headers_count_only_from_the_proxy_and_groups_give_the_role() {
     site.change("operate =", "admin =").await;
     assert_eq!(ask(by(session(), "on-call")).await.json["role"], "admin");
 
-    site.edit("[server]\n", "[server]\ntrusted_proxies = ['127.0.0.1']\n");
     site.change("peers = ['127.0.0.1']", "peers = ['192.0.2.7']").await;
     let forwarded =
         by(session(), "on-call").header("x-forwarded-for", "192.0.2.7").header("forwarded", "for=192.0.2.7");
