@@ -136,7 +136,7 @@ async fn metrics_and_counts_name_the_template_and_the_log_names_the_endpoint() {
     let stranger = Customer { path: "/in/labelled.made-up/key".into(), secret: "any".into() };
     assert_eq!(status(&stranger, &gateway).await, 404);
 
-    assert_eq!(counter(r#"hookgate_requests_total{source="labelled",outcome="accepted"}"#), 2);
+    assert_eq!(counter(r#"hookgate_requests_total{source="labelled",outcome="refused"}"#), 2);
     let metrics = client().get(format!("http://{}/metrics", gateway.operator_addr().unwrap())).send().await.unwrap();
     let metrics = metrics.text().await.unwrap();
     assert!(metrics.contains("labelled") && !metrics.contains("labelled."), "{metrics}");

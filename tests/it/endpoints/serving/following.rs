@@ -1,6 +1,6 @@
 //! Every gateway learns of changes, and serves what it knows while the database is away.
 
-use hookgate::{EndpointSpec, on};
+use hookgate::on;
 
 use super::status;
 use crate::endpoints::support::{Customer, SHOP, start};
@@ -43,8 +43,15 @@ async fn an_outage_stops_no_known_endpoint_and_calls_none_unknown() {
     let (handler, mut runs) = witness(on("shop", &["*"]).name("book"));
     let direct = start(&database, SHOP, vec![]).await;
     // More than one page, so the last is known only if the start has read them all.
-    let many = (0..2001).map(|n| EndpointSpec::new(format!("shop.{n}")));
-    direct.endpoints().put_all(many.collect()).await.unwrap();
+    let many = "\
+        with made as (
+            insert into hookgate.sources (name, template, tenant, provider, retention, on_conflict, weight, release)
+            select 'shop.' || n, id, n::text, provider, retention, on_conflict, weight, release
+              from hookgate.sources, generate_series(1, 2001) n where name = 'shop' returning id, tenant)
+        insert into hookgate.endpoints (source, version, state, key_id, sealed)
+        select id, tenant::bigint, 'enabled', 'some key', '' from made;
+        update hookgate.endpoint_changes set version = 2001";
+    execute(&database.pool().await, many).await;
     let known = Customer::of(&direct, "shop.known").await;
     let file = format!("[intake]\nlog = 'local'\nfolder = {:?}\n{SHOP}", folder.path());
     let gateway = start(&through, &file, vec![handler]).await;
