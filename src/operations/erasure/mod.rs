@@ -51,6 +51,8 @@ pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &
 const TICK: Duration = Duration::from_millis(50);
 /// The number of deliveries erased per transaction. Their rows stay locked for a few milliseconds.
 const BATCH: i64 = 100;
+/// The most subscriptions whose lanes are looked up by a key. With more, the lanes are searched for it instead.
+const LOOKED_UP: usize = 1_000;
 /// How long one round reads the missing keys of deliveries for an erasure.
 const READING: Duration = Duration::from_secs(10);
 
@@ -259,10 +261,12 @@ async fn idle_lanes(conn: &mut PgConnection, scope: &Scope) -> sqlx::Result<Vec<
     if names_no_owner || scope.event.is_some() || scope.ids.is_some() || !scope.after.is_nil() {
         return Ok(Vec::new());
     }
-    let subscriptions = sql::subscriptions_in(conn, scope).await?;
+    let subscriptions = sql::subscriptions_in(conn, scope, LOOKED_UP + 1).await?;
     let lanes = match &scope.ordering_key {
-        Some(key) => subscriptions.into_iter().map(|id| lane(id, Some(key)).0).collect(),
-        None => sql::named_lanes(conn, &subscriptions).await?,
+        Some(key) if subscriptions.len() <= LOOKED_UP => {
+            subscriptions.into_iter().map(|id| lane(id, Some(key)).0).collect()
+        }
+        _ => sql::named_lanes(conn, scope).await?,
     };
     content::idle_lanes(conn, &lanes).await
 }

@@ -11,7 +11,7 @@ use crate::api::ApiError;
 use crate::operations::numbered::Numbered;
 use crate::receive::arrival::NO_KEY;
 use crate::store::LaneKey;
-use crate::store::scope::Scope;
+use crate::store::scope::{Scope, selects, serves};
 use crate::store::statement::sql;
 
 const COLUMNS: &str =
@@ -107,18 +107,28 @@ pub(super) async fn subscriptions_of(conn: &mut PgConnection, sources: &[i32]) -
     sql!("select id, source from hookgate.subscriptions where source = any($1)", sources).all(conn).await
 }
 
-/// Returns the ids of the subscriptions of the scope's sources.
-pub(super) async fn subscriptions_in(conn: &mut PgConnection, scope: &Scope) -> sqlx::Result<Vec<i32>> {
-    let query = "\
-         select u.id from hookgate.sources s join hookgate.subscriptions u on u.source = s.id
-          where ($1::int is null or s.id = $1 or s.template = $1) and ($2::text is null or s.tenant = $2)";
-    sql!(query, scope.source, &scope.tenant).values(conn).await
+/// Returns the ids of up to `limit` subscriptions of the scope's sources.
+pub(super) async fn subscriptions_in(conn: &mut PgConnection, scope: &Scope, limit: usize) -> sqlx::Result<Vec<i32>> {
+    let of_source = if scope.source.is_some() { "(s.id = $1 or s.template = $1)" } else { "$1::int is null" };
+    let of_tenant = if scope.tenant.is_some() { "s.tenant = $2" } else { "$2::text is null" };
+    let query = format!(
+        "select u.id from hookgate.sources s
+          cross join lateral (select id from hookgate.subscriptions where source = s.id offset 0) u
+          where {of_source} and {of_tenant} limit $3"
+    );
+    sql!(AssertSqlSafe(query), scope.source, &scope.tenant, limit as i64).values(conn).await
 }
 
-/// Returns the lanes of these subscriptions that show an ordering key.
-pub(super) async fn named_lanes(conn: &mut PgConnection, subscriptions: &[i32]) -> sqlx::Result<Vec<LaneKey>> {
-    let query = "select lane from hookgate.lanes where subscription = any($1) and label not in ('', $2)";
-    sql!(query, subscriptions, NO_KEY).values(conn).await
+/// Returns the lanes of the scope's sources that show its key, or without one any key. It reads every lane.
+pub(super) async fn named_lanes(conn: &mut PgConnection, scope: &Scope) -> sqlx::Result<Vec<LaneKey>> {
+    let query = format!(
+        "select l.lane from (select lane, subscription from hookgate.lanes
+                              where label not in ('', $1) and label = coalesce($2::text, label) and {} offset 0) l
+          where {}",
+        serves("subscription", "$4::text"),
+        selects("(select u.source from hookgate.subscriptions u where u.id = l.subscription)", "$3::int", "null::text")
+    );
+    sql!(AssertSqlSafe(query), NO_KEY, &scope.ordering_key, scope.source, &scope.tenant).values(conn).await
 }
 
 /// Stores what the erasure waits for, if that has changed.
