@@ -51,12 +51,13 @@ pub(crate) async fn own_ids(conn: &mut PgConnection, names: &[String]) -> sqlx::
 }
 
 /// Gives each endpoint `sources[i]` its own subscription for the template's subscription `parents[i]`, unless it has one.
+/// A release that knows no endpoints takes them for sources, and may have made one without a parent. That gets its parent.
 ///
 /// The lock on the endpoint's row orders this with a pause of the endpoint: either the pause is seen here, or whoever
 /// pauses sees the new row.
 pub(crate) async fn subscribe_endpoints(conn: &mut PgConnection, sources: &[i32], parents: &[i32]) -> sqlx::Result<()> {
     let query = "\
-         insert into hookgate.subscriptions (source, handler, parent, patterns, ordering, active, paused)
+         insert into hookgate.subscriptions as u (source, handler, parent, patterns, ordering, active, paused)
          select w.source, p.handler, w.parent, '{}', 'none', false, s.paused_at is not null or s.tenant_paused
            from (select distinct * from unnest($1::int[], $2::int[]) as w(source, parent) order by source, parent) w
           cross join lateral (select source, handler from hookgate.subscriptions where id = w.parent offset 0) p
@@ -64,9 +65,11 @@ pub(crate) async fn subscribe_endpoints(conn: &mut PgConnection, sources: &[i32]
                                where id = w.source offset 0 for share) s
           where s.template = p.source
             -- A conflict would use up an id.
-            and (select id from hookgate.subscriptions where source = w.source and handler = p.handler) is null
+            and (select parent from hookgate.subscriptions where source = w.source and handler = p.handler) is null
           order by w.source, p.handler
-             on conflict (source, handler) do nothing";
+             on conflict (source, handler) do update
+            set parent = excluded.parent, active = false, paused = excluded.paused or u.paused_at is not null
+          where u.parent is null";
     sql!(query, sources, parents).run(conn).await
 }
 

@@ -84,6 +84,10 @@ async fn a_handler_that_comes_after_an_endpoint_gets_its_events_and_conflicts() 
 
     declare(&database, &format!("on_conflict = 'process'\n{}", pull("late", ""))).await;
     assert_eq!(count(&pool, "subscriptions where parent is not null").await, 0, "a new handler writes one row");
+    let as_a_former_release = "\
+        insert into hookgate.subscriptions (source, handler, patterns, ordering)
+        select s.id, h.id, h.patterns, h.ordering from hookgate.sources s, hookgate.handlers h where s.name = 'shop.bolt'";
+    execute(&pool, as_a_former_release).await;
     let other_body = acme.event("1", "push", "{}").send(gateway.ingest_addr().unwrap()).await;
     assert_eq!(other_body.outcome(), "conflict");
     assert_eq!(bolt.send(&gateway, "2").await.outcome(), "accepted");
