@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { generateKeyPairSync } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer, request } from 'node:http';
-import { after, before, test } from 'node:test';
+import { after, afterEach, before, test } from 'node:test';
 
 import { Provider } from 'oidc-provider';
 
@@ -45,6 +45,7 @@ before(async () => {
 scopes = ["email", "groups"]\n`;
   await reload(/$/, more);
 });
+afterEach(() => Promise.all(stage.browser.contexts().map((context) => context.close())));
 after(async () => {
   for (const server of [front, issuer]) server.close().closeAllConnections();
   await stage.close();
@@ -150,7 +151,9 @@ test('at another address than the registered one, the login page links to that',
 test('tokens of the other families of algorithms are accepted', async () => {
   for (const name of ALGORITHMS.slice(1)) {
     await reload(/client_id = "\w+"/, `client_id = "${name}"`);
-    await (await signIn('anna')).getByRole('heading', { name: 'Overview' }).waitFor();
+    const page = await signIn('anna', '#/audit');
+    await page.getByRole('heading', { level: 1, name: 'Audit' }).waitFor();
+    await page.close();
   }
 });
 
