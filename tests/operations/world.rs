@@ -191,7 +191,7 @@ impl World {
         }
         let handlers = self.database.look(
             "select h.name from hookgate.jobs j
-               join hookgate.subscriptions s on s.id = j.subscription
+               join hookgate.routes s on s.id = j.subscription
                join hookgate.handlers h on h.id = s.handler
                left join hookgate.lanes l on l.lane = j.lane
               where j.state = 'running'
