@@ -131,7 +131,10 @@ impl Rotation {
     /// Records a claim's result. `read` has a `(queue, jobs, may_have_more)` entry for each scan that it reached. A queue
     /// that was reported to have work after `planned_at` stays, because the claim may not have seen that work.
     pub(super) fn charge(&mut self, planned_at: u64, read: &[(Queue, i64, bool)]) {
-        let (floor, weight) = (self.floor, self.weight.max(1.0));
+        // A source may lag by one claim, in which others took its slots. It can't save up more, for example while it has
+        // all the slots that it may hold.
+        let lowest = self.floor - read.iter().map(|(_, jobs, _)| jobs).sum::<i64>() as f64;
+        let weight = self.weight.max(1.0);
         for &(queue, jobs, may_have_more) in read {
             let Some(member) = self.members.get_mut(&queue.subscription) else { continue };
             let stride = member.stride(&self.classes, queue);
@@ -151,13 +154,13 @@ impl Rotation {
             }
             if jobs > 0 {
                 self.clock += 1;
-                let counter = f64::from_bits(member.place.0).max(floor) + jobs as f64 / member.weight;
+                let counter = f64::from_bits(member.place.0).max(lowest) + jobs as f64 / member.weight;
                 member.place = (counter.to_bits(), self.clock, queue.subscription);
             }
             self.line.insert(member.place);
         }
-        if let Some((lowest, ..)) = self.line.first() {
-            self.floor = self.floor.max(f64::from_bits(*lowest));
+        if let Some((first, ..)) = self.line.first() {
+            self.floor = self.floor.max(f64::from_bits(*first));
         }
     }
 }

@@ -126,6 +126,11 @@ async fn prepare(
 ) -> Result<Vec<String>, Failed> {
     stage.create(DATABASE).await?;
     Gateway::migrate(stage).await?;
+    let in_file = || (0..shape.count()).map(|n| format!("/in/c{n}")).collect::<Vec<_>>();
+    if stage.smoke && !matches!(shape, Shape::Endpoints(_)) {
+        // The next start declares the sources.
+        return Ok(in_file());
+    }
     let (sink, to) = sink(stage, &Expected { events: 0, keys: 0, handlers: 1, ordered: 0 }).await?;
     let gateway = Gateway::start(stage, shape, &to).await?;
     let paths = if let Shape::Endpoints(count) = shape {
@@ -138,7 +143,7 @@ async fn prepare(
         finish(stage, outcome).await?;
         paths
     } else {
-        (0..shape.count()).map(|n| format!("/in/c{n}")).collect()
+        in_file()
     };
     gateway.runner.stop().await?;
     sink.stop().await?;

@@ -84,11 +84,14 @@ fn a_newcomer_waits_for_one_turn_of_a_flood_at_most() {
 fn newcomers_that_could_fill_every_slot_do_not_starve_a_backlog() {
     let mut backlog = Backlog::new();
     backlog.add(queue(0, 0), 1.0, 1_000_000);
-    for newcomer in 1..1000 {
-        backlog.add(queue(newcomer, 0), 1.0, 1);
-        backlog.claim(1);
-    }
-    assert!(backlog.taken[&queue(0, 0)] > 20, "{}", backlog.taken[&queue(0, 0)]);
+    let taken = [1..100, 100..500, 500..1000].map(|newcomers| {
+        for newcomer in newcomers {
+            backlog.add(queue(newcomer, 0), 1.0, 1);
+            backlog.claim(1);
+        }
+        backlog.taken[&queue(0, 0)]
+    });
+    assert!(taken[0] < taken[1] && taken[1] < taken[2], "{taken:?}");
 }
 
 #[test]

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use hookgate::config::{Mode, Settings};
-use http_body_util::BodyExt;
-use hyper::Method;
+use http_body_util::{BodyExt, Full};
+use hyper::{Method, Request};
 use serde_json::{Value, json};
 use tokio::process::Command;
 
@@ -96,7 +96,21 @@ impl Gateway {
         let address = |listener: &str| {
             said[listener].as_str().unwrap_or_default().trim_start_matches("http://").trim_end_matches('/').parse()
         };
-        Ok(Self { runner, ingest: address("ingest")?, operator: address("operator")? })
+        let gateway = Self { runner, ingest: address("ingest")?, operator: address("operator")? };
+        // A slow start goes on after the listeners are open.
+        let ready = tokio::time::timeout(stage.time_limits.longest, gateway.until_ready()).await;
+        ready.map_err(|_| gateway.runner.failed("did not become ready"))??;
+        Ok(gateway)
+    }
+
+    async fn until_ready(&self) -> Result<(), Failed> {
+        loop {
+            let request = Request::get("/readyz").header("host", self.operator.to_string()).body(Full::default())?;
+            if connect(self.operator).await?.send_request(request).await?.status().is_success() {
+                return Ok(());
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
     }
 
     /// Creates endpoints, while the first of them gets an event every 20 ms. Returns the paths of the endpoints, and the
