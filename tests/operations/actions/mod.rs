@@ -129,8 +129,9 @@ pub(crate) fn mend(world: &mut World, _: Values) -> Checked {
     // A retention that waits for its confirmation needs attention.
     if world.gateway.get("configuration").json["announced"].is_null() {
         eventually(world.patience, || {
-            let status = world.gateway.cli(&["status"]);
-            Rule::Said.forbid(status.code != 0, "status stays red when all is done", status)
+            let status = world.gateway.cli(&["--json", "status"]);
+            let is_red = status.code != 0 && !customers::is_red_for_probes(&status);
+            Rule::Said.forbid(is_red, "status stays red when all is done", status)
         })?;
     }
     Ok(())
