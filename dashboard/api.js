@@ -44,7 +44,7 @@ export function isBuiltIn({ name }) {
 
 /** Loads the logged-in user. Fails with a `Problem` of status 401 if nobody is logged in. */
 export async function identify() {
-  Object.assign(session, { logout_url: undefined }, await get('session'));
+  Object.assign(session, { logout_url: undefined, tenant: null }, await get('session'));
 }
 
 export async function login(token) {

@@ -15,6 +15,12 @@ import { loadTroubles, troubles } from '../trouble.js';
 /** @typedef {import('../history.js').Route} Route */
 
 const FAILURES = 5;
+const RATES = [
+  { seconds: 1, unit: 'a second' },
+  { seconds: 60, unit: 'a minute' },
+  { seconds: 3600, unit: 'an hour' },
+  { seconds: 86_400, unit: 'a day' },
+];
 
 /**
  * @param {Route} route
@@ -77,8 +83,9 @@ export function view({ handler, traffic, attention, failures, queue }, route) {
 function figures({ since, isCut }, steps, queue) {
   const { good, bad, timed, delays, longest } = total(steps);
   const more = isCut ? '+' : '';
-  const minutes = (Date.now() / 1000 - since) / 60;
-  const [rate, unit] = good >= minutes ? [good / minutes, 'a minute'] : [(60 * good) / minutes, 'an hour'];
+  const perSecond = good / (Date.now() / 1000 - since);
+  const { seconds, unit } = RATES.find((one) => perSecond * one.seconds >= 1) ?? RATES[RATES.length - 1];
+  const rate = perSecond * seconds;
   return h(
     'dl',
     { class: 'figures' },
