@@ -83,7 +83,7 @@ async fn a_session_has_its_tokens_role_and_changes_nothing_without_its_csrf_toke
     let csrf = anna.json()["csrf"].as_str().unwrap().to_owned();
 
     let shown = api.send(in_session("GET", "/api/v1/session", cookie, "")).await.json();
-    assert_eq!(shown, serde_json::json!({"name": "anna", "role": "operate", "csrf": csrf}));
+    assert_eq!(shown, serde_json::json!({"name": "anna", "role": "operate", "csrf": csrf, "tenant": null}));
     for wrong in ["", "0", &csrf.to_uppercase()] {
         let refused = api.send(in_session("POST", "/api/v1/pause", cookie, wrong)).await;
         assert_eq!((refused.status, refused.problem().as_str()), (StatusCode::FORBIDDEN, "csrf-token-missing"));
@@ -109,6 +109,6 @@ async fn a_session_has_its_tokens_role_and_changes_nothing_without_its_csrf_toke
 async fn without_tokens_nobody_logs_in() {
     let api = Api::open().await;
     let session = api.read("/api/v1/session").await;
-    assert_eq!(session, serde_json::json!({"name": "local", "role": "admin", "csrf": null}));
+    assert_eq!(session, serde_json::json!({"name": "local", "role": "admin", "csrf": null, "tenant": null}));
     assert_eq!(login(&api, "any", &[JSON]).await.problem(), "invalid-request");
 }

@@ -34,9 +34,11 @@ fn filled(path: &str, [delivery, lane, refusal]: &[String; 3]) -> Option<String>
     Some(path.replace("{id}", id))
 }
 
-fn query_parameters(route: &Value) -> impl Iterator<Item = &str> {
+/// The names of the query parameters that take any text.
+fn text_parameters(route: &Value) -> impl Iterator<Item = &str> {
     let all = route["parameters"].as_array().unwrap().iter();
-    all.filter(|one| one["in"] == "query").map(|one| one["name"].as_str().unwrap())
+    all.filter(|one| one["in"] == "query" && one["schema"] == json!({"type": "string"}))
+        .map(|one| one["name"].as_str().unwrap())
 }
 
 /// A route that is opened to tenants fails here, until it is shown to keep them apart.
@@ -83,7 +85,7 @@ async fn no_route_shows_or_changes_anything_of_another_tenant() {
             if path == "/api/v1/session" {
                 continue;
             }
-            assert!(query_parameters(route).any(|name| name == "tenant"), "{path} can't select by tenant");
+            assert!(text_parameters(route).any(|name| name == "tenant"), "{path} can't select by tenant");
             if path == "/api/v1/traffic" {
                 let each = said["sources"].as_array().unwrap().iter().map(|row| row["deliveries"].as_i64().unwrap());
                 assert_eq!(each.sum::<i64>(), 2, "{said}");
@@ -92,12 +94,12 @@ async fn no_route_shows_or_changes_anything_of_another_tenant() {
             }
             let theirs = ["globex", "shop.globex", "globex-mark", &foreign[0], &foreign[2]];
             let nobodys = ["nobody", "shop.nobody", "nobody-mark", &unknown[0], &unknown[2]];
-            // A bound takes an id only for its time.
-            let named = query_parameters(route).filter(|name| !["after", "before", "cursor"].contains(name));
-            for name in named.filter(|_| token == ACME) {
+            for name in text_parameters(route).filter(|name| token == ACME && *name != "cursor") {
                 for (theirs, nobodys) in theirs.into_iter().zip(nobodys) {
-                    let (status, said) = call(token, path, &[(name, theirs)]).await;
-                    let (expected, of_nobody) = call(token, path, &[(name, nobodys)]).await;
+                    let (status, mut said) = call(token, path, &[(name, theirs)]).await;
+                    let (expected, mut of_nobody) = call(token, path, &[(name, nobodys)]).await;
+                    // A search may run out of time and end its page early. Cursors have their own test.
+                    (said["next"], of_nobody["next"]) = (Value::Null, Value::Null);
                     let (said, of_nobody) = (said.to_string().replace(theirs, nobodys), of_nobody.to_string());
                     assert_eq!((status, said), (expected, of_nobody), "{path}?{name}={theirs}");
                     assert!(name != "tenant" || status == 403, "{path}?{name}={theirs}");
