@@ -124,11 +124,12 @@ async fn check(pool: &PgPool, due: &Due) -> sqlx::Result<()> {
     }
     session::bound_statements(&mut tx, TIME_LIMIT).await?;
     let counts = hours::counts(&mut tx, due.hour).await?;
-    if due.is_invalid || counts != due.counts {
+    let was_always_empty = counts.iter().chain(&due.counts).all(|count| *count == 0);
+    if !was_always_empty && (due.is_invalid || counts != due.counts) {
         traffic::sums::store(&mut tx, due.hour).await?;
     }
     let has_other_deliveries = due.is_invalid || counts.first() != due.counts.first();
-    let may_lack_keys = has_other_deliveries || due.has_new_places || due.has_unread_keys;
+    let may_lack_keys = !was_always_empty && (has_other_deliveries || due.has_new_places || due.has_unread_keys);
     let has_unread_keys = may_lack_keys && ordering_keys::any_unread(&mut tx, due.hour.range()).await?;
     due.checked(&mut tx, &counts, has_unread_keys).await?;
     tx.commit().await

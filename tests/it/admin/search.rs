@@ -22,13 +22,16 @@ use crate::support::work::{execute, number};
 /// The name under which the keys of [`keyed`] are stored.
 const PLACE: &str = r#"["header:x-own"]"#;
 
+/// A little more than an hour, in milliseconds.
+const SPAN: i64 = 4_000_000;
+
 /// A handler with an ordering key of its own, in this header.
 fn keyed(name: &str, header: &str) -> Handler {
     let named = on("stripe", &["*"]).name(name).order(Order::Lane).ordering_key(&[format!("header:{header}")]);
     named.run(async |_: Raw, _: &mut Context| Ok::<_, HandlerError>(()))
 }
 
-/// Two closed days of handled deliveries, numbered from 0, half a second apart from each day's midnight.
+/// Two closed days of handled deliveries, numbered from 0. Each day has them in its first [`SPAN`].
 ///
 /// Delivery `n` has the event id `evt_n`, the key `key_{n/2}` and the handler's key `own_{n/2}`. One in a hundred has a
 /// second event, with the id `also_n` and the key `inner_n`, and a duplicate. One in a thousand, from 7 on, is of the
@@ -54,7 +57,7 @@ impl History {
         for day in 0..2 {
             history.fill(day).await;
         }
-        execute(history.pool(), "vacuum analyze").await;
+        execute(history.pool(), "vacuum analyze hookgate.deliveries_standard, hookgate.attempts_standard").await;
         history
     }
 
@@ -71,7 +74,7 @@ impl History {
     }
 
     fn id(&self, n: i64) -> Uuid {
-        let at = self.midnight(n / self.each_day) + TimeDelta::milliseconds(n % self.each_day * 500);
+        let at = self.midnight(n / self.each_day) + TimeDelta::milliseconds(n % self.each_day * (SPAN / self.each_day));
         Uuid::from_u128(first_id(at).as_u128() + 1)
     }
 
@@ -97,7 +100,7 @@ impl History {
                              jsonb_build_object('id', 'also_' || n, 'key', 'inner_' || n)) end,
                         jsonb_build_object('{PLACE}', jsonb_build_array('own_' || n / 2))
                    from generate_series(0::bigint, {each_day} - 1) i,
-                        lateral (select {day} * {each_day} + i as n, {start} + i * 500 as ms) v, hookgate.sources s
+                        lateral (select {day} * {each_day} + i as n, {start} + i * ({SPAN} / {each_day}) as ms) v, hookgate.sources s
                   where s.name = case when n % 1000 = 7 then 'github' else 'stripe' end
                   order by i returning id, source, received_at, batch
              ), copy as (

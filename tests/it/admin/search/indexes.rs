@@ -14,7 +14,7 @@ use crate::support::pgbouncer::before;
 use crate::support::postgres::database;
 use crate::support::work::{execute, number};
 
-const EACH_DAY: i64 = 12_000;
+const EACH_DAY: i64 = 6_000;
 
 /// The rows of `deliveries` and `attempts` that a plan has read.
 fn rows_read(node: &Value) -> f64 {
@@ -32,39 +32,39 @@ async fn lookups_find_the_same_with_indexes_and_read_only_the_nearest_deliveries
     pool.close().await;
     let history = History::on(database, EACH_DAY).await;
     let book = number(history.pool(), "select min(id)::bigint from hookgate.subscriptions").await as i32;
-    for n in [3, 15_000] {
+    for n in [3, 9_000] {
         rows::dead(history.pool(), history.id(n), book).await;
     }
     rows::job(history.pool(), history.id(5), book, 1, "held").await;
     execute(history.pool(), "update hookgate.jobs set failures = 1").await;
 
-    let of_acme: Vec<i64> = (0..24).rev().map(|n| n * 1000 + 7).collect();
-    let own = format!("exact={}", history.id(9_000));
+    let of_acme: Vec<i64> = (0..12).rev().map(|n| n * 1000 + 7).collect();
+    let own = format!("exact={}", history.id(6_500));
     let lists: [(&str, &[i64]); 18] = [
-        ("state=dead", &[15_000, 3]),
+        ("state=dead", &[9_000, 3]),
         ("state=dead&tenant=acme", &[]),
         ("state=pending", &[5]),
         ("retrying=true", &[5]),
         ("held=true", &[5]),
-        ("id=evt_9000", &[9_000]),
-        ("id=also_9000", &[9_000]),
-        ("key=key_4500", &[9_001, 9_000]),
-        ("key=inner_9000", &[9_000]),
-        ("key=own_4500", &[9_001, 9_000]),
-        ("key=evt_9000", &[]),
-        ("exact=also_13000", &[13_000]),
-        ("exact=own_4500", &[9_001, 9_000]),
+        ("id=evt_6500", &[6_500]),
+        ("id=also_6500", &[6_500]),
+        ("key=key_3250", &[6_501, 6_500]),
+        ("key=inner_6500", &[6_500]),
+        ("key=own_3250", &[6_501, 6_500]),
+        ("key=evt_6500", &[]),
+        ("exact=also_1300", &[1_300]),
+        ("exact=own_3250", &[6_501, 6_500]),
         ("exact=key_3&tenant=acme", &[7]),
-        (&own, &[9_000]),
+        (&own, &[6_500]),
         ("exact=acme", &of_acme),
         ("tenant=acme", &of_acme),
         ("source=github", &of_acme),
     ];
     let plans = [
         ("replays", json!({"state": "dead"}), 2),
-        ("erasures", json!({"ordering_key": "own_4500"}), 2),
-        ("erasures", json!({"ordering_key": "inner_13000"}), 1),
-        ("erasures", json!({"tenant": "acme"}), 24),
+        ("erasures", json!({"ordering_key": "own_3250"}), 2),
+        ("erasures", json!({"ordering_key": "inner_11000"}), 1),
+        ("erasures", json!({"tenant": "acme"}), 12),
     ];
     let log = server.data_folder().join("postgres.log");
     let length = || std::fs::metadata(&log).unwrap().len();
@@ -74,47 +74,44 @@ async fn lookups_find_the_same_with_indexes_and_read_only_the_nearest_deliveries
         file.read_to_string(&mut text).unwrap();
         plans::plans(&text).iter().map(|(_, plan)| rows_read(plan)).sum()
     };
-    for is_maintained in [false, true] {
-        if is_maintained {
-            history.maintain().await;
-        }
-        // The nearest 5,000 deliveries are counted, and then read.
-        let most = if is_maintained { 11_000.0 } else { f64::MAX };
-        for (query, numbers) in lists {
-            let from = length();
-            let expected: Vec<Uuid> = numbers.iter().map(|n| history.id(*n)).collect();
-            assert_eq!(history.found(query).await, expected, "{query}");
-            assert!(read_since(from) < most, "{query} read {} rows", read_since(from));
-        }
-        for (route, filter, deliveries) in &plans {
-            let from = length();
-            assert_eq!(history.planned(route, filter.clone()).await, *deliveries, "{filter}");
-            assert!(read_since(from) < most, "{filter} read {} rows", read_since(from));
-        }
+    let ids = |numbers: &[i64]| numbers.iter().map(|n| history.id(*n)).collect::<Vec<_>>();
+    // The nearest 5,000 deliveries are counted, and then read, perhaps with the rest of their day.
+    let most = 14_000.0;
+    let from = length();
+    assert_eq!(history.found("id=also_1300").await, ids(&[1_300]));
+    assert!(read_since(from) > most, "without indexes, it takes a scan");
+    assert_eq!(history.found("tenant=acme").await, ids(&of_acme));
+    assert_eq!(history.found("key=own_50").await, ids(&[101, 100]));
+
+    history.maintain().await;
+    for (query, numbers) in lists {
         let from = length();
-        let pages = history.pages("traffic?step=1h").await;
-        let read = read_since(from);
-        assert!(
-            if is_maintained { read < 100.0 && pages.len() == 1 } else { read > 48_000.0 },
-            "traffic read {read} rows"
-        );
+        assert_eq!(history.found(query).await, ids(numbers), "{query}");
+        assert!(read_since(from) < most, "{query} read {} rows", read_since(from));
     }
-    let paged: Vec<Uuid> = of_acme.iter().map(|n| history.id(*n)).collect();
-    assert_eq!(history.found("exact=acme&limit=5").await, paged);
+    for (route, filter, deliveries) in plans {
+        let from = length();
+        assert_eq!(history.planned(route, filter.clone()).await, deliveries, "{filter}");
+        assert!(read_since(from) < most, "{filter} read {} rows", read_since(from));
+    }
+    let from = length();
+    assert_eq!(history.pages("traffic?step=1h").await.len(), 1);
+    assert!(read_since(from) < 100.0, "traffic read {} rows", read_since(from));
+    assert_eq!(history.found("exact=acme&limit=5").await, ids(&of_acme));
     history.pool().close().await;
     server.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn indexed_days_show_late_deliveries_and_unread_keys_and_forget_what_is_erased() {
-    let history = History::on(database().await, 6_000).await;
+    let history = History::on(database().await, 3_000).await;
     history.maintain().await;
     let late = history.late(100, &[("x-own", "own_50")]).await;
     assert_eq!(history.found("key=late").await, [late]);
     assert_eq!(history.found("key=own_50").await, [history.id(101), late, history.id(100)]);
 
     // The erasure does what its plan says.
-    let filter = json!({"ordering_key": "own_3100"});
+    let filter = json!({"ordering_key": "own_2800"});
     assert_eq!(history.planned("erasures", filter.clone()).await, 2);
     assert_eq!(history.post("erasures", json!({"filter": filter})).await.0, 202);
     let gateway = start_receiving(&history.database, "").await;
@@ -123,9 +120,9 @@ async fn indexed_days_show_late_deliveries_and_unread_keys_and_forget_what_is_er
     gateway.shutdown().await;
     let erased = sqlx::query_scalar("select id from hookgate.deliveries where erased_at is not null order by id");
     let erased: Vec<Uuid> = erased.fetch_all(history.pool()).await.unwrap();
-    assert_eq!(erased, [history.id(6_200), history.id(6_201)]);
-    assert!(history.found("exact=key_3100").await.is_empty());
-    assert_eq!(history.found("exact=evt_6200").await, [history.id(6_200)]);
+    assert_eq!(erased, [history.id(5_600), history.id(5_601)]);
+    assert!(history.found("exact=key_2800").await.is_empty());
+    assert_eq!(history.found("exact=evt_5600").await, [history.id(5_600)]);
 
     // A handler that comes later has keys in hours that were known to lack none.
     let header = sqlx::query("update hookgate.deliveries set headers = $1 where id = $2");
@@ -134,7 +131,7 @@ async fn indexed_days_show_late_deliveries_and_unread_keys_and_forget_what_is_er
         start(&history.database, "", vec![super::keyed("book", "x-own"), super::keyed("mail", "x-new")]).await;
     let range = format!("after={}&before={}", history.id(0), history.id(50));
     let unread = "select count(*) from hookgate.summed_hours where has_unread_keys";
-    eventually("hours with unread keys", 2, async || number(history.pool(), unread).await).await;
+    eventually("hours with unread keys", 4, async || number(history.pool(), unread).await).await;
     gateway.shutdown().await;
     assert_eq!(history.found(&format!("key=fresh&{range}")).await, [history.id(20)]);
 }

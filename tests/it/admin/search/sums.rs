@@ -38,7 +38,7 @@ async fn total(history: &History, query: &str, member: &str) -> i64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sums_give_what_the_rows_give_for_any_range_and_after_every_change() {
-    let history = History::on(database().await, 8_000).await;
+    let history = History::on(database().await, 2_000).await;
     let pool = history.pool();
     let at = |day, minutes| first_id(history.midnight(day) + TimeDelta::minutes(minutes));
     let queries = [
@@ -58,9 +58,9 @@ async fn sums_give_what_the_rows_give_for_any_range_and_after_every_change() {
         assert_eq!(counts(&history, query).await, from_rows, "{query}");
     }
     let all = async |member| total(&history, "step=1d", member).await;
-    assert_eq!([all("deliveries").await, all("copies").await, all("done").await], [16_000, 160, 15_984]);
-    assert_eq!(all("delay").await, 15_984 * 250);
-    assert_eq!(total(&history, "tenant=acme", "deliveries").await, 16);
+    assert_eq!([all("deliveries").await, all("copies").await, all("done").await], [4_000, 40, 3_996]);
+    assert_eq!(all("delay").await, 3_996 * 250);
+    assert_eq!(total(&history, "tenant=acme", "deliveries").await, 4);
     assert_eq!(total(&history, "handler=book", "deliveries").await + total(&history, "handler=other", "done").await, 0);
 
     // A late delivery counts at once, in one row with the rest of its interval.
@@ -68,22 +68,22 @@ async fn sums_give_what_the_rows_give_for_any_range_and_after_every_change() {
     let page = history.api.read("/api/v1/traffic?step=1d").await;
     let stripe: Vec<&Value> =
         page["sources"].as_array().unwrap().iter().filter(|row| row["source"] == "stripe").collect();
-    assert_eq!(stripe.iter().map(|row| row["deliveries"].as_i64().unwrap()).collect::<Vec<_>>(), [7_993, 7_992]);
+    assert_eq!(stripe.iter().map(|row| row["deliveries"].as_i64().unwrap()).collect::<Vec<_>>(), [1_999, 1_998]);
 
     // Later attempts and duplicates count after the next round. Postgres reports a session's writes when it ends.
     let book = number(pool, "select min(id)::bigint from hookgate.subscriptions").await as i32;
     let writer = history.database.pool().await;
-    rows::attempt(&writer, history.id(8_100), book, 2, "permanent").await;
-    rows::copy(&writer, history.id(8_101)).await;
+    rows::attempt(&writer, history.id(2_100), book, 2, "permanent").await;
+    rows::copy(&writer, history.id(2_101)).await;
     writer.close().await;
     let inserted = format!("select pg_stat_get_tuples_inserted('hookgate.{}'::regclass)", history.table("copies", 1));
-    eventually("the statistics", 81, async || number(pool, &inserted).await).await;
+    eventually("the statistics", 21, async || number(pool, &inserted).await).await;
     // A round has a time limit, and begins with the hours that were checked longest ago.
     let is_next =
         format!("update hookgate.summed_hours set checked_at = now() - interval '1 hour' where first = '{}'", at(1, 0));
     execute(pool, &is_next).await;
     let gateway = start_receiving(&history.database, "").await;
-    eventually("failed attempts and duplicates", [1, 161], async || [all("failed").await, all("copies").await]).await;
+    eventually("failed attempts and duplicates", [1, 41], async || [all("failed").await, all("copies").await]).await;
     gateway.shutdown().await;
 
     // So does a restored delivery, and an expired day is gone at once.
@@ -94,12 +94,12 @@ async fn sums_give_what_the_rows_give_for_any_range_and_after_every_change() {
          select retention, '{1}', source, received_at, method, target, headers, body, 0 from hookgate.deliveries where id = '{2}'",
         history.midnight(1).date_naive(),
         at(1, 30),
-        history.id(8_100)
+        history.id(2_100)
     );
     execute(pool, &restored).await;
-    assert_eq!(all("deliveries").await, 16_002);
+    assert_eq!(all("deliveries").await, 4_002);
     execute(pool, &format!("drop table hookgate.{}", history.table("deliveries", 0))).await;
-    assert_eq!(all("deliveries").await, 8_001);
+    assert_eq!(all("deliveries").await, 2_001);
     let gateway = start_receiving(&history.database, "").await;
     let hours = "select count(*) from hookgate.summed_hours";
     eventually("hours", 24, async || number(pool, hours).await).await;
