@@ -107,7 +107,7 @@ pub(crate) async fn mark_changed(conn: &mut PgConnection, name: &str) -> sqlx::R
     sql!(query, name).run(conn).await
 }
 
-/// The state in which [`write`] leaves an endpoint.
+/// The state in which [`write()`] leaves an endpoint.
 #[derive(Debug)]
 pub(crate) struct Written {
     pub(crate) name: String,
