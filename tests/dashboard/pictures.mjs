@@ -36,6 +36,7 @@ try {
   });
   const options = { viewport: { width: 1200, height: 800 }, deviceScaleFactor: 1.5 };
   await picture('overview', { ...options, colorScheme: 'light' }, '', 'Overview');
+  await picture('handler', { ...options, colorScheme: 'light' }, 'handlers/billing', 'billing');
   await picture('delivery', { ...options, colorScheme: 'dark' }, `deliveries/${id}`, 'invoice.paid');
 } finally {
   await stage.close();
