@@ -163,6 +163,8 @@ pub(crate) async fn subscribe(
     dropped: &[i32],
 ) -> sqlx::Result<bool> {
     keep_queued_order(&mut *conn).await?;
+    // An operator's session forces custom plans, so it would plan the checks of foreign keys anew for each new row.
+    sql!("set local plan_cache_mode = auto").run(&mut *conn).await?;
     let query = "\
          insert into hookgate.subscriptions as u (source, handler, patterns, ordering, routing)
          select w.source, w.handler, h.patterns, h.ordering, h.routing
