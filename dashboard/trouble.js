@@ -38,7 +38,7 @@ async function withError(finding, signal) {
   const { kind, about: handler, detail } = finding;
   const which = kind === 'job.dead' ? { state: 'dead' } : kind === 'job.retrying' && detail.failing > 0 && { retrying: true };
   if (!which) return finding;
-  const { items } = await get('deliveries', { handler, ...which, limit: 1 }, signal);
+  const { items } = await get('deliveries', { handler, ...which, errors: true, limit: 1 }, signal);
   return { ...finding, error: items[0]?.error };
 }
 

@@ -69,7 +69,7 @@ async function refusals(query, signal) {
 
 function read(parameters, signal) {
   const { search, ...others } = { ...filter(current().query), ...parameters };
-  return get('deliveries', { ...others, [isExact ? 'exact' : 'search']: search }, signal);
+  return get('deliveries', { ...others, errors: true, [isExact ? 'exact' : 'search']: search }, signal);
 }
 
 function none() {

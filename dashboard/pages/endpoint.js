@@ -25,7 +25,7 @@ export async function load({ id: name }, signal) {
   const endpoint = await orMissing(get(pathOf(name), {}, signal), 'No such endpoint', 'The page Endpoints lists all of them.');
   const [source, deliveries] = await Promise.all([
     endpoint.state === 'deleted' ? undefined : get(`sources/${encodeURIComponent(name)}`, {}, signal),
-    get('deliveries', { source: name, limit: 10 }, signal),
+    get('deliveries', { source: name, errors: true, limit: 10 }, signal),
   ]);
   return { endpoint, source, deliveries, repairs: source && (await loadRepairs(source, signal)) };
 }

@@ -35,8 +35,8 @@ export async function load({ id: name, query }, signal) {
     collect(query.range, signal),
     items('backlog'),
     loadTroubles(signal, name),
-    items('deliveries', { handler: name, retrying: true, limit: FAILURES }),
-    items('deliveries', { handler: name, state: 'dead', limit: FAILURES }),
+    items('deliveries', { handler: name, retrying: true, errors: true, limit: FAILURES }),
+    items('deliveries', { handler: name, state: 'dead', errors: true, limit: FAILURES }),
   ]);
   const failures = [...new Map([...retried, ...died].map((one) => [one.id, one])).values()];
   failures.sort((a, b) => (a.id < b.id ? 1 : -1));

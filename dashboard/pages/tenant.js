@@ -30,7 +30,7 @@ export async function load({ id: tenant, query }, signal) {
   const [endpoints, tokens, deliveries, pauses] = await Promise.all([
     get('endpoints', { tenant, limit: SHOWN }, signal),
     get('tenant-tokens', { tenant, limit: SHOWN, cursor: query.cursor }, signal),
-    get('deliveries', { tenant, limit: SHOWN }, signal),
+    get('deliveries', { tenant, errors: true, limit: SHOWN }, signal),
     get('pauses', {}, signal),
   ]);
   /** @type {Pause[]} */

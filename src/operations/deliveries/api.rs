@@ -110,11 +110,14 @@ pub(crate) struct DeliverySummary {
     /// Whether the event's webhook never arrived, and hookgate fetched the event from its provider's API.
     #[serde(default)]
     pub(crate) fetched: bool,
-    /// The start of the newest error of a job that is dead or retrying. A destination may have written it.
-    #[serde(default)]
+    /// The start of the newest error of a job that is dead or retrying. A destination may have written it. A list has it
+    /// only with `errors=true`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[sqlx(default)]
     pub(crate) error: Option<String>,
     /// The handler that had this error.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[sqlx(default)]
     pub(crate) error_handler: Option<String>,
 }
 

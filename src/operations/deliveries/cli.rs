@@ -60,6 +60,9 @@ pub(super) struct List {
     /// Show the chosen deliveries oldest first: the order in which to replay them
     #[arg(long)]
     oldest_first: bool,
+    /// Show the error of each dead or retrying delivery; it may quote the payload
+    #[arg(long)]
+    errors: bool,
     #[command(flatten)]
     api: Api,
 }
@@ -141,7 +144,9 @@ async fn list(invocation: &Invocation, args: &List) -> Result<Exit, Failure> {
     let began = Instant::now();
     let is_slow = args.filters.pointer.is_some() || args.filters.operation.is_some();
     let goes_on = || !is_slow || args.all || began.elapsed() < TIME_LIMIT;
-    let (mut items, next) = client.list_while("deliveries", &args.filters.query(), most, goes_on).await?;
+    let mut asked = args.filters.query();
+    asked.extend(args.errors.then(|| ("errors", "true".to_owned())));
+    let (mut items, next) = client.list_while("deliveries", &asked, most, goes_on).await?;
     if items.is_empty() {
         refuse_unknown_source(&client, args.filters.source.as_deref()).await?;
     }

@@ -51,6 +51,7 @@ const SEARCH: &[Parameter] = &[
     Parameter::word("state", DeliveryState::NAMES, "Deliveries in this state"),
     Parameter::word("retrying", &["true", "false"], "Whether a failed attempt will be retried"),
     Parameter::word("held", &["true", "false"], "Whether a job is waiting for approval"),
+    Parameter::word("errors", &["true", "false"], "Whether to add each delivery's error, which may quote its payload"),
     Parameter::text("id", "hookgate's delivery id, or the provider's id"),
     Parameter::text("operation", "A `hookgate-operation-id`: the webhook or command, its messages and compensations"),
     Parameter::text("key", "Exactly this ordering key, the source's or a handler's own"),
@@ -74,6 +75,7 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
         state: parameters.word("state")?,
         retrying: parameters.word("retrying")?.map(|word| word == "true"),
         held: parameters.word("held")?.map(|word| word == "true"),
+        shows_errors: parameters.word("errors")? == Some("true"),
         ..by_source_and_event(&parameters)
     };
     let range = Range::of(&parameters)?;

@@ -48,13 +48,15 @@ pub(super) struct Filter {
     pub(super) conflicts_only: bool,
     pub(super) retrying: Option<bool>,
     pub(super) held: Option<bool>,
+    /// Whether the summaries get their errors. An error may quote the payload, which a list otherwise never shows.
+    pub(super) shows_errors: bool,
 }
 
 impl Filter {
     /// Whether no filter is set. A search scans a limited number of deliveries, so with a filter, any page may have
     /// fewer results than requested. Without a filter, this happens only on the last page.
     pub(super) fn is_open(&self) -> bool {
-        *self == Self::default()
+        *self == Self { shows_errors: self.shows_errors, ..Self::default() }
     }
 
     /// What all matches have in common.
@@ -203,8 +205,9 @@ pub(super) async fn list(
         has_id("$18"),
         has_key("$18")
     );
+    let query = if filter.shows_errors { with_errors(&summaries, "$17::text") } else { summaries };
     let mut found: Vec<DeliverySummary> = sql!(
-        AssertSqlSafe(with_errors(&summaries, "$17::text")),
+        AssertSqlSafe(query),
         window,
         &filter.source,
         &filter.event,

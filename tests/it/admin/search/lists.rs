@@ -56,9 +56,11 @@ async fn a_handler_selects_its_deliveries_with_its_own_state_and_error() {
     let pool = database.pool().await;
     eventually("attempts", 5, async || number(&pool, "select count(*) from hookgate.attempts").await).await;
 
-    let shown = async |query: &str| listed(&gateway, query, &["event_type", "state", "error_handler"]).await;
+    let shown = async |query: &str| {
+        listed(&gateway, &format!("errors=true&{query}"), &["event_type", "state", "error_handler"]).await
+    };
     let (retried, dead) = (json!(["a.retried", "pending", "ship"]), json!(["a.dead", "dead", "mail"]));
-    assert_eq!(shown("").await, json!([retried, dead, ["a.done", "done", null]]));
+    assert_eq!(shown("limit=9").await, json!([retried, dead, ["a.done", "done", null]]));
     assert_eq!(shown("handler=mail").await, json!([dead]));
     assert_eq!(shown("handler=ship&retrying=true").await, json!([retried]));
     assert_eq!(shown("handler=book&event=a.dead").await, json!([["a.dead", "done", null]]));
@@ -67,7 +69,8 @@ async fn a_handler_selects_its_deliveries_with_its_own_state_and_error() {
     {
         assert_eq!(shown(nothing).await, json!([]), "{nothing}");
     }
-    let errors = listed(&gateway, "", &["error"]).await;
+    assert_eq!(listed(&gateway, "", &["error"]).await, json!([[null], [null], [null]]), "only if asked for");
+    let errors = listed(&gateway, "errors=true", &["error"]).await;
     assert!(errors[0][0].as_str().unwrap().contains("no truck"), "{errors}");
     let long = errors[1][0].as_str().unwrap();
     assert!(long.ends_with("éé") && long.chars().count() == 500, "{long}");
