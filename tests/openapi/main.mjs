@@ -28,7 +28,7 @@ try {
   // Create a delivery with a duplicate, a second delivery and a refused request.
   for (const more of ['--same-id --times 2', '--times 1', '--tamper']) {
     const args = ['send', 'shop', 'user.updated', ...more.split(' '), '--to', new URL('in/shop', gateway.ingest).href];
-    const sent = spawnSync(binary, args, { cwd: folder, env: { ...process.env, SECRET }, encoding: 'utf8' });
+    const sent = spawnSync(binary, args, { cwd: folder, env: { ...process.env, SECRET, SEALING_KEY }, encoding: 'utf8' });
     if (sent.status !== 0) throw new Error(`hookgate ${args.join(' ')}: ${sent.stdout}${sent.stderr}`);
   }
   // Give the routes of repair something to show. The destination is no API, so the repair fails.
