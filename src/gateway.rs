@@ -239,8 +239,9 @@ impl Builder {
         // Bind the ports first, so that an address conflict is reported before anything else has started. A platform
         // also kills a process that binds late, as after a long migration. Connections wait for the start at first.
         let listeners = if program.provided.server { Listeners::default() } else { Listeners::bind(&config.server)? };
-        let database = program.provided.prepare(&config).await?;
-        parts::start(config, program, handlers, Arc::new(state), listeners, database, test_server).await
+        let database = Box::pin(program.provided.prepare(&config)).await?;
+        // Boxed, because the caller's future would hold it, and unoptimized code copies that onto the stack many times.
+        Box::pin(parts::start(config, program, handlers, Arc::new(state), listeners, database, test_server)).await
     }
 
     fn complete_settings(&self) -> Result<Settings, Error> {

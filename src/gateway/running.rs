@@ -83,7 +83,7 @@ impl Running {
 
     /// Runs a task from when the start is complete until the gateway stops.
     pub(super) fn background(&mut self, task: impl Future<Output = ()> + Send + 'static) {
-        self.at_once(self.startup.then(task));
+        self.at_once(self.startup.then(Box::pin(task)));
     }
 
     /// Like [`Running::background`], for a task that needs no database.
