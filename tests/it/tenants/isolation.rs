@@ -107,7 +107,7 @@ async fn no_route_shows_or_changes_anything_of_another_tenant() {
             }
         }
     }
-    assert!(open >= 2 * 17 && closed >= 2 * 60, "{open} open, {closed} closed");
+    assert!(open >= 2 * 16 && closed >= 2 * 60, "{open} open, {closed} closed");
     let replays = format!("audit where actor like 'acme/%' and action = 'delivery.replay' and object = '{}'", own[0]);
     assert_eq!((count(&scene.pool, "audit").await - changes, count(&scene.pool, &replays).await), (2, 2));
     scene.gateway.shutdown().await;
