@@ -48,7 +48,8 @@ impl History {
         start(&database, "", vec![keyed("book", "x-own")]).await.shutdown().await;
         let pool = database.pool().await;
         // As in a gateway's own sessions.
-        for setting in ["jit = off", "plan_cache_mode = force_custom_plan"] {
+        // With the usual `work_mem`, Postgres may hash all attempts of so short a history, which it can't with a long one.
+        for setting in ["jit = off", "plan_cache_mode = force_custom_plan", "work_mem = '64kB'"] {
             execute(&pool, &format!("alter database {} set {setting}", database.name())).await;
         }
         pool.close().await;

@@ -12,7 +12,7 @@ use crate::support::postgres::database;
 use crate::support::puppet::{Call, Calls, puppet};
 use crate::support::rows::count;
 use crate::support::scripted::{Asked, Scripted};
-use crate::support::work::{execute, let_time_pass, unfinished};
+use crate::support::work::{execute, unfinished};
 
 /// Creates the endpoint `shop.NAME` and sends it events. Their `Call::object` is the name.
 async fn customer(gateway: &Running, name: &str, events: usize) {
@@ -104,7 +104,7 @@ async fn a_retry_is_found_behind_thousands_of_paused_and_waiting_queues() {
     let (handler, mut calls) = puppet(on("shop", &["*"]).name("ordered").order(Order::Lane));
     let (unordered, mut others) = puppet(on("shop", &["*"]).name("unordered"));
     let gateway = start(&database, SHOP, vec![handler, unordered]).await;
-    // Every second one is paused and has a due job and lane. The others have work for tomorrow.
+    // Every second one is paused and has a due job and lane. The others wait for tomorrow.
     execute(
         &pool,
         "with source as (
@@ -115,13 +115,13 @@ async fn a_retry_is_found_behind_thousands_of_paused_and_waiting_queues() {
              insert into hookgate.subscriptions (source, handler, parent, patterns, ordering, active, paused)
              select s.id, p.handler, p.id, '{}', 'none', false, s.id % 2 = 0
                from source s join hookgate.subscriptions p on p.source = s.template and p.ordering = 'none'
-             returning id, now() + (not paused)::int * interval '1 day' as due
+             returning id, paused, now() + (not paused)::int * interval '1 day' as due
          ), lane as (
              insert into hookgate.lanes (lane, subscription, label, state, class, pending, next_seq, due)
              select uuid_send(gen_random_uuid()), id, '', 'ready', 0, 0, 1, due from own
          )
-         insert into hookgate.jobs (delivery, event, subscription, run, retention, class, due)
-         select gen_random_uuid(), 0, id, 0, 'standard', 0, due from own",
+         insert into hookgate.jobs (delivery, event, subscription, run, retention, class, due, state)
+         select gen_random_uuid(), 0, id, 0, 'standard', 0, due, case when paused then 'ready' else 'waiting' end from own",
     )
     .await;
     customer(&gateway, "last", 1).await;
@@ -130,7 +130,10 @@ async fn a_retry_is_found_behind_thousands_of_paused_and_waiting_queues() {
     // No hint names a retry.
     let waiting = async || count(&pool, "jobs where failures = 1").await;
     eventually("both have failed", 2, waiting).await;
-    let_time_pass(&pool).await;
+    let hurry = "\
+         update hookgate.lanes set due = now() where pending > 0;
+         update hookgate.jobs set due = now() - interval '1 second' where failures = 1";
+    execute(&pool, hurry).await;
     for calls in [&mut calls, &mut others] {
         let call = calls.next().await;
         assert_eq!((call.object.as_str(), call.attempt), ("last", 2));
