@@ -7,7 +7,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::{Duration, Instant};
 
 use super::{HealthReport, Policy};
-use crate::config::declared_name;
+use crate::config::is_endpoint;
 
 /// How long the end of an endpoint's pause is remembered.
 const REMEMBERED: Duration = Duration::from_secs(3600);
@@ -17,8 +17,7 @@ pub(crate) type EndpointKey = i64;
 
 /// The key of the endpoint with this name. `None` for a source of the file.
 pub(crate) fn endpoint_named(source: &str) -> Option<EndpointKey> {
-    (declared_name(source) != source)
-        .then(|| BuildHasherDefault::<DefaultHasher>::default().hash_one(source).cast_signed())
+    is_endpoint(source).then(|| BuildHasherDefault::<DefaultHasher>::default().hash_one(source).cast_signed())
 }
 
 /// What this process has seen of the endpoints that use one breaker.

@@ -207,7 +207,7 @@ pub(super) async fn envelope(api: &Client, delivery: &Delivery) -> Result<Envelo
 
 /// The metadata of a source that is an endpoint. It is empty if the API does not show the endpoint, as after its deletion.
 async fn metadata(api: &Client, source: &str) -> Result<Option<serde_json::Value>, Failure> {
-    if crate::config::declared_name(source) == source {
+    if !crate::config::is_endpoint(source) {
         return Ok(None);
     }
     match api.get::<serde_json::Value>(&format!("endpoints/{source}"), &[]).await {

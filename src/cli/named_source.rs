@@ -1,6 +1,6 @@
 //! Finds the source that `send` or `explain` is given, with the secrets that sign its requests.
 
-use crate::config::{Name, Settings, SourceSettings, declared_name};
+use crate::config::{Name, Settings, SourceSettings, declared_name, is_endpoint};
 use crate::terminal::Invocation;
 use crate::terminal::exit::{Exit, Failure};
 
@@ -11,7 +11,7 @@ pub(super) fn with_secrets(
     name: &str,
     secret_env: Option<&str>,
 ) -> Result<SourceSettings, Failure> {
-    let is_endpoint = declared_name(name) != name;
+    let is_endpoint = is_endpoint(name);
     let source = config.sources.get(declared_name(name)).filter(|source| source.template || !is_endpoint);
     let source = source.ok_or_else(|| {
         let names: Vec<&str> = config.sources.keys().map(Name::as_str).collect();
@@ -27,9 +27,9 @@ pub(super) fn with_secrets(
             .advise("a gateway never shows it, so put it into a variable and name that with --secret-env")),
         None => Ok(source.clone()),
         Some(variable) if is_endpoint => {
-            let name = Name::of_endpoint(name).map_err(Failure::usage)?;
+            let endpoint = source.as_endpoint(name).map_err(Failure::usage)?;
             let secret = invocation.variable_named_by("--secret-env", variable)?;
-            source.as_endpoint(name, variable, secret).map_err(|why| Failure::usage(format!("{variable}: {why}")))
+            endpoint.with_secret(variable, secret).map_err(|why| Failure::usage(format!("{variable}: {why}")))
         }
         Some(_) => {
             Err(Failure::usage(format!("--secret-env is for endpoints, and the secrets of {name} are in the file"))

@@ -77,7 +77,7 @@ pub use forward::{Connection, Forward, ForwardTls, Http2, Method, Permanent, Rep
 pub(crate) use load::one_source::{Interest, OneSource};
 pub use load::{DEFAULT_TOML, LoadOptions};
 pub use name::Name;
-pub(crate) use name::{OUTBOX, check_tenant, declared_name};
+pub(crate) use name::{OUTBOX, check_tenant, declared_name, is_endpoint, template_of};
 pub(crate) use phrase::from_other_toml;
 pub(crate) use policy::{Conflict, GIVE_UP_AFTER, UNBOUNDED, bounds, listed};
 pub use policy::{HandlerPolicy, OnFailure, Order};

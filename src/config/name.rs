@@ -13,7 +13,17 @@ pub(crate) const OUTBOX: &str = "@outbox";
 /// The name under which the file declares a source. An endpoint is the source `TEMPLATE.ID`, and is declared by its
 /// template. No name in the file has a dot.
 pub(crate) fn declared_name(source: &str) -> &str {
-    source.split_once('.').map_or(source, |(template, _)| template)
+    template_of(source).unwrap_or(source)
+}
+
+/// The template of the endpoint with this name. `None` for any other source.
+pub(crate) fn template_of(source: &str) -> Option<&str> {
+    source.split_once('.').map(|(template, _)| template)
+}
+
+/// Whether a source of this name is an endpoint.
+pub(crate) fn is_endpoint(source: &str) -> bool {
+    template_of(source).is_some()
 }
 
 /// Accepts every id of an endpoint, and every tenant that a source of the file can have.
@@ -39,7 +49,7 @@ impl Name {
     pub(crate) fn of_source(text: &str) -> Result<Self, String> {
         match text {
             OUTBOX => Ok(Self(text.to_owned())),
-            _ if text.contains('.') => Self::of_endpoint(text).map_err(str::to_owned),
+            _ if is_endpoint(text) => Self::of_endpoint(text).map_err(str::to_owned),
             _ => text.parse(),
         }
     }

@@ -155,13 +155,25 @@ declare! {
 }
 
 impl SourceSettings {
-    /// This template as its endpoint `name`, whose secret is the value of `variable`.
-    pub(crate) fn as_endpoint(&self, name: Name, variable: &str, secret: &str) -> Result<Self, String> {
+    /// This template as the source that its endpoint `name` is, as yet without a secret or a key in its URL.
+    pub(crate) fn as_endpoint(&self, name: &str) -> Result<Self, &'static str> {
         let mut endpoint = self.clone();
-        endpoint.frozen.keys = vec![provider::endpoint_key(&self.provider, secret)?];
-        endpoint.frozen.secrets = vec![Secret::of_variable(variable, secret)];
-        endpoint.frozen.name = name;
+        endpoint.frozen.name = Name::of_endpoint(name)?;
+        endpoint.template = false;
         Ok(endpoint)
+    }
+
+    /// This endpoint with the secret that is the value of `variable`.
+    pub(crate) fn with_secret(mut self, variable: &str, secret: &str) -> Result<Self, String> {
+        self.frozen.keys = vec![provider::endpoint_key(&self.provider, secret)?];
+        self.frozen.secrets = vec![Secret::of_variable(variable, secret)];
+        Ok(self)
+    }
+
+    /// This endpoint with the key in its URL.
+    pub(crate) fn with_url_key(mut self, url_key: &str) -> Self {
+        self.frozen.url_key = Some(Secret::of_program(url_key.to_owned()));
+        self
     }
 }
 

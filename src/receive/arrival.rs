@@ -1,4 +1,4 @@
-//! Defines `Arrival`, a verified request that is not stored yet, and builds its rows for the recording transaction.
+//! Defines `Arrival`, a verified request that is not stored yet.
 
 mod at_endpoint;
 mod command;
@@ -9,6 +9,8 @@ mod new_job;
 mod published;
 mod repaired;
 mod returned;
+mod routing;
+mod rows;
 mod spooled;
 mod unrecorded;
 
@@ -20,18 +22,13 @@ use hookgate_providers::{Event, Headers, Placed, Provider, Verified};
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
-use super::reply::Status;
-use super::{matching, stored_keys};
-use crate::config::OUTBOX;
 use crate::handler::envelope::Envelope;
 use crate::headers;
-use crate::registry::{Placement, RequestParts, RoutedSource, RoutingTable, Subscription};
+use crate::registry::{Placement, RoutingTable};
 use crate::sealing::{DataKeys, SealedRequest, TooLarge};
 use crate::store::batch_events::BatchEvents;
 use crate::store::deliveries::Sender;
 use crate::store::place::Place;
-use crate::store::receipts::origins;
-use crate::store::record::{Batch, NewDelivery, NewJob, NewReceipt};
 use crate::store::repeats::Guard;
 use crate::store::sources::OwnIds;
 use crate::store::storable;
@@ -209,95 +206,6 @@ impl Arrival {
         Ok(())
     }
 
-    /// Extracts the events' ordering keys and versions for handlers that override where these values are found.
-    pub(crate) fn find_custom_keys(&mut self, table: &RoutingTable) {
-        let Some(source) = table.declared(&self.source) else { return };
-        let placements = table.placements(source.id);
-        let placed = self.placed_at(&placements);
-        self.placed = placements.into_iter().cloned().zip(placed).collect();
-    }
-
-    fn parts(&self) -> RequestParts<'_> {
-        RequestParts { method: &self.method, target: &self.target, headers: &self.headers, body: &self.body }
-    }
-
-    fn placed_at(&self, placements: &[&Placement]) -> Vec<Vec<Placed>> {
-        let pointers: Vec<_> = self.events.iter().map(|event| event.pointer.as_deref()).collect();
-        self.parts().place(&self.provider, &pointers, placements)
-    }
-
-    /// The ordering key and version of an event for a subscription. The handler's settings override the source's.
-    fn key_and_version(&self, n: usize, subscription: &Subscription) -> (Option<String>, Option<i64>) {
-        let event = &self.events[n];
-        let Some(placement) = &subscription.placement else {
-            return (event.readable_key.clone(), event.version);
-        };
-        let known = self.placed.iter().find(|(known, _)| known == placement);
-        let found = match known {
-            Some((_, placed)) => placed[n].clone(),
-            // The handler was registered after `find_custom_keys` ran, so its ordering key and version must be
-            // extracted now.
-            None => self.placed_at(&[placement]).pop().map(|mut placed| placed.swap_remove(n)).unwrap_or_default(),
-        };
-        let key = found.ordering_key.map(|key| storable_key(&key));
-        (key.or_else(|| event.readable_key.clone()), found.version.or(event.version))
-    }
-
-    /// Evaluates the handlers' conditions to find out which events they filter out. The result is cached until the
-    /// routing table's generation changes. Later calls to `jobs` and `status` must pass the same table.
-    pub(crate) fn apply_conditions(&mut self, table: &RoutingTable) {
-        if self.routed == Some(table.generation) {
-            return;
-        }
-        let Some(source) = table.declared(&self.source) else { return };
-        self.routed = Some(table.generation);
-        let was_filtered = self.is_filtered();
-        // Fast path: for most sources, no handler has a filter condition.
-        if !was_filtered && table.on(source.id).iter().all(|subscription| subscription.filter.is_none()) {
-            return;
-        }
-        let array = self.events.first().and_then(|event| event.pointer.as_deref()?.rsplit_once('/'));
-        let array = array.map(|(array, _)| array);
-        let types: Vec<_> = self.events.iter().map(|event| event.readable_type.as_deref()).collect();
-        let mut decided =
-            matching::filtered(&self.provider, self.parts(), array, &types, table.on(source.id)).into_iter();
-        for event in &mut self.events {
-            event.filtered = decided.next().unwrap_or_default();
-        }
-        if was_filtered || self.is_filtered() {
-            self.describe_batch();
-        }
-    }
-
-    /// The events' origins, one after another. A message's id stands for its content, which may differ between runs.
-    /// With `by_id`, so does any event's.
-    pub(super) fn origins(&self, by_id: bool) -> Vec<u8> {
-        let origin = |event: &ArrivedEvent| {
-            let fingerprint = self.form.unwrap_or(event.fingerprint);
-            let content: &[u8] = if by_id || &*self.source == OUTBOX { &[] } else { &fingerprint };
-            origins::of_event(&self.source, &event.key, content)
-        };
-        self.events.iter().flat_map(origin).collect()
-    }
-
-    /// The keys that `find_custom_keys` found, for the column `handler_keys`.
-    fn handler_keys(&self) -> Option<serde_json::Value> {
-        let keyed = self.placed.iter().filter(|(placement, _)| !placement.ordering_key.is_empty());
-        let members: serde_json::Map<_, _> =
-            keyed.map(|(placement, placed)| stored_keys::member(&placement.written, placed, storable_key)).collect();
-        (!members.is_empty()).then_some(members.into())
-    }
-
-    fn is_filtered(&self) -> bool {
-        self.events.iter().any(|event| !event.filtered.is_empty())
-    }
-
-    /// Yields the ids of the subscriptions whose conditions filtered out an event. Considers only the events whose
-    /// index satisfies `is_meant`.
-    pub(crate) fn kept_from(&self, is_meant: impl Fn(i32) -> bool) -> impl Iterator<Item = i32> {
-        self.events.iter().filter(move |event| is_meant(event.index)).flat_map(|event| event.filtered.iter().copied())
-    }
-
     /// Estimates this request's size in bytes, including its rows. The estimate is used to limit the size of a write
     /// batch.
     pub(crate) fn size(&self) -> usize {
@@ -313,130 +221,5 @@ impl Arrival {
     /// The receipt keys of the events whose id may name an object.
     pub(super) fn own_ids(&self) -> impl Iterator<Item = [u8; 16]> {
         self.events.iter().filter(|event| event.has_own_id).map(|event| event.key)
-    }
-
-    pub(crate) fn receipts(&self, source: &RoutedSource) -> impl Iterator<Item = NewReceipt> {
-        let id = self.id;
-        self.events.iter().map(move |event| NewReceipt {
-            source: self.source_id(source),
-            key: event.key,
-            former_key: event.former_key,
-            delivery: id,
-            event: event.index,
-            fingerprint: event.fingerprint,
-            may_recur: event.has_own_id && !source.parks_conflicts,
-            by_id: self.happened_at.is_some(),
-            turn: None,
-            guard: event.guard,
-            mistyped: event.mistyped,
-        })
-    }
-
-    pub(crate) fn row<'a>(&'a self, source: &'a RoutedSource) -> NewDelivery<'a> {
-        let first = self.events.first();
-        let (target, headers, body) = match &self.sealed {
-            // For an encrypted request, only the path is stored in plain text. The query string is cut off, because it
-            // may hold secrets.
-            Some(sealed) => (self.target.split('?').next().unwrap_or_default(), &*sealed.head, &*sealed.body),
-            None => (&*self.target, &*self.headers, &*self.body),
-        };
-        NewDelivery {
-            retention: &source.retention,
-            id: self.id,
-            source: self.source_id(source),
-            received_at: self.received_at,
-            method: &self.method,
-            target,
-            headers,
-            body,
-            content_type: self.content_type.as_deref(),
-            secret: self.secret,
-            provider_id: first.and_then(|e| e.readable_id.as_deref()),
-            event_type: first.and_then(|e| e.readable_type.as_deref()),
-            ordering_key: first.and_then(|e| e.readable_key.as_deref()),
-            version: first.and_then(|e| e.version),
-            events: self.events.len() as i32,
-            batch: self.batch.as_ref(),
-            no_dedup: first.is_some_and(|e| e.no_dedup),
-            filtered: self.is_filtered().then(|| {
-                let mut kept: Vec<i32> =
-                    self.kept_from(|_| true).filter_map(|routed| self.subscription_id(routed)).collect();
-                kept.sort_unstable();
-                kept.dedup();
-                kept
-            }),
-            data_key: self.sealed.as_ref().map(|sealed| sealed.data_key),
-            sender: self.sender.as_ref(),
-            origins: self.origins(self.has_origin_of_id(source)),
-            handler_keys: self.handler_keys(),
-            place: self.place,
-        }
-    }
-
-    /// Adds this request's rows to the write batch, assuming that none of its events is a duplicate.
-    pub(crate) fn push_into<'a>(&'a self, batch: &mut Batch<'a>, source: &'a RoutedSource, table: &RoutingTable) {
-        batch.endpoints.extend(self.endpoint.as_deref().map(|ids| (&*self.source, ids)));
-        batch.deliveries.push(self.row(source));
-        batch.receipts.extend(self.receipts(source));
-        batch.jobs.extend(self.jobs(source, table));
-    }
-
-    /// Builds one job for each pair of an event and a matching subscription. If a subscription handles whole batches,
-    /// its jobs are merged into one when they are written.
-    pub(crate) fn jobs<'a>(
-        &'a self,
-        source: &'a RoutedSource,
-        table: &'a RoutingTable,
-    ) -> impl Iterator<Item = NewJob> + 'a {
-        self.fan_out(source, table).filter_map(move |(n, subscription)| {
-            let (index, (key, version)) = (self.events[n].index, self.key_and_version(n, subscription));
-            let place = (key.as_deref(), version);
-            let options = JobOptions::from(&**subscription).under(self.subscription_id(subscription.id)?);
-            let job = options.job((self.id, index), self.events.len() > 1, &source.retention, place);
-            Some(NewJob { wait_ms: subscription.routing.reorder_ms, ..job })
-        })
-    }
-
-    /// Returns the status for the response to a new request. It is `Accepted` if any event has a handler. Otherwise it
-    /// is `Filtered` if a condition filtered an event out, and `Unhandled` if not.
-    pub(crate) fn status(&self, source: &RoutedSource, table: &RoutingTable) -> Status {
-        match self.fan_out(source, table).next() {
-            Some(_) => Status::Accepted,
-            None if self.is_filtered() => Status::Filtered,
-            None => Status::Unhandled,
-        }
-    }
-
-    /// The subscription whose handler produces the HTTP response. If several qualify, the first by handler name is
-    /// chosen, so that all gateways agree. Returns `None` for a request with several events, which has no single
-    /// response.
-    pub(crate) fn responder(&self, source: &RoutedSource, table: &RoutingTable) -> Option<i32> {
-        self.subscription_id(self.routed_responder(source, table)?)
-    }
-
-    /// Like [`Self::responder`], but with the id that the routing table has. So an endpoint's ids need not be known.
-    pub(crate) fn routed_responder(&self, source: &RoutedSource, table: &RoutingTable) -> Option<i32> {
-        if self.events.len() != 1 {
-            return None;
-        }
-        let responders = self.fan_out(source, table).filter(|(_, subscription)| subscription.routing.respond);
-        let first = responders.min_by(|(_, one), (_, other)| one.handler.cmp(&other.handler));
-        first.map(|(_, subscription)| subscription.id)
-    }
-
-    /// Pairs each event's index in `self.events` with each subscription that takes the event.
-    fn fan_out<'a>(
-        &'a self,
-        source: &RoutedSource,
-        table: &'a RoutingTable,
-    ) -> impl Iterator<Item = (usize, &'a Arc<Subscription>)> {
-        let subscriptions = table.on(source.id);
-        self.events.iter().enumerate().flat_map(move |(n, event)| {
-            subscriptions
-                .iter()
-                .filter(|subscription| subscription.wants(event.readable_type.as_deref()))
-                .filter(|subscription| !event.filtered.contains(&subscription.id))
-                .map(move |subscription| (n, subscription))
-        })
     }
 }

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::source::{Declared, Source};
 use super::sources::Sources;
 use super::write::Writer;
-use crate::config::declared_name;
+use crate::config::{declared_name, template_of};
 use crate::endpoint::{Credentials, EndpointState, Hidden};
 use crate::lock::locked;
 use crate::sealing::{SealingKeys, Unopened};
@@ -106,7 +106,7 @@ impl Directory {
 
     /// The template that has an endpoint of this name, or could have one.
     pub(super) fn template_of(&self, name: &str) -> Option<Arc<Declared>> {
-        self.sources.template(name.split_once('.')?.0)
+        self.sources.template(template_of(name)?)
     }
 
     /// Takes over rows that have changed. `paired` has their paired secrets, newest first for each endpoint.

@@ -8,7 +8,7 @@ use chrono::{DateTime, Utc};
 use serde_json::json;
 use sqlx::PgPool;
 
-use crate::config::{declared_name, show_duration};
+use crate::config::{is_endpoint, show_duration};
 use crate::database::begin;
 use crate::store::audit::audit;
 use crate::store::{endpoints, pairing};
@@ -35,7 +35,7 @@ pub(crate) async fn open(
 pub(crate) async fn forget(pool: &PgPool, source: &str, secret: i16, actor: &str) -> sqlx::Result<bool> {
     let mut tx = begin(pool).await?;
     // This takes the lock of all endpoints, which comes before any other.
-    if declared_name(source) != source {
+    if is_endpoint(source) {
         endpoints::mark_changed(&mut tx, source).await?;
     }
     if !pairing::forget(&mut tx, source, secret).await? {

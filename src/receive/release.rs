@@ -22,7 +22,7 @@ use super::request_spans::Spans;
 use super::source::Source;
 use super::verify::Authentic;
 use super::{Ingest, command};
-use crate::config::declared_name;
+use crate::config::is_endpoint;
 use crate::database::{begin, partition_creation, query, single};
 use crate::explain::{self, CapturedRequest, Treatment};
 use crate::sealing::DataKeys;
@@ -211,7 +211,7 @@ async fn verifier(ingest: &Ingest, refusal: &StoredRefusal) -> sqlx::Result<Opti
         Err(Absent::Unread) => return Err(sqlx::Error::PoolTimedOut),
         Err(Absent::Sealed) => return Ok(None),
         // Endpoints are never renamed.
-        Err(Absent::Unknown) if declared_name(&refusal.source) != refusal.source => return Ok(None),
+        Err(Absent::Unknown) if is_endpoint(&refusal.source) => return Ok(None),
         Err(Absent::Unknown) => {}
     }
     let names = registry::new_names(&ingest.writer.pool, &refusal.source).await?;

@@ -68,7 +68,7 @@ impl Target {
     fn with(&self, name: &str, credentials: &Credentials) -> Result<Option<Self>, String> {
         let Some(own) = &credentials.repair else { return Ok(None) };
         let repair = self.source.repair_of_endpoint(own.expose())?;
-        let mut source = self.source.for_repair_of(name, credentials.url_key.expose())?;
+        let mut source = self.source.as_endpoint(name)?.with_url_key(credentials.url_key.expose());
         source.repair = Some(repair.clone());
         let target = Self::new(source, repair, Arc::clone(&self.settings), self.resolver.clone());
         let now = Utc::now();

@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::sample::{Signed, Wish, signed};
 use super::{named_source, providers};
-use crate::config::{Mode, Settings, SourceSettings, declared_name};
+use crate::config::{Mode, Settings, SourceSettings, declared_name, is_endpoint};
 use crate::error::with_causes;
 use crate::operations::endpoints::api::EndpointShown;
 use crate::terminal::client::{Api, Client};
@@ -93,7 +93,11 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
     };
     let config = invocation.config(Mode::Dev)?;
     let source = &choose(invocation, &config, args)?;
-    let path = if source.template { endpoint_path(invocation, args, source).await? } else { source.ingest_path() };
+    let path = if is_endpoint(source.name.as_str()) {
+        endpoint_path(invocation, args, source).await?
+    } else {
+        source.ingest_path()
+    };
     let to = match &args.to {
         Some(url) => url.clone(),
         None => below(&local_url(config.server.ingest), &path)?,

@@ -8,18 +8,9 @@ use serde_json::{Map, Value};
 use super::{ProviderId, RepairRules, RepairSettings};
 use crate::config::aws::KeyId;
 use crate::config::secret::fault;
-use crate::config::{Name, Secret, SourceSettings};
+use crate::config::{Secret, SourceSettings};
 
 impl SourceSettings {
-    /// This template as the source that one of its endpoints is, apart from its secrets.
-    pub(crate) fn for_repair_of(&self, name: &str, url_key: &str) -> Result<Self, String> {
-        let mut source = self.clone();
-        source.frozen.name = Name::of_endpoint(name)?;
-        source.frozen.url_key = Some(Secret::of_program(url_key.to_owned()));
-        source.template = false;
-        Ok(source)
-    }
-
     /// The `repair` of an endpoint of this template. `own` has the endpoint's options. Errors quote no value.
     pub(crate) fn repair_of_endpoint(&self, own: &Map<String, Value>) -> Result<RepairSettings, String> {
         let (name, provider) = (&self.name, self.provider.name);

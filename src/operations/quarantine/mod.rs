@@ -9,7 +9,7 @@ mod sql;
 pub(super) use cli::kept_table;
 
 use super::{Command, Feature};
-use crate::config::declared_name;
+use crate::config::{declared_name, is_endpoint};
 use crate::receive::refusal_log::Refusal;
 use crate::terminal::format::text;
 
@@ -32,10 +32,10 @@ pub(crate) fn advice(refusal: &Refusal) -> String {
         "endpoint_unreadable" => {
             format!("this gateway can't unseal {source}: see endpoint.unreadable in the log for the key that it needs")
         }
-        "wrong_url_key" if source.contains('.') => {
+        "wrong_url_key" if is_endpoint(&source) => {
             format!("the key in the URL is wrong or has expired: `hookgate endpoints show {source}` has the URL")
         }
-        "no_secret" if source.contains('.') => {
+        "no_secret" if is_endpoint(&source) => {
             format!("{source} has no secret yet: give it one, then run `hookgate refusals release --source {source}`")
         }
         "wrong_url_key" => format!("the URL lacks the `url_key` of {source}, or has a wrong one"),

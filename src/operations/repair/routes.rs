@@ -10,6 +10,7 @@ use crate::api::openapi::Accepted;
 use crate::api::parameters::{CURSOR, LIMIT, Parameters, SOURCE};
 use crate::api::path::{Number, Path};
 use crate::api::{ApiError, Body, Caller, Json, JsonResult, OperatorState, Page, Role, Routes, cursor};
+use crate::config::is_endpoint;
 use crate::operations::must_exist;
 use crate::repair::providers::KINDS;
 use crate::repair::report::{self, Completeness, Which};
@@ -53,7 +54,7 @@ async fn must_have_repair(
     let provider = sql::provider(conn, source).await?.ok_or(NO_SOURCE)?;
     let providers: Vec<&str> = KINDS.iter().map(|kind| kind.provider).collect();
     Err(error(match providers.contains(&provider.as_str()) {
-        true if source.contains('.') => format!(
+        true if is_endpoint(source) => format!(
             "the endpoint {source} has no repair: it must be enabled and have `repair`, and so must its template"
         ),
         true => format!(

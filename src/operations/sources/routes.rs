@@ -16,7 +16,7 @@ use crate::api::configured::Configured;
 use crate::api::parameters::{CURSOR, LIMIT, Parameter, Parameters};
 use crate::api::path::Path;
 use crate::api::{ApiError, Body, Caller, Json, JsonResult, OperatorState, Page, Role, Routes, Stamp};
-use crate::config::{RetentionClass, declared_name, parse_duration};
+use crate::config::{RetentionClass, declared_name, is_endpoint, parse_duration};
 use crate::receive::pairing_window;
 use crate::repair::report::{self, Completeness, Which};
 use crate::store::configuration::{self, Limits};
@@ -76,7 +76,7 @@ async fn show(operator: OperatorState, Path(name): Path<String>) -> JsonResult<S
     let provider_facts = settings.configured.provider(&row.name, &row.provider).map(ProviderFacts::from);
     let repair = report::read(&mut reading, Which::Named(&name)).await?.pop();
     let mut source = shown(&settings.configured, row, &uses, &limits, repair);
-    if declared_name(&name) != name {
+    if is_endpoint(&name) {
         source.configured_secrets = Some(sql::secrets_of_endpoint(&mut reading, &name).await?.len());
     }
     Ok(Json(SourceDetail { source, provider_facts, window, secrets }))

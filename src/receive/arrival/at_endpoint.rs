@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use super::Arrival;
 use super::event::describe;
-use crate::config::declared_name;
+use crate::config::is_endpoint;
 use crate::registry::{RoutedSource, RoutingTable};
 use crate::store::sources::OwnIds;
 
 impl Arrival {
     pub(in crate::receive) fn is_at_endpoint(&self) -> bool {
-        declared_name(&self.source).len() < self.source.len()
+        is_endpoint(&self.source)
     }
 
     /// Sets the ids of the request's endpoint.

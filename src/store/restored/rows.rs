@@ -5,7 +5,7 @@ use sqlx::types::Json;
 use sqlx::{AssertSqlSafe, PgConnection};
 
 use super::DEAD_COLUMNS;
-use crate::config::declared_name;
+use crate::config::template_of;
 use crate::store::sources::subscribe_endpoints;
 use crate::store::statement::sql;
 
@@ -94,7 +94,7 @@ pub(crate) async fn source(
          insert into hookgate.sources (name, provider, tenant, is_template, template, release)
          select $1, $2, $3, $4, (select id from hookgate.sources where name = $5), 0
           where not exists (select from hookgate.sources where name = $1) on conflict do nothing";
-    let template = Some(declared_name(name)).filter(|declared| *declared != name);
+    let template = template_of(name);
     if let Some(template) = template {
         sql!(query, template, provider, None::<&str>, true, None::<&str>).run(conn).await?;
     }
