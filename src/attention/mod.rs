@@ -57,7 +57,16 @@ pub(crate) async fn find(conn: &mut PgConnection, receiving: &Receiving) -> sqlx
     check!("repair", of_repair::repair);
     check!("secrets", of_sources::unused_secrets);
     let of_sources = found.split_off(of_sources);
-    found.extend(of_endpoints::by_template(of_sources));
+    let mut part = conn.begin().await?;
+    let samples = match of_endpoints::samples(&mut part, &of_sources).await {
+        Ok(samples) => samples,
+        Err(error) => {
+            found.extend(not_checked("endpoints", error)?);
+            of_endpoints::Samples::new()
+        }
+    };
+    part.rollback().await?;
+    found.extend(of_endpoints::by_template(of_sources, &samples));
     Ok(found)
 }
 

@@ -35,6 +35,18 @@ pub(super) async fn refusals(conn: &mut PgConnection, receiving: &Receiving) -> 
     Ok(sources.into_values().map(finding).collect())
 }
 
+/// Completes the finding that stands for the refusals of several endpoints. Those that need attention may add up to a burst.
+pub(super) fn refused_together(mut finding: Finding, group: &[Finding]) -> Finding {
+    let alarming = group.iter().filter(|one| one.needs_attention());
+    let recent: i64 = alarming.filter_map(|one| one.detail["requests"].as_i64()).sum();
+    finding.detail["requests"] = json!(recent);
+    if recent < BURST {
+        return finding;
+    }
+    let Finding { about, summary, advice, count, detail, .. } = finding;
+    Finding::new("refusals.burst", &about, summary, advice).count(count).detail(detail)
+}
+
 /// A conflict alone needs no attention, because it may have run. If it has not, [`parked`] finds it.
 pub(super) async fn conflicts(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
     let finding = |(source, conflicts, delivery): (String, i64, String)| {

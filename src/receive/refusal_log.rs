@@ -12,12 +12,15 @@ use chrono::{DateTime, Utc};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::config::declared_name;
+use crate::config::{declared_name, is_endpoint};
 use crate::lock::locked;
 use crate::store::search::Stamp;
 use crate::telemetry;
 
 const KEPT: usize = 500;
+/// For how many endpoints the refusals outside the quarantine are remembered, and how many for each.
+const ENDPOINTS: usize = 5_000;
+const OF_AN_ENDPOINT: usize = 20;
 const NAMES: usize = 64;
 const NAME_BYTES: usize = 64;
 
@@ -48,7 +51,42 @@ struct Inner {
     recent: VecDeque<Refusal>,
     /// The source or template, reason and time of the newest refusals that were not offered to the quarantine.
     not_kept: VecDeque<(String, &'static str, DateTime<Utc>)>,
+    /// The same for each endpoint, unless the gateway was at fault. So one customer's flood hides nobody else's.
+    at_endpoints: BTreeMap<String, VecDeque<(&'static str, DateTime<Utc>)>>,
+    /// The keys of `at_endpoints`, oldest first.
+    endpoints: VecDeque<String>,
     counts: BTreeMap<(Option<String>, &'static str), u64>,
+}
+
+impl Inner {
+    fn not_kept_at_endpoint(&mut self, name: &str, reason: &'static str, at: DateTime<Utc>) {
+        let refusals = self.at_endpoints.entry(name.to_owned()).or_default();
+        if refusals.is_empty() {
+            self.endpoints.push_back(name.to_owned());
+        } else if refusals.len() == OF_AN_ENDPOINT {
+            refusals.pop_front();
+        }
+        refusals.push_back((reason, at));
+        if self.endpoints.len() > ENDPOINTS
+            && let Some(oldest) = self.endpoints.pop_front()
+        {
+            self.at_endpoints.remove(&oldest);
+        }
+    }
+}
+
+/// Whether only those who run the gateway can end the refusals with this reason.
+pub(crate) fn is_fault_of_gateway(reason: &str) -> bool {
+    matches!(
+        reason,
+        "circle"
+            | "endpoint_unreadable"
+            | "key_unavailable"
+            | "no_memory"
+            | "not_opened"
+            | "pairing_no_key"
+            | "starting"
+    )
 }
 
 /// The number of refusals of one source for one reason.
@@ -93,17 +131,26 @@ impl Refusals {
     /// Remembers a refusal of a configured source that the database will not know of.
     pub(super) fn not_kept(&self, source: &str, reason: &'static str, at: DateTime<Utc>) {
         let mut inner = locked(&self.inner);
+        if is_endpoint(source) && !is_fault_of_gateway(reason) {
+            return inner.not_kept_at_endpoint(source, reason, at);
+        }
         if inner.not_kept.len() == KEPT {
             inner.not_kept.pop_front();
         }
         inner.not_kept.push_back((declared_name(source).to_owned(), reason, at));
     }
 
-    /// The source and reason of each refusal since `since` that the database does not know of, newest first.
+    /// The source and reason of each refusal since `since` that the database does not know of, each source's
+    /// newest first.
     pub(super) fn not_kept_since(&self, since: DateTime<Utc>) -> Vec<(String, &'static str)> {
         let inner = locked(&self.inner);
         let recent = inner.not_kept.iter().rev().filter(|(.., at)| *at >= since);
-        recent.map(|(source, reason, _)| (source.clone(), *reason)).collect()
+        let mut found: Vec<_> = recent.map(|(source, reason, _)| (source.clone(), *reason)).collect();
+        for (name, refusals) in &inner.at_endpoints {
+            let recent = refusals.iter().rev().filter(|(_, at)| *at >= since);
+            found.extend(recent.map(|(reason, _)| (name.clone(), *reason)));
+        }
+        found
     }
 
     /// Marks a refusal as released. Times are compared in microseconds, which is the precision that the quarantine
@@ -138,6 +185,20 @@ fn cut(name: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_flood_at_endpoints_hides_no_other_refusal_and_takes_bounded_memory() {
+        let refusals = Refusals::default();
+        let at = DateTime::from_timestamp(1_700_000_000, 0).unwrap();
+        let of = |name: &str| refusals.not_kept_since(at).iter().filter(|(source, _)| source == name).count();
+        refusals.not_kept("stripe", "too_large", at);
+        refusals.not_kept("shop.sealed", "endpoint_unreadable", at);
+        refusals.not_kept("shop.quiet", "too_large", at);
+        (0..=KEPT).for_each(|_| refusals.not_kept("shop.loud", "wrong_url_key", at));
+        assert_eq!(["stripe", "shop", "shop.quiet", "shop.loud"].map(of), [1, 1, 1, OF_AN_ENDPOINT]);
+        (0..ENDPOINTS).for_each(|n| refusals.not_kept(&format!("shop.{n}"), "too_large", at));
+        assert_eq!(refusals.not_kept_since(at).len(), ENDPOINTS + 2);
+    }
 
     #[test]
     fn memory_is_bounded_and_counts_go_on() {

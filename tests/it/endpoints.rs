@@ -1,5 +1,6 @@
 //! Tests endpoints, which are made at run time from a template.
 
+mod attention;
 mod changing;
 mod fairness;
 mod programs;

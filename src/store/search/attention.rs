@@ -169,6 +169,32 @@ pub(crate) async fn refused(conn: &mut PgConnection, since: DateTime<Utc>) -> sq
     sql!(query, first_id_at(since), recent).all(conn).await
 }
 
+/// An endpoint among those that [`sample`] returns.
+#[derive(Debug, FromRow)]
+pub(crate) struct Sampled {
+    pub(crate) name: String,
+    /// Whether a secret of it has verified a request in the last hour.
+    pub(crate) is_sending: bool,
+    pub(crate) is_repaired: bool,
+}
+
+/// The first `size` endpoints of a template by name. Because these may have few with repair, it adds the template's among
+/// `size` sources that have it.
+pub(crate) async fn sample(conn: &mut PgConnection, template: &str, size: i64) -> sqlx::Result<Vec<Sampled>> {
+    let query = "\
+         select s.name,
+                coalesce((select max(used_at) from hookgate.secret_uses where source = s.id) > now() - interval '1 hour',
+                         false) as is_sending,
+                coalesce((select is_on from hookgate.repair_sources where source = s.id), false) as is_repaired
+           from ((select id, name from hookgate.sources
+                   where template = (select id from hookgate.sources where name = $1) order by name limit $2)
+                  union
+                 select e.id, e.name from (select source from hookgate.repair_sources limit $2) r
+                  cross join lateral (select id, name, template from hookgate.sources where id = r.source offset 0) e
+                  where e.template = (select id from hookgate.sources where name = $1)) s";
+    sql!(query, template, size).all(conn).await
+}
+
 /// Counts recent conflicts, as (source, conflicts, the id of the first).
 pub(crate) async fn conflicts(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, i64, String)>> {
     let recent = first_id_at(now(conn).await? - RECENT);

@@ -110,6 +110,16 @@ async fn many_failing_endpoints_are_one_finding_and_keep_no_other_from_its_turn(
     };
     eventually("the findings", vec![json!(["shop", 20])], &failing).await;
 
+    let severity = async || {
+        let findings = ask(&gateway, "attention", None).await.1["findings"].as_array().unwrap().clone();
+        findings.iter().find(|finding| finding["kind"] == "repair.failing").unwrap()["severity"].clone()
+    };
+    assert_ne!(severity().await, "info", "20 of 21 fail");
+    for n in 2..20 {
+        post(&gateway, &format!("endpoints/shop.{n}/disable"), json!({})).await;
+    }
+    assert_eq!((failing().await, severity().await), (vec![json!(["shop", 2])], json!("info")));
+
     // As when the template loses its `repair`.
     execute(&scene.pool, "update hookgate.repair_sources set is_on = false where due_at > now() + interval '1 year'")
         .await;
