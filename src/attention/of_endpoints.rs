@@ -58,7 +58,7 @@ fn family(finding: &Finding) -> &str {
 
 /// Reads the samples that [`by_template`] needs for these findings.
 pub(super) async fn samples(conn: &mut PgConnection, findings: &[Finding]) -> sqlx::Result<Samples> {
-    let mut templates = BTreeSet::new();
+    let mut templates: BTreeSet<&str> = BTreeSet::new();
     for finding in findings {
         templates.extend(among(finding).and(template_of(&finding.about)));
     }

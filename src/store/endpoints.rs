@@ -93,6 +93,8 @@ pub(crate) async fn by_name(conn: &mut PgConnection, name: &str) -> sqlx::Result
 }
 
 /// Makes other changes of endpoints wait until this transaction ends. Returns the database's time.
+///
+/// Take it before any lock on the registry.
 pub(crate) async fn lock(conn: &mut PgConnection) -> sqlx::Result<DateTime<Utc>> {
     let query = "select clock_timestamp() from (select from hookgate.endpoint_changes for no key update) locked";
     sql!(query).value(conn).await

@@ -58,7 +58,7 @@ impl Scope<'_> {
     }
 }
 
-/// Increments the counter `registry.pauses`, which locks that table's only row. Call this first in a transaction that
+/// Increments the counter `registry.pauses`, which locks that table's only row. Call this before a transaction
 /// changes a pause. Creating a subscription also locks that row, so a new pause can't miss a subscription that is being
 /// created. The lock does not block the recording of webhooks, which does not lock that row. Older
 /// gateways on the same database reload their pauses when the counter changes.

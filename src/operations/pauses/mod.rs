@@ -47,11 +47,11 @@ async fn set_paused(
     actor: &str,
 ) -> Result<PauseChange, ApiError> {
     let mut tx = begin(pool).await?;
-    pauses::raise(&mut tx).await?;
     if scope.source().or(scope.tenant()).is_some() {
         // An endpoint that is made meanwhile either sees this pause, or is seen by it.
         endpoints::lock(&mut tx).await?;
     }
+    pauses::raise(&mut tx).await?;
     if let Scope::Subscription { source, handler } = scope {
         pauses::subscribe(&mut tx, source, handler).await?;
     }

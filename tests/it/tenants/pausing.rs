@@ -10,7 +10,7 @@ use crate::support::eventually::eventually;
 use crate::support::postgres::database;
 use crate::support::rows::count;
 use crate::support::witness::witness;
-use crate::support::work::unfinished;
+use crate::support::work::{number, unfinished};
 
 /// The sources that have a paused handler, each with that handler.
 async fn paused(pool: &PgPool) -> String {
@@ -79,5 +79,26 @@ async fn a_wide_pause_writes_no_row_of_an_endpoint() {
     assert_eq!(paused(&pool).await, "shop.a:one");
     change(&gateway, "resume", narrow).await;
     assert_eq!(paused(&pool).await, "");
+    gateway.shutdown().await;
+}
+
+/// Maintenance takes both locks in this order when it removes deleted endpoints, and recording waits meanwhile.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pause_that_waits_for_the_endpoints_does_not_hold_the_registry() {
+    let database = database().await;
+    let pool = database.pool().await;
+    let gateway = start(&database, SHOP, Vec::new()).await;
+    Customer::of(&gateway, "shop.acme").await;
+    let mut tx = pool.begin().await.unwrap();
+    sqlx::query("select from hookgate.endpoint_changes for no key update").execute(&mut *tx).await.unwrap();
+    let removing = async {
+        let waiting = "select count(*) from pg_stat_activity
+                        where datname = current_database() and wait_event_type = 'Lock' and query like '%endpoint_changes%'";
+        eventually("the pause waits", true, async || number(&pool, waiting).await > 0).await;
+        sqlx::query("lock table hookgate.registry in exclusive mode").execute(&mut *tx).await.unwrap();
+        tx.commit().await.unwrap();
+    };
+    let (paused, ()) = tokio::join!(change(&gateway, "pause", json!({"tenant": "acme"})), removing);
+    assert_eq!(paused["changed"], true);
     gateway.shutdown().await;
 }
