@@ -96,7 +96,8 @@ pub(crate) async fn read(conn: &mut PgConnection, which: Which<'_>) -> sqlx::Res
     // Each arm has an index, so that the cost does not grow with the number of endpoints.
     let remarkable = format!(
         "r.source = any(array(
-             (select source from hookgate.repair_sources where failure is not null or problems <> '[]' limit {REMARKABLE})
+             (select source from hookgate.repair_sources
+               where (failure is not null or problems <> '[]') and is_on limit {REMARKABLE})
              union (select source from hookgate.repair_sources where recovered_at > now() - interval '1 hour' limit {REMARKABLE})
              union (select source from hookgate.repair_sources r
                      where r.due_at < now() - interval '1 minute' and {due} < now() - interval '1 minute' and r.is_on

@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use sqlx::{PgConnection, PgPool};
@@ -29,6 +29,10 @@ const POLL: Duration = Duration::from_millis(500);
 const TURNS: usize = 16;
 /// The longest time for which a crashed gateway keeps its sources. A shorter `worker.lease` applies too.
 const LEASE: Duration = Duration::from_secs(8);
+
+/// How often, and how many at a time, the endpoints of templates without repair are looked for.
+const ORPHANS_EVERY: Duration = Duration::from_secs(30);
+const ORPHANS: i64 = 1000;
 
 /// What every turn uses.
 pub(super) struct Tools {
@@ -135,12 +139,17 @@ impl Scheduler {
     pub(crate) async fn run(self: Arc<Self>, receiving: Receiving) {
         let tools =
             Arc::new(Tools { pool: self.pool.clone(), receiving, lease: self.lease, urls: Arc::clone(&self.urls) });
-        let mut turns = JoinSet::new();
+        let (mut turns, mut orphans_due) = (JoinSet::new(), Instant::now());
         loop {
             let dropped = std::mem::take(&mut *locked(&self.dropped));
             if !dropped.is_empty() {
                 let names: Vec<&str> = dropped.iter().map(String::as_str).collect();
                 outage::noted("repair", &query(&self.pool, async |conn| sources::withdraw(conn, &names).await).await);
+            }
+            if orphans_due <= Instant::now() && !self.targets.load().is_empty() {
+                let postponed = self.postpone_orphans().await;
+                outage::noted("repair", &postponed);
+                orphans_due = Instant::now() + if postponed.is_ok_and(|rows| rows > 0) { POLL } else { ORPHANS_EVERY };
             }
             if turns.len() < TURNS && !self.targets.load().is_empty() {
                 outage::noted("repair", &self.begin_turns(&tools, &mut turns).await);
@@ -156,8 +165,17 @@ impl Scheduler {
         }
     }
 
+    fn names(&self) -> Vec<String> {
+        self.targets.load().keys().cloned().collect()
+    }
+
+    async fn postpone_orphans(&self) -> sqlx::Result<u64> {
+        let names = self.names();
+        polled(query(&self.pool, async |conn| sources::postpone_orphans(conn, &names, ORPHANS).await)).await
+    }
+
     async fn begin_turns(&self, tools: &Arc<Tools>, turns: &mut JoinSet<()>) -> sqlx::Result<()> {
-        let names: Vec<String> = self.targets.load().keys().cloned().collect();
+        let names = self.names();
         let (lease, free) = ((self.id, self.lease), (TURNS - turns.len()) as i64);
         self.has_claimed.store(true, Ordering::Relaxed);
         let claims = polled(query(&self.pool, async |conn| sources::claim(conn, &names, lease, free).await)).await?;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
 use sqlx::types::Json;
-use sqlx::{FromRow, PgConnection};
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
 use crate::repair::endpoint::Remembered;
@@ -12,6 +12,7 @@ use crate::repair::state::EndpointProblem;
 use crate::repair::window::before;
 use crate::store::configuration;
 use crate::store::partitions::{self, first_id_at, stamped_at};
+use crate::store::processes::RUNNING;
 use crate::store::statement::sql;
 
 /// The wait of a row that needs no turn.
@@ -102,6 +103,33 @@ pub(in crate::repair) async fn claim(
            from due where r.source = due.source
          returning r.source, due.name, r.turn";
     sql!(query, names, holder, lease.as_secs_f64(), limit).all(conn).await
+}
+
+/// Of the `limit` rows that have been due longest, makes those wait whose template has lost its `repair` or is in no file.
+/// Otherwise each [`claim`] would pass over all of its endpoints, and their last failures would crowd out current ones.
+/// `names` are the sources that the caller repairs. Returns how many rows changed.
+pub(in crate::repair) async fn postpone_orphans(
+    conn: &mut PgConnection,
+    names: &[String],
+    limit: i64,
+) -> sqlx::Result<u64> {
+    let query = format!(
+        "with orphan as materialized (
+             select r.source
+               from (select source from hookgate.repair_sources where due_at < now() - interval '1 minute'
+                      order by due_at limit $2) r
+              cross join lateral (select id, name from hookgate.sources
+                                   where id = (select template from hookgate.sources where id = r.source) offset 0) t
+              where t.name <> all($1)
+                and ((select is_on from hookgate.repair_sources where source = t.id) is not true
+                     or t.name not in (select unnest(sources) from hookgate.processes where {RUNNING}))
+         )
+         update hookgate.repair_sources
+            set due_at = now() + interval '10 minutes', failure = null, failing_since = null, failures = 0, problems = '[]'
+          where source = any(array(select source from hookgate.repair_sources
+                                    where source = any(array(select source from orphan)) for no key update skip locked))"
+    );
+    sql!(AssertSqlSafe(query), names, limit).affected(conn).await
 }
 
 /// Returns `false` if another turn has begun.

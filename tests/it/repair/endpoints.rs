@@ -125,3 +125,23 @@ async fn many_failing_endpoints_are_one_finding_and_keep_no_other_from_its_turn(
         .await;
     assert_eq!(failing().await, [Value::Null; 0]);
 }
+
+#[tokio::test]
+async fn the_endpoints_of_a_template_that_nobody_repairs_leave_the_front_of_the_schedule() {
+    let scene = Scene::<Stripe>::new().await;
+    gateway(&scene, "").await.shutdown().await;
+    // `shop.acme` is in another gateway's turn.
+    let rows = "\
+         insert into hookgate.sources (name, provider, release, is_template) values ('gone', 'stripe', 0, true);
+         insert into hookgate.sources (name, provider, release, template, tenant)
+         select name || '.acme', provider, 0, id, 'acme' from hookgate.sources where is_template;
+         insert into hookgate.repair_sources (source, due_at, failure, leased_until, holder)
+         select id, now() - interval '1 hour', 'revoked', now() + interval '1 hour', gen_random_uuid()
+           from hookgate.sources where template is not null";
+    execute(&scene.pool, rows).await;
+    let gateway = gateway(&scene, "").await;
+    let waiting = "select s.name from hookgate.repair_sources r join hookgate.sources s on s.id = r.source
+                    where s.template is not null and (r.due_at < now() or r.failure is not null)";
+    eventually("only one is left", vec!["shop.acme".to_owned()], async || scene.texts(waiting).await).await;
+    gateway.shutdown().await;
+}
