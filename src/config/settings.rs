@@ -194,7 +194,8 @@ impl Settings {
 }
 
 fn sources(root: &Table<'_>, reader: &mut Reader<'_>) -> Result<BTreeMap<Name, SourceSettings>, Stop> {
-    let mut sources = BTreeMap::new();
+    // A map that is collected at once has full nodes. Inserting one by one leaves half of each empty.
+    let mut sources = Vec::new();
     for (name, entry) in root.entry("source").map_or(Ok(Vec::new()), Entry::named)? {
         let name: Name = name.deserialize()?;
         let table = entry.table(SourceSettings::declared())?;
@@ -202,7 +203,7 @@ fn sources(root: &Table<'_>, reader: &mut Reader<'_>) -> Result<BTreeMap<Name, S
             Source::read(name.clone(), &table, reader).and_then(|it| SourceSettings::extend(it, &table, reader));
         sources.extend(unless_refused(source)?.map(|source| (name, source)));
     }
-    Ok(sources)
+    Ok(sources.into_iter().collect())
 }
 
 fn handlers<G: Group>(

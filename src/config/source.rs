@@ -22,7 +22,7 @@ settings! {
         /// Gets back the events that never arrived, through the provider's API. Each provider takes its own
         /// credentials, and refuses the options of the others.
         #[option()]
-        repair: Option<RepairSettings>,
+        repair: Option<Box<RepairSettings>>,
         /// Whether the source is a template for endpoints, which are created at run time. Each endpoint has its own URL,
         /// secrets and tenant, so a template has no `secrets`, `url_key` or `tenant`. Its other options apply to each
         /// endpoint separately. It needs `secrets.sealing_key`, except in `hookgate dev`.

@@ -197,6 +197,34 @@ impl<T: Shown> Shown for Option<T> {
     }
 }
 
+/// For a large table that few entries have.
+impl<T: Value> Value for Box<T> {
+    const KIND: &'static str = T::KIND;
+    const IS_LIST: bool = T::IS_LIST;
+
+    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+        T::read(entry, reader).map(Box::new)
+    }
+
+    fn options() -> Vec<Declared> {
+        T::options()
+    }
+
+    fn inner_faults(&self) -> Vec<Fault> {
+        T::inner_faults(self)
+    }
+
+    fn secrets(&self) -> Vec<Vec<u8>> {
+        T::secrets(self)
+    }
+}
+
+impl<T: Shown> Shown for Box<T> {
+    fn shown(&self) -> Option<toml::Value> {
+        T::shown(self)
+    }
+}
+
 impl<T: Value> Value for Vec<T> {
     const KIND: &'static str = T::KIND;
     const IS_LIST: bool = true;

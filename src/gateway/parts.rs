@@ -41,7 +41,7 @@ use crate::{Error, admin, destination, maintenance, outbox, wake};
 #[derive(Debug)]
 pub(super) struct ProcessState {
     /// The configuration at the start. A reload does not replace it.
-    pub(super) config: Settings,
+    pub(super) config: Arc<Settings>,
     pub(super) pools: Pools,
     /// Wakes workers when jobs are created: this process's worker directly, and other processes through LISTEN/NOTIFY.
     pub(super) wake: Arc<Wake>,
@@ -102,7 +102,7 @@ pub(super) async fn start(
     });
     let wake = Arc::default();
     let process = Arc::new(ProcessState {
-        config,
+        config: Arc::new(config),
         pools,
         wake,
         answers,
@@ -146,7 +146,7 @@ pub(super) async fn start(
         ingest: receiver.as_ref().map(|receiver| receiver.unfinished.clone()),
         worker: worker.clone(),
     });
-    let config = Mutex::new(process.config.clone());
+    let config = Mutex::new(Arc::clone(&process.config));
     let reload = Arc::new(Reload { program, config, process: Arc::clone(&process), worker });
     running.reload = Some(Arc::clone(&reload));
     running.background(maintenance::incidents::watch(process.pools.operator.clone(), ingest_state.receiving.clone()));

@@ -35,7 +35,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(30);
 pub(super) struct Reload {
     pub(super) program: Program,
     /// The active configuration. The lock is held throughout a reload, so that only one reload runs at a time.
-    pub(super) config: Mutex<Settings>,
+    pub(super) config: Mutex<Arc<Settings>>,
     pub(super) process: Arc<ProcessState>,
     /// The worker, if this process has one.
     pub(super) worker: Option<Arc<Worker>>,
@@ -76,7 +76,7 @@ impl Reload {
             ));
         }
         // With thousands of sources this takes long, and requests must not wait for the thread.
-        let (this, before) = (Arc::clone(self), config.clone());
+        let (this, before) = (Arc::clone(self), Arc::clone(&config));
         let prepared = match tokio::task::spawn_blocking(move || this.prepare(&before)).await {
             Ok(prepared) => prepared?,
             Err(ended) => resume_unwind(ended.into_panic()),
@@ -88,7 +88,7 @@ impl Reload {
         let mut own = self.process.own.lock().await;
         if asked.force || !changes.lines.is_empty() {
             let declared = self.declare(
-                (&*config, &former_fingerprint, &next),
+                (&**config, &former_fingerprint, &next),
                 (&file, &handlers),
                 &changes,
                 (actor, asked.force),
@@ -98,7 +98,7 @@ impl Reload {
                 .map_err(Error::database("the database did not take the new sources and handlers: reload again"))?;
             self.replace(&next, &file.fingerprint, handlers, &changes);
             own.replace(file);
-            *config = next;
+            *config = Arc::new(next);
         }
         for warning in &warnings {
             tracing::warn!(by = actor, "config.consequence: {warning}");

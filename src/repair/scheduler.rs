@@ -70,7 +70,7 @@ fn received(settings: &Settings) -> impl Iterator<Item = &SourceSettings> {
 }
 
 fn repair_of(source: &SourceSettings) -> Option<&RepairSettings> {
-    source.repair.as_ref().filter(|_| source.enabled)
+    source.repair.as_deref().filter(|_| source.enabled)
 }
 
 /// Turns repair on and off as `settings` say, and asks for a comparison of each source that has it. A reload passes the

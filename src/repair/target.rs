@@ -69,7 +69,7 @@ impl Target {
         let Some(own) = &credentials.repair else { return Ok(None) };
         let repair = self.source.repair_of_endpoint(own.expose())?;
         let mut source = self.source.as_endpoint(name)?.with_url_key(credentials.url_key.expose());
-        source.repair = Some(repair.clone());
+        source.repair = Some(Box::new(repair.clone()));
         let target = Self::new(source, repair, Arc::clone(&self.settings), self.resolver.clone());
         let now = Utc::now();
         let former = credentials.former_url_keys.iter().filter(|key| key.expires_at.is_none_or(|end| end > now));

@@ -16,7 +16,7 @@ impl SourceSettings {
         let (name, provider) = (&self.name, self.provider.name);
         let rules = RepairRules::of(provider)
             .ok_or_else(|| format!("repair: hookgate can't list the events of the provider \"{provider}\""))?;
-        let mut repair = self.repair.clone().ok_or_else(|| {
+        let mut repair = self.repair.as_deref().cloned().ok_or_else(|| {
             format!("repair: the template has none: add `[source.{name}.repair]` to the file, even if it stays empty")
         })?;
         for (option, value) in own {
