@@ -225,14 +225,16 @@ pub(crate) async fn give_up(conn: &mut PgConnection, sources: &[String]) -> sqlx
 
 /// Those of these sources that have received an event which is still remembered, or are templates with endpoints.
 pub(crate) async fn used(conn: &mut PgConnection, sources: &[String]) -> sqlx::Result<Vec<String>> {
-    let query = "\
-         select s.name from hookgate.sources s
+    let query = format!(
+        "select s.name from hookgate.sources s
           where s.name = any($1)
             and ((select true from hookgate.receipts r where r.source = s.id order by r.key limit 1)
-                 or (select true from hookgate.sources e join hookgate.endpoints n on n.source = e.id
-                      where e.template = s.id and n.state <> 'deleted' order by e.name limit 1))
-          order by s.name";
-    sql!(query, sources).values(conn).await
+                 or (select true from hookgate.sources e
+                      where (select state from hookgate.endpoints where source = e.id) <> 'deleted' and {} limit 1))
+          order by s.name",
+        super::sources::under("e.template", "s.id")
+    );
+    sql!(AssertSqlSafe(query), sources).values(conn).await
 }
 
 /// Whether this retention class has a delivery before the id `end`, or a request that was refused more than a day before

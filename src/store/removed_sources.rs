@@ -62,6 +62,7 @@ pub(crate) async fn unneeded(conn: &mut PgConnection, ids: &[i32], age: Duration
     };
     let guards = [("receipts", "key"), ("expired_receipts", "key"), ("erased_events", "key"), ("refusals", "id")];
     let guards = guards.map(none_in).join(" and ");
+    let of_it = super::sources::under("e.template", "s.id");
     let query = format!(
         "select s.id from hookgate.sources s
           where s.id = any($1) and {guards}
@@ -69,7 +70,7 @@ pub(crate) async fn unneeded(conn: &mut PgConnection, ids: &[i32], age: Duration
                                                  where source = s.id and state = 'deleted')) > make_interval(secs => $2)
             and s.name not in (select unnest(sources) from hookgate.processes where {RECENT})
             and (s.template is not null
-                 or (select true from hookgate.sources e where e.template = s.id order by e.name limit 1) is null)
+                 or (select true from hookgate.sources e where {of_it} limit 1) is null)
             and (select true from hookgate.archive_objects o where o.source = s.name order by day, first_id limit 1) is null
             and s.name not in (select source from hookgate.restores where state = 'running' or kept_until > now())
             and s.name not in (select source from hookgate.erasure_debts)

@@ -16,6 +16,14 @@ pub(crate) fn is_among(column: &str, ids: &str) -> String {
     )
 }
 
+/// The end of a `where`, and an order for a `limit`: the rows whose `column`, `template` or `parent`, is `id`.
+///
+/// Almost all rows may have one value there. With `=`, Postgres then expects every row to match, and reads them all for a
+/// source that has no endpoints. A range in this order can only come from the column's index.
+pub(crate) fn under(column: &str, id: &str) -> String {
+    format!("{column} between {id} and {id} order by {column}")
+}
+
 /// The ids of an endpoint's rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct OwnIds {
@@ -76,4 +84,48 @@ pub(crate) async fn subscribe_endpoints(conn: &mut PgConnection, sources: &[i32]
 /// Whether a source or an endpoint has this tenant, even one that is no longer in the file or was deleted.
 pub(crate) async fn has_sources(conn: &mut PgConnection, tenant: &str) -> sqlx::Result<bool> {
     sql!("select exists (select from hookgate.sources where tenant = $1)", tenant).value(conn).await
+}
+
+#[cfg(test)]
+mod tests {
+    use sqlx::Executor as _;
+
+    use crate::deliver::model::postgres::database;
+    use crate::store::configuration;
+    use crate::store::search::{attention, lookup};
+
+    /// The template `shop` has 5,000 endpoints, and the template `empty` has none.
+    const ROWS: &str = "
+        insert into hookgate.sources (id, name, provider, release, is_template) overriding system value
+        values (1, 'shop', 'stripe', 1, true), (2, 'empty', 'stripe', 1, true);
+        insert into hookgate.sources (id, name, provider, release, template) overriding system value
+        select n, 'shop.' || n, 'stripe', 1, 1 from generate_series(3, 5002) n;
+        insert into hookgate.endpoints (source, version, state, key_id, sealed)
+        select n, n, 'enabled', '12345678', '' from generate_series(3, 5002) n;
+        insert into hookgate.handlers (name, kind, sources, patterns, ordering, release)
+        values ('shop', 'forward', 'shop', '{*}', 'none', 1), ('empty', 'forward', 'empty', '{*}', 'none', 1);
+        insert into hookgate.subscriptions (id, source, handler, patterns, ordering, parent) overriding system value
+        select s.id, s.id, h.id, '{}', 'none', s.template
+          from hookgate.sources s join hookgate.handlers h on h.name = split_part(s.name, '.', 1);
+        analyze hookgate.sources, hookgate.endpoints, hookgate.subscriptions";
+
+    #[tokio::test]
+    async fn a_look_for_the_endpoints_of_one_source_reads_none_of_another() {
+        let database = database().await;
+        let pool = database.pool().await;
+        let mut tx = pool.begin().await.unwrap();
+        tx.execute(ROWS).await.unwrap();
+        let read = "select sum(seq_tup_read + idx_tup_fetch)::bigint from pg_stat_xact_user_tables";
+        for plans in ["set local plan_cache_mode = force_custom_plan", "set local plan_cache_mode = force_generic_plan"]
+        {
+            tx.execute(plans).await.unwrap();
+            let before: i64 = sqlx::query_scalar(read).fetch_one(&mut *tx).await.unwrap();
+            assert_eq!(configuration::used(&mut tx, &["empty".to_owned(), "shop".to_owned()]).await.unwrap(), ["shop"]);
+            assert_eq!(lookup::sources(&mut tx, Some(2), None).await.unwrap(), Some(vec![2]));
+            assert_eq!(lookup::sources_of_handler(&mut tx, "empty").await.unwrap(), Some(vec![2]));
+            assert!(attention::sample(&mut tx, "empty", 2_000).await.unwrap().is_empty());
+            let after: i64 = sqlx::query_scalar(read).fetch_one(&mut *tx).await.unwrap();
+            assert!(after - before < 500, "{plans}: {} rows", after - before);
+        }
+    }
 }

@@ -12,6 +12,7 @@ use crate::config::OUTBOX;
 use crate::config::builtin_source::SOURCE;
 use crate::store::incidents::{Heard, are_wanted};
 use crate::store::partitions::{first_id_at, now};
+use crate::store::sources::under;
 use crate::store::statement::sql;
 use crate::store::unserved::TOLERATED;
 
@@ -181,18 +182,20 @@ pub(crate) struct Sampled {
 /// The first `size` endpoints of a template by name. Because these may have few with repair, it adds the template's among
 /// `size` sources that have it.
 pub(crate) async fn sample(conn: &mut PgConnection, template: &str, size: i64) -> sqlx::Result<Vec<Sampled>> {
-    let query = "\
+    let query = format!(
+        "with t as materialized (select id from hookgate.sources where name = $1)
          select s.name,
                 coalesce((select max(used_at) from hookgate.secret_uses where source = s.id) > now() - interval '1 hour',
                          false) as is_sending,
                 coalesce((select is_on from hookgate.repair_sources where source = s.id), false) as is_repaired
-           from ((select id, name from hookgate.sources
-                   where template = (select id from hookgate.sources where name = $1) order by name limit $2)
+           from (select e.id, e.name from t, lateral (select id, name from hookgate.sources where {} limit $2) e
                   union
                  select e.id, e.name from (select source from hookgate.repair_sources limit $2) r
                   cross join lateral (select id, name, template from hookgate.sources where id = r.source offset 0) e
-                  where e.template = (select id from hookgate.sources where name = $1)) s";
-    sql!(query, template, size).all(conn).await
+                  where e.template = (select id from t)) s",
+        under("template", "t.id")
+    );
+    sql!(AssertSqlSafe(query), template, size).all(conn).await
 }
 
 /// Counts recent conflicts, as (source, conflicts, the id of the first).

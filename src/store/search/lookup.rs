@@ -9,6 +9,7 @@ use uuid::Uuid;
 use super::days::{self, Index, Partition, TERMS};
 use super::scan::{self, Order, Range, Window};
 use crate::store::restored::all_dead;
+use crate::store::sources::under;
 use crate::store::statement::{Statement, sql};
 
 /// How many of the nearest deliveries are scanned first. What is frequent is found there sooner than in a whole day.
@@ -73,23 +74,28 @@ pub(crate) async fn sources(
         return sql!(query, source, tenant).values(conn).await.map(Some);
     }
     let Some(source) = source else { return Ok(None) };
-    let query = "select $1::int union all (select id from hookgate.sources where template = $1 order by name limit $2)";
-    let found: Vec<i32> = sql!(query, source, SOURCES as i64).values(conn).await?;
+    let query = format!(
+        "select $1::int union all (select id from hookgate.sources where {} limit $2)",
+        under("template", "$1")
+    );
+    let found: Vec<i32> = sql!(AssertSqlSafe(query), source, SOURCES as i64).values(conn).await?;
     Ok((found.len() <= SOURCES).then_some(found))
 }
 
 /// The sources to which this handler is or was subscribed, or `None` if they are many.
 pub(crate) async fn sources_of_handler(conn: &mut PgConnection, handler: &str) -> sqlx::Result<Option<Vec<i32>>> {
-    let query = "\
-         with declared as (
+    let query = format!(
+        "with declared as (
              select id, source from hookgate.subscriptions
               where parent is null and handler = (select id from hookgate.handlers where name = $1) limit $2
          )
          select source from declared
           union all
-         select u.source from declared p, lateral (select source from hookgate.subscriptions where parent = p.id limit $2) u
-          limit $2";
-    let found: Vec<i32> = sql!(query, handler, SOURCES as i64 + 1).values(conn).await?;
+         select u.source from declared p, lateral (select source from hookgate.subscriptions where {} limit $2) u
+          limit $2",
+        under("parent", "p.id")
+    );
+    let found: Vec<i32> = sql!(AssertSqlSafe(query), handler, SOURCES as i64 + 1).values(conn).await?;
     Ok((found.len() <= SOURCES).then_some(found))
 }
 
