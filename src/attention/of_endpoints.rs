@@ -116,7 +116,8 @@ fn fold(template: String, group: &[Finding]) -> Option<Finding> {
         let count = counted(others.len(), "other endpoint", "other endpoints");
         let which = if others.len() > SAID { ", such as" } else { ":" };
         let said = others[..others.len().min(SAID)].join(", ");
-        finding.summary = format!("{}. The same goes for {count} of {template}{which} {said}", finding.summary);
+        finding.summary =
+            format!("{}. This kind of problem also affects {count} of {template}{which} {said}", finding.summary);
     }
     finding.detail["endpoints"] = json!(names[..names.len().min(NAMED)]);
     finding.detail["endpoint_count"] = json!(names.len());
@@ -162,7 +163,7 @@ mod tests {
         assert_eq!(*of_file, failing("stripe"));
         assert_eq!(
             of_template.summary,
-            "shop.worst fails. The same goes for 30 other endpoints of shop, such as shop.0, shop.1, shop.2"
+            "shop.worst fails. This kind of problem also affects 30 other endpoints of shop, such as shop.0, shop.1, shop.2"
         );
         assert_eq!((of_template.about.as_str(), of_template.count, of_template.is_event), ("shop", 31, true));
         assert_eq!(of_template.detail["endpoints"].as_array().unwrap().len(), NAMED);
