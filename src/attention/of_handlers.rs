@@ -9,7 +9,7 @@ use serde_json::json;
 use sqlx::PgConnection;
 
 use super::{Finding, Receiving};
-use crate::config::show_duration;
+use crate::config::{is_endpoint, show_duration};
 use crate::plural::counted;
 use crate::store::open_calls::{self, Unsettled};
 use crate::store::pauses;
@@ -22,6 +22,8 @@ const LATE: Duration = Duration::from_secs(300);
 const LISTED: Duration = Duration::from_secs(3 * 24 * 3600);
 /// How long a call keeps an incident open. Otherwise one old call would silence the alerts for later ones.
 const RECENT: Duration = Duration::from_secs(600);
+/// How many pauses of tenants and endpoints get a finding each.
+const CUSTOMERS: usize = 20;
 
 pub(super) async fn dead_jobs(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
     let finding = |Dead { handler, takes_alerts, undoes, jobs, recent, reason }| {
@@ -126,7 +128,20 @@ pub(super) async fn pauses(conn: &mut PgConnection, _: &Receiving) -> sqlx::Resu
         let (summary, advice) = (format!("A pause is in force for {about}"), "See `hookgate handlers list`");
         Finding::new("pause.active", &about, summary, advice).detail(json!(pause)).notice()
     };
-    Ok(pauses::list(conn).await?.into_iter().map(finding).collect())
+    let (mut found, mut more, mut customers) = (Vec::new(), Vec::new(), 0);
+    for pause in pauses::list(conn).await? {
+        let is_of_customer = pause.tenant.is_some() || pause.source.as_deref().is_some_and(is_endpoint);
+        customers += usize::from(is_of_customer);
+        if is_of_customer && customers > CUSTOMERS { more.push(pause) } else { found.push(finding(pause)) }
+    }
+    if !more.is_empty() {
+        let summary =
+            format!("{} in force for tenants or endpoints", counted(more.len(), "more pause is", "more pauses are"));
+        let rest =
+            Finding::new("pause.more", "customers", summary, "`hookgate status --json` lists all under `pauses`");
+        found.push(rest.count(more.len() as i64).detail(json!({ "pauses": more })).notice());
+    }
+    Ok(found)
 }
 
 pub(super) async fn unsettled(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {

@@ -67,7 +67,8 @@ impl Run for Args {
         let count = |kind| of(kind).map(|finding| finding.count).sum::<i64>();
         let dead: i64 = backlog.iter().map(|handler| handler.dead).sum();
         let open: Vec<_> = breakers.iter().filter(|breaker| breaker.state != BreakerState::Closed).collect();
-        let pauses: Vec<_> = of("pause.active").map(|finding| &finding.detail).collect();
+        let more = of("pause.more").filter_map(|finding| finding.detail["pauses"].as_array()).flatten();
+        let pauses: Vec<_> = of("pause.active").map(|finding| &finding.detail).chain(more).collect();
         screen.value(&json!({
             "ok": attention.ok, "findings": findings, "handlers": backlog, "retrying": count("job.retrying"), "dead": dead,
             "held": count("job.held"), "refused": count("request.refused") + count("refusals.burst"),

@@ -10,7 +10,7 @@ use crate::support::eventually::eventually;
 use crate::support::postgres::database;
 use crate::support::rows::count;
 use crate::support::witness::witness;
-use crate::support::work::{number, unfinished};
+use crate::support::work::{execute, number, unfinished};
 
 /// The sources that have a paused handler, each with that handler.
 async fn paused(pool: &PgPool) -> String {
@@ -100,5 +100,21 @@ async fn a_pause_that_waits_for_the_endpoints_does_not_hold_the_registry() {
     };
     let (paused, ()) = tokio::join!(change(&gateway, "pause", json!({"tenant": "acme"})), removing);
     assert_eq!(paused["changed"], true);
+    gateway.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn many_paused_customers_are_few_findings_and_all_are_listed() {
+    let database = database().await;
+    let gateway = start(&database, SHOP, Vec::new()).await;
+    change(&gateway, "pause", json!({"source": "shop"})).await;
+    let pauses =
+        "insert into hookgate.tenant_pauses (tenant, paused_by) select n::text, '' from generate_series(1, 100) n";
+    execute(&database.pool().await, pauses).await;
+    let (code, printed) = command(&gateway, ADMIN, "status --json").await;
+    let status: serde_json::Value = serde_json::from_str(&printed).expect(&printed);
+    let findings = status["findings"].as_array().unwrap().iter();
+    let of_pauses = findings.filter(|finding| finding["kind"].as_str().unwrap().starts_with("pause."));
+    assert_eq!((code, of_pauses.count(), status["pauses"].as_array().unwrap().len()), (1, 22, 101));
     gateway.shutdown().await;
 }
