@@ -98,7 +98,7 @@ impl ApiError {
                 kind: ProblemType::Unauthorized,
                 title: "A token is needed",
                 status: StatusCode::UNAUTHORIZED,
-                detail: "The request carries no token this gateway knows.".to_owned(),
+                detail: "The request carries no token, or one that is unknown, expired or revoked.".to_owned(),
                 action: "Send 'Authorization: Bearer <token>' with the secret of an [[operator.token]].",
             },
             Self::NotLoggedIn => Problem { status: StatusCode::FORBIDDEN, ..Self::Unauthorized.problem() },

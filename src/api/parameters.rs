@@ -28,6 +28,8 @@ pub(crate) struct Parameter {
 #[derive(Debug, Clone, Copy)]
 enum Form {
     Text,
+    /// Text that must not be empty.
+    Filled,
     Words(&'static [&'static str]),
     /// The start or end of a range of deliveries, given as a time or a delivery id.
     Bound,
@@ -42,8 +44,10 @@ pub(crate) const CURSOR: Parameter = Parameter::text("cursor", "The `next` of th
 pub(crate) const AFTER: Parameter = Parameter::bound("after", "From this time or delivery id on");
 pub(crate) const BEFORE: Parameter = Parameter::bound("before", "Only before this time or delivery id");
 pub(crate) const SOURCE: Parameter = Parameter::text("source", "A source's name");
-/// On a route that is open to tenants, this always has the tenant of a confined caller.
-pub(crate) const TENANT: Parameter = Parameter::text("tenant", "Only what belongs to this tenant");
+/// On a route that is open to tenants, this always has the tenant of a confined caller. It can't be empty, or a backend
+/// that lacks its customer's name would show that customer everybody's rows.
+pub(crate) const TENANT: Parameter =
+    Parameter { name: "tenant", says: "Only what belongs to this tenant", form: Form::Filled };
 pub(crate) const HANDLER: Parameter = Parameter::text("handler", "A handler's name");
 
 impl Parameter {
@@ -74,6 +78,7 @@ impl Parameter {
     pub(crate) fn schema(&self) -> Value {
         match self.form {
             Form::Text => json!({"type": "string"}),
+            Form::Filled => json!({"type": "string", "minLength": 1}),
             Form::Words(words) => json!({"type": "string", "enum": words}),
             Form::Bound => json!({"type": "string", "anyOf": [{"format": "date-time"}, {"format": "uuid"}]}),
             Form::Time => json!({"type": "string", "format": "date-time"}),
@@ -103,7 +108,7 @@ impl Parameters {
     pub(crate) fn of(uri: &Uri, known: &'static [Parameter]) -> Result<Self, ApiError> {
         let Query(given) = Query::<Vec<(String, String)>>::try_from_uri(uri)
             .map_err(|_| ApiError::invalid("the query string is not of the form name=value&…"))?;
-        for (n, (name, _)) in given.iter().enumerate() {
+        for (n, (name, value)) in given.iter().enumerate() {
             if !known.iter().any(|known| known.name == name) {
                 let names: Vec<&str> = known.iter().map(|known| known.name).collect();
                 let hint =
@@ -113,6 +118,11 @@ impl Parameters {
             }
             if given[..n].iter().any(|(earlier, _)| earlier == name) {
                 return Err(ApiError::Invalid(format!("the query parameter '{name}' is given twice")));
+            }
+            if value.is_empty() && known.iter().any(|known| known.name == name && matches!(known.form, Form::Filled)) {
+                return Err(ApiError::Invalid(format!(
+                    "the query parameter '{name}' is empty: give it a value, or leave it out"
+                )));
             }
         }
         Ok(Self { given, known })

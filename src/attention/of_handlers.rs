@@ -125,7 +125,11 @@ pub(super) async fn pauses(conn: &mut PgConnection, _: &Receiving) -> sqlx::Resu
                 pause.tenant.as_ref().map_or_else(|| "all handlers".to_owned(), |tenant| format!("tenant {tenant}"))
             }
         };
-        let (summary, advice) = (format!("A pause is in force for {about}"), "See `hookgate handlers list`");
+        let summary = format!("A pause is in force for {about}");
+        let advice = match &pause.tenant {
+            Some(tenant) => format!("See `hookgate jobs list --tenant {tenant}`"),
+            None => "See `hookgate handlers list`".to_owned(),
+        };
         Finding::new("pause.active", &about, summary, advice).detail(json!(pause)).notice()
     };
     let (mut found, mut more, mut customers) = (Vec::new(), Vec::new(), 0);

@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use super::JobKey;
 use super::jobs::Job;
+use super::scope::serves;
 use super::sources::is_among;
 use super::statement::sql;
 
@@ -16,6 +17,7 @@ use super::statement::sql;
 pub(crate) struct JobSelection {
     /// A template's subscription selects those of its endpoints too.
     pub(crate) subscriptions: Option<Vec<i32>>,
+    pub(crate) tenant: Option<String>,
     pub(crate) delivery: Option<Uuid>,
     pub(crate) event: Option<i32>,
     pub(crate) run: Option<i32>,
@@ -50,35 +52,46 @@ pub(crate) async fn pick(
 ) -> sqlx::Result<Vec<Picked>> {
     let (first, last) = wanted.deliveries();
     let is_selected = is_among("j.subscription", "$8");
+    let is_of_tenant = serves("j.subscription", "$12::text");
     let query = format!(
         "select delivery, event, subscription, run, lane from hookgate.jobs j
           where delivery >= $1 and delivery <= $2 and (delivery, event, subscription, run) > ($3, $4, $5, $6)
             and ($7::int is null or event = $7 or $7 = any(elements))
-            and ($8::int[] is null or {is_selected})
+            and ($8::int[] is null or {is_selected}) and {is_of_tenant}
             and ($9::int is null or run = $9)
             and ($10 or state <> 'running')
           order by delivery, event, subscription, run
           limit $11"
     );
-    let JobSelection { subscriptions, event, run, running, .. } = wanted;
-    sql!(AssertSqlSafe(query), first, last, after, event, subscriptions, run, running, limit).all(conn).await
+    let JobSelection { subscriptions, tenant, event, run, running, .. } = wanted;
+    sql!(AssertSqlSafe(query), first, last, after, event, subscriptions, run, running, limit, tenant).all(conn).await
 }
 
 /// Returns how many of the selected jobs would be cancelled, and how many are running.
 pub(crate) async fn count(conn: &mut PgConnection, wanted: &JobSelection) -> sqlx::Result<(i64, i64)> {
     let (first, last) = wanted.deliveries();
     let is_selected = is_among("j.subscription", "$4");
+    let is_of_tenant = serves("j.subscription", "$7::text");
     let query = format!(
         "select count(*) filter (where $6 or state <> 'running'), count(*) filter (where state = 'running')
            from hookgate.jobs j
           where delivery >= $1 and delivery <= $2
             and ($3::int is null or event = $3 or $3 = any(elements))
-            and ($4::int[] is null or {is_selected})
+            and ($4::int[] is null or {is_selected}) and {is_of_tenant}
             and ($5::int is null or run = $5)"
     );
-    sql!(AssertSqlSafe(query), first, last, wanted.event, &wanted.subscriptions, wanted.run, wanted.running)
-        .one(conn)
-        .await
+    sql!(
+        AssertSqlSafe(query),
+        first,
+        last,
+        wanted.event,
+        &wanted.subscriptions,
+        wanted.run,
+        wanted.running,
+        &wanted.tenant
+    )
+    .one(conn)
+    .await
 }
 
 /// Locks lanes in sorted order. Call it before touching any of their jobs.

@@ -284,6 +284,8 @@ fn refused(status: StatusCode, problem: Value) -> Failure {
             let advice = format!("put an operator token into {TOKEN}, or name its variable with --token-env");
             (Exit::NotAllowed, Some(advice))
         }
+        // No role helps a token that is confined to a tenant.
+        StatusCode::FORBIDDEN if sentence.contains("confined") => (Exit::NotAllowed, action),
         StatusCode::FORBIDDEN => {
             let advice = "use a token with a higher role: read can only view; operate and admin can also make changes";
             (Exit::NotAllowed, Some(advice.to_owned()))

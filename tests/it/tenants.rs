@@ -2,6 +2,7 @@
 
 mod erasing;
 mod isolation;
+mod operating;
 mod pausing;
 mod tokens;
 

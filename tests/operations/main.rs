@@ -110,6 +110,12 @@ const WRITTEN: &[(&str, &str, &[&str])] = &[
         &["sent to an endpoint in an outage", "endpoint changed", "restored", "duplicates", "erased"],
     ),
     (
+        "a deleted tenant loses what no hold keeps, and can come back",
+        "customer feed-customers.b cus_1 rejected; pause tenant:a; customer; customer feed-customers.a cus_2; hold cus_2; \
+         delete-tenant; customer; delete-tenant tenant:b keep",
+        &["tenant deleted", "erased", "kept for a hold"],
+    ),
+    (
         "the bucket log outlives a gateway and its disk",
         "failover cus_1 replaced; bucket-away stopped both",
         &["spooled", "started during an outage", "sent without the bucket", "refused with both away"],

@@ -118,6 +118,7 @@ impl Case<'_> {
         let until = self.end_of(values.overlap)?;
         let live = self.stored.filter(|stored| stored.state != EndpointState::Deleted);
         let tenant = values.tenant.as_deref().or(live.map(|live| live.tenant.as_str())).unwrap_or(self.name.id());
+        check_tenant(tenant).map_err(|why| Refusal::Invalid(format!("tenant: {why}")))?;
         if let Some(stored) = self.stored.filter(|stored| stored.tenant != tenant) {
             return Err(Refusal::Conflict(format!(
                 "tenant: this name and its deliveries belong to {}, even after a deletion: choose another ID",
@@ -213,9 +214,6 @@ impl Case<'_> {
 
 fn check(template: &SourceSettings, values: &Values) -> Result<(), Refusal> {
     let invalid = |member: &str, why: &str| Refusal::Invalid(format!("{member}: {why}"));
-    if let Some(tenant) = &values.tenant {
-        check_tenant(tenant).map_err(|why| invalid("tenant", why))?;
-    }
     if let Some(metadata) = &values.metadata {
         check_metadata(metadata).map_err(|why| invalid("metadata", &why))?;
     }

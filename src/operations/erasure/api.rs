@@ -20,7 +20,8 @@ pub(in crate::operations) struct ErasureRequest {
     pub(in crate::operations) reason: Option<String>,
     /// Only count the affected deliveries, without changing anything.
     pub(in crate::operations) plan: bool,
-    /// The number of deliveries that you expect, accurate to within 10%. Required if more than 1,000 match.
+    /// The number of deliveries that you expect. Nothing is erased if over 10% more match. If more than 1,000 match, it is
+    /// required, and must be accurate to within 10%.
     pub(in crate::operations) count: Option<i64>,
 }
 
@@ -87,14 +88,15 @@ impl ErasurePlan {
         self.deliveries + if is_narrow { 0 } else { self.archive_unread }
     }
 
-    /// Returns that number, unless it is large and the operator's `count` does not confirm it.
+    /// Returns that number, unless the operator's `count` does not confirm it and it is large or above `count`. A small
+    /// number below `count` passes, so that a finished erasure can be repeated.
     pub(in crate::operations) fn confirmed(
         &self,
         filter: &DeliveryFilter,
         count: Option<i64>,
     ) -> Result<i64, ApiError> {
         let expected = self.to_confirm(filter);
-        if expected > UNCONFIRMED && !is_confirmed(expected, count) {
+        if expected > count.unwrap_or(UNCONFIRMED).min(UNCONFIRMED) && !is_confirmed(expected, count) {
             let most = if expected > self.deliveries { "up to " } else { "" };
             return Err(ApiError::Conflict(format!(
                 "this erases {most}{expected} deliveries permanently: confirm it with \"count\": {expected} (--count {expected})"

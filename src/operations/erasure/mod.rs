@@ -24,6 +24,7 @@ use uuid::Uuid;
 
 use super::batch::{self, BulkOperation, BulkState, EXAMINED};
 use super::jobs::{JobFilter, cancel};
+use super::lanes::{LaneAction, LaneError, act};
 use super::{Command, Feature, legal_hold};
 use crate::api::ApiError;
 use crate::config::OUTBOX;
@@ -271,10 +272,28 @@ async fn idle_lanes(conn: &mut PgConnection, scope: &Scope) -> sqlx::Result<Vec<
     content::idle_lanes(conn, &lanes).await
 }
 
+/// Resumes the stopped lanes of deleted endpoints in which nothing is left to run or to replay, if the erasure selects
+/// by source or tenant. Otherwise they would need attention for ever, and stop the events of a customer who comes back.
+/// Transaction: one for each lane.
+async fn resume_abandoned(pool: &PgPool, running: &RunningErasure) -> sqlx::Result<()> {
+    if running.scope.source.is_none() && running.scope.tenant.is_none() {
+        return Ok(());
+    }
+    let abandoned = sql::abandoned_lanes(&mut *single(pool).await?, &running.scope).await?;
+    for key in &abandoned {
+        // The only other error is that the lane is gone.
+        if let Err(LaneError::Database(error)) = act(pool, key, LaneAction::Resume, &running.asked_by).await {
+            return Err(error);
+        }
+    }
+    Ok(())
+}
+
 /// Finishes an erasure. First deletes the refused requests that match the erasure's filter. If `unfinished` is set,
 /// also deletes matching outbox messages that have not become deliveries yet. Transaction: each batch of refused
 /// requests commits together with the progress counter.
 async fn finish(pool: &PgPool, keys: &DataKeys, running: &RunningErasure) -> sqlx::Result<()> {
+    resume_abandoned(pool, running).await?;
     let mut after = Uuid::nil();
     loop {
         let mut tx = begin(pool).await?;

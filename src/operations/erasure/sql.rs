@@ -131,6 +131,20 @@ pub(super) async fn named_lanes(conn: &mut PgConnection, scope: &Scope) -> sqlx:
     sql!(AssertSqlSafe(query), NO_KEY, &scope.ordering_key, scope.source, &scope.tenant).values(conn).await
 }
 
+/// Returns the stopped lanes of the scope's deleted endpoints that have no jobs but erased ones.
+pub(super) async fn abandoned_lanes(conn: &mut PgConnection, scope: &Scope) -> sqlx::Result<Vec<LaneKey>> {
+    let query = format!(
+        "select l.lane from hookgate.lanes l
+           join hookgate.subscriptions u on u.id = l.subscription
+           join hookgate.endpoints e on e.source = u.source
+          where l.state in ('halted', 'paused') and l.pending = 0 and e.state = 'deleted' and {}
+            and not exists (select from hookgate.dead x where x.lane = l.lane and not x.erased)
+            and not exists (select from hookgate.jobs j where j.home = l.lane)",
+        selects("u.source", "$1::int", "$2::text")
+    );
+    sql!(AssertSqlSafe(query), scope.source, &scope.tenant).values(conn).await
+}
+
 /// Stores what the erasure waits for, if that has changed.
 pub(super) async fn wait_for(conn: &mut PgConnection, id: i64, what: Option<&str>) -> sqlx::Result<()> {
     let query = "update hookgate.erasures set waits_for = $2 where id = $1 and waits_for is distinct from $2";

@@ -78,7 +78,7 @@ impl Run for Args {
         } else {
             screen.table(&table(&items));
             screen.line("\n`hookgate deliveries show ID` shows all attempts.");
-            if items.iter().any(|item| item.stopped.is_none() && item.state != "held") {
+            if items.iter().any(|item| !item.erased && item.stopped.is_none() && item.state != "held") {
                 screen.line("After you fix the cause, `hookgate replay ID` runs a dead or retrying event now.");
             }
             if items.iter().any(|item| item.state == "held") {
@@ -110,6 +110,8 @@ struct FailingJob<'a> {
     attempts: i32,
     next_try: Option<Stamp>,
     error: Option<&'a str>,
+    /// Whether the delivery is erased, so that it can't be replayed.
+    erased: bool,
     lane: Option<&'a str>,
     lane_id: Option<&'a str>,
     stopped: Option<&'a LaneStop>,
@@ -136,6 +138,7 @@ fn failing_jobs(Delivery { summary, jobs, .. }: &Delivery) -> impl Iterator<Item
         attempts: job.attempt,
         next_try: job.next_try(),
         error: job.error.as_deref(),
+        erased: summary.erased_at.is_some(),
         lane: job.lane.as_deref(),
         lane_id: job.lane_id.as_deref(),
         stopped: job.stopped.as_ref(),
@@ -152,7 +155,7 @@ fn table(items: &[FailingJob<'_>]) -> Table {
         .column("STATE", |item| text(&item.state))
         .column("ATTEMPTS", |item| text(&item.attempts))
         .column("NEXT TRY", |item| time(item.next_try))
-        .column("ERROR", |item| text(&item.error))
+        .column("ERROR", |item| if item.erased { "(erased)".to_owned() } else { text(&item.error) })
         .table()
 }
 

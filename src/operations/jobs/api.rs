@@ -65,11 +65,11 @@ pub(crate) struct DeadJob {
     pub(crate) seq: Option<i64>,
 }
 
-/// Selects the jobs to cancel: either the jobs of one delivery, or queued jobs filtered by handler, source or both.
+/// Selects the jobs to cancel: either the jobs of one delivery, or queued jobs filtered by handler, source and tenant.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct CancelRequest {
-    /// The delivery whose jobs are cancelled. Without it, `handler` or `source` is needed.
+    /// The delivery whose jobs are cancelled. Without it, `handler`, `source` or `tenant` is needed.
     pub(crate) delivery: Option<String>,
     /// Cancel only jobs of the delivery's event with this index, counted from 0.
     pub(crate) event: Option<i32>,
@@ -77,6 +77,10 @@ pub(crate) struct CancelRequest {
     pub(crate) run: Option<i32>,
     pub(crate) handler: Option<String>,
     pub(crate) source: Option<String>,
+    /// Cancel only jobs of this tenant's endpoints and sources.
+    // Left out if unset, because the previous release refuses it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) tenant: Option<String>,
     /// Cancel running jobs, too. Their results are refused, and their writes through `cx.tx()` are rolled back. A
     /// local command is stopped.
     #[serde(default)]

@@ -91,6 +91,9 @@ struct Which {
     /// Jobs of this source
     #[arg(long, value_parser = Name::of_source)]
     source: Option<Name>,
+    /// Jobs of this tenant
+    #[arg(long)]
+    tenant: Option<String>,
 }
 
 impl Run for Command {
@@ -134,6 +137,7 @@ async fn cancel(invocation: &Invocation, args: &Cancel) -> Result<Exit, Failure>
         run: number(args.run),
         handler: args.which.handler.as_ref().map(Name::to_string),
         source: args.which.source.as_ref().map(Name::to_string),
+        tenant: args.which.tenant.clone(),
         running: args.running,
         dry_run: !args.yes,
         count: args.count.expected(),

@@ -21,8 +21,8 @@ use api::CancelResult;
 
 pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Command>()] };
 
-/// Selects the jobs to cancel: those of a delivery, or all queued jobs of a handler, a source, or a handler on a
-/// source.
+/// Selects the jobs to cancel: those of a delivery, or all queued jobs of a handler, a source, a tenant, or a
+/// combination of these.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct JobFilter {
     pub(crate) delivery: Option<Uuid>,
@@ -30,6 +30,8 @@ pub(crate) struct JobFilter {
     pub(crate) run: Option<i32>,
     pub(crate) handler: Option<String>,
     pub(crate) source: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) tenant: Option<String>,
     /// Whether to cancel running jobs too. Any result that they later report is discarded.
     pub(crate) running: bool,
 }
@@ -86,7 +88,7 @@ async fn select(pool: &PgPool, filter: &JobFilter) -> Result<JobSelection, ApiEr
         _ => Some(registry::places(&mut conn, handler, source).await?.iter().map(|place| place.subscription).collect()),
     };
     let JobFilter { delivery, event, run, running, .. } = *filter;
-    Ok(JobSelection { subscriptions, delivery, event, run, running })
+    Ok(JobSelection { subscriptions, tenant: filter.tenant.clone(), delivery, event, run, running })
 }
 
 /// Selects the next jobs to cancel, without locking them. A transaction is needed only to keep the planner settings

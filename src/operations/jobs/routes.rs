@@ -8,6 +8,7 @@ use super::sql::{self, Filter};
 use crate::api::confirmation::{confirm_jobs, reason};
 use crate::api::parameters::{CURSOR, HANDLER, LIMIT, Parameter, Parameters, SOURCE, TENANT};
 use crate::api::{ApiError, Body, Caller, Json, JsonResult, OperatorState, Page, Role, Routes, cursor};
+use crate::config::check_tenant;
 use crate::operations::deliveries::{delivery_id, must_exist};
 use crate::receive::arrival::storable_key;
 use crate::store::{JobKey, registry};
@@ -101,8 +102,11 @@ fn job_filter(asked: &CancelRequest) -> Result<JobFilter, ApiError> {
     if delivery.is_none() && (asked.event.is_some() || asked.run.is_some()) {
         return Err(ApiError::invalid("\"event\" and \"run\" can only be used with \"delivery\""));
     }
-    if delivery.is_none() && asked.handler.is_none() && asked.source.is_none() {
-        return Err(ApiError::invalid("select jobs by \"delivery\", \"handler\" or \"source\""));
+    if delivery.is_none() && asked.handler.is_none() && asked.source.is_none() && asked.tenant.is_none() {
+        return Err(ApiError::invalid("select jobs by \"delivery\", \"handler\", \"source\" or \"tenant\""));
+    }
+    if let Some(tenant) = &asked.tenant {
+        check_tenant(tenant).map_err(|why| ApiError::Invalid(format!("tenant: {why}")))?;
     }
     Ok(JobFilter {
         delivery,
@@ -110,6 +114,7 @@ fn job_filter(asked: &CancelRequest) -> Result<JobFilter, ApiError> {
         run: asked.run,
         handler: asked.handler.clone(),
         source: asked.source.clone(),
+        tenant: asked.tenant.clone(),
         running: asked.running,
     })
 }

@@ -124,7 +124,9 @@ async fn list(invocation: &Invocation, args: &List) -> Result<Exit, Failure> {
 }
 
 fn result_line(action: LaneAction, LaneChange { left, lane }: &LaneChange) -> String {
-    let name = format!("{} of {}", text(&lane.key), text(&lane.handler));
+    // An erasure takes a lane's key.
+    let key = if lane.key.is_empty() { format!("Lane {}", text(&lane.id)) } else { text(&lane.key) };
+    let name = format!("{key} of {}", text(&lane.handler));
     let state = text(&lane.state);
     match action {
         LaneAction::Pause if lane.pausing => format!("{name} will be paused when its running job ends."),
@@ -199,6 +201,13 @@ mod tests {
             "pausing": false, "pending": 3, "due": TIME, "gaps": 1, "outside": 0, "head": head,
         });
         answer(lane, changes)
+    }
+
+    #[test]
+    fn a_lane_without_its_key_is_named_by_its_id() {
+        let lane = serde_json::to_value(halted(json!({"key": "", "state": "idle"}))).unwrap();
+        let change = LaneChange { left: 0, lane: serde_json::from_value(lane).unwrap() };
+        assert_eq!(result_line(LaneAction::Resume, &change), "Lane 00ff of billing is idle.");
     }
 
     #[test]

@@ -105,6 +105,7 @@ impl Run for Args {
             screen.line("\nThere may be more: --limit N shows them.");
         }
         if found.is_empty() {
+            screen.line("Deliveries' bodies are not searched if encrypted or above 64 kB: `deliveries list --pointer` reads those.");
             archived_days::mention(&client, &exact).await;
         }
         screen

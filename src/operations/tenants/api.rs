@@ -16,7 +16,7 @@ pub(super) struct TenantDeletionRequest {
     pub(super) reason: Option<String>,
     /// Only count, without changing anything.
     pub(super) plan: bool,
-    /// The number of deliveries that you expect to erase, accurate to within 10%. Required if there are more than 1,000.
+    /// The number of deliveries that you expect to erase, as for an erasure. Required if there are more than 1,000.
     pub(super) count: Option<i64>,
 }
 
@@ -37,6 +37,9 @@ pub(super) struct TenantDeletion {
     pub(super) sources_in_file: Vec<String>,
     /// The number of the tenant's tokens in this process's file. They stay valid until you remove them there.
     pub(super) tokens_in_file: usize,
+    /// Whether the tenant is paused. The pause stays, so the jobs that are left wait until you end it.
+    #[serde(default)]
+    pub(super) paused: bool,
     /// With `erase`: what the erasure was counted to cover, before anything was deleted.
     pub(super) content: Option<ErasurePlan>,
     /// With `erase` and without `plan`: the erasure, which goes on after this response.

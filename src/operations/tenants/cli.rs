@@ -158,6 +158,10 @@ fn summary(done: &TenantDeletion) -> String {
         let stay = counted(done.tokens_in_file, "token stays", "tokens stay");
         said += &format!(" {stay} valid until removed from `operator.tenant_token` in the file.");
     }
+    if done.paused {
+        said += " Its pause stays until `hookgate resume --tenant` ends it. Jobs that are left wait for that, and keep \
+                 their days from expiring.";
+    }
     said
 }
 

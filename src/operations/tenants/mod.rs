@@ -15,7 +15,7 @@ use super::endpoints::{self, Change};
 use super::erasure::{self, ErasureRequest};
 use super::filter::DeliveryFilter;
 use super::{Command, Feature, numbered};
-use crate::api::confirmation::reason;
+use crate::api::confirmation::{UNCONFIRMED, reason};
 use crate::api::{ApiError, Operator, tenant_tokens};
 use crate::config::TokenHash;
 use crate::database::begin;
@@ -79,7 +79,8 @@ async fn delete(
         && let Started::Planned(content) = erasure::ask(operator, &erasing, actor).await?
     {
         if !asked.plan {
-            erasing.count = Some(content.confirmed(&erasing.filter, asked.count)?);
+            // What arrives until the endpoints are gone must not get a small erasure refused.
+            erasing.count = Some(content.confirmed(&erasing.filter, asked.count)?.max(UNCONFIRMED));
         }
         done.content = Some(content);
     }
@@ -117,7 +118,8 @@ async fn standing(operator: &Operator, tenant: &str) -> Result<TenantDeletion, A
     let mut sources_in_file = sql::sources(&mut reading, tenant).await?;
     sources_in_file.retain(|name| settings.configured.sources.contains_key(name));
     let tokens = sql::count_valid(&mut reading, tenant).await?;
-    Ok(TenantDeletion { tokens, sources_in_file, tokens_in_file, ..TenantDeletion::default() })
+    let paused = sql::is_paused(&mut reading, tenant).await?;
+    Ok(TenantDeletion { tokens, sources_in_file, tokens_in_file, paused, ..TenantDeletion::default() })
 }
 
 /// Deletes a tenant's endpoints and returns their number. Without an actor, it only counts them.

@@ -94,6 +94,11 @@ pub(super) async fn is_known(conn: &mut PgConnection, tenant: &str) -> sqlx::Res
     sql!(query, tenant).value(conn).await
 }
 
+/// Whether the tenant has a pause of its own.
+pub(super) async fn is_paused(conn: &mut PgConnection, tenant: &str) -> sqlx::Result<bool> {
+    sql!("select exists (select from hookgate.tenant_pauses where tenant = $1)", tenant).value(conn).await
+}
+
 /// The names of the tenant's sources that are no endpoints.
 pub(super) async fn sources(conn: &mut PgConnection, tenant: &str) -> sqlx::Result<Vec<String>> {
     let query = "select name from hookgate.sources where tenant = $1 and template is null order by name";

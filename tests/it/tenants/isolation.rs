@@ -37,7 +37,7 @@ fn filled(path: &str, [delivery, lane, refusal]: &[String; 3]) -> Option<String>
 /// The names of the query parameters that take any text.
 fn text_parameters(route: &Value) -> impl Iterator<Item = &str> {
     let all = route["parameters"].as_array().unwrap().iter();
-    all.filter(|one| one["in"] == "query" && one["schema"] == json!({"type": "string"}))
+    all.filter(|one| one["in"] == "query" && (one["name"] == "tenant" || one["schema"] == json!({"type": "string"})))
         .map(|one| one["name"].as_str().unwrap())
 }
 
@@ -86,6 +86,7 @@ async fn no_route_shows_or_changes_anything_of_another_tenant() {
                 continue;
             }
             assert!(text_parameters(route).any(|name| name == "tenant"), "{path} can't select by tenant");
+            assert_eq!(call(ADMIN, path, &[("tenant", "")]).await.0, 400, "{path} takes an empty tenant for all");
             if path == "/api/v1/traffic" {
                 let each = said["sources"].as_array().unwrap().iter().map(|row| row["deliveries"].as_i64().unwrap());
                 assert_eq!(each.sum::<i64>(), 2, "{said}");

@@ -22,7 +22,7 @@ fn path_of(answer: &Answer) -> String {
 }
 
 /// The provider never uses GET, so a URL that is served answers 405, and stores nothing.
-fn await_answer(world: &World, path: &str, code: u16) -> Checked {
+pub(super) fn await_answer(world: &World, path: &str, code: u16) -> Checked {
     let probe = Wire { target: path.to_owned(), headers: Vec::new(), body: None };
     world.gateways().filter(|gateway| gateway.roles.contains("ingest")).try_for_each(|gateway| {
         eventually(world.patience, || {

@@ -1,11 +1,13 @@
-//! Erasures and legal holds.
+//! Erasures, legal holds and the deletion of a tenant.
 
+use std::cell::Cell;
 use std::path::Path;
 
 use serde_json::{Value, json};
 
-use super::Values;
+use super::{Values, customers};
 use crate::fault::{Checked, Rule, eventually};
+use crate::gateway::Answer;
 use crate::invariants;
 use crate::ledger::{Place, tenant_in};
 use crate::wire::content;
@@ -25,8 +27,49 @@ pub(super) fn erase_without_bucket(world: &mut World, values: Values) -> Checked
     erase_key(world, values[0], false, true)
 }
 
+/// Deletes a tenant, and may erase it. Its endpoint must be gone then, and its pause and legal holds stay.
+pub(super) fn delete_tenant(world: &mut World, values: Values) -> Checked {
+    let (key, erases) = (values[0], values[1] == "erase");
+    let tenant = tenant_in(key).unwrap();
+    let name = format!("feed-customers.{tenant}");
+    let (endpoints, is_deleted) = (u64::from(world.ledger.endpoints.contains_key(name.as_str())), Cell::new(false));
+    let ask = |world: &World, plan: bool| -> Checked<Answer> {
+        let answer = world.gateway.post(&format!("tenants/{tenant}/delete"), &json!({"erase": erases, "plan": plan}));
+        let is_wrong = if answer.is_2xx() { answer.json["endpoints"] != endpoints } else { endpoints > 0 };
+        Rule::Plan.forbid(is_wrong, "the deletion of a tenant misses its endpoint", &answer)?;
+        is_deleted.set(answer.is_2xx() && !plan);
+        let json = answer.json[if plan { "content" } else { "erasure" }].clone();
+        Ok(Answer { json, ..answer })
+    };
+    if erases {
+        erase_by(world, key, true, false, ask)?;
+    } else {
+        ask(world, true)?;
+        ask(world, false)?;
+    }
+    if is_deleted.get()
+        && let Some(endpoint) = world.ledger.endpoints.remove(name.as_str())
+    {
+        customers::await_answer(world, &endpoint.path, 404)?;
+        world.note("tenant deleted");
+    }
+    Ok(())
+}
+
 fn erase_key(world: &mut World, key: &str, with_unfinished: bool, is_bucket_away: bool) -> Checked {
-    let asked = |plan: bool| json!({"filter": filter(key), "unfinished": with_unfinished, "plan": plan});
+    erase_by(world, key, with_unfinished, is_bucket_away, |world, plan| {
+        Ok(world.gateway.post("erasures", &json!({"filter": filter(key), "unfinished": with_unfinished, "plan": plan})))
+    })
+}
+
+/// `ask` returns the erasure's plan if it gets `true`. Otherwise it starts the erasure, and returns that.
+fn erase_by(
+    world: &mut World,
+    key: &str,
+    with_unfinished: bool,
+    is_bucket_away: bool,
+    ask: impl Fn(&World, bool) -> Checked<Answer>,
+) -> Checked {
     let mut selected = Vec::new();
     for index in [Place::Stored, Place::Quarantined, Place::Archived].map(|place| world.ledger.indexes(place)).concat()
     {
@@ -38,9 +81,9 @@ fn erase_key(world: &mut World, key: &str, with_unfinished: bool, is_bucket_away
     }
     // What expires or is erased in the background meanwhile makes the counts differ.
     let is_steady = selected.iter().all(|(index, _)| !world.ledger.requests[*index].could_go);
-    let plan = world.gateway.post("erasures", &asked(true));
+    let plan = ask(world, true)?;
     let away = world.bucket.as_ref().filter(|_| is_bucket_away).inspect(|bucket| bucket.server.stop());
-    let started = world.gateway.post("erasures", &asked(false));
+    let started = ask(world, false)?;
     if let Some(bucket) = away {
         let before = bucket.lines();
         let is_done = started.is_2xx() && is_done_or_waits(world, &started.json["id"])?;

@@ -64,6 +64,7 @@ pub(crate) static ACTIONS: &[Action] = &[
     action("dump", 2, &[], deploying::dump),
     action("restore", 2, &[], deploying::restore),
     action("erase", 4, &[ANY_KEYS, &["finished", "unfinished"]], erasing::erase),
+    action("delete-tenant", 2, &[&["tenant:a", "tenant:b"], &["erase", "keep"]], erasing::delete_tenant),
     action("hold", 2, &[ANY_KEYS], erasing::hold),
     action("unhold", 1, &[], erasing::unhold),
     action("replay", 4, &[WHICH, &["unfinished", "force"]], steering::replay),

@@ -9,10 +9,10 @@ use crate::terminal::format::text;
 use crate::terminal::table::sanitize;
 use crate::terminal::{ApiResponse, Client, Exit, Failure, Screen};
 
-/// Asks what was sent. An older gateway can't tell.
+/// Asks what was sent. An older gateway can't tell, and a token that is confined to a tenant may not ask.
 pub(crate) async fn fetch(client: &Client, id: Uuid) -> Result<Option<ApiResponse<SentList>>, Failure> {
     match client.get(&format!("deliveries/{id}/sent"), &[]).await {
-        Err(failure) if failure.exit == Exit::NotFound => Ok(None),
+        Err(failure) if matches!(failure.exit, Exit::NotFound | Exit::NotAllowed) => Ok(None),
         answer => answer.map(Some),
     }
 }
