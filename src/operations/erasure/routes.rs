@@ -26,14 +26,16 @@ async fn start(
     caller: Caller,
     Body(asked): Body<ErasureRequest>,
 ) -> Result<Started<ErasurePlan, Erasure>, ApiError> {
-    ask(&operator, &asked, &caller.name).await
+    ask(&operator, &asked, &caller.name, true).await
 }
 
-/// Plans or starts the erasure that a request asks for.
+/// Plans or starts the erasure that a request asks for. With `may_join`, a running erasure with the same request is
+/// returned instead, though it does not cover what has arrived since it began.
 pub(in crate::operations) async fn ask(
     operator: &Operator,
     asked: &ErasureRequest,
     actor: &str,
+    may_join: bool,
 ) -> Result<Started<ErasurePlan, Erasure>, ApiError> {
     let reason = reason(asked.reason.as_deref())?;
     let unfinished = asked.unfinished;
@@ -41,7 +43,8 @@ pub(in crate::operations) async fn ask(
     let mut reading = operator.read().await?;
     let end = end_of_arrived(&mut reading).await?;
     let scope = asked.filter.scope(&mut reading, end).await?;
-    if !asked.plan
+    if may_join
+        && !asked.plan
         && let Some(there) = sql::same(&mut reading, &request).await?
     {
         return Ok(Started::Same(there));

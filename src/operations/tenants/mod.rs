@@ -76,7 +76,7 @@ async fn delete(
         count: None,
     };
     if asked.erase
-        && let Started::Planned(content) = erasure::ask(operator, &erasing, actor).await?
+        && let Started::Planned(content) = erasure::ask(operator, &erasing, actor, false).await?
     {
         if !asked.plan {
             // What arrives until the endpoints are gone must not get a small erasure refused.
@@ -100,7 +100,7 @@ async fn delete(
             tokio::time::sleep(SPREAD).await;
         }
         erasing.plan = false;
-        if let Started::New(erasure) | Started::Same(erasure) = erasure::ask(operator, &erasing, actor).await? {
+        if let Started::New(erasure) = erasure::ask(operator, &erasing, actor, false).await? {
             done.erasure = Some(erasure);
         }
     }

@@ -74,3 +74,22 @@ async fn commands_keep_to_one_tenant_and_say_what_is_left() {
     }
     scene.gateway.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deletion_also_erases_what_came_after_a_running_erasure_began() {
+    let database = database().await;
+    let pool = database.pool().await;
+    let gateway = start(&database, &format!("{SHOP}{}", tokens()), vec![]).await;
+    let acme = Customer::of(&gateway, "shop.acme").await;
+    assert_eq!(send(&gateway, &acme, "early").await, 202);
+    // Erasures wait while a legal hold is being made.
+    let mut holding = pool.begin().await.unwrap();
+    sqlx::query("select pg_advisory_xact_lock(hashtext('hookgate.legal_holds'))").execute(&mut *holding).await.unwrap();
+    let running = change(&gateway, "erasures", json!({"filter": {"tenant": "acme"}, "unfinished": true})).await;
+    assert_eq!(send(&gateway, &acme, "late").await, 202);
+    let deleted = change(&gateway, "tenants/acme/delete", json!({"erase": true})).await;
+    assert_ne!(deleted["erasure"]["id"], running["id"]);
+    holding.rollback().await.unwrap();
+    eventually("both are erased", 2, async || count(&pool, "deliveries where erased_at is not null").await).await;
+    gateway.shutdown().await;
+}
