@@ -16,6 +16,9 @@ export class Problem extends Error {
   }
 }
 
+/** A problem that only a new load of the whole page can end. */
+export class Stale extends Problem {}
+
 /** Tells the gateway that a request is the dashboard's. */
 const MARK = { 'hookgate-dashboard': '1' };
 
@@ -107,13 +110,17 @@ export async function send(method, path, body, signal) {
   let response;
   try {
     // The URL is relative to the page, so that a proxy may serve the dashboard under any path prefix.
-    response = await fetch(path, { method, headers, signal, body: body && JSON.stringify(body) });
+    response = await fetch(path, { method, headers, signal, redirect: 'manual', body: body && JSON.stringify(body) });
   } catch (error) {
     if (error.name === 'AbortError') throw error;
     throw new Problem(0, { detail: 'The gateway can’t be reached.', action: 'The page tries again by itself.' });
   }
   const text = await response.text();
   const value = text && response.headers.get('content-type')?.includes('json') ? JSON.parse(text, exactly) : undefined;
+  // The gateway never redirects, and refuses in JSON. A proxy's login can't be followed from a script.
+  if (response.type === 'opaqueredirect' || ([401, 403].includes(response.status) && !value?.type)) {
+    throw new Stale(0, { detail: 'A proxy in front of the gateway refused.', action: 'Your session there may have ended.' });
+  }
   if (!response.ok) throw new Problem(response.status, value);
   return value;
 }

@@ -50,13 +50,15 @@ function offer(request, plan, started) {
     count(deliveries),
     replayed ? 'runs' : 'stays',
   ]);
+  const [first, last] = [when(plan.oldest), when(plan.newest)];
+  const span = first === last ? `at ${first}` : `from ${first} to ${last}`;
   const content = [
     h(
       'p',
       null,
       'Runs ',
       h('b', null, many(plan.deliveries, 'delivery', 'deliveries')),
-      ` again, received from ${when(plan.oldest)} to ${when(plan.newest)}. It takes about ${duration(plan.seconds)}.`,
+      ` again, received ${span}. It takes about ${duration(plan.seconds)}.`,
     ),
     request.force && h('p', null, 'Handlers that have finished run again too.'),
     unguarded && h('p', null, unguarded),

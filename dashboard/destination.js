@@ -10,7 +10,8 @@ const ORDERS = { none: 'any order', lane: 'in order', latest: 'newest only' };
 
 /** @param {{events: string[], from: string, order: string}} handler */
 export function takes({ events, from, order }) {
-  return [events.join(', '), h('div', { class: 'faint' }, `from ${from}, ${ORDERS[order]}`)];
+  const which = events.includes('*') ? 'all events' : events.join(', ');
+  return [which, h('div', { class: 'faint' }, `from ${from === '*' ? 'all sources' : from}, ${ORDERS[order]}`)];
 }
 
 /**

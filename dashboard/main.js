@@ -1,7 +1,7 @@
 // Starts the dashboard, shows the page for the current URL, and keeps that page up to date.
 import { mayOpen } from './access.js';
 import { notify } from './act.js';
-import { Problem, identify, logout, session } from './api.js';
+import { Problem, Stale, identify, logout, session } from './api.js';
 import { h, patch } from './dom.js';
 import { arrive, form } from './login.js';
 import { pages } from './pages.js';
@@ -43,7 +43,7 @@ async function show() {
   let pause = PAUSE_MS;
   try {
     if (!page) throw new Problem(404, { detail: 'There is no such page.', action: 'Choose one from the navigation.' });
-    const { load, view, every, isPartial } = await (route.id && page.one ? page.one() : page.load());
+    const { load, view, every, isPartial } = await (route.id && page.one ? page.one() : page.load()).catch(unloaded);
     const data = await load(route, signal);
     if (signal.aborted) return;
     pause = isPartial?.(data) ? 0 : (every ?? PAUSE_MS);
@@ -55,6 +55,12 @@ async function show() {
   }
   clearTimeout(timer);
   if (!document.hidden) timer = setTimeout(show, pause);
+}
+
+/** Explains why a page's script did not load. A browser may remember such a failure until the next reload. */
+async function unloaded() {
+  await identify();
+  throw new Stale(0, { detail: 'This page could not be loaded.', action: 'The gateway answers again.' });
 }
 
 function replace(view, isNew) {
@@ -77,6 +83,11 @@ function navigation(route) {
   const mayLeave = session.csrf || session.logout_url;
   const who = mayLeave && h('button', { type: 'button', class: 'quiet', onclick: leave }, `Log out ${session.name}`);
   patch(nav, h('nav', { 'aria-label': 'Pages' }, links, who));
+  revealCurrent();
+}
+
+/** On a phone, the navigation is a row that scrolls. */
+function revealCurrent() {
   nav.querySelector('[aria-current]')?.scrollIntoView({ block: 'nearest', inline: 'center' });
 }
 
@@ -125,6 +136,7 @@ document.querySelector('.skip').onclick = (event) => {
   event.preventDefault();
   main.focus();
 };
+window.addEventListener('resize', revealCurrent);
 window.addEventListener('hashchange', () => {
   closeDialogs();
   refresh();

@@ -1,4 +1,5 @@
 // UI components that the pages share.
+import { Stale } from './api.js';
 import { h } from './dom.js';
 import { to } from './route.js';
 
@@ -99,10 +100,12 @@ export function empty(title, ...help) {
 
 /** Renders an API error and its suggested action. */
 export function failure(problem) {
+  const reload =
+    problem instanceof Stale && h('button', { type: 'button', class: 'primary', onclick: () => location.reload() }, 'Reload');
   return h(
     'div',
     { class: 'page' },
-    h('div', { class: 'empty', role: 'alert' }, h('h1', null, problem.message), h('p', null, problem.action ?? '')),
+    h('div', { class: 'empty', role: 'alert' }, h('h1', null, problem.message), h('p', null, problem.action ?? ''), reload),
   );
 }
 

@@ -1,4 +1,5 @@
 // Shows the problems that need an operator, each with its cause and a button to resolve it.
+import { sourceLink } from './access.js';
 import { get, mayOperate } from './api.js';
 import { breakers as allBreakers, callNow, parts, why } from './breaker.js';
 import { h } from './dom.js';
@@ -15,7 +16,9 @@ import { to } from './route.js';
  */
 
 const OF_HANDLERS = /^(job|lane|queue|handler|destination|step|compensation)\./;
-const TONES = ['bad', 'warn', 'good'];
+const TONES = ['bad', 'warn', 'info'];
+/** The most endpoints that a card names. */
+const NAMED = 3;
 
 /**
  * Loads the problems of `GET /attention`, or only those that concern `handler`.
@@ -33,9 +36,13 @@ export async function loadTroubles(signal, handler) {
   return { ok, breakers, problems: await Promise.all(explained) };
 }
 
-/** Adds a sample error to a finding about jobs that are dead or keep failing. Returns any other finding unchanged. */
+/** Adds a sample error to a finding about jobs that are dead, keep failing or halt a lane. Returns any other finding unchanged. */
 async function withError(finding, signal) {
   const { kind, about: handler, detail } = finding;
+  if (kind === 'lane.halted') {
+    const { items } = await get('lanes', { handler, state: 'halted', limit: 1 }, signal);
+    return { ...finding, error: items[0]?.head?.error };
+  }
   const which = kind === 'job.dead' ? { state: 'dead' } : kind === 'job.retrying' && detail.failing > 0 && { retrying: true };
   if (!which) return finding;
   const { items } = await get('deliveries', { handler, ...which, errors: true, limit: 1 }, signal);
@@ -79,9 +86,9 @@ const VIEWS = {
     replay(about),
   ],
   'compensation.dead': (finding) => [...plain(finding), look(to('deliveries', '', { source: '@outbox', state: 'dead' }))],
-  'lane.halted': ({ about, count, detail }) => [
+  'lane.halted': ({ about, count, detail, error }) => [
     [h('b', null, about), ` has ${many(count, 'halted lane')}`],
-    `${many(detail.jobs, 'job')} waiting behind a failure.`,
+    below(error, `${many(detail.jobs, 'job')} waiting behind a failure.`),
     look(to('lanes', '', { state: 'halted', handler: about })),
     resumeAll(about, 'Resume all…'),
   ],
@@ -136,10 +143,12 @@ function ofRepair(finding) {
 }
 
 /** @type {(finding: Finding) => unknown[]} */
-function refused({ about, count }) {
+function refused({ about, count, detail: { endpoints = [] } }) {
+  const named = endpoints.slice(0, NAMED).map((name, n) => [n > 0 && ', ', sourceLink(name)]);
+  const where = endpoints.length > 0 && ['At ', named, endpoints.length > NAMED ? ' and others. ' : '. '];
   return [
     [h('b', null, about), `: ${many(count, 'request')} refused in the last hour`],
-    'If they are real, the secret or the URL is wrong.',
+    [where, 'If they are real, the secret or the URL is wrong.'],
     look(to('refused'), 'See why'),
   ];
 }
@@ -160,7 +169,7 @@ export function withCode(text) {
 
 /** @type {(finding: Finding) => string} */
 function tone({ severity }) {
-  return { critical: 'bad', error: 'bad', info: 'good' }[severity] ?? 'warn';
+  return { critical: 'bad', error: 'bad', info: 'info' }[severity] ?? 'warn';
 }
 
 /** @type {(href: string, words?: string) => HTMLElement} */

@@ -10,7 +10,7 @@ import { backlog as intakeBacklog, intakeLog } from '../intake.js';
 import { badge, page, snippet, table } from '../parts.js';
 import { to } from '../route.js';
 import { collect, quantile, together, total } from '../traffic.js';
-import { loadTroubles, troubles } from '../trouble.js';
+import { item, loadTroubles, troubles } from '../trouble.js';
 
 /** The maximum number of sources in the table. If there are more, it has the busiest. */
 const SOURCES = 25;
@@ -53,7 +53,7 @@ export function isPartial({ traffic }) {
 }
 
 export function view(data, route) {
-  if (data.problem) return page('Overview', undefined, h('p', { role: 'alert' }, data.problem.message), intakeBacklog(data.log));
+  if (data.problem) return page('Overview', undefined, outage(data.problem), intakeBacklog(data.log));
   const { traffic, sources, handlers, backlog } = data;
   const own = sources.filter((source) => !isBuiltIn(source));
   const isSilent = traffic.sources.size === 0;
@@ -70,6 +70,12 @@ export function view(data, route) {
     sourceTable(data),
     handlerTable(handlers, backlog, traffic),
   );
+}
+
+/** @param {Error} problem */
+function outage({ message }) {
+  const help = 'Webhooks wait in the intake log while it can take them. They are handled when the database is back.';
+  return h('div', { role: 'alert' }, h('ul', { class: 'troubles' }, item('bad', message, help)));
 }
 
 function attention(data) {

@@ -8,6 +8,7 @@ import { badge, fact, facts, page, snippet, table } from '../parts.js';
 import { pauseButton } from '../pause.js';
 import { loadRepairs, repairOffer, repairSection } from '../repair.js';
 import { to } from '../route.js';
+import { withCode } from '../trouble.js';
 
 export const every = 2000;
 
@@ -86,7 +87,7 @@ function about({
     'section',
     null,
     h('h2', null, card?.title ?? provider),
-    card?.quirks && h('p', { class: 'mind' }, card.quirks),
+    card?.quirks && h('p', { class: 'mind' }, withCode(card.quirks)),
     facts(
       fact('Documentation', link),
       fact('Waits for an answer', card && duration(card.ack_deadline_seconds)),

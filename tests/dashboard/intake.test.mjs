@@ -36,6 +36,7 @@ test('while the database is away, the overview shows the backlog and leads to wh
 
   await stage.visit(page, '', 'Overview');
   assert.match(await page.getByRole('region', { name: 'Backlog' }).innerText(), /Waiting deliveries\s+42/i);
+  await page.getByRole('alert').getByText('Webhooks wait in the intake log').waitFor();
   await page.getByRole('link', { name: 'Intake log' }).click();
   await page.getByRole('cell', { name: 'fix it' }).waitFor();
   assert.equal(await page.locator('main img').count(), 0);

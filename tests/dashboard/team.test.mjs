@@ -118,3 +118,38 @@ test('on a phone the navigation is one row, and an event’s name is whole', asy
   assert.ok(inner.x + inner.width <= outer.x + outer.width + 1 && inner.y + inner.height <= outer.y + outer.height + 1);
   assert.ok(outer.x + outer.width <= 360);
 });
+
+test('the card of a halted lane has its cause', async () => {
+  stage.application.complaint = 'no such customer';
+  stage.application.refuses = ({ path }) => path === '/billing';
+  await stage.send(stripe('invoice.paid'));
+  await stage.visit(page, 'handlers/billing', 'billing');
+  await page.getByRole('listitem').filter({ hasText: 'halted lane' }).getByText('no such customer').waitFor();
+});
+
+test('on a phone, an endpoint’s name is whole, and the navigation shows the current page', async () => {
+  const name = `store.${'long'.repeat(12)}`;
+  await stage.command('endpoints', { name });
+  await page.setViewportSize({ width: 390, height: 800 });
+  await stage.visit(page, 'endpoints', 'Endpoints');
+  for (const words of [name, 'Endpoints']) {
+    const { x, width } = await page.getByRole('link', { name: words }).boundingBox();
+    assert.ok(x >= 0 && x + width <= 390, `${words} ends at ${x + width}`);
+  }
+});
+
+test('if a proxy’s session has ended, or a script did not load, the page says so and offers a reload', async () => {
+  const answers = [{ status: 302, headers: { location: '/login' } }, { status: 401, body: '<h1>Sign in</h1>' }, { status: 403 }];
+  for (const answer of answers) {
+    await stage.visit(page, 'handlers', 'Handlers');
+    await page.route('**/*', (route) => route.fulfill(answer));
+    await page.getByRole('link', { name: 'Audit' }).click();
+    await page.getByRole('heading', { name: 'A proxy in front of the gateway refused.' }).waitFor();
+    await page.unroute('**/*');
+  }
+  await page.route('**/pages/lanes.js', (route) => route.abort(), { times: 1 });
+  await page.getByRole('link', { name: 'Lanes' }).click();
+  await page.getByRole('heading', { name: 'This page could not be loaded.' }).waitFor();
+  await page.getByRole('button', { name: 'Reload' }).click();
+  await page.getByRole('heading', { name: 'Lanes' }).waitFor();
+});
