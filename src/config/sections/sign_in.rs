@@ -37,10 +37,13 @@ settings! {
         /// The claim that names the person in the audit trail. If it is missing, `sub` is used.
         #[option(default = "email")]
         name_claim: String,
-        /// The claim with the person's groups: a list or one string, in the ID token or else in the userinfo. Dots lead
-        /// into objects, as in `realm_access.roles`.
+        /// The claim with the person's groups: a list, one string, or an object with an object or `true` for each group.
+        /// It is read from the ID token, or else from the userinfo. Dots lead into objects, as in `realm_access.roles`.
         #[option(default = "groups")]
         groups_claim: String,
+        /// What stands between two groups if the claim is one string. Without it, that string is one group.
+        #[option(example = ",", check = (|text| refuse_if(text.as_deref() == Some(""), "is empty: write \",\" or \" \"")))]
+        groups_separator: Option<String>,
         /// How long a session lasts. The provider is not asked again meanwhile.
         #[option(default = "8h", check = session_length)]
         session: Duration,

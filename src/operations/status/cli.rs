@@ -6,6 +6,7 @@ use chrono::Utc;
 use serde_json::json;
 
 use super::api::Attention;
+use crate::attention::{Finding, Problem};
 use crate::config::show_duration;
 use crate::operations::breakers::api::{Breaker, BreakerState};
 use crate::operations::traffic::api::Backlog;
@@ -42,12 +43,7 @@ impl Run for Args {
         }
         let (attention, screen) = (attention?, invocation.screen);
         let findings = &attention.findings;
-        let show_findings = || {
-            for finding in findings {
-                let note = if finding.needs_attention() { "" } else { "Note: " };
-                screen.line(format!("{note}{}. {}", text(&finding.summary), text(&finding.advice)));
-            }
-        };
+        let show_findings = || lines(findings, &attention.problems).into_iter().for_each(|line| screen.line(line));
         // A finding may say why the rest can't be read.
         let (backlog, breakers, (repaired, has_more)) =
             backlog.and_then(|backlog| Ok((backlog, breakers?, repaired?))).inspect_err(|_| show_findings())?;
@@ -73,7 +69,7 @@ impl Run for Args {
             "ok": attention.ok, "findings": findings, "handlers": backlog, "retrying": count("job.retrying"), "dead": dead,
             "held": count("job.held"), "refused": count("request.refused") + count("refusals.burst"),
             "halted_lanes": count("lane.halted"), "paused_lanes": count("lane.paused"),
-            "open_breakers": open, "pauses": pauses, "repair": repaired,
+            "open_breakers": open, "pauses": pauses, "repair": repaired, "problems": attention.problems,
         }));
         Ok(if attention.ok { Exit::Done } else { Exit::No })
     }
@@ -86,6 +82,21 @@ async fn attention(client: &Client) -> Result<ApiResponse<Attention>, Failure> {
         }
         _ => failure,
     })
+}
+
+/// A line for each finding. A problem's other findings are indented below its cause.
+fn lines(findings: &[Finding], problems: &[Problem]) -> Vec<String> {
+    let line = |is_cause: bool, finding: &Finding| {
+        let indent = if is_cause { "" } else { "  " };
+        let note = if finding.needs_attention() { "" } else { "Note: " };
+        format!("{indent}{note}{}. {}", text(&finding.summary), text(&finding.advice))
+    };
+    // An older gateway does not group its findings.
+    if problems.is_empty() {
+        return findings.iter().map(|finding| line(true, finding)).collect();
+    }
+    let members = problems.iter().flat_map(|problem| problem.findings.iter().enumerate());
+    members.filter_map(|(rank, position)| Some(line(rank == 0, findings.get(*position)?))).collect()
 }
 
 fn table(backlog: &[ApiResponse<Backlog>]) -> Table {
@@ -105,6 +116,18 @@ fn table(backlog: &[ApiResponse<Backlog>]) -> Table {
 mod tests {
     use super::*;
     use crate::terminal::samples::{answer, cells};
+
+    #[test]
+    fn a_problems_findings_stand_below_its_cause() {
+        let findings = [
+            Finding::new("job.dead", "mail", "Dead", "Replay"),
+            Finding::new("job.held", "pay", "Held", "Decide"),
+            Finding::new("destination.open", "https://app.example#mail", "Open", "Wait"),
+        ];
+        let problems = crate::attention::problems(&findings);
+        assert_eq!(lines(&findings, &problems), ["Open. Wait", "  Dead. Replay", "Held. Decide"]);
+        assert_eq!(lines(&findings, &[]), ["Dead. Replay", "Held. Decide", "Open. Wait"]);
+    }
 
     #[test]
     fn each_handler_with_work_is_a_row() {

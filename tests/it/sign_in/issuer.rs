@@ -104,9 +104,11 @@ async fn keys(world: Shared) -> Json<Value> {
     Json(json!({"keys": world.lock().unwrap().keys}))
 }
 
-async fn me(world: Shared, headers: HeaderMap) -> Json<Value> {
+/// A text is sent as it is.
+async fn me(world: Shared, headers: HeaderMap) -> String {
     assert_eq!(headers["authorization"], "Bearer access");
-    Json(world.lock().unwrap().userinfo.clone())
+    let userinfo = world.lock().unwrap().userinfo.clone();
+    userinfo.as_str().map_or_else(|| userinfo.to_string(), str::to_owned)
 }
 
 async fn token(world: Shared, headers: HeaderMap, body: String) -> (StatusCode, Json<Value>) {

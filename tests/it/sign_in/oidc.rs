@@ -34,7 +34,12 @@ struct Back {
 impl Back {
     /// `token` makes the ID token from the right claims.
     async fn from(issuer: &Issuer, site: &Site, token: impl FnOnce(Value) -> String) -> Self {
-        let begun = ask(site.post("/oidc-start", &json!({}))).await;
+        Self::beside("", issuer, site, token).await
+    }
+
+    /// In a browser that already has `cookie`.
+    async fn beside(cookie: &str, issuer: &Issuer, site: &Site, token: impl FnOnce(Value) -> String) -> Self {
+        let begun = ask(site.post("/oidc-start", &json!({})).header("cookie", cookie)).await;
         let asked = query(begun.json["url"].as_str().unwrap_or_else(|| panic!("{begun:?}")));
         let fixed = ["policy", "response_type", "scope", "code_challenge_method"].map(|name| asked[name].as_str());
         assert_eq!(fixed, ["staff", "code", "openid email profile", "S256"]);
@@ -198,8 +203,48 @@ async fn groups_and_names_come_from_the_token_or_the_userinfo() {
 
     site.edit("'realm.roles'", "'email'");
     site.change("['staff']", "['anna@example.com']").await;
-    sign_in(&issuer, &site, json!({})).await.is_refused("no-role", "names no group");
+    issuer.world().userinfo = json!({"sub": "u-1", "email": "other@example.com", "email_verified": true});
+    sign_in(&issuer, &site, json!({})).await.is_refused("no-role", "until the provider calls it verified");
     assert_eq!(sign_in(&issuer, &site, json!({"email_verified": true})).await.json["role"], "read");
+    issuer.world().userinfo["email"] = json!("anna@example.com");
+    assert_eq!(sign_in(&issuer, &site, json!({})).await.json["role"], "read");
+
+    issuer.world().userinfo = json!(issuer.key.sign(&json!({}), &json!({"sub": "u-1"})));
+    sign_in(&issuer, &site, json!({})).await.is_refused("sign-in-failed", "turn off its signing");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn groups_are_read_in_each_form() {
+    let (_database, issuer, site) = stage().await;
+    issuer.world().userinfo = json!({"sub": "u-1", "groups": ["staff"]});
+    let role_of = async |groups: Value| sign_in(&issuer, &site, json!({ "groups": groups })).await.json["role"].clone();
+    assert_eq!(role_of(json!([])).await, "read", "the userinfo has them");
+    assert_eq!(role_of(json!({"staff": {"1": "acme"}, "on-call": false})).await, "read");
+    assert_eq!(role_of(json!({"on-call": true})).await, "operate");
+    assert_eq!(role_of(json!("choir,on-call")).await, Value::Null, "that may be one group's name");
+    site.change("session =", "groups_separator = ','\nsession =").await;
+    assert_eq!(role_of(json!("choir, on-call")).await, "operate");
+    assert_eq!(role_of(json!(["choir,on-call"])).await, Value::Null, "a list's names are whole");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_five_newest_tabs_of_a_browser_can_finish_their_sign_ins() {
+    let (_database, issuer, site) = stage().await;
+    let (mut cookie, mut tabs) = (String::new(), Vec::new());
+    for _ in 0..6 {
+        let tab = Back::beside(&cookie, &issuer, &site, |claims| issuer.key.sign(&json!({}), &claims)).await;
+        cookie = tab.cookie;
+        tabs.push(tab.parameters);
+    }
+    assert!(cookie.len() < 4000, "a browser would drop it");
+    for (position, parameters) in tabs.iter().enumerate() {
+        let response = site.post("/oidc-finish", parameters).header("cookie", &cookie).send().await.unwrap();
+        assert_eq!(response.status().as_u16(), if position == 0 { 403 } else { 200 }, "tab {position}");
+        if let Some(line) = response.headers().get_all("set-cookie").iter().next_back() {
+            cookie = line.to_str().unwrap().split(';').next().unwrap().to_owned();
+        }
+    }
+    assert_eq!(cookie, "hookgate_sign_in=");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,6 +5,7 @@
 //! both sealed cookies, which any gateway with the same sealing key can open. A session holds groups and no role, so a
 //! reload applies to it.
 
+mod claims;
 mod id_token;
 mod provider;
 pub(crate) mod routes;
@@ -17,7 +18,6 @@ use chrono::Utc;
 use reqwest::Url;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use sha2::{Digest, Sha256};
 
 use super::cookie::Signed;
@@ -99,7 +99,7 @@ impl Oidc {
         code: &str,
         iss: Option<&str>,
     ) -> Result<Session, ApiError> {
-        let OidcSettings { issuer, client_id, name_claim, groups_claim, session, .. } = self.settings();
+        let OidcSettings { issuer, client_id, groups_claim, session, .. } = self.settings();
         let at = self.provider.endpoints().await?;
         if iss.map_or(at.names_itself, |named| named != issuer) {
             return Err(refused("the browser came back from another issuer than `operator.oidc.issuer`"));
@@ -114,14 +114,13 @@ impl Oidc {
         let subject = claims["sub"].as_str().unwrap_or_default().to_owned();
 
         let mut said = vec![claims];
-        if [name_claim, groups_claim].into_iter().any(|name| claim(&said, name).is_none()) {
+        if !claims::suffice(&said, self.settings()) {
             said.extend(self.provider.userinfo(&at, &tokens).await?);
         }
         if said.iter().any(|claims| claims["sub"] != subject.as_str()) {
             return Err(refused("the provider's userinfo is about another person than its ID token"));
         }
-        let person = person(&said, &subject, self.settings())
-            .ok_or_else(|| refused("the claim `name_claim` has control characters, or more than 255 characters"))?;
+        let person = claims::person(&said, &subject, self.settings())?;
         sign_in.caller(&person, &format!("the provider's claim `{groups_claim}`"))?;
 
         // <https://openid.net/specs/openid-connect-rpinitiated-1_0.html#RPLogout>
@@ -177,30 +176,6 @@ impl Oidc {
         }
         serde_json::from_slice(&self.keys.open_bytes(key, sealed, &self.context(purpose)).ok()?).ok()
     }
-}
-
-/// Reads a person from the claims of the ID token and the userinfo.
-///
-/// At some providers, people can enter any address. So `email` is no name if the provider calls it unverified, and gives
-/// a role only if the provider calls it verified.
-fn person(said: &[Value], subject: &str, settings: &OidcSettings) -> Option<Person> {
-    // Some providers write this boolean as a string.
-    let is_verified = claim(said, "email_verified").map(|flag| *flag == true || *flag == "true");
-    let name =
-        claim(said, &settings.name_claim).filter(|_| settings.name_claim != "email" || is_verified != Some(false));
-    let groups =
-        claim(said, &settings.groups_claim).filter(|_| settings.groups_claim != "email" || is_verified == Some(true));
-    let groups = groups.map_or(&[][..], |groups| groups.as_array().map_or(std::slice::from_ref(groups), Vec::as_slice));
-    let name = name.and_then(Value::as_str).filter(|name| !name.is_empty()).unwrap_or(subject);
-    Person::new(name, "oidc", groups.iter().filter_map(Value::as_str).map(str::to_owned).collect())
-}
-
-/// The first value of a claim. A name with dots may be a URL, or else a path.
-fn claim<'c>(said: &'c [Value], name: &str) -> Option<&'c Value> {
-    said.iter().find_map(|claims| {
-        let found = claims.get(name).or_else(|| name.split('.').try_fold(claims, |object, key| object.get(key)));
-        found.filter(|value| !value.is_null())
-    })
 }
 
 fn refused(why: &str) -> ApiError {

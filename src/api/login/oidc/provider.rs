@@ -197,6 +197,10 @@ impl Provider {
         let why = match json {
             Some(json) if status.is_success() && json["error"].is_null() => return Ok(json),
             Some(json) => refusal(&json, &echoes),
+            // A JWT begins with `{"` in Base64.
+            None if answer.body().starts_with(b"eyJ") => {
+                " with a JWT: turn off its signing and encryption at the provider".to_owned()
+            }
             None => " without JSON".to_owned(),
         };
         Err(Fault(format!("the provider's {what} answered {status}{why}")))

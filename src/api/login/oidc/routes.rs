@@ -22,8 +22,10 @@ use crate::api::routes::OperatorState;
 use crate::database::{query, with_timeout};
 use crate::store::audit::audit;
 
-/// The cookie of a sign-in that has begun.
+/// The cookie of the sign-ins that have begun, the newest first, with dots between them.
 const BEGUN: &str = "hookgate_sign_in";
+/// How many tabs of a browser can sign in at a time.
+const TABS: usize = 5;
 /// How long a sign-in waits for the database.
 const WAIT: Duration = Duration::from_secs(5);
 
@@ -54,16 +56,29 @@ fn oidc<'s>(sign_in: &'s SignIn, headers: &HeaderMap) -> Result<&'s Oidc, ApiErr
         .ok_or_else(|| ApiError::invalid("a sign-in must be sent as application/json"))
 }
 
+/// The sign-ins that this browser has begun and may still finish, each with its sealed text.
+fn pending<'h>(oidc: &Oidc, headers: &'h HeaderMap) -> Vec<(&'h str, Begun)> {
+    let now = Utc::now().timestamp();
+    let sealed = cookie::values(headers, BEGUN).flat_map(|value| value.split('.').take(TABS));
+    let opened = sealed.filter_map(|text| Some((text, oidc.open::<Begun>("sign-in", text)?)));
+    opened.filter(|(_, begun)| begun.end > now).collect()
+}
+
+fn pending_cookie(sealed: &[&str], headers: &HeaderMap) -> Result<HeaderValue, ApiError> {
+    let age = if sealed.is_empty() { Duration::ZERO } else { TO_SIGN_IN };
+    cookie::set(BEGUN, &sealed[..sealed.len().min(TABS)].join("."), age, headers)
+}
+
 pub(crate) async fn start(
     operator: OperatorState,
     headers: HeaderMap,
 ) -> Result<([(HeaderName, HeaderValue); 1], Json<SignInPage>), ApiError> {
     let settings = operator.settings();
-    let (url, begun) = oidc(&settings.configured.sign_in, &headers)?.begin().await?;
-    Ok((
-        [(header::SET_COOKIE, cookie::set(BEGUN, &begun, TO_SIGN_IN, &headers)?)],
-        Json(SignInPage { url: url.into() }),
-    ))
+    let oidc = oidc(&settings.configured.sign_in, &headers)?;
+    let (url, begun) = oidc.begin().await?;
+    let mut sealed = vec![begun.as_str()];
+    sealed.extend(pending(oidc, &headers).into_iter().map(|(text, _)| text));
+    Ok(([(header::SET_COOKIE, pending_cookie(&sealed, &headers)?)], Json(SignInPage { url: url.into() })))
 }
 
 /// No session begins without its line in the audit trail, which ties the name to the provider's lasting `sub`.
@@ -73,12 +88,12 @@ pub(crate) async fn finish(
     headers: HeaderMap,
     Body(back): Body<SignInReturn>,
 ) -> Result<SignedIn, ApiError> {
-    let (settings, now) = (operator.settings(), Utc::now().timestamp());
+    let settings = operator.settings();
     let sign_in = &settings.configured.sign_in;
     let oidc = oidc(sign_in, &headers)?;
-    let is_meant = |begun: &Begun| begun.end > now && bool::from(begun.state.as_bytes().ct_eq(back.state.as_bytes()));
-    let begun = cookie::values(&headers, BEGUN).filter_map(|value| oidc.open("sign-in", value)).find(is_meant);
-    let begun = begun.ok_or_else(|| {
+    let mut open = pending(oidc, &headers);
+    let meant = open.iter().position(|(_, begun)| bool::from(begun.state.as_bytes().ct_eq(back.state.as_bytes())));
+    let (_, begun) = meant.map(|position| open.remove(position)).ok_or_else(|| {
         refused(
             "this browser did not begin this sign-in in the last 15 minutes, or the gateways differ in \
              `secrets.sealing_key` or `operator.oidc`",
@@ -97,10 +112,8 @@ pub(crate) async fn finish(
     let noted = query(&operator.pool, async |conn| audit(conn, name, "session.start", subject, &detail).await);
     with_timeout(WAIT, noted).await?;
     logouts.opened(&signed.login);
-    let cookies = [
-        cookie::set(COOKIE, &value, oidc.settings().session, &headers)?,
-        cookie::set(BEGUN, "", Duration::ZERO, &headers)?,
-    ];
+    let others: Vec<&str> = open.into_iter().map(|(text, _)| text).collect();
+    let cookies = [cookie::set(COOKIE, &value, oidc.settings().session, &headers)?, pending_cookie(&others, &headers)?];
     Ok(SignedIn(cookies, Session::of(signed.caller, signed.logout_url)))
 }
 
