@@ -114,7 +114,13 @@ function ask() {
   clearTimeout(timer);
   shown.stop.abort();
   nav.replaceChildren();
-  main.replaceChildren(form(begin));
+  main.replaceChildren(form(enter));
+}
+
+/** Begins after a login. The address may still be that of a page which only the former session could open. */
+function enter() {
+  if (!mayOpen(current().page)) history.replaceState(null, '', to('deliveries'));
+  return begin();
 }
 
 async function begin() {

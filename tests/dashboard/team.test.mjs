@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 
-import { partner, stripe } from './events.mjs';
+import { github, partner, stripe } from './events.mjs';
 import { Stage } from './stage.mjs';
 
 const LONG_NAME = 'customer.subscription.pending_update_expired.for_a_very_long_time';
@@ -125,6 +125,23 @@ test('the card of a halted lane has its cause', async () => {
   await stage.send(stripe('invoice.paid'));
   await stage.visit(page, 'handlers/billing', 'billing');
   await page.getByRole('listitem').filter({ hasText: 'halted lane' }).getByText('no such customer').waitFor();
+});
+
+test('the card of a template’s refusals leads to the endpoint', async () => {
+  const { url } = await stage.command('endpoints', { name: 'store.acme', secret: 'the right one' });
+  const forged = github({ source: url.split('/in/')[1] });
+  await stage.until('the endpoint is served', async () => (await stage.send(forged)).status === 401);
+  await stage.visit(page, '', 'Overview');
+  await page.getByRole('listitem').filter({ hasText: 'refused' }).getByRole('link', { name: 'store.acme' }).waitFor();
+});
+
+test('a tenant who logs in at an operator’s page gets their deliveries', async () => {
+  const { token } = await stage.command('tenant-tokens', { tenant: 'acme', name: 'portal' });
+  const own = await stage.dashboard();
+  await stage.visit(own, 'audit', 'Log in');
+  await own.getByLabel('Token').fill(token);
+  await own.getByRole('button', { name: 'Log in' }).click();
+  await own.getByRole('heading', { name: 'Deliveries', exact: true }).waitFor();
 });
 
 test('on a phone, an endpoint’s name is whole, and the navigation shows the current page', async () => {
