@@ -34,6 +34,8 @@ pub(crate) struct Lacking {
 
 /// Returns `None` if the schema does not exist.
 pub(crate) async fn lacking(conn: &mut PgConnection) -> sqlx::Result<Option<Lacking>> {
+    // Without the `case`, Postgres looks up the privileges of its own thousands of functions first:
+    // https://www.postgresql.org/docs/current/sql-expressions.html#SYNTAX-EXPRESS-EVAL
     let query = "\
          select quote_ident(current_user) as role,
                 not (has_schema_privilege(n.oid, 'usage') and has_schema_privilege(n.oid, 'create')) as schema,
@@ -46,7 +48,7 @@ pub(crate) async fn lacking(conn: &mut PgConnection) -> sqlx::Result<Option<Lack
                   where relnamespace = n.oid and relkind in ('r', 'p') and not has_table_privilege(c.oid, needed)
                     and (relname <> 'migrations' or needed = 'select')) as tables,
                 array(select quote_ident(proname) from pg_proc p
-                  where pronamespace = n.oid and not has_function_privilege(p.oid, 'execute')) as functions
+                  where case when pronamespace = n.oid then not has_function_privilege(p.oid, 'execute') end) as functions
            from pg_namespace n where nspname = 'hookgate'";
     sql!(query).optional(conn).await
 }
