@@ -12,7 +12,7 @@ use tokio::task::{JoinHandle, JoinSet};
 
 use crate::RUNTIME;
 use crate::gateway::command;
-use crate::postgres::{TestDatabase, Watchdog, fresh_folder};
+use crate::postgres::{TestDatabase, Watchdog, volatile_folder};
 
 /// The server that all histories share. Its database `template` is migrated by the program under test.
 struct Server {
@@ -22,7 +22,7 @@ struct Server {
 }
 
 static SERVER: LazyLock<Server> = LazyLock::new(|| {
-    let folder = fresh_folder();
+    let folder = volatile_folder();
     let watchdog = Watchdog::over(&folder);
     let options = Options::new(folder.join("server")).without_durability();
     let server = RUNTIME.block_on(Embedded::start(&options)).expect("start Postgres");

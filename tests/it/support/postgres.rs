@@ -142,7 +142,7 @@ fn cluster() -> &'static Cluster {
 
 #[tokio::main(flavor = "current_thread")]
 async fn start() -> Cluster {
-    let folder = fresh_folder();
+    let folder = volatile_folder();
     let watchdog = Watchdog::over(&folder);
     let server = Embedded::start(&options_for(&folder).without_durability()).await.expect("start Postgres");
     let options = server.connect_options();
@@ -162,7 +162,20 @@ async fn execute(options: &PgConnectOptions, sql: &str) {
 /// Creates a temporary folder that other users can access, because Postgres runs as another user when the tests run as
 /// root.
 pub(crate) fn fresh_folder() -> PathBuf {
-    let folder = tempfile::Builder::new().prefix("hookgate-it-").tempdir().expect("a temporary folder").keep();
+    folder_in(&std::env::temp_dir())
+}
+
+/// Like [`fresh_folder`], for a server without fsync. Each database is about 800 files, which cost less to create and
+/// delete in memory. So the folder is in `/dev/shm` if that has room, unless `TMPDIR` names another place.
+pub(crate) fn volatile_folder() -> PathBuf {
+    const MEMORY: &str = "/dev/shm";
+    const ROOM: u64 = 4 << 30;
+    let has_room = rustix::fs::statvfs(MEMORY).is_ok_and(|memory| memory.f_bavail * memory.f_frsize >= ROOM);
+    if has_room && std::env::var_os("TMPDIR").is_none() { folder_in(Path::new(MEMORY)) } else { fresh_folder() }
+}
+
+fn folder_in(parent: &Path) -> PathBuf {
+    let folder = tempfile::Builder::new().prefix("hookgate-it-").tempdir_in(parent).expect("a temporary folder").keep();
     std::fs::set_permissions(&folder, Permissions::from_mode(0o755)).expect("open the folder");
     folder
 }

@@ -6,7 +6,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::postgres::{Watchdog, database, fresh_folder};
+use super::postgres::{Watchdog, database, volatile_folder};
 
 /// A folder for servers and their files. All of them end with it.
 pub(crate) struct Site {
@@ -23,7 +23,7 @@ impl Site {
         let programs = query.fetch_one(&shared.pool().await).await.unwrap().into();
         // Postgres does not run as root.
         let owner = std::fs::metadata(shared.options().get_socket().unwrap()).unwrap();
-        let (folder, owner) = (fresh_folder(), (owner.uid(), owner.gid()));
+        let (folder, owner) = (volatile_folder(), (owner.uid(), owner.gid()));
         chown(&folder, Some(owner.0), Some(owner.1)).unwrap();
         Self { _watchdog: Watchdog::over(&folder), folder, programs, owner }
     }
