@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { exec } from 'node:child_process';
 import { once } from 'node:events';
 import { createServer, request } from 'node:http';
-import { after, before, test } from 'node:test';
+import { after, afterEach, before, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 
@@ -28,6 +28,7 @@ let stage;
 before(async () => {
   stage = await Stage.open();
 });
+afterEach(() => stage.closeSessions());
 after(() => stage.close());
 
 const order = (id, more = {}) => JSON.stringify({ type: 'parcel.sent', data: { id }, ...more });

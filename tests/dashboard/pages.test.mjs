@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import { after, before, test } from 'node:test';
+import { after, afterEach, before, test } from 'node:test';
 
 import { partner, stripe } from './events.mjs';
 import { Stage } from './stage.mjs';
@@ -25,6 +25,7 @@ before(async () => {
   deliveries = { hostile: hostile.id, plain: plain.id };
   assert.ok(deliveries.hostile && deliveries.plain, 'both are recorded');
 });
+afterEach(() => stage.closeSessions());
 after(() => stage.close());
 
 function pages() {

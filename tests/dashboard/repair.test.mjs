@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { createRequire } from 'node:module';
-import { after, before, test } from 'node:test';
+import { after, afterEach, before, test } from 'node:test';
 
 import { github } from './events.mjs';
 import { Stage } from './stage.mjs';
@@ -47,6 +47,7 @@ before(async () => {
   stage.configure((/** @type {string} */ toml) => `${toml}\n[source.github.repair]\n${repair}\n`);
   await stage.command('reload', {});
 });
+afterEach(() => stage.closeSessions());
 after(async () => {
   await stage.close();
   provider.close();

@@ -45,7 +45,7 @@ before(async () => {
 scopes = ["email", "groups"]\n`;
   await reload(/$/, more);
 });
-afterEach(() => Promise.all(stage.browser.contexts().map((context) => context.close())));
+afterEach(() => stage.closeSessions());
 after(async () => {
   for (const server of [front, issuer]) server.close().closeAllConnections();
   await stage.close();

@@ -1,6 +1,6 @@
 // Sets up a gateway, a mock application and a browser for the tests.
 import { randomBytes } from 'node:crypto';
-import { chmodSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { chmodSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
@@ -11,6 +11,11 @@ import { Application } from './application.mjs';
 import { secrets } from './events.mjs';
 
 export const tokens = { reader: 'reader-token-of-these-tests', anna: 'operator-token-of-these-tests', olga: 'admin-token-of-these-tests' };
+
+// The headless shell is Chromium without the toolbars, which the full browser builds for every session even if headless:
+// https://developer.chrome.com/blog/chrome-headless-shell
+const SHELL = '/usr/bin/chromium-headless-shell';
+const BROWSER = process.env.CHROMIUM ?? (existsSync(SHELL) ? SHELL : '/usr/bin/chromium');
 
 export class Stage {
   #folder = mkdtempSync(join(tmpdir(), 'hookgate-dashboard-'));
@@ -26,7 +31,7 @@ export class Stage {
     stage.gateway = await Gateway.run({ binary: process.env.HOOKGATE_BINARY, folder: stage.#folder, toml, env });
     // Chromium's sandbox does not work for root, and CI runs as root.
     const args = process.getuid() === 0 ? ['--no-sandbox'] : [];
-    stage.browser = await chromium.launch({ executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium', args });
+    stage.browser = await chromium.launch({ executablePath: BROWSER, args });
     return stage;
   }
 
@@ -35,6 +40,11 @@ export class Stage {
     await this.gateway?.stop();
     this.application?.stop();
     rmSync(this.#folder, { recursive: true, force: true });
+  }
+
+  /** Closes every browser session. A page that stays open keeps polling the gateway during later tests. */
+  async closeSessions() {
+    await Promise.all(this.browser.contexts().map((context) => context.close()));
   }
 
   /** The folder that contains the socket of the gateway's embedded Postgres. */
