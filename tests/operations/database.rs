@@ -12,26 +12,27 @@ use tokio::task::{JoinHandle, JoinSet};
 
 use crate::RUNTIME;
 use crate::gateway::command;
-use crate::postgres::{TestDatabase, Watchdog, volatile_folder};
+use crate::postgres::{TestDatabase, Watchdog, fresh_folder, volatile_folder};
 
 /// The server that all histories share. Its database `template` is migrated by the program under test.
 struct Server {
     options: PgConnectOptions,
     folder: PathBuf,
-    _running: (Embedded, Watchdog),
+    _running: (Embedded, [Watchdog; 2]),
 }
 
 static SERVER: LazyLock<Server> = LazyLock::new(|| {
-    let folder = volatile_folder();
-    let watchdog = Watchdog::over(&folder);
-    let options = Options::new(folder.join("server")).without_durability();
+    // The histories' folders stay on the disk, because they hold the gateways' intake logs.
+    let (folder, memory) = (fresh_folder(), volatile_folder());
+    let watchdogs = [Watchdog::over(&folder), Watchdog::over(&memory)];
+    let options = Options::new(memory.join("server")).without_durability();
     let server = RUNTIME.block_on(Embedded::start(&options)).expect("start Postgres");
     let options = server.connect_options();
     execute(&options, "create database template");
     let url = TestDatabase::at("template", options.clone()).url();
     let migrated = command(&folder).arg("migrate").env("HOOKGATE__DATABASE__URL", url).output().expect("run hookgate");
     assert!(migrated.status.success(), "{migrated:?}");
-    Server { options, folder, _running: (server, watchdog) }
+    Server { options, folder, _running: (server, watchdogs) }
 });
 
 fn execute(options: &PgConnectOptions, sql: &str) {
