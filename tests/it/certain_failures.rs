@@ -55,7 +55,9 @@ async fn a_missing_privilege_is_named_at_the_start_with_the_statement_that_grant
     let own = as_another_role(&administrator, &pool).await;
     let role = own.options().get_username().to_owned();
     migrate(&administrator).await;
-    for taken in ["create on schema hookgate", "usage on schema hookgate", "delete on hookgate.receipts"] {
+    execute(&pool, "revoke execute on all functions in schema hookgate from public").await;
+    let function = "execute on function hookgate.small_payloads";
+    for taken in ["create on schema hookgate", "usage on schema hookgate", "delete on hookgate.receipts", function] {
         execute(&pool, &format!("revoke {taken} from {role}")).await;
         let said = refusal(&own).await;
         let statement = said.split('`').find(|part| part.starts_with("grant ")).unwrap_or_else(|| panic!("{said}"));
