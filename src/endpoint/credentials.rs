@@ -120,6 +120,9 @@ pub(crate) struct Credentials {
     /// The keys that it had before, newest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) former_url_keys: Vec<UrlKey>,
+    /// The last keys that have expired, newest first. They open nothing, but quarantined requests may be signed with them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    expired_url_keys: Vec<Hidden>,
     /// Newest first. There may be none, because some providers want the URL before they show the secret.
     pub(crate) secrets: Vec<EndpointSecret>,
     /// The number for the next secret.
@@ -135,7 +138,14 @@ impl Credentials {
     /// A random URL key, and nothing else.
     pub(crate) fn new() -> Self {
         let url_key = UrlKey::random().key;
-        Self { url_key, former_url_keys: Vec::new(), secrets: Vec::new(), next_number: 0, repair: None }
+        Self {
+            url_key,
+            former_url_keys: Vec::new(),
+            expired_url_keys: Vec::new(),
+            secrets: Vec::new(),
+            next_number: 0,
+            repair: None,
+        }
     }
 
     /// Makes `value` the newest secret, and lets the others expire by `until`. Returns whether that changed anything, so
@@ -176,7 +186,17 @@ impl Credentials {
 
     fn drop_expired(&mut self, now: DateTime<Utc>) {
         self.secrets.retain(|secret| secret.expires_at.is_none_or(|end| end > now));
-        self.former_url_keys.retain(|key| key.expires_at.is_none_or(|end| end > now));
+        let expired = self.former_url_keys.extract_if(.., |key| key.expires_at.is_some_and(|end| end <= now));
+        let mut expired: Vec<Hidden> = expired.map(|former| former.key).collect();
+        expired.append(&mut self.expired_url_keys);
+        expired.truncate(MOST_VALID);
+        self.expired_url_keys = expired;
+    }
+
+    /// The keys of all URLs that are remembered, valid or not, newest first.
+    pub(crate) fn into_url_keys(self) -> Vec<Hidden> {
+        let former = self.former_url_keys.into_iter().map(|former| former.key);
+        [self.url_key].into_iter().chain(former).chain(self.expired_url_keys).collect()
     }
 
     fn take_number(&mut self) -> i16 {

@@ -104,6 +104,14 @@ impl Directory {
         }
     }
 
+    /// The keys of an enabled endpoint's present and former URLs, newest first. Empty for any other name.
+    pub(super) fn url_keys_ever(&self, name: &str) -> Vec<Hidden> {
+        let entries = locked(&self.entries);
+        let Some(entry) = entries.get(name) else { return Vec::new() };
+        let credentials = Credentials::open(&self.keys, name, &entry.stored.key_id, &entry.stored.sealed);
+        credentials.map(Credentials::into_url_keys).unwrap_or_default()
+    }
+
     /// The template that has an endpoint of this name, or could have one.
     pub(super) fn template_of(&self, name: &str) -> Option<Arc<Declared>> {
         self.sources.template(template_of(name)?)

@@ -33,6 +33,11 @@ use crate::{headers, hops, registry};
 /// The time limit for one API call that releases quarantined requests.
 const TURN: Duration = Duration::from_secs(5);
 
+/// Why a request could not be verified again. These say nothing about the request, so it keeps its stored reason.
+const NO_SOURCE: &str = "unknown_source";
+const NO_ENDPOINT: &str = "unknown_endpoint";
+const UNREADABLE: &str = "endpoint_unreadable";
+
 /// Gives the operator API access to this process's ingest role. Empty if the process does not receive webhooks, or is
 /// stopping.
 #[derive(Debug, Clone, Default)]
@@ -71,8 +76,8 @@ impl Receiving {
     /// source.
     pub(crate) async fn explain(&self, refusal: &StoredRefusal) -> Option<Treatment> {
         let ingest = self.ingest.upgrade()?;
-        let source = verifier(&ingest, refusal).await.ok()??;
-        let url = url(&ingest, &source, refusal);
+        let source = verifier(&ingest, refusal).await.ok()?.ok()?;
+        let url = url(&ingest, &source, refusal).await;
         // A shutdown waits for the `Ingest` to be dropped.
         drop(ingest);
         let live = source.secrets.now();
@@ -107,11 +112,12 @@ impl Receiving {
 
     /// Verifies the request and records it if it is accepted now.
     async fn record(ingest: &Ingest, refusal: StoredRefusal) -> Result<Released, NotDurable> {
-        let Some(source) = verifier(ingest, &refusal).await.map_err(|_| NotDurable::Failed)? else {
-            return Ok(Released::Refused("unknown_source"));
+        let source = match verifier(ingest, &refusal).await.map_err(|_| NotDurable::Failed)? {
+            Ok(source) => source,
+            Err(why) => return Ok(Released::Refused(why)),
         };
         let received = headers::decode(&refusal.headers);
-        let url = url(ingest, &source, &refusal);
+        let url = url(ingest, &source, &refusal).await;
         let request = Request { method: &refusal.method, url: &url, headers: &received, body: &refusal.body };
         let (verified, secret) =
             match ingest.verify_with_secrets(&source, &request, refusal.received_at, Instant::now()).await {
@@ -193,6 +199,7 @@ pub(crate) async fn release(
     let (mut gone, mut refused) = (Vec::new(), Vec::new());
     for (id, result) in &results {
         match result {
+            Released::Refused(NO_SOURCE | NO_ENDPOINT | UNREADABLE) => {}
             Released::Refused(why) => refused.push((*id, *why)),
             Released::Recorded(_) | Released::Handshake => gone.push(*id),
         }
@@ -205,13 +212,13 @@ pub(crate) async fn release(
 
 /// Finds the source whose secrets verify a refused request: the one that it was sent to, under its new name if it was
 /// renamed. If several sources could be that one, none is chosen, because one sender's secret must not vouch for another.
-async fn verifier(ingest: &Ingest, refusal: &StoredRefusal) -> sqlx::Result<Option<Arc<Source>>> {
+async fn verifier(ingest: &Ingest, refusal: &StoredRefusal) -> sqlx::Result<Result<Arc<Source>, &'static str>> {
     match ingest.directory.find(&refusal.source).await {
-        Ok(source) => return Ok(Some(source)),
+        Ok(source) => return Ok(Ok(source)),
         Err(Absent::Unread) => return Err(sqlx::Error::PoolTimedOut),
-        Err(Absent::Sealed) => return Ok(None),
+        Err(Absent::Sealed) => return Ok(Err(UNREADABLE)),
         // Endpoints are never renamed.
-        Err(Absent::Unknown) if is_endpoint(&refusal.source) => return Ok(None),
+        Err(Absent::Unknown) if is_endpoint(&refusal.source) => return Ok(Err(NO_ENDPOINT)),
         Err(Absent::Unknown) => {}
     }
     let names = registry::new_names(&ingest.writer.pool, &refusal.source).await?;
@@ -219,11 +226,24 @@ async fn verifier(ingest: &Ingest, refusal: &StoredRefusal) -> sqlx::Result<Opti
     sources.retain(|source| {
         source.provider.name == refusal.provider && names.iter().any(|name| name.matches(&source.name))
     });
-    Ok(sources.pop().filter(|_| sources.is_empty()))
+    Ok(sources.pop().filter(|_| sources.is_empty()).ok_or(NO_SOURCE))
 }
 
-/// Reconstructs the URL that the sender requested, as closely as possible.
-fn url(ingest: &Ingest, source: &Source, refusal: &StoredRefusal) -> String {
+/// Reconstructs the URL that the sender requested, as closely as possible. An endpoint may have got another URL
+/// since. Some providers sign the URL, so the signature tells which one it was.
+async fn url(ingest: &Ingest, source: &Source, refusal: &StoredRefusal) -> String {
     let base = source.public_url.as_ref().or(refusal.base.as_ref()).unwrap_or(&ingest.listens_at);
+    let keys = ingest.directory.url_keys_ever(&refusal.source);
+    if keys.len() > 1 {
+        let (headers, started) = (headers::decode(&refusal.headers), Instant::now());
+        for key in &keys {
+            let url = format!("{base}{}", PathRules::restore(&refusal.target, Some(key.expose())));
+            let request = Request { method: &refusal.method, url: &url, headers: &headers, body: &refusal.body };
+            let verdict = ingest.verify_with_secrets(source, &request, refusal.received_at, started).await;
+            if !verdict.is_err_and(|why| why.is_of_secret()) {
+                return url;
+            }
+        }
+    }
     format!("{base}{}", PathRules::restore(&refusal.target, source.url_key()))
 }

@@ -211,8 +211,8 @@ async fn show(invocation: &Invocation, client: &Client, id: Uuid) -> Result<Exit
 fn explained(explanation: Option<&Explanation>, id: Uuid) -> Vec<String> {
     let Some(explanation) = explanation else {
         return vec![
-            "\nThis gateway does not serve the source, so it can't explain the refusal. Unless the source is removed \
-             or deleted, choose another gateway with --api."
+            "\nThis gateway does not serve the source, so it can't explain the refusal. Unless the source is \
+             disabled, removed or deleted, choose another gateway with --api."
                 .to_owned(),
         ];
     };

@@ -1,4 +1,6 @@
-//! Endpoints of providers that do more than post events: pairing, and commands.
+//! Endpoints of providers that do more than post events: pairing, signed URLs, and commands.
+
+use std::time::Duration;
 
 use hookgate::{EndpointSpec, Running};
 use hookgate_providers::Headers;
@@ -75,5 +77,40 @@ async fn a_command_belongs_to_its_endpoint_whichever_token_sent_it() {
     assert_eq!(send(&Customer { secret: "the-new-token-of-acme".into(), ..acme }).await, location);
     send(&other).await;
     assert_eq!(count(&database.pool().await, "deliveries").await, 2);
+    gateway.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_that_signs_a_former_url_is_released() {
+    let database = database().await;
+    let file = "[source.sms]\ntemplate = true\nprovider = 'twilio'\npublic_url = 'http://127.0.0.1'\n";
+    let (pool, gateway) = (database.pool().await, start(&database, file, vec![]).await);
+    let endpoints = gateway.endpoints();
+    let mut endpoint = endpoints.put(EndpointSpec::new("sms.acme")).await.unwrap();
+    let send = async |path: &str, id: &str, secret: &str| {
+        let mut headers = Headers::new();
+        headers.push("content-type", "application/x-www-form-urlencoded");
+        let source = path.strip_prefix("/in/").unwrap().to_owned().leak();
+        let signed = Signed::new(source, "twilio", secret, headers, id, format!("MessageSid={id}").into());
+        signed.send(gateway.ingest_addr().unwrap()).await.status
+    };
+    let first = endpoint.path().unwrap().to_owned();
+    for (id, overlap) in [("SM1", Duration::ZERO), ("SM2", HOUR)] {
+        assert_eq!(send(endpoint.path().unwrap(), id, "the-token").await, 401);
+        endpoint = endpoints.rotate_url("sms.acme", overlap).await.unwrap();
+    }
+    assert_eq!(send(endpoint.path().unwrap(), "SM3", "a-forged-token").await, 401);
+    eventually("they are kept", 3, async || count(&pool, "refusals").await).await;
+    let release = async || post(&gateway, "refusals/release", json!({"filter": {"source": "sms.acme"}})).await.1;
+
+    endpoints.disable("sms.acme").await.unwrap();
+    eventually("it is disabled", true, async || release().await["items"][0]["reason"] == "unknown_endpoint").await;
+    assert_eq!(count(&pool, "refusals where reason = 'no_secret'").await, 3);
+    endpoints.set_secret("sms.acme", "the-token", HOUR).await.unwrap();
+    endpoints.enable("sms.acme").await.unwrap();
+
+    let released = release().await;
+    assert_eq!((&released["released"], &released["refused"]), (&json!(2), &json!(1)), "{released}");
+    assert_eq!(send(&first, "SM4", "the-token").await, 404, "an expired URL stays closed");
     gateway.shutdown().await;
 }
