@@ -56,6 +56,8 @@ impl Ingest {
         verification: Verification<'_>,
     ) -> Arrival {
         let wire = RawRequest::new(call.parts.method.as_str(), &call.kept_target, &call.headers, body);
-        Arrival::new(self.clock.stamp(), Arc::clone(&call.source.name), wire, verification)
+        let mut arrival = Arrival::new(self.clock.stamp(), Arc::clone(&call.source.name), wire, verification);
+        arrival.tenant = call.source.tenant().map(Box::from);
+        arrival
     }
 }

@@ -48,6 +48,8 @@ pub(crate) struct Arrival {
     pub(crate) source: Arc<str>,
     /// Set once the source is an endpoint whose ids are known.
     endpoint: Option<Arc<OwnIds>>,
+    /// The tenant that the endpoint had when the request was verified.
+    pub(super) tenant: Option<Box<str>>,
     pub(crate) method: String,
     pub(crate) target: String,
     pub(crate) headers: Vec<u8>,
@@ -169,6 +171,7 @@ impl Arrival {
             received_at,
             source,
             endpoint: None,
+            tenant: None,
             method: wire.method,
             target: wire.target,
             headers: wire.headers,

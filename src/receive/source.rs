@@ -136,6 +136,14 @@ impl Source {
         self.url_keys.first().map(Hidden::expose)
     }
 
+    /// An endpoint's tenant. `None` for a source of the file.
+    pub(super) fn tenant(&self) -> Option<&str> {
+        match &self.callers {
+            Callers::Named(_) => None,
+            Callers::Tenant(tenant) => Some(&**tenant),
+        }
+    }
+
     /// Returns the name of the caller that authenticated with the secret whose number is `secret`.
     pub(crate) fn caller(&self, secret: i16) -> &str {
         match &self.callers {

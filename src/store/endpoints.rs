@@ -219,3 +219,12 @@ pub(crate) async fn replace_sealed(conn: &mut PgConnection, rows: &[(i32, Sealed
         .run(conn)
         .await
 }
+
+/// The names and tenants of those of these endpoints that exist, deleted or not.
+pub(crate) async fn tenants_of(conn: &mut PgConnection, names: &[String]) -> sqlx::Result<Vec<(String, String)>> {
+    let query = "\
+         select w.name, coalesce(s.tenant, '')
+           from unnest($1::text[]) as w(name)
+          cross join lateral (select tenant from hookgate.sources where name = w.name offset 0) s";
+    sql!(query, names).all(conn).await
+}

@@ -38,6 +38,8 @@ struct Facts<'a> {
     /// See [`Place::answered_at`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     answered_at: Option<DateTime<Utc>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    tenant: Option<Cow<'a, str>>,
     content_type: Option<Cow<'a, str>>,
     events: Cow<'a, [ArrivedEvent]>,
 }
@@ -62,6 +64,7 @@ impl Arrival {
             secret: self.secret,
             sender: self.sender.clone(),
             answered_at: self.place.map(|place| place.answered_at),
+            tenant: self.tenant.as_deref().map(Cow::from),
             content_type: self.content_type.as_deref().map(Cow::from),
             events: self.events.as_slice().into(),
         };
@@ -107,7 +110,8 @@ impl Arrival {
             Self::of_events((facts.id, *received_at), source.clone(), wire, provider, facts.events.into_owned());
         let answered_at = facts.answered_at.unwrap_or(*received_at);
         let place = Some(Place { received_at: *received_at, answered_at, is_unsure: false });
-        Ok(Self { secret: facts.secret, sender: facts.sender, is_late: true, place, ..arrival })
+        let tenant = facts.tenant.map(|tenant| tenant.into_owned().into_boxed_str());
+        Ok(Self { tenant, secret: facts.secret, sender: facts.sender, is_late: true, place, ..arrival })
     }
 }
 

@@ -1,6 +1,6 @@
 //! Records the entries of either kind of log in the database.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,6 +8,7 @@ use chrono::Days;
 use uuid::Uuid;
 
 use super::log::{Entry, StoredEntry};
+use crate::config::is_endpoint;
 use crate::database::partition_creation::ensure_day;
 use crate::database::query;
 use crate::receive::arrival::Arrival;
@@ -15,7 +16,7 @@ use crate::receive::database_timeouts::with_ingest_timeout;
 use crate::receive::pending::{NotDurable, Pending};
 use crate::receive::sources::Sources;
 use crate::receive::write::Writer;
-use crate::store::{erasures, partitions};
+use crate::store::{endpoints, erasures, partitions};
 use crate::telemetry::outage;
 
 /// The interval between checks of whether the database has recovered.
@@ -41,7 +42,10 @@ pub(super) enum EntryOutcome {
 impl Transfer {
     /// Writes a batch of log entries to the database. This is safe even if some of them were recorded before.
     pub(super) async fn write(&self, kept: &[StoredEntry]) -> Vec<EntryOutcome> {
-        let arrivals: Vec<_> = kept.iter().map(|kept| self.arrival(kept)).collect();
+        let mut arrivals: Vec<_> = kept.iter().map(|kept| self.arrival(kept)).collect();
+        if self.refuse_other_tenants(&mut arrivals).await.is_err() {
+            return kept.iter().map(|_| EntryOutcome::NotNow).collect();
+        }
         let ids: Vec<Uuid> = arrivals.iter().flatten().map(|arrival| arrival.id).collect();
         self.create_far_partitions(ids.iter().copied()).await;
         let mut outcomes = Vec::with_capacity(kept.len());
@@ -77,6 +81,32 @@ impl Transfer {
         Ok(arrival)
     }
 
+    /// A restored backup may lack an endpoint, whose name can then go to another tenant. That one must not get its events.
+    async fn refuse_other_tenants(&self, arrivals: &mut [Result<Arrival, String>]) -> sqlx::Result<()> {
+        let names: Vec<String> =
+            arrivals.iter().flatten().filter(|one| one.tenant.is_some()).map(|one| one.source.to_string()).collect();
+        if names.is_empty() {
+            return Ok(());
+        }
+        let reading = query(&self.writer.pool, async |conn| endpoints::tenants_of(conn, &names).await);
+        let read = with_ingest_timeout(reading).await;
+        outage::noted("intake_tenants", &read);
+        let tenants: HashMap<String, String> = read?.into_iter().collect();
+        for entry in arrivals {
+            if let Ok(arrival) = &*entry
+                && let (Some(then), Some(now)) = (arrival.tenant.as_deref(), tenants.get(&*arrival.source))
+                && then != now.as_str()
+            {
+                let why = format!(
+                    "it came for the tenant {then}, but the endpoint now belongs to {now}; have the provider resend it \
+                     to an endpoint of {then}"
+                );
+                *entry = Err(why);
+            }
+        }
+        Ok(())
+    }
+
     /// Writes the arrivals as one batch, and waits for the outcome of each.
     async fn write_together(&self, arrivals: Vec<Result<Arrival, String>>) -> Vec<EntryOutcome> {
         let mut pending = Vec::with_capacity(arrivals.len());
@@ -96,7 +126,12 @@ impl Transfer {
                 Ok((source, receiver)) => match receiver.await.unwrap_or(Err(NotDurable::Failed)) {
                     Ok(_) => EntryOutcome::Recorded,
                     Err(NotDurable::Unstorable) if self.writer.known_id(&source).is_none() => {
-                        EntryOutcome::Never("the database does not know its source; configure that source".into())
+                        let why = if is_endpoint(&source) {
+                            "the database does not know its endpoint; create that endpoint again, for the same tenant"
+                        } else {
+                            "the database does not know its source; configure that source"
+                        };
+                        EntryOutcome::Never(why.into())
                     }
                     Err(NotDurable::Unstorable) => {
                         EntryOutcome::Never("the database refuses its data; the log has the error".into())

@@ -148,3 +148,29 @@ async fn an_endpoint_that_cannot_be_unsealed_gets_503_and_blocks_no_other() {
     assert_eq!([status(&sealed, &keyed).await, status(&of_dev, &keyed).await], [202, 202]);
     tokio::join!(developing.shutdown(), keyed.shutdown());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_spooled_event_is_kept_from_another_tenant_that_got_its_endpoints_name() {
+    let (database, folder) = (database().await, tempfile::tempdir().unwrap());
+    let (pool, (proxy, through)) = (database.pool().await, Proxy::before(&database).await);
+    let file = format!("[intake]\nlog = 'local'\nfolder = {:?}\n{SHOP}", folder.path());
+    let gateway = start(&through, &file, vec![]).await;
+    let (taken, same) = (Customer::of(&gateway, "shop.taken").await, Customer::of(&gateway, "shop.same").await);
+    assert_eq!([status(&taken, &gateway).await, status(&same, &gateway).await], [202, 202]);
+    proxy.cut();
+    for customer in [&taken, &same] {
+        assert_eq!(customer.send(&gateway, "late").await.outcome(), "spooled");
+    }
+    // As after restoring a backup without the endpoint, and creating it for somebody else.
+    execute(&pool, "update hookgate.sources set tenant = 'other' where name = 'shop.taken'").await;
+    proxy.open();
+    let of = |name: &str| format!("deliveries d join hookgate.sources s on s.id = d.source where s.name = '{name}'");
+    eventually("the later one is recorded", 2, async || count(&pool, &of("shop.same")).await).await;
+    gateway.shutdown().await;
+    assert_eq!(count(&pool, &of("shop.taken")).await, 1);
+
+    execute(&pool, "update hookgate.sources set tenant = 'taken' where name = 'shop.taken'").await;
+    let gateway = start(&through, &file, vec![]).await;
+    eventually("it was kept for its tenant", 2, async || count(&pool, &of("shop.taken")).await).await;
+    gateway.shutdown().await;
+}
