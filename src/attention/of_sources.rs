@@ -1,6 +1,6 @@
 //! Findings about sources and their requests.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chrono::TimeDelta;
 use serde_json::json;
@@ -18,6 +18,7 @@ pub(super) async fn refusals(conn: &mut PgConnection, receiving: &Receiving) -> 
     let since = partitions::now(conn).await? - TimeDelta::hours(1);
     let kept = facts::refused(conn, since).await?;
     let mut sources: BTreeMap<_, _> = kept.into_iter().map(|refused| (refused.source.clone(), refused)).collect();
+    let with_kept: BTreeSet<String> = sources.keys().cloned().collect();
     for (source, reason) in receiving.refused_and_not_kept(since) {
         let none = RefusedRequests { source: source.clone(), requests: 0, recent: 0, reason: reason.to_owned() };
         sources.entry(source).or_insert(none).requests += 1;
@@ -25,7 +26,10 @@ pub(super) async fn refusals(conn: &mut PgConnection, receiving: &Receiving) -> 
     let finding = |RefusedRequests { source, requests, recent, reason }| {
         let refused = counted(requests, "request was", "requests were");
         let summary = format!("{refused} refused in the last hour at source {source} ({reason})");
-        let advice = format!("See `hookgate refusals list --source {source}`");
+        let advice = match with_kept.contains(source.as_str()) {
+            true => format!("See `hookgate refusals list --source {source}`"),
+            false => "The quarantine has none of them. See `hookgate refusals`".to_owned(),
+        };
         let finding = match recent >= BURST {
             true => Finding::new("refusals.burst", &source, summary, advice),
             false => Finding::new("request.refused", &source, summary, advice).notice(),

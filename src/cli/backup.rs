@@ -90,6 +90,7 @@ pub(super) async fn restore(invocation: &Invocation, builder: Builder, args: &Re
     screen.line(format!("What happened after {} is missing:", done.taken_at.as_deref().unwrap_or("the backup")));
     screen.line("  - Have providers resend their events. Unfinished jobs run again, under the same downstream keys.");
     screen.line("  - Repeat later erasures, legal holds and pauses. Retention applies as soon as a gateway starts.");
+    screen.line("  - Repeat later changes of endpoints. Deleted ones work again, and newer ones need new URLs.");
     screen.value(&json!({
         "file": file, "data": folder, "postgres": done.major, "taken_at": done.taken_at, "set_aside": set_aside,
     }));

@@ -34,7 +34,10 @@ impl Settings {
             };
             found.extend(change.map(|(needs_yes, what)| Consequence {
                 source: Some(name.to_string()),
-                sentence: format!("source {name} has received webhooks and {what}"),
+                sentence: match before.template {
+                    true => format!("source {name} is in use and {what}"),
+                    false => format!("source {name} has received webhooks and {what}"),
+                },
                 needs_yes,
             }));
             found.extend(next.sources.get(name).and_then(|after| of_longer_class(next, before, after)));

@@ -155,6 +155,11 @@ fn sender(args: &Args, config: Option<&Settings>, forward: Option<&ForwardSettin
     let mut sources: Vec<Sender> = sources.collect();
     let mut take = |is_meant: &dyn Fn(&Sender) -> bool| sources.iter().position(is_meant).map(|n| sources.remove(n));
     if let Some(name) = &args.source {
+        if let Some((template, id)) = name.split_once('.')
+            && let Some(sender) = take(&|one| one.source == template && one.metadata.is_some())
+        {
+            return Ok(Sender { source: name.clone(), tenant: Some(id.to_owned()), ..sender });
+        }
         let source = take(&|one| one.source == *name).or_else(|| take(&|one| one.provider.name == name));
         return source.map_or_else(|| Ok(Sender::of(name, providers::known(name)?)), Ok);
     }

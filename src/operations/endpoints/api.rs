@@ -96,6 +96,9 @@ pub(crate) struct EndpointShown {
     /// Where the provider posts. Roles below `operate` see `***` for its key. Null if the endpoint is deleted, or this
     /// gateway lacks the sealing key.
     pub(crate) path: Option<String>,
+    /// Why this gateway answers 404 whatever the endpoint's state: its template is disabled or missing. Otherwise absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) unserved: Option<String>,
     /// Until when a former URL works.
     pub(crate) former_url_expires_at: Option<Stamp>,
     /// The secrets that are valid, newest first. Paired secrets are shown by `/sources/{name}`.

@@ -243,6 +243,9 @@ fn describe(screen: Screen, endpoint: &EndpointShown) {
     if endpoint.state == EndpointState::Deleted {
         return screen.line("Its deliveries stay until they expire or are erased.");
     }
+    if let Some(why) = &endpoint.unserved {
+        line("problem", &format!("senders get 404, because {}", text(why)));
+    }
     match (&endpoint.url, &endpoint.path) {
         (Some(url), _) => line("url", &text(url)),
         (None, Some(path)) => line("path", &text(path)),
@@ -256,7 +259,10 @@ fn describe(screen: Screen, endpoint: &EndpointShown) {
         line("secret", &format!("number {}, added {}{end}", secret.number, time(secret.added_at)));
     }
     if endpoint.secrets.is_empty() {
-        line("secret", "none is set: `hookgate endpoints set-secret` sets one");
+        line(
+            "secret",
+            "none is set: `hookgate endpoints set-secret` sets one; `hookgate sources show` lists paired ones",
+        );
     }
     if !endpoint.metadata.is_empty() {
         line("metadata", &text(&json!(endpoint.metadata).to_string()));

@@ -181,7 +181,13 @@ fn shown(row: &Stored, configured: &Configured, with_key: bool) -> EndpointShown
     let path = key.map(|key| format!("/in/{}/{key}", row.name));
     let base = configured.template(template).and_then(|template| template.public_url.as_ref());
     let former = credentials.iter().flat_map(|credentials| &credentials.former_url_keys);
+    let unserved = match configured.templates.get(template) {
+        Some(settings) if settings.enabled => None,
+        Some(_) => Some(format!("the template {template} has `enabled = false`")),
+        None => Some(format!("this gateway's file has no template {template}")),
+    };
     EndpointShown {
+        unserved,
         name: row.name.clone(),
         template: template.to_owned(),
         id: id.to_owned(),

@@ -130,7 +130,9 @@ async fn pair(
     let length = length(asked)?;
     let row = find(&mut *operator.read().await?, &name).await?;
     if row.template {
-        return Err(ApiError::Invalid(format!("{name} is a template: pair one of its endpoints, {name}.ID")));
+        return Err(ApiError::Invalid(format!(
+            "the source {name} is a template: pair one of its endpoints, {name}.ID"
+        )));
     }
     let own = sql::secrets_of_endpoint(&mut *operator.read().await?, &name).await?.len();
     let settings = operator.settings();

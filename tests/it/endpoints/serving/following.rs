@@ -145,6 +145,9 @@ async fn an_endpoint_that_cannot_be_unsealed_gets_503_and_blocks_no_other() {
 
     assert_eq!([status(&sealed, &developing).await, status(&later, &developing).await], [503, 202]);
     assert!(crate::erase::get(&developing, "refusals").await.to_string().contains("endpoint_unreadable"));
+    let advises =
+        async || crate::erase::get(&developing, "attention").await.to_string().contains("See `hookgate refusals`");
+    eventually("it does not point to the empty quarantine", true, advises).await;
     assert_eq!([status(&sealed, &keyed).await, status(&of_dev, &keyed).await], [202, 202]);
     tokio::join!(developing.shutdown(), keyed.shutdown());
 }

@@ -49,6 +49,13 @@ async fn a_reload_adds_changes_and_removes_a_template_and_its_endpoints_survive(
     write(&format!("{SHOP}max_body = '8B'"));
     gateway.reload_if_harmless().await.unwrap();
     assert_eq!(status(&acme, &gateway).await, 413);
+    let unserved = async || crate::erase::get(&gateway, "endpoints/shop.acme").await["unserved"].to_string();
+    assert_eq!(unserved().await, "null");
+    write(&format!("{SHOP}enabled = false"));
+    gateway.reload().await.unwrap();
+    assert!(unserved().await.contains("enabled = false"));
+    write(SHOP);
+    gateway.reload().await.unwrap();
 
     let as_source = "[source.shop]\nprovider = 'github'\nsecrets = ['secret-of-shop.acme']\n";
     for file in [SHOP.replace("shop", "store").as_str(), as_source] {
@@ -57,6 +64,7 @@ async fn a_reload_adds_changes_and_removes_a_template_and_its_endpoints_survive(
         assert!(refused.contains("all its endpoints get 404"), "{refused}");
         gateway.reload().await.unwrap();
         assert_eq!(status(&acme, &gateway).await, 404);
+        assert!(unserved().await.contains("no template shop"));
         write(SHOP);
         gateway.reload().await.unwrap();
         assert_eq!(status(&acme, &gateway).await, 202);
@@ -78,6 +86,7 @@ async fn send_signs_for_an_endpoint_and_says_what_it_lacks() {
         ("send github push --source shop.acme", 2, "--secret-env"),
         ("send github push --source shop.acme --secret-env ITS_SECRET", 0, ""),
         (to_url.as_str(), 0, ""),
+        ("transform e=>({body:e.tenant}) push --source shop.acme", 0, ""),
     ] {
         let mut command = Command::new(env!("CARGO_BIN_EXE_hookgate"));
         command.current_dir(folder.path()).env_clear().env("ITS_SECRET", &acme.secret).args(line.split(' '));
