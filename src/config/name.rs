@@ -26,12 +26,8 @@ pub(crate) fn is_endpoint(source: &str) -> bool {
     template_of(source).is_some()
 }
 
-/// Accepts every tenant that a source of the file can have, and every id of an endpoint but `.` and `..`. Clients remove
-/// those from a URL's path (<https://www.rfc-editor.org/rfc/rfc3986#section-5.2.4>), so no route could name the tenant.
+/// Accepts every id of an endpoint, and every tenant that a source of the file can have.
 pub(crate) fn check_tenant(tenant: &str) -> Result<(), &'static str> {
-    if matches!(tenant, "." | "..") {
-        return Err("a tenant can't be `.` or `..`: choose another name");
-    }
     if (1..=128).contains(&tenant.len()) && tenant.bytes().all(|b| b.is_ascii_alphanumeric() || b"._:@-".contains(&b)) {
         return Ok(());
     }

@@ -119,6 +119,11 @@ impl Case<'_> {
         let live = self.stored.filter(|stored| stored.state != EndpointState::Deleted);
         let tenant = values.tenant.as_deref().or(live.map(|live| live.tenant.as_str())).unwrap_or(self.name.id());
         check_tenant(tenant).map_err(|why| Refusal::Invalid(format!("tenant: {why}")))?;
+        // Clients remove these from a URL's path, so they could not delete the tenant:
+        // <https://www.rfc-editor.org/rfc/rfc3986#section-5.2.4>.
+        if self.stored.is_none() && matches!(tenant, "." | "..") {
+            return Err(Refusal::Invalid("tenant: a tenant can't be `.` or `..`: choose another name".into()));
+        }
         if let Some(stored) = self.stored.filter(|stored| stored.tenant != tenant) {
             return Err(Refusal::Conflict(format!(
                 "tenant: this name and its deliveries belong to {}, even after a deletion: choose another ID",
