@@ -16,9 +16,7 @@ use crate::database::{begin, partition_creation, query, single, with_timeout, wi
 use crate::sealing::DataKeys;
 use crate::sqlstate::ErrorClass;
 use crate::store::failing_steps::{self, FailingStep};
-use crate::store::{
-    breakers, compensations, configuration, erasures, lanes, ordering_keys, refusals, request_keys, scripts,
-};
+use crate::store::{breakers, compensations, configuration, erasures, lanes, refusals, request_keys, scripts};
 use crate::telemetry::{self, outage};
 
 /// The interval between runs of the slower maintenance tasks.
@@ -104,7 +102,6 @@ pub(super) async fn run_forever(
             unread => round.note("days", &unread),
         }
         round.run("refusals", async { purge_refusals(pool, &in_force(pool).await?).await }).await;
-        round.run("quarantine_of_templates", trim_templates(pool)).await;
         round.run("calls", async { rows.calls(pool, in_force(pool).await?.receipts).await }).await;
         round.run("erasures", async { keep_erasures(pool, in_force(pool).await?.receipts).await }).await;
         round.run("request_keys", async { purge_request_keys(pool, in_force(pool).await?.receipts).await }).await;
@@ -159,27 +156,6 @@ async fn purge_request_keys(pool: &PgPool, age: Duration) -> sqlx::Result<()> {
     request_keys::forget_answers(&mut conn, ANSWER_KEPT).await?;
     request_keys::purge(&mut conn, age.max(ANSWER_KEPT)).await?;
     conn.done().await
-}
-
-/// Brings the quarantine of each template within its limits. That reads all of its requests, so no write waits for it.
-///
-/// Transactions: each batch of deletions commits by itself, under the lock of those who add requests.
-async fn trim_templates(pool: &PgPool) -> sqlx::Result<()> {
-    let mut reading = begin(pool).await?;
-    ordering_keys::without_jit(&mut reading).await?;
-    let limits = configuration::limits(&mut reading).await?.quarantine();
-    let mut excess = Vec::new();
-    for template in refusals::overfull_templates(&mut reading, limits).await? {
-        excess.append(&mut refusals::excess_of_template(&mut reading, template, limits).await?);
-    }
-    reading.commit().await?;
-    for batch in excess.chunks(REFUSALS_A_BATCH as usize) {
-        let mut tx = begin(pool).await?;
-        refusals::lock(&mut tx).await?;
-        refusals::delete(&mut tx, batch).await?;
-        tx.commit().await?;
-    }
-    Ok(())
 }
 
 async fn purge_refusals(pool: &PgPool, retention: &Retention) -> sqlx::Result<()> {

@@ -265,11 +265,10 @@ pub(crate) async fn has_receipts_before(conn: &mut PgConnection, end: Uuid) -> s
     sql!(query, end).value(conn).await
 }
 
-/// Whether the quarantine holds more requests or bytes than these limits allow, of a source or of a template.
+/// Whether the quarantine holds more requests or bytes of any source than this.
 pub(crate) async fn quarantine_exceeds(conn: &mut PgConnection, (requests, bytes): (i64, i64)) -> sqlx::Result<bool> {
     let query = "select exists (select from hookgate.refusals group by source having count(*) > $1 or sum(bytes) > $2)";
-    let of_source: bool = sql!(query, requests, bytes).value(&mut *conn).await?;
-    Ok(of_source || !super::refusals::overfull_templates(conn, (requests, bytes)).await?.is_empty())
+    sql!(query, requests, bytes).value(conn).await
 }
 
 /// Announces lower limits. With `wait`, they become due after that time. A limit that is announced already keeps its

@@ -87,49 +87,6 @@ pub(crate) async fn trim(conn: &mut PgConnection, source: &str, requests: i64, b
     sql!(AssertSqlSafe(query), source, requests, bytes).run(conn).await
 }
 
-/// The endpoints of a template together keep this many times the limits of one source.
-const TOGETHER: i64 = 10;
-
-/// The ids of the templates whose endpoints together have too many requests, given the limits of one source.
-pub(crate) async fn overfull_templates(
-    conn: &mut PgConnection,
-    (requests, bytes): (i64, i64),
-) -> sqlx::Result<Vec<i32>> {
-    let query = "\
-         select s.template
-           from (select source, count(*) as requests, sum(bytes) as bytes from hookgate.refusals group by source) r
-          cross join lateral (select template from hookgate.sources where id = r.source offset 0) s
-          where s.template is not null
-          group by s.template
-         having sum(r.requests) > $1::bigint or sum(r.bytes) > $2::bigint";
-    sql!(query, requests.saturating_mul(TOGETHER), bytes.saturating_mul(TOGETHER)).values(conn).await
-}
-
-/// The requests that must go so that a template's endpoints together fit, given the limits of one source. They are the
-/// oldest of the fullest endpoints, so a flood does not cost a quiet customer its few. Those under a legal hold go last.
-pub(crate) async fn excess_of_template(
-    conn: &mut PgConnection,
-    template: i32,
-    (requests, bytes): (i64, i64),
-) -> sqlx::Result<Vec<Uuid>> {
-    let query = format!(
-        "with kept as materialized (
-              select d.id, d.source, d.bytes, {} as held from {AS_DELIVERIES} d
-               where (select e.template from hookgate.sources e where e.id = d.source) = $1),
-         filled as (
-              select id, bytes, held,
-                     greatest((row_number() over newest)::float8 / $2::bigint,
-                              (sum(bytes) over newest)::float8 / $3::bigint) as share
-                from kept window newest as (partition by source order by held desc, id desc))
-         select id from (select id, row_number() over fair as requests, sum(bytes) over fair as bytes
-                           from filled window fair as (order by held desc, share, id desc)) k
-          where k.requests > $2::bigint or k.bytes > $3::bigint",
-        RequestKind::Refusal.is_surely_held()
-    );
-    let (requests, bytes) = (requests.saturating_mul(TOGETHER), bytes.saturating_mul(TOGETHER));
-    sql!(AssertSqlSafe(query), template, requests, bytes).values(conn).await
-}
-
 /// Deletes up to `limit` requests that are past their source's retention, and returns how many. Requests under a legal
 /// hold stay.
 pub(crate) async fn purge(conn: &mut PgConnection, retention: &Retention, limit: i64) -> sqlx::Result<u64> {

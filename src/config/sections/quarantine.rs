@@ -10,8 +10,7 @@ use crate::config::{Rate, size};
 settings! {
     /// Refused requests of known sources are kept in the database, so that operators can see the cause and release
     /// them: `hookgate refusals list`. `quarantine = false` in `[source_defaults]` or in a source turns this off. The
-    /// limits hold for each source, across all gateways. The endpoints of a template together keep ten times `requests`
-    /// and `size`: once a minute, the fullest lose their oldest.
+    /// limits hold for each source, across all gateways.
     struct QuarantineSettings extends Quarantine {}
 }
 

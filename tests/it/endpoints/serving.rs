@@ -16,7 +16,6 @@ use crate::support::gateway::client;
 use crate::support::metric::{counter, counting};
 use crate::support::postgres::database;
 use crate::support::rows::{count, tables_with};
-use crate::support::work::execute;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -122,36 +121,6 @@ async fn each_endpoint_has_its_own_limits_which_a_new_secret_does_not_reset() {
     gateway.shutdown().await;
     let of = |name: &str| format!("refusals r join hookgate.sources s on s.id = r.source where s.name = '{name}'");
     assert_eq!((count(&pool, &of("shop.loud")).await, count(&pool, &of("shop.quiet")).await), (2, 1));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_endpoints_of_a_template_share_a_limit_at_which_the_fullest_lose_their_oldest_refusals() {
-    // Each limit lets an endpoint keep two requests of 1,000 bytes, and the template twenty.
-    for limit in ["requests = 2", "size = '2000B'"] {
-        let database = database().await;
-        let (pool, file) = (database.pool().await, format!("[quarantine]\n{limit}\n{SHOP}"));
-        let gateway = start(&database, &file, vec![]).await;
-        for n in 0..=11 {
-            Customer::of(&gateway, &format!("shop.{n}")).await;
-        }
-        gateway.shutdown().await;
-        // The only request of shop.0 is the oldest. `github` is no endpoint.
-        let refuse = "
-            insert into hookgate.refusals (id, source, received_at, reason, peer, method, target, headers, body, bytes)
-            select lpad((row_number() over (order by n, s.name))::text, 32, '0')::uuid, s.id, now(), 'number_' || n,
-                   '127.0.0.1', 'POST', '/', '', '', 1000
-              from hookgate.sources s, generate_series(1, 2) n
-             where s.name = 'github' or s.template is not null and (n = 1 or s.name <> 'shop.0')";
-        execute(&pool, refuse).await;
-        assert_eq!(count(&pool, "refusals").await, 25);
-
-        let gateway = start(&database, &file, vec![]).await;
-        eventually(limit, 22, async || count(&pool, "refusals").await).await;
-        assert_eq!(count(&pool, "refusals where reason = 'number_2'").await, 12);
-        let spared = "refusals r join hookgate.sources s on s.id = r.source where s.name in ('shop.0', 'github')";
-        assert_eq!(count(&pool, spared).await, 3);
-        gateway.shutdown().await;
-    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
