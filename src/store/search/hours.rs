@@ -16,9 +16,11 @@ use super::scan::Range;
 use crate::store::ordering_keys::PLACES_HASH;
 use crate::store::statement::sql;
 
-/// SQL: a row for each day with attached partitions. `tables` changes when one comes or goes. `writes` are Postgres'
-/// statistics, which lag and may be reset: <https://www.postgresql.org/docs/current/monitoring-stats.html>.
-const DAYS: &str = "select to_date(right(c.relname, 8), 'YYYYMMDD') as day, sum(c.oid::bigint) as tables,
+/// SQL: a row for each day with attached partitions. `tables` changes when one with deliveries comes or goes. Empty ones
+/// don't count, because those of an unused class expire every day. `writes` are Postgres' statistics, which lag and may
+/// be reset: <https://www.postgresql.org/docs/current/monitoring-stats.html>.
+const DAYS: &str = "select to_date(right(c.relname, 8), 'YYYYMMDD') as day,
+           sum(c.oid::bigint) filter (where c.relname like 'deliveries%' and pg_relation_size(c.oid) > 0) as tables,
            array_agg(c.oid) filter (where c.relname like 'deliveries%') as deliveries,
            sum(pg_stat_get_tuples_inserted(c.oid) + pg_stat_get_tuples_updated(c.oid)
                + pg_stat_get_tuples_deleted(c.oid))::bigint as writes

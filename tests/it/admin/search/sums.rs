@@ -63,6 +63,15 @@ async fn sums_give_what_the_rows_give_for_any_range_and_after_every_change() {
     assert_eq!(total(&history, "tenant=acme", "deliveries").await, 4);
     assert_eq!(total(&history, "handler=book", "deliveries").await + total(&history, "handler=other", "done").await, 0);
 
+    // An empty partition comes and goes without effect. A wrong sum shows that the sums are still read.
+    execute(pool, "update hookgate.received_sums set copies = copies * 2").await;
+    let empty = format!("hookgate.deliveries_short_{}", history.midnight(0).format("%Y%m%d"));
+    let bounds = format!("for values from ('{}') to ('{}')", at(0, 0), at(1, 0));
+    execute(pool, &format!("create table {empty} partition of hookgate.deliveries_short {bounds}")).await;
+    assert_eq!(all("copies").await, 80);
+    execute(pool, &format!("drop table {empty}")).await;
+    execute(pool, "update hookgate.received_sums set copies = copies / 2").await;
+
     // A late delivery counts at once, in one row with the rest of its interval.
     history.late(100, &[]).await;
     let page = history.api.read("/api/v1/traffic?step=1d").await;
