@@ -117,6 +117,8 @@ for (const [colorScheme, rules] of [['light'], ['dark', ['color-contrast']]]) {
     const found = [];
     for (const [hash, heading] of Object.entries(pages())) {
       await stage.visit(page, hash, heading);
+      // The lanes load a second time if another state has some, and a page is greyed out while it loads.
+      await page.locator('main:not(.loading)').waitFor();
       await page.evaluate(axe);
       const { violations } = await page.evaluate(
         (runOnly) => window.axe.run(document, { resultTypes: ['violations'], runOnly }),
