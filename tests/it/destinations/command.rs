@@ -234,6 +234,8 @@ async fn the_caller_of_a_command_gets_what_the_program_printed() {
 
 /// It prints while it cleans up, which must not kill it although nobody reads that any more.
 const ENDLESS: &str = "trap 'echo stopping; echo >cleaned; exit 1' TERM; sleep 600 & echo $! >child; wait";
+/// A program gets its input only once the watchdog knows its group. A gateway that is killed sooner leaves it running.
+const WATCHED: &str = "cat >/dev/null";
 
 #[tokio::test]
 async fn a_shutdown_ends_the_group_and_keeps_its_output() {
@@ -285,7 +287,7 @@ async fn program_running(script: &Script, database: &TestDatabase, event: &str) 
 
 #[tokio::test]
 async fn the_group_ends_when_the_gateway_is_killed_and_paths_begin_at_the_file() {
-    let (script, database) = (Script::of(&format!("#!/bin/sh\n{ENDLESS}"), Fault::None), database().await);
+    let (script, database) = (Script::of(&format!("#!/bin/sh\n{WATCHED}; {ENDLESS}"), Fault::None), database().await);
     program_running(&script, &database, "evt_1").await.kill().await.unwrap();
     script.wrote("cleaned").await;
     eventually("the child has ended", false, async || script.runs("child")).await;
@@ -306,10 +308,11 @@ async fn a_program_that_outlasts_the_gateway_gets_one_term_and_then_kill() {
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn no_run_begins_beside_that_of_a_killed_gateway() {
-    let lines = "#!/bin/sh\n[ $HOOKGATE_EVENT_ID = evt_2 ] && { echo second >>order; exit; }\n\
+    let lines = "[ $HOOKGATE_EVENT_ID = evt_2 ] && { echo second >>order; exit; }\n\
                  trap 'sleep 1; echo first >>order; exit 1' TERM; sleep 600 & echo $! >child; wait";
+    let lines = format!("#!/bin/sh\n{WATCHED}; {lines}");
     // With a database of its own, the next gateway never takes over the first job.
-    let (script, first, second) = (Script::of(lines, Fault::None), database().await, database().await);
+    let (script, first, second) = (Script::of(&lines, Fault::None), database().await, database().await);
     program_running(&script, &first, "evt_1").await.kill().await.unwrap();
     let mut next = program_running(&script, &second, "evt_2").await;
     eventually("the next has run", true, async || script.read("order").contains("second")).await;

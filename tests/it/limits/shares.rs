@@ -1,6 +1,7 @@
 //! Tests how a handler's concurrency slots are shared when there are more jobs than slots.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use hookgate::config::Config;
 use hookgate::{Context, Handler, HandlerError, Order, Raw, Running, on};
@@ -32,6 +33,8 @@ async fn runs(pool: &PgPool, calls: &mut Calls, n: usize, sql: &str) -> BTreeMap
         let call = calls.next().await;
         let of = number(pool, &sql.replace('$', &format!("'{}'", call.delivery))).await;
         *runs.entry(of).or_default() += 1;
+        // Shorter jobs are claimed ahead in batches, and the count would end in the middle of one.
+        tokio::time::sleep(Duration::from_millis(50)).await;
         call.succeed();
     }
     runs
