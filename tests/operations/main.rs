@@ -156,14 +156,19 @@ const WRITTEN: &[(&str, &str, &[&str])] = &[
     ),
 ];
 
-/// A history spends much of its time waiting for timeouts and for background tasks, so all run at once, however few
+/// The histories share one server with 200 connections, which is too few for all of them at once.
+const WRITTEN_AT_ONCE: usize = 7;
+
+/// A history spends much of its time waiting for timeouts and for background tasks, so several run at once, however few
 /// threads the test harness has.
 #[test]
 fn written_histories_keep_the_invariants() {
-    std::thread::scope(|scope| {
-        for (name, text, effects) in WRITTEN {
-            let thread = std::thread::Builder::new().name((*name).to_owned());
-            thread.spawn_scoped(scope, move || passes(text, effects)).unwrap();
-        }
-    });
+    for histories in WRITTEN.chunks(WRITTEN_AT_ONCE) {
+        std::thread::scope(|scope| {
+            for (name, text, effects) in histories {
+                let thread = std::thread::Builder::new().name((*name).to_owned());
+                thread.spawn_scoped(scope, move || passes(text, effects)).unwrap();
+            }
+        });
+    }
 }
