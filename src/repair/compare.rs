@@ -17,7 +17,7 @@ use super::sql::passes::{self, List, Pass, Summary};
 use super::sql::{gaps, sources};
 use super::state::PassState;
 use super::survey::Survey;
-use super::ties::{Tied, Ties, follow_received};
+use super::ties::{Tied, Ties, place_among_received};
 use super::turn::{TEXT, Trouble, Turn};
 use super::window::{Asked, Bound, Cursor, Window, first_look, lagging};
 use crate::store::derived_keys::receipt_key;
@@ -70,7 +70,7 @@ async fn place_missing(
     for (key, (_, tied)) in page.iter_mut() {
         tied.taken = taken.get(key).copied();
     }
-    follow_received(page.values_mut().map(|(_, tied)| tied).collect());
+    place_among_received(page.values_mut().map(|(_, tied)| tied).collect());
     Ok(())
 }
 

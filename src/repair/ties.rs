@@ -51,12 +51,13 @@ pub(super) struct Tied {
 }
 
 /// Moves each missing event behind the received ones that its second lists as older. Otherwise it would count as stale
-/// under `order = "latest"`. It stays within its second, so that it overrides no event of a later one.
-pub(super) fn follow_received(mut events: Vec<&mut Tied>) {
+/// under `order = "latest"`. It stays within its second, so that it overrides no event of a later one, and ahead of the
+/// received ones that its second lists as newer. If the two sides contradict each other, the earlier place wins.
+pub(super) fn place_among_received(mut events: Vec<&mut Tied>) {
     events.sort_by_key(|event| event.at);
     for events in events.chunk_by_mut(|a, b| a.second == b.second) {
         let mut last = None;
-        for event in events {
+        for event in events.iter_mut() {
             match (event.taken, last) {
                 (Some(at), _) if at < event.second + TimeDelta::seconds(1) => last = last.max(Some(at)),
                 (None, Some(before)) => {
@@ -65,6 +66,13 @@ pub(super) fn follow_received(mut events: Vec<&mut Tied>) {
                 }
                 _ => {}
             }
+        }
+        let mut next = DateTime::<Utc>::MAX_UTC;
+        for event in events.iter_mut().rev() {
+            if event.taken.is_none() {
+                event.at = event.at.min(next - TimeDelta::microseconds(1));
+            }
+            next = next.min(event.taken.unwrap_or(event.at));
         }
     }
 }
@@ -95,8 +103,19 @@ mod tests {
         let mut events: Vec<_> =
             (0..).zip(received).map(|(n, at)| Tied { second: hour(1), at: time(n), taken: at.map(time) }).collect();
         events.push(Tied { second: hour(2), at: hour(2), taken: None });
-        follow_received(events.iter_mut().rev().collect());
+        place_among_received(events.iter_mut().rev().collect());
         let missing: Vec<_> = events.iter().filter(|event| event.taken.is_none()).map(|event| event.at).collect();
         assert_eq!(missing, [time(0), time(300_001), time(300_002), time(300_003), hour(2)]);
+    }
+
+    #[test]
+    fn a_missing_event_precedes_the_newer_events_that_were_received_as_its_second_began() {
+        let time = |micros| hour(1) + TimeDelta::microseconds(micros);
+        let received = [None, None, Some(5_000), None];
+        let mut events: Vec<_> =
+            (9_996..).zip(received).map(|(n, at)| Tied { second: hour(1), at: time(n), taken: at.map(time) }).collect();
+        place_among_received(events.iter_mut().collect());
+        let missing: Vec<_> = events.iter().filter(|event| event.taken.is_none()).map(|event| event.at).collect();
+        assert_eq!(missing, [time(4_998), time(4_999), time(9_999)]);
     }
 }
