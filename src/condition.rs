@@ -1,11 +1,12 @@
 //! Defines the conditions that an event must meet to reach a handler. A condition tests the event type, a request
-//! header or a value in the JSON body. This module does no I/O.
+//! header, or a value in the JSON body, the form or the query. This module does no I/O.
 //!
 //! An operator writes a [`Condition`] in the configuration or in Rust, and the database stores it unchanged. A
 //! [`Filter`] combines several conditions. The filter is validated once, and then evaluated for each event.
 
 mod decimal;
 mod filter;
+mod hold;
 mod pattern;
 mod scalar;
 
@@ -14,6 +15,7 @@ use serde::de::{Deserializer, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use filter::{Filter, Subject};
+pub(crate) use hold::{HoldWhen, WrittenHold};
 pub use pattern::Pattern;
 pub use scalar::Scalar;
 
@@ -40,11 +42,19 @@ pub struct Condition {
     #[serde(skip_serializing_if = "Option::is_none")]
     json: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    form: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    query: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     equals: Option<Scalar>,
     #[serde(rename = "in", skip_serializing_if = "Option::is_none")]
     one_of: Option<Vec<Scalar>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     prefix: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    above: Option<Scalar>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    below: Option<Scalar>,
     #[serde(skip_serializing_if = "Option::is_none")]
     exists: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]

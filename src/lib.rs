@@ -53,6 +53,7 @@ mod destination;
 mod endpoint;
 mod error;
 mod explain;
+mod fields;
 mod gateway;
 mod handler;
 mod headers;

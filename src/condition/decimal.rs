@@ -1,5 +1,7 @@
 //! Compares JSON numbers exactly, by value. Converting to floats could make two different large ids compare equal.
 
+use std::cmp::Ordering;
+
 /// A number as digits times a power of ten. Each value has exactly one such form.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Decimal {
@@ -31,6 +33,14 @@ impl Decimal {
         let places = i64::try_from(fraction.len()).ok()?;
         let exponent = exponent.checked_sub(places)?.checked_add(trailing)?;
         Some(Self { negative, digits: digits[..significant].to_vec(), exponent })
+    }
+
+    /// Compares by value.
+    pub(super) fn compare(&self, other: &Self) -> Ordering {
+        let sign = |it: &Self| if it.negative { -1 } else { i8::from(!it.digits.is_empty()) };
+        let magnitude = |it: &Self| i128::from(it.exponent) + it.digits.len() as i128;
+        let by_size = (magnitude(self), &self.digits).cmp(&(magnitude(other), &other.digits));
+        sign(self).cmp(&sign(other)).then(if self.negative { by_size.reverse() } else { by_size })
     }
 }
 
@@ -76,6 +86,12 @@ mod tests {
         fn what_moves_the_point_and_the_exponent_alike_changes_nothing(number in any::<i64>(), zeros in 0_usize..20) {
             let written = format!("{number}{}e-{zeros}", "0".repeat(zeros));
             prop_assert_eq!(Decimal::read(&written), Decimal::read(&number.to_string()));
+        }
+
+        #[test]
+        fn numbers_are_ordered_by_value(one in -2000_i64..2000, other in -2000_i64..2000, places in 0_u32..4) {
+            let (left, right) = (Decimal::read(&format!("{one}e-{places}")), Decimal::read(&other.to_string()));
+            prop_assert_eq!(left.unwrap().compare(&right.unwrap()), one.cmp(&(other * 10_i64.pow(places))));
         }
 
         #[test]

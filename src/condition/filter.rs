@@ -1,6 +1,9 @@
 //! Validates a handler's conditions, and evaluates them against events.
 
+mod verdict;
+
 use std::borrow::Cow;
+use std::cmp::Ordering;
 
 use hookgate_providers::Headers;
 use http::HeaderName;
@@ -8,6 +11,7 @@ use http::HeaderName;
 use super::decimal::Decimal;
 use super::scalar::{Scalar, ScalarValue};
 use super::{Condition, Pattern, Patterns};
+use crate::fields::{Field, Fields, Found};
 
 /// The maximum number of conditions per handler, including nested conditions.
 const MOST: usize = 64;
@@ -23,6 +27,7 @@ const LONGEST: usize = 1024;
 pub(crate) struct Filter {
     tests: Vec<Test>,
     pointers: Vec<String>,
+    reads_parameters: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,6 +35,8 @@ enum Test {
     Event(Vec<Pattern>),
     Header(String, Is),
     Json(String, Is),
+    /// A field of the form, or a parameter of the query.
+    Parameter(Field, Is),
     Not(Box<Test>),
     Any(Vec<Test>),
     All(Vec<Test>),
@@ -40,6 +47,8 @@ enum Test {
 enum Is {
     OneOf(Vec<Value>),
     Prefix(String),
+    /// The value is a number on this side of the limit.
+    Beyond(Ordering, Decimal),
     There(bool),
     Null(bool),
 }
@@ -52,21 +61,23 @@ enum Value {
 }
 
 /// The parts of an event that conditions can test.
-#[derive(Debug, Clone, Copy)]
+#[derive(Clone, Copy)]
 pub(crate) struct Subject<'a> {
     pub(crate) event_type: Option<&'a str>,
     pub(crate) headers: &'a Headers,
     /// Pairs of a JSON pointer and the raw JSON found there in the event, or `None` if the value is missing.
     pub(crate) json: &'a [(&'a str, Option<&'a str>)],
+    /// The request, if a condition reads its form or its query.
+    pub(crate) fields: Option<&'a Fields<'a>>,
 }
 
 impl Filter {
     /// Validates the conditions and combines them into a filter. An error names the invalid condition and says how to
     /// fix it. `setting` is the configuration key to show in errors, such as `when`.
     pub(crate) fn of(setting: &str, conditions: &[Condition]) -> Result<Self, String> {
-        let mut reader = Reader { left: MOST, pointers: Vec::new() };
+        let mut reader = Reader { left: MOST, pointers: Vec::new(), reads_parameters: false };
         let tests = reader.list(setting, conditions, 1)?;
-        Ok(Self { tests, pointers: reader.pointers })
+        Ok(Self { tests, pointers: reader.pointers, reads_parameters: reader.reads_parameters })
     }
 
     /// Parses the conditions stored with a handler. If parsing fails, perhaps because a newer release wrote them, the
@@ -79,13 +90,18 @@ impl Filter {
                 why,
                 "handler.condition_unreadable: this process treats the condition as matching no event"
             );
-            Self { tests: vec![Test::Any(Vec::new())], pointers: Vec::new() }
+            Self { tests: vec![Test::Any(Vec::new())], pointers: Vec::new(), reads_parameters: false }
         })
     }
 
     /// Returns the distinct JSON pointers that the conditions use.
     pub(crate) fn pointers(&self) -> impl Iterator<Item = &str> {
         self.pointers.iter().map(String::as_str)
+    }
+
+    /// Whether a condition tests the form or the query.
+    pub(crate) fn reads_parameters(&self) -> bool {
+        self.reads_parameters
     }
 
     /// Whether the event fulfils all the conditions.
@@ -104,6 +120,10 @@ impl Test {
             Self::Json(pointer, is) => {
                 is.holds_for_json(subject.json.iter().find(|(known, _)| known == pointer).and_then(|(_, text)| *text))
             }
+            Self::Parameter(field, is) => match subject.fields.map(|fields| fields.find(field)) {
+                Some(found @ Found::Text(_)) => is.verdict(found) == Some(true),
+                _ => *is == Is::There(false),
+            },
             Self::Not(test) => !test.holds(subject),
             Self::Any(tests) => tests.iter().any(|test| test.holds(subject)),
             Self::All(tests) => tests.iter().all(|test| test.holds(subject)),
@@ -120,6 +140,9 @@ impl Is {
             Self::OneOf(wanted) => values.any(|value| {
                 wanted.iter().any(|wanted| matches!(wanted, Value::Text(text) if text.as_bytes() == value))
             }),
+            Self::Beyond(..) => {
+                values.any(|value| self.verdict(Found::Text(String::from_utf8_lossy(value))) == Some(true))
+            }
             Self::Null(_) => false,
         }
     }
@@ -130,6 +153,7 @@ impl Is {
             (_, None) => false,
             (Self::Null(wanted), Some(json)) => (json == "null") == *wanted,
             (Self::Prefix(prefix), Some(json)) => text(json).is_some_and(|text| text.starts_with(prefix.as_str())),
+            (Self::Beyond(..), Some(json)) => self.verdict(Found::Json(json)) == Some(true),
             (Self::OneOf(wanted), Some(json)) => match json.as_bytes().first() {
                 Some(b'"') => text(json).is_some_and(|found| {
                     wanted.iter().any(|wanted| matches!(wanted, Value::Text(text) if *text == *found))
@@ -159,6 +183,7 @@ fn text(json: &str) -> Option<Cow<'_, str>> {
 struct Reader {
     left: usize,
     pointers: Vec<String>,
+    reads_parameters: bool,
 }
 
 impl Reader {
@@ -177,11 +202,13 @@ impl Reader {
         if depth > DEEPEST {
             return Err(format!("`{at}` is nested more than {DEEPEST} deep: reduce the nesting"));
         }
-        let Condition { event, header, json, not, any, all, .. } = condition;
+        let Condition { event, header, json, form, query, not, any, all, .. } = condition;
         let about = [
             ("event", event.is_some()),
             ("header", header.is_some()),
             ("json", json.is_some()),
+            ("form", form.is_some()),
+            ("query", query.is_some()),
             ("not", not.is_some()),
             ("any", any.is_some()),
             ("all", all.is_some()),
@@ -194,7 +221,7 @@ impl Reader {
                      match, or under `any` if one match is enough"
                 ));
             }
-            [] | ["header" | "json"] => {}
+            [] | ["header" | "json" | "form" | "query"] => {}
             [about] => refuse_operators(at, condition, about)?,
         }
         match condition {
@@ -211,15 +238,37 @@ impl Reader {
             Condition { json: Some(pointer), .. } => {
                 Ok(Test::Json(self.pointer(at, pointer)?, operator(at, condition)?))
             }
+            Condition { form: Some(name), .. } => self.parameter(at, ("form", Field::Form), name, condition),
+            Condition { query: Some(name), .. } => self.parameter(at, ("query", Field::Query), name, condition),
             Condition { not: Some(inner), .. } => {
                 Ok(Test::Not(self.one(&format!("{at}.not"), inner, depth + 1)?.into()))
             }
             Condition { any: Some(inner), .. } => self.list(&format!("{at}.any"), inner, depth + 1).map(Test::Any),
             Condition { all: Some(inner), .. } => self.list(&format!("{at}.all"), inner, depth + 1).map(Test::All),
             _ => Err(format!(
-                "`{at}` says nothing about the event: add one of the keys event, header, json, not, any or all"
+                "`{at}` says nothing about the event: add one of the keys event, header, json, form, query, not, any or all"
             )),
         }
+    }
+
+    fn parameter(
+        &mut self,
+        at: &str,
+        (key, field): (&str, fn(String) -> Field),
+        name: &str,
+        condition: &Condition,
+    ) -> Result<Test, String> {
+        if name.is_empty() || name.starts_with('/') {
+            return Err(format!(
+                "`{at}.{key}` is not a field's name: write it as in \"amount\" or \"metadata[order]\""
+            ));
+        }
+        let is = operator(at, condition)?;
+        if matches!(is, Is::Null(_)) {
+            return Err(format!("`{at}.null` applies only to JSON: write exists = false"));
+        }
+        self.reads_parameters = true;
+        Ok(Test::Parameter(field(validate_text(at, key, name)?.to_owned()), is))
     }
 
     fn pointer(&mut self, at: &str, pointer: &str) -> Result<String, String> {
@@ -260,6 +309,8 @@ fn operators(condition: &Condition) -> Vec<&'static str> {
         ("equals", condition.equals.is_some()),
         ("in", condition.one_of.is_some()),
         ("prefix", condition.prefix.is_some()),
+        ("above", condition.above.is_some()),
+        ("below", condition.below.is_some()),
         ("exists", condition.exists.is_some()),
         ("null", condition.null.is_some()),
     ];
@@ -285,9 +336,13 @@ fn operator(at: &str, condition: &Condition) -> Result<Is, String> {
             Err(format!("`{at}.prefix` is empty, so it matches every string: write exists = true"))
         }
         Condition { prefix: Some(prefix), .. } => Ok(Is::Prefix(validate_text(at, "prefix", prefix)?.to_owned())),
+        Condition { above: Some(scalar), .. } => limit(at, "above", scalar).map(|it| Is::Beyond(Ordering::Greater, it)),
+        Condition { below: Some(scalar), .. } => limit(at, "below", scalar).map(|it| Is::Beyond(Ordering::Less, it)),
         Condition { exists: Some(wanted), .. } => Ok(Is::There(*wanted)),
         Condition { null: Some(wanted), .. } => Ok(Is::Null(*wanted)),
-        _ => Err(format!("`{at}` names a field but no condition for it: add equals, in, prefix or exists")),
+        _ => {
+            Err(format!("`{at}` names a field but no condition for it: add equals, in, prefix, above, below or exists"))
+        }
     }
 }
 
@@ -310,6 +365,13 @@ fn value(at: &str, operator: &str, scalar: &Scalar) -> Result<Value, String> {
         ScalarValue::Number(number) => Value::Number(Decimal::read(&number.to_string()).ok_or_else(no_number)?),
         ScalarValue::NoNumber => return Err(no_number()),
     })
+}
+
+fn limit(at: &str, operator: &str, scalar: &Scalar) -> Result<Decimal, String> {
+    match value(at, operator, scalar)? {
+        Value::Number(limit) => Ok(limit),
+        _ => Err(format!("`{at}.{operator}` is not a number: write it without quotes, as in {operator} = 500")),
+    }
 }
 
 fn event_patterns(at: &str, patterns: &Patterns) -> Result<Vec<Pattern>, String> {

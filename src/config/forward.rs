@@ -31,15 +31,15 @@ use super::reader::{Entry, Reader, Stop, Table};
 use super::secret::{Keyring, Reference, Secret, SecretLocation, WrittenSecret};
 use super::value::{Shown, Value, values};
 use super::{HandlerPolicy, Mode, Name, Pattern, SourceSettings};
-use crate::condition::Condition;
+use crate::condition::{Condition, HoldWhen};
 use crate::headers::HeaderPattern;
 use address::Addressed;
 pub(crate) use address::Login;
 pub use permanent::Permanent;
 use reserved::refuse_reserved;
 pub(crate) use reserved::{is_of_a_hop, is_ours};
-pub(crate) use retry_safety::with_key;
 pub use retry_safety::{Method, Repeats};
+pub(crate) use retry_safety::{allows_approval, with_key};
 pub(crate) use rules::{AllRules, Form, Rules};
 pub use signing::Signing;
 pub use transport::{Connection, ForwardTls, Http2};
@@ -58,6 +58,11 @@ settings! {
         /// end in `*`. If both lists match a header, the closer name decides.
         #[option(default = [], example = ["x-forwarded-for"], check = (|names| refuse_reserved(names)), inherited)]
         keep_headers: Vec<HeaderPattern>,
+        /// Which jobs wait until a person approves them (`hookgate held`), before their first attempt: `"always"`, or
+        /// conditions as in `when`. A job also waits if the result depends on a value that is missing or can't be read.
+        /// Unlike `hold`, this applies to commands too.
+        #[option(example = [{ json = "/data/object/amount_due", above = 50000 }], apart = HOLD_EXAMPLE)]
+        hold_when: Option<HoldWhen>,
         /// A JavaScript function that changes what is sent, or skips the event: its text, or `{ file = "slack.js" }`,
         /// relative to the configuration file. A reload reads the file again.
         #[option(example = "event => ({ body: { id: event.body.id } })")]
@@ -145,6 +150,8 @@ settings! {
     }
 }
 
+const HOLD_EXAMPLE: &str =
+    "[[forward]]\nname = \"payouts\"\nfrom = \"stripe\"\nto = \"https://bank.example.com/payouts\"\nsign = \"none\"";
 const COMMAND_EXAMPLE: &str = "[[forward]]\nname = \"deploy\"\nfrom = \"@outbox\"";
 const COMMAND_ENV_EXAMPLE: &str = "[[forward]]\nname = \"release\"\nfrom = \"@outbox\"\ncommand = [\"./release.sh\"]";
 const COMMAND_DIR_EXAMPLE: &str = "[[forward]]\nname = \"pull\"\nfrom = \"@outbox\"\ncommand = [\"git\", \"pull\"]";

@@ -3,16 +3,25 @@
 use serde::Serialize;
 
 use super::declare::{options, settings};
+use super::forward::allows_approval;
 use super::policy::HandlerSettings;
 use super::reader::{Entry, Reader, Stop};
 use super::rules::refuse_if;
 use super::value::Value;
 use super::{HandlerPolicy, Name, Pattern};
-use crate::condition::{Condition, Filter, When};
+use crate::condition::{Condition, Filter, HoldWhen, When};
 
 settings! {
     /// A handler whose jobs are run by your own workers, which ask for them at the operator listener.
-    struct PullSettings extends Pull, handler: HandlerSettings {}
+    struct PullSettings extends Pull, handler: HandlerSettings {
+        /// Which jobs wait until a person approves them, before a worker gets them: as for a forward.
+        #[option(example = [{ json = "/data/object/amount_due", above = 50000 }])]
+        hold_when: Option<HoldWhen>,
+        /// How long a held job waits for approval before it is rejected. It needs `hold_when`. If it is not set, the
+        /// job waits for ever.
+        #[option(example = "7d", require = allows_approval)]
+        hold_for: Option<std::time::Duration>,
+    }
 }
 
 options! {

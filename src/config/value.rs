@@ -12,7 +12,7 @@ use super::declare::{Declared, Fault};
 use super::reader::{Entry, Reader, Stop, unless_refused};
 use super::secret::{Secret, WrittenSecret};
 use super::{Name, Network, Pattern, Rate, duration, size};
-use crate::condition::When;
+use crate::condition::{HoldWhen, When};
 
 /// The type of an option. For a type that serde can read, [`values!`] implements this trait.
 pub(crate) trait Value: Sized {
@@ -99,6 +99,20 @@ values! {
 }
 
 values!(hidden When => "conditions", WrittenSecret => "secret", BTreeMap<String, WrittenSecret> => "table");
+
+impl Value for HoldWhen {
+    const KIND: &'static str = When::KIND;
+
+    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+        reader.accept(Self::new(&entry.key, entry.deserialize()?))
+    }
+}
+
+impl Shown for HoldWhen {
+    fn shown(&self) -> Option<toml::Value> {
+        toml::Value::try_from(self).ok()
+    }
+}
 
 impl Value for Duration {
     const KIND: &'static str = "duration";

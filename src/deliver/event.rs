@@ -56,7 +56,10 @@ pub(crate) fn placed_delivery(stored: Stored, job: &Job, placement: Option<&Plac
         let placed = received.place_one(&stored.provider, element.as_deref(), placement);
         (ordering_key, version) = (placed.ordering_key.or(ordering_key), placed.version.or(version));
     }
+    let type_of = |index: &i32| batch_events::nth(stored.batch.as_ref(), *index)?.event_type.clone();
     Delivery {
+        types: indexes.iter().map(type_of).collect(),
+        asks_approval: stored.sender.as_ref().is_some_and(|sender| sender.asks_approval),
         id: stored.id,
         event: job.event,
         event_id,

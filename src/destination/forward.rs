@@ -36,12 +36,13 @@ pub(crate) fn configured(
     let named = on(forward.from.as_str(), &patterns).name(forward.name.as_str()).policy(&forward.policy);
     let named = forward.when.iter().cloned().fold(named, Named::when);
     let named = if forward.respond { named.respond() } else { named };
-    let named = if forward.repeats.hold { named.hold_but_commands(forward.repeats.hold_for) } else { named };
+    let named = if forward.repeats.hold { named.hold_but_commands() } else { named };
     let breaker = breaker(forward).map(Arc::from);
     let mut forwarder = Forwarder::new(forward, dialer)?;
     forwarder.composer.schemes = schemes.clone();
     let per_event = forwarder.composer.is_per_event();
-    Ok(Handler { breaker, per_event, ..named.complete(HandlerKind::Forward, Arc::new(forwarder)) })
+    let handler = Handler { breaker, per_event, ..named.complete(HandlerKind::Forward, Arc::new(forwarder)) };
+    Ok(handler.holding(forward.hold_when.as_ref(), forward.repeats.hold_for))
 }
 
 /// The name of a forward's circuit breaker, if it has one.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Context, HandlerError, Run};
-use crate::condition::Condition;
+use crate::condition::{Condition, HoldWhen};
 use crate::config::{HandlerPolicy, OnFailure, Order, Rate};
 use crate::job::Policy;
 use crate::registry::Placement;
@@ -62,6 +62,7 @@ pub struct Handler {
     pub(crate) when: Vec<Condition>,
     pub(crate) responds: bool,
     pub(crate) approval: Approval,
+    pub(crate) hold_when: Option<HoldWhen>,
     /// Whether this forward sends each event of a batch by itself.
     pub(crate) per_event: bool,
     pub(crate) runner: Arc<dyn Run>,
@@ -76,14 +77,9 @@ impl Handler {
     /// Runs the handler once. If the job still needs approval, skips the handler and returns an error that makes the
     /// job wait for that approval.
     pub(crate) async fn run(&self, cx: &mut Context) -> Result<(), HandlerError> {
-        let needs_approval = match self.approval {
-            Approval::None => false,
-            Approval::ButCommands => !cx.delivery().is_command(),
-            Approval::All => true,
-        };
         // Box the future of `cx.is_approved()`. Otherwise it would enlarge this function's future for every job,
         // although few jobs need approval.
-        if needs_approval && !Box::pin(cx.is_approved()).await? {
+        if self.needs_approval(cx.delivery()) && !Box::pin(cx.is_approved()).await? {
             return Err(HandlerError::unapproved());
         }
         self.runner.run(cx).await

@@ -4,13 +4,14 @@ use std::fmt;
 
 use bytes::Bytes;
 use chrono::{DateTime, Utc};
-use hookgate_providers::Provider;
+use hookgate_providers::{Headers, Provider, Request};
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue};
 use uuid::Uuid;
 
 use super::envelope::{Envelope, FORM};
 use crate::config::OUTBOX;
+use crate::fields::Fields;
 use crate::headers::OPERATION;
 
 /// An event's stored request and metadata.
@@ -31,6 +32,10 @@ pub struct Delivery {
     pub(crate) element: Option<String>,
     /// The indexes of this job's events within a batch request. Only a forward's job can have more than one event.
     pub(crate) indexes: Vec<i32>,
+    /// The type of each event in `indexes`.
+    pub(crate) types: Vec<Option<String>>,
+    /// Whether the command was recorded with the demand that a person approves it.
+    pub(crate) asks_approval: bool,
     pub(crate) ordering_key: Option<String>,
     pub(crate) sequence: Option<i64>,
     pub(crate) replay: bool,
@@ -56,6 +61,8 @@ impl Delivery {
             version: None,
             element: None,
             indexes: Vec::new(),
+            types: Vec::new(),
+            asks_approval: false,
             ordering_key: None,
             sequence: None,
             replay: false,
@@ -72,6 +79,18 @@ impl Delivery {
             self.headers.remove(CONTENT_ENCODING);
         }
         self
+    }
+
+    /// The fields of the whole request.
+    pub(crate) fn fields(&self) -> Fields<'_> {
+        Fields::new(&self.headers, self.query(), &self.body)
+    }
+
+    /// The request's JSON, which some providers send in a form's field.
+    pub(crate) fn document(&self) -> Vec<u8> {
+        let headers: Headers = self.headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
+        let request = Request { method: "POST", url: "", headers: &headers, body: &self.body };
+        hookgate_providers::document(self.provider, &request).into_owned()
     }
 
     /// Whether this delivery is a command: a request to a source with `provider = "api"`.

@@ -7,6 +7,7 @@
 //! A running handler gets a [`Context`], through which it can open a transaction. The handler's writes in that
 //! transaction commit together with the job's completion, or not at all.
 
+mod approval;
 mod compensation;
 mod context;
 mod definition;

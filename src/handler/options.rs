@@ -220,9 +220,8 @@ impl Named {
 
     /// Requires approval for all jobs except commands (requests to a source with `provider = "api"`). A forwarded
     /// command needs approval only after an attempt that may have taken effect.
-    pub(crate) fn hold_but_commands(mut self, hold_for: Option<Duration>) -> Self {
+    pub(crate) fn hold_but_commands(mut self) -> Self {
         self.approval = Approval::ButCommands;
-        self.hold_for = hold_for;
         self
     }
 
@@ -263,6 +262,7 @@ impl Named {
             when: self.when,
             responds: self.responds,
             approval: self.approval,
+            hold_when: None,
             per_event: false,
             runner,
         };

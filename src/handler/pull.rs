@@ -19,6 +19,7 @@ pub(crate) fn configured(pull: &config::PullSettings) -> Handler {
     let named = pull.when.iter().cloned().fold(named, Named::when);
     let breaker = pull.breaker.then(|| names::of_pull(pull.name.as_str()).into());
     Handler { breaker, ..named.complete(HandlerKind::Pull, Arc::new(Elsewhere)) }
+        .holding(pull.hold_when.as_ref(), pull.hold_for)
 }
 
 /// A placeholder: a pull handler's code runs in external workers.

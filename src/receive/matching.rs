@@ -7,6 +7,7 @@ use std::sync::Arc;
 use hookgate_providers::{Provider, Request, document, elements, values};
 
 use crate::condition::Subject;
+use crate::fields::Fields;
 use crate::headers;
 use crate::registry::{RequestParts, Subscription};
 
@@ -35,6 +36,7 @@ pub(super) fn filtered(
     let headers = headers::decode(read.headers);
     let request = Request { method: read.method, url: read.target, headers: &headers, body: read.body };
     let document = if pointers.is_empty() { Cow::default() } else { document(provider, &request) };
+    let fields = conditional.iter().any(|(_, filter)| filter.reads_parameters()).then(|| Fields::of(&request));
     let texts: Vec<&[u8]> = match array {
         None => vec![&document],
         Some(array) => elements(&document, array).unwrap_or_default().into_iter().map(str::as_bytes).collect(),
@@ -42,7 +44,7 @@ pub(super) fn filtered(
     let kept_from = |(index, event_type): (usize, &Option<&str>)| {
         let found = values(texts.get(index).copied().unwrap_or_default(), &pointers);
         let json: Vec<_> = pointers.iter().copied().zip(found).collect();
-        let subject = Subject { event_type: *event_type, headers: &headers, json: &json };
+        let subject = Subject { event_type: *event_type, headers: &headers, json: &json, fields: fields.as_ref() };
         let kept = conditional.iter().filter(|(subscription, _)| subscription.wants(*event_type));
         kept.filter(|(_, filter)| !filter.holds(subject)).map(|(subscription, _)| subscription.id).collect()
     };

@@ -62,6 +62,12 @@ pub(crate) struct Sender {
     /// Whether repair fetched the event from its provider's API.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) fetched: bool,
+    /// Whether each job for this command waits for a person, whatever its handler says.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) asks_approval: bool,
+    /// How long such a job waits at most. `store/holds.rs` reads it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) hold_for_ms: Option<u64>,
 }
 
 impl fmt::Debug for Stored {

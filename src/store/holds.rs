@@ -11,6 +11,7 @@ use super::statement::sql;
 
 /// Records that a job awaits approval. If approval is needed because an earlier attempt may have taken effect, `why`
 /// explains this. Otherwise `why` is `None`. `step` is the durable step whose call `why` describes.
+/// A command that asks for approval itself may have a shorter limit than `expires_in`.
 pub(crate) async fn open(
     conn: &mut PgConnection,
     key: JobKey,
@@ -27,7 +28,9 @@ pub(crate) async fn open(
     sql!(query, key).run(conn).await?;
     let query = "\
          insert into hookgate.holds (delivery, event, subscription, run, why, expires_at, step)
-         values ($1, $2, $3, $4, $5, clock_timestamp() + $6 * interval '1 millisecond', $7)";
+         select $1, $2, $3, $4, $5::text, clock_timestamp() + least($6::float8, own) * interval '1 millisecond', $7::uuid
+           from (select min((sender ->> 'hold_for_ms')::float8) as own
+                   from hookgate.deliveries where id = $1 and $5::text is null) d";
     sql!(query, key, why, expires_in.map(|wait| wait.as_millis() as f64), step).run(conn).await
 }
 

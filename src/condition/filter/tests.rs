@@ -12,7 +12,7 @@ fn holds(condition: serde_json::Value, event_type: Option<&str>, headers: &[(&st
     let pointers: Vec<&str> = filter.pointers().collect();
     let found = hookgate_providers::values(body.as_bytes(), &pointers);
     let json: Vec<_> = pointers.into_iter().zip(found).collect();
-    filter.holds(Subject { event_type, headers: &headers, json: &json })
+    filter.holds(Subject { event_type, headers: &headers, json: &json, fields: None })
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn what_cannot_be_meant_is_refused_with_its_place_and_what_to_write() {
     let table = [
         (serde_json::json!([]), "`when` is an empty list"),
         (serde_json::json!([{}]), "`when[0]` says nothing about the event"),
-        (serde_json::json!([{"json": "/a"}]), "add equals, in, prefix or exists"),
+        (serde_json::json!([{"json": "/a"}]), "add equals, in, prefix, above, below or exists"),
         (serde_json::json!([{"json": "/a", "equals": 1, "prefix": "x"}]), "has both `equals` and `prefix`"),
         (serde_json::json!([{"json": "/a", "header": "b", "equals": "1"}]), "has both `header` and `json`"),
         (
@@ -176,7 +176,7 @@ fn a_condition_is_stored_as_it_is_written() {
 fn a_stored_condition_of_a_newer_release_holds_for_nothing() {
     let newer = serde_json::json!([{"json": "/a", "matches": ".*"}]);
     let headers = Headers::new();
-    let subject = Subject { event_type: Some("a"), headers: &headers, json: &[] };
+    let subject = Subject { event_type: Some("a"), headers: &headers, json: &[], fields: None };
     assert!(!Filter::stored(&newer).holds(subject));
     assert!(!Filter::stored(&serde_json::json!({"of": "another shape"})).holds(subject));
 }

@@ -32,11 +32,11 @@ options! {
         pub lookup_wait: Option<Duration>,
         /// Whether each job waits until a person approves it (`hookgate held`). Commands from a source with
         /// `provider = "api"` are sent without approval. They need it only for a retry, if the earlier attempt may have
-        /// taken effect.
+        /// taken effect. To approve commands before they are sent, use `hold_when`.
         #[option(default = false, example = true)]
         pub hold: bool,
-        /// How long a held job waits for approval before it is rejected. It needs `hold`. If it is not set, the job
-        /// waits for ever.
+        /// How long a held job waits for approval before it is rejected. It needs `hold` or `hold_when`. If it is
+        /// not set, the job waits for ever.
         #[option(example = "7d", require = allows_approval)]
         #[serde(with = "duration::optional", skip_serializing_if = "Option::is_none")]
         pub hold_for: Option<Duration>,
@@ -53,7 +53,7 @@ options! {
     finish with_lookup_wait
 }
 
-fn allows_approval(limit: &Option<Duration>) -> Result<(), String> {
+pub(crate) fn allows_approval(limit: &Option<Duration>) -> Result<(), String> {
     refuse_if(limit.is_zero(), "is 0, so every job would be rejected at once: write a time such as \"7d\"")
 }
 
@@ -117,8 +117,10 @@ impl Repeats {
         if self.lookup_wait.is_some() && table.entry("lookup").is_none() {
             return Err(format!("`{prefix}.lookup_wait` is set without `{prefix}.lookup`: add that, or remove it"));
         }
-        if self.hold_for.is_some() && !self.hold {
-            return Err(format!("`{prefix}.hold_for` is set and nothing is held: add `hold = true`, or remove it"));
+        if self.hold_for.is_some() && !self.hold && table.entry("hold_when").is_none() {
+            return Err(format!(
+                "`{prefix}.hold_for` is set and nothing is held: add `hold = true` or `hold_when`, or remove it"
+            ));
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 
 use super::hashes::{READABLE, receipt_key};
 use super::{Arrival, storable};
-use crate::receive::command::Command;
+use crate::receive::command::{AskApproval, Command};
 
 impl Arrival {
     /// Identifies the request by the caller's idempotency key. The path after the source's name, if any, becomes the
@@ -19,6 +19,16 @@ impl Arrival {
             if !pointer.operation.is_empty() {
                 event.readable_type = Some(pointer.operation.clone());
             }
+        }
+        self
+    }
+
+    /// Stores with the command that its jobs wait for a person.
+    pub(crate) fn asking(mut self, asked: Option<&AskApproval>) -> Self {
+        if let Some(AskApproval { hold_for }) = asked {
+            let sender = self.sender.get_or_insert_default();
+            sender.asks_approval = true;
+            sender.hold_for_ms = hold_for.and_then(|limit| limit.as_millis().try_into().ok());
         }
         self
     }

@@ -64,6 +64,14 @@ pub(crate) struct Command {
     pub(crate) form: Option<[u8; 16]>,
 }
 
+/// An extension of a request: every handler waits for a person before its first attempt at this command. Only code in
+/// this process can set it, so no caller can add or drop it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct AskApproval {
+    /// How long the command waits before it is rejected. A handler's own `hold_for` applies if it is shorter.
+    pub(crate) hold_for: Option<Duration>,
+}
+
 /// The state that is shared by all sources with `provider = "api"`.
 #[derive(Debug)]
 pub(crate) struct Commands {
@@ -165,7 +173,8 @@ pub(super) async fn post(
             return ingest.refuse(call, problem.into_response(), word, size);
         }
     };
-    let arrival = Box::new(ingest.build_arrival(call, body, verification).commanded(&command));
+    let arrival = ingest.build_arrival(call, body, verification).commanded(&command);
+    let arrival = Box::new(arrival.asking(call.parts.extensions.get()));
     let (stamp, pointer) = ((arrival.id, arrival.received_at), command.pointer);
     let mut spans = Spans::begin(ingest.tracer.as_ref(), &arrival, Some(call.started));
     let recorded = ingest.intake.record_or_refuse(arrival, memory).await;

@@ -1,0 +1,66 @@
+//! `hold_when`: which requests wait for a person before their first attempt.
+//!
+//! Promise: a request goes ahead only if it is certain not to meet the condition. A refund without an amount is a full
+//! refund, so a test of a value that is missing or unreadable has no result, and a condition without a result holds.
+
+use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
+use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Unexpected, Visitor};
+use serde::{Serialize, Serializer};
+
+use super::filter::Filter;
+use super::{Condition, When};
+use crate::fields::Fields;
+
+const ALWAYS: &str = "always";
+
+/// The option `hold_when`, validated.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct HoldWhen {
+    written: Vec<Condition>,
+    /// `None` for `"always"`.
+    filter: Option<Filter>,
+}
+
+impl HoldWhen {
+    /// Validates the option, whose name for errors is `setting`.
+    pub(crate) fn new(setting: &str, WrittenHold(when): WrittenHold) -> Result<Self, String> {
+        let filter = when.as_ref().map(|When(conditions)| Filter::of(setting, conditions)).transpose()?;
+        Ok(Self { written: when.unwrap_or_default().0, filter })
+    }
+
+    /// Whether this request has to wait for a person.
+    pub(crate) fn applies(&self, event_type: Option<&str>, fields: &Fields<'_>) -> bool {
+        self.filter.as_ref().and_then(|filter| filter.verdict(event_type, fields)) != Some(false)
+    }
+}
+
+impl Serialize for HoldWhen {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        if self.filter.is_some() { self.written.serialize(out) } else { out.serialize_str(ALWAYS) }
+    }
+}
+
+/// The option `hold_when` as it is written.
+pub(crate) struct WrittenHold(Option<When>);
+
+impl<'de> Deserialize<'de> for WrittenHold {
+    fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
+        struct AlwaysOrConditions;
+        impl<'de> Visitor<'de> for AlwaysOrConditions {
+            type Value = Option<When>;
+            fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                f.write_str("\"always\", or a condition such as { json = \"/amount\", above = 500 }")
+            }
+            fn visit_str<E: Error>(self, text: &str) -> Result<Self::Value, E> {
+                if text == ALWAYS { Ok(None) } else { Err(E::invalid_value(Unexpected::Str(text), &self)) }
+            }
+            fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Self::Value, A::Error> {
+                When::deserialize(MapAccessDeserializer::new(map)).map(Some)
+            }
+            fn visit_seq<A: SeqAccess<'de>>(self, list: A) -> Result<Self::Value, A::Error> {
+                When::deserialize(SeqAccessDeserializer::new(list)).map(Some)
+            }
+        }
+        input.deserialize_any(AlwaysOrConditions).map(Self)
+    }
+}
