@@ -40,7 +40,20 @@ impl Settings {
         let tokens = |it: &Self| it.operator.tokens.iter().map(|token| snapshot(&token.name, token)).collect();
         changes.compare("operator.token", &tokens(self), &tokens(next));
 
+        let proxies = |it: &Self| it.proxies.iter().map(|(name, proxy)| snapshot(name, proxy)).collect();
+        changes.compare("proxy", &proxies(self), &proxies(next));
+
         let mut needing_restart = BTreeSet::new();
+        for name in self.proxies.keys().chain(next.proxies.keys()) {
+            let [was, now] = [self, next].map(|it| it.proxies.get(name).map(json));
+            match was.zip(now) {
+                Some((was, now)) => {
+                    let fixed = super::proxy::NEED_RESTART.into_iter().filter(|option| was[*option] != now[*option]);
+                    needing_restart.extend(fixed.map(|option| format!("proxy.{name}.{option}")));
+                }
+                None => needing_restart.extend([format!("proxy.{name}")]),
+            }
+        }
         let before = self.sections_json();
         let after = next.sections_json();
         for ((section, was), (_, now)) in self.sections().zip(next.sections()) {

@@ -9,6 +9,7 @@ mod credentials;
 mod destinations;
 mod handlers;
 mod providers;
+mod proxies;
 mod repair;
 mod sign_in;
 mod tables;
@@ -92,6 +93,7 @@ impl Settings {
         unmatched_patterns::check(self, &mut found);
         handlers::check(self, &mut found);
         providers::check(self, &mut found);
+        proxies::check(self, &mut found);
         repair::check(self, &mut found);
         templates::check(self, &mut found);
         api_sources::check(self, &mut found);

@@ -36,7 +36,7 @@ const KINDS: [(&str, &str); 9] = [
 fn header(path: &str, table: &Declared) -> String {
     match (table.is_list, path) {
         (true, _) => format!("[[{path}]]"),
-        (false, "source") => "[source.NAME]".to_owned(),
+        (false, "source" | "proxy") => format!("[{path}.NAME]"),
         (false, _) => format!("[{path}]"),
     }
 }
@@ -93,7 +93,9 @@ pub fn page() -> String {
         }
         page += "| option | type | default | reload | meaning |\n| --- | --- | --- | --- | --- |\n";
         let own = options.iter().filter(|option| !is_table(option) && !of_handlers.contains(&option.name));
-        page.extend(own.map(|option| row(option, table.reload)));
+        let is_fixed =
+            |option: &Declared| header == "[proxy.NAME]" && super::proxy::NEED_RESTART.contains(&option.name);
+        page.extend(own.map(|option| row(option, table.reload && !is_fixed(option))));
     }
     page
 }
@@ -136,8 +138,9 @@ fn write_table(path: &str, table: &Declared, is_example: bool, file: &mut String
     let of_handlers = of_handlers(table);
     let (apart, options): (Vec<_>, Vec<_>) = (table.options)().into_iter().partition(|option| option.apart.is_some());
     let (inner, options): (Vec<_>, Vec<_>) = options.into_iter().partition(is_table);
+    let inherits = is_example && table.name != "proxy";
     let (inherited, own): (Vec<_>, Vec<_>) =
-        options.into_iter().partition(|option| is_example && (option.inherited || of_handlers.contains(&option.name)));
+        options.into_iter().partition(|option| inherits && (option.inherited || of_handlers.contains(&option.name)));
     file.extend(own.iter().map(|option| comment(option) + &line(option, is_example)));
     if !inherited.is_empty() {
         *file += "# Its own values for the options that the sections of defaults above describe.\n";

@@ -12,6 +12,7 @@ use super::declare::{Declared, Group, Nothing, Read};
 use super::forward::ForwardSettings;
 use super::layers::Written;
 use super::policy::HandlerDefaults;
+use super::proxy::ApiProxySettings;
 use super::pull::PullSettings;
 use super::reader::{Entry, Reader, Stop, Table, unless_refused};
 use super::source::SourceSettings;
@@ -53,6 +54,8 @@ macro_rules! sections {
             pub(crate) forwards: Vec<ForwardSettings>,
             #[serde(rename = "pull", skip_serializing_if = "Vec::is_empty")]
             pub(crate) pulls: Vec<PullSettings>,
+            #[serde(rename = "proxy", skip_serializing_if = "BTreeMap::is_empty")]
+            pub(crate) proxies: BTreeMap<Name, ApiProxySettings>,
             #[serde(skip)]
             pub(super) written: Arc<Written>,
         }
@@ -82,6 +85,7 @@ macro_rules! sections {
                         PullSettings::extend(Read::read(table, reader)?, table, reader)
                     })?,
                     sources,
+                    proxies: super::proxy::read(root, reader)?,
                     written: Arc::clone(&reader.written),
                     $($frozen: {
                         let table = root.table(stringify!($frozen))?;
@@ -100,6 +104,7 @@ macro_rules! sections {
                     $($frozen: <$frozen_type>::extend(config.$frozen, &root.table(stringify!($frozen))?, reader)?,)*
                     $($(#[cfg($cfg)])? $newer: Read::read(&root.table(stringify!($newer))?, reader)?,)*
                     written: Arc::default(),
+                    proxies: BTreeMap::new(),
                     sources: (config.sources.into_iter())
                         .map(|(name, it)| Ok((name, SourceSettings::extend(it, &source, reader)?)))
                         .collect::<Result<_, Stop>>()?,
@@ -168,6 +173,7 @@ impl Settings {
             Declared { reload: true, example: Some("stripe"), ..Declared::section::<SourceSettings>("source") },
             Declared { reload: true, is_list: true, ..Declared::section::<ForwardSettings>("forward") },
             Declared { reload: true, is_list: true, ..Declared::section::<PullSettings>("pull") },
+            Declared { reload: true, example: Some("payments"), ..Declared::section::<ApiProxySettings>("proxy") },
         ]);
         all
     }
@@ -185,9 +191,10 @@ impl Settings {
         self
     }
 
-    /// Every source and handler, with its kind and name.
+    /// Every source, proxy and handler, with its kind and name.
     pub(super) fn entries(&self) -> impl Iterator<Item = (&'static str, &Name, &dyn Group)> {
         let sources = self.sources.values().map(|it| ("source", &it.name, it as &dyn Group));
+        let sources = sources.chain(self.proxies.iter().map(|(name, it)| ("proxy", name, it as &dyn Group)));
         let forwards = self.forwards.iter().map(|it| ("forward", &it.name, it as &dyn Group));
         sources.chain(forwards).chain(self.pulls.iter().map(|it| ("pull", &it.name, it as &dyn Group)))
     }

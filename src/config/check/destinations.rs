@@ -75,7 +75,7 @@ pub(super) fn forbidden(url: &Url, config: &Settings) -> Option<Unexpected> {
 
 /// Whether `host` ends in a suffix such as `.lan`, which private networks commonly use although no standard reserves
 /// it.
-fn is_usually_private(host: &str) -> bool {
+pub(super) fn is_usually_private(host: &str) -> bool {
     const ENDINGS: [&str; 7] = ["lan", "home", "corp", "intranet", "private", "localdomain", "lab"];
     host.trim_end_matches('.').rsplit_once('.').is_some_and(|(_, last)| ENDINGS.contains(&last))
 }
@@ -112,7 +112,7 @@ fn is_below(to: &Url, public_url: &str) -> bool {
     })
 }
 
-fn reaches(to: &Url, listener: SocketAddr) -> bool {
+pub(super) fn reaches(to: &Url, listener: SocketAddr) -> bool {
     if listener.port() == 0 || to.port_or_known_default() != Some(listener.port()) {
         return false;
     }

@@ -105,7 +105,7 @@ fn listeners(config: &Settings, found: &mut Findings) {
 }
 
 /// Whether two listeners can't both be bound. A wildcard address (`0.0.0.0` or `::`) overlaps with every other.
-fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
+pub(super) fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
     let is_shared = one.ip() == other.ip() || one.ip().is_unspecified() || other.ip().is_unspecified();
     one.port() != 0 && one.port() == other.port() && is_shared
 }

@@ -58,7 +58,7 @@ fn declared(path: &[&str]) -> Option<(Declared, usize)> {
         }
         let Some(option) = options.iter().copied().find(|option| option.name == *key) else { break };
         options = (option.options)();
-        is_name = !options.is_empty() && (option.is_list || index == 0 && option.name == "source");
+        is_name = !options.is_empty() && (option.is_list || index == 0 && matches!(option.name, "source" | "proxy"));
         found = Some((option, index + 1));
     }
     found
@@ -170,6 +170,7 @@ fn remedy(path: &[&str], value: &DeValue<'_>, message: &str, in_file: bool) -> O
     let is_wrong_type = message.starts_with("invalid type");
     if !(option.options)().is_empty() && is_wrong_type && path.len() <= 2 {
         return Some(match path {
+            ["proxy", ..] => "begin each proxy with [proxy.NAME], as in [proxy.payments]".to_owned(),
             ["source", ..] => "begin each source with [source.NAME], as in [source.stripe]".to_owned(),
             _ if option.is_list => format!("begin each with [[{}]], and give it a `name`", path[..length].join(".")),
             _ => format!("begin the section with [{}]", path[..length].join(".")),

@@ -55,7 +55,7 @@ impl Layers<'_> {
                 sections.push(Section { name: name.get_ref().to_string(), member, options });
             };
             match value.get_ref() {
-                DeValue::Table(sources) if name.get_ref() == "source" => {
+                DeValue::Table(sources) if name.get_ref() == "source" || name.get_ref() == "proxy" => {
                     sources.iter().for_each(|(name, table)| add(Member::Named(name.get_ref().to_string()), table));
                 }
                 DeValue::Array(list) => list.iter().enumerate().for_each(|(n, table)| add(Member::Listed(n), table)),

@@ -43,8 +43,7 @@ pub(crate) use service::{Echoes, NoAnswer, Service};
 
 pub(super) const KIND: Kind = Kind {
     rules: settings::RULES,
-    // Stripe, for example, keeps keys for at least 24 hours: <https://docs.stripe.com/api/idempotent_requests>.
-    key_ttl: Duration::from_secs(24 * 3600),
+    key_ttl: config::Repeats::HTTP_KEY_TTL,
     auth_is_header: true,
     routes: &["method", "path", "query"],
     feature: "",

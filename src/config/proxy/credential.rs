@@ -1,0 +1,92 @@
+//! Which parts of a proxied request say who its caller is.
+
+use http::HeaderName;
+use serde::{Deserialize, Serialize};
+
+use super::ApiProxySettings;
+use crate::config::value::values;
+use crate::headers::is_sensitive;
+
+/// Parts of names that choose whom a request is made for, as `Stripe-Account` and `OpenAI-Organization` do, or that a
+/// proxy in front sets once it has checked a login, as in `X-Forwarded-User`.
+const OF_ACCOUNTS: [&str; 10] =
+    ["account", "organization", "project", "tenant", "user", "session", "client-id", "jwt", "email", "stripe-context"];
+
+/// Parts of names that seem to be credentials, and are none.
+const HARMLESS: [&str; 3] = ["idempoten", "user-agent", "request-id"];
+
+/// An entry of `credentials`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub(crate) enum Credential {
+    /// The name is in lower case.
+    Header(String),
+    Cookie(String),
+    Query(String),
+}
+
+values!(Credential => "string");
+
+impl TryFrom<String> for Credential {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        match text.split_once(':').map(|(kind, name)| (kind.trim(), name.trim())).filter(|(_, name)| !name.is_empty()) {
+            Some(("header", name)) if name.parse::<HeaderName>().is_ok() => Ok(Self::Header(name.to_ascii_lowercase())),
+            Some(("cookie", name)) => Ok(Self::Cookie(name.to_owned())),
+            Some(("query", name)) => Ok(Self::Query(name.to_owned())),
+            _ => Err("this does not say where a credential is: write header:NAME, cookie:NAME or query:NAME".into()),
+        }
+    }
+}
+
+impl From<Credential> for String {
+    fn from(credential: Credential) -> Self {
+        match credential {
+            Credential::Header(name) => format!("header:{name}"),
+            Credential::Cookie(name) => format!("cookie:{name}"),
+            Credential::Query(name) => format!("query:{name}"),
+        }
+    }
+}
+
+impl ApiProxySettings {
+    /// Whether a header, named in lower case, holds credentials. For `cookie`, see also [`Self::is_credential_cookie`].
+    pub(crate) fn is_credential_header(&self, name: &str) -> bool {
+        let Some(listed) = &self.credentials else {
+            let holds_key = self.key_header.0 == name || self.pass_key.as_ref().is_some_and(|header| header.0 == name);
+            return !holds_key && suggests_a_caller(name);
+        };
+        listed.iter().any(|it| match it {
+            // CGI, WSGI and PHP read `_` as `-`.
+            Credential::Header(header) => header.replace('_', "-") == name.replace('_', "-"),
+            Credential::Cookie(_) => name == "cookie",
+            Credential::Query(_) => false,
+        })
+    }
+
+    pub(crate) fn is_credential_cookie(&self, name: &[u8]) -> bool {
+        self.credentials.as_ref().is_none_or(|listed| {
+            listed.iter().any(|it| match it {
+                Credential::Header(header) => header == "cookie",
+                Credential::Cookie(cookie) => cookie.as_bytes() == name,
+                Credential::Query(_) => false,
+            })
+        })
+    }
+
+    /// Whether a query parameter, named without escapes, holds credentials.
+    pub(crate) fn is_credential_parameter(&self, name: &str) -> bool {
+        match &self.credentials {
+            Some(listed) => listed.iter().any(|it| matches!(it, Credential::Query(parameter) if parameter == name)),
+            // A parameter that is no credential is compared with the first request's, so it needs no more protection.
+            None => is_sensitive(name) && !name.to_ascii_lowercase().contains("idempoten"),
+        }
+    }
+}
+
+fn suggests_a_caller(header: &str) -> bool {
+    let name = header.replace('_', "-");
+    let has = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
+    (is_sensitive(&name) || has(&OF_ACCOUNTS)) && !has(&HARMLESS)
+}
