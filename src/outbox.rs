@@ -1,11 +1,11 @@
-//! Turns the messages that handlers published into deliveries of the source [`OUTBOX`]. Jobs, retries, ordering,
+//! Turns the messages that handlers and applications published into deliveries of the source [`OUTBOX`]. Jobs, retries, ordering,
 //! breakers and replays then work as for any other event.
 //!
-//! Promise: a message is recorded exactly once if the publishing handler's transaction committed, and never otherwise.
+//! Promise: a message is recorded exactly once if the publishing transaction committed, and never otherwise.
 //! Messages with the same key are recorded in the order in which they were published.
 //!
-//! Every gateway runs this task (the relay), but only the gateway that locks the oldest message proceeds. That gateway
-//! records a batch of messages and deletes their outbox rows in one transaction. If a handler later publishes the same
+//! Every gateway runs this task (the relay), but only the gateway that gets the lock proceeds. That gateway
+//! records a batch of messages and deletes their outbox rows in one transaction. If anybody later publishes the same
 //! message again, the stored receipt identifies the copy as a duplicate.
 
 use std::sync::Arc;
@@ -30,6 +30,9 @@ use crate::wake::Wake;
 
 /// How often to poll for messages that another process published, or left behind when it exited.
 const POLL: Duration = Duration::from_secs(1);
+/// How often to poll while a handler takes messages. An application's `hookgate.publish` wakes nobody: see `wake.rs` for
+/// why a transaction that writes must not notify.
+const QUICK_POLL: Duration = Duration::from_millis(100);
 /// The timeout for recording one batch of messages.
 const TIME_LIMIT: Duration = Duration::from_secs(30);
 /// The maximum number of messages in one batch. A batch is also limited to about `BYTES_A_TURN` bytes.
@@ -43,10 +46,13 @@ pub(crate) async fn run(pool: PgPool, data_keys: Arc<DataKeys>, wake: Arc<Wake>,
     loop {
         let turn = with_timeout(TIME_LIMIT, relay.turn(&mut table)).await;
         outage::noted("outbox", &turn);
-        if !matches!(turn, Ok(Turn::More)) {
-            // Wake early if a handler in this process publishes a message.
-            let _ = tokio::time::timeout(POLL, relay.wake.published()).await;
-        }
+        let pause = match turn {
+            Ok(Turn::More) => continue,
+            Ok(Turn::Soon) => QUICK_POLL,
+            Ok(Turn::Nothing) | Err(_) => POLL,
+        };
+        // Wake early if a handler in this process publishes a message.
+        let _ = tokio::time::timeout(pause, relay.wake.published()).await;
     }
 }
 
@@ -55,6 +61,8 @@ pub(crate) async fn run(pool: PgPool, data_keys: Arc<DataKeys>, wake: Arc<Wake>,
 enum Turn {
     /// There may be more messages, or the batch must be repeated because the registry of sources and handlers changed.
     More,
+    /// There is nothing to do now, but handlers wait for messages.
+    Soon,
     Nothing,
 }
 
@@ -67,8 +75,9 @@ struct Relay {
 
 impl Relay {
     async fn turn(&self, table: &mut Option<RoutingTable>) -> sqlx::Result<Turn> {
-        if !polled(async { store::has_some(&mut *single(&self.pool).await?).await }).await? {
-            return Ok(Turn::Nothing);
+        let look = polled(async { store::look(&mut *single(&self.pool).await?).await }).await?;
+        if !look.has_messages {
+            return Ok(if look.has_takers { Turn::Soon } else { Turn::Nothing });
         }
         let current = match table.take() {
             Some(current) => current,
@@ -99,7 +108,7 @@ impl Relay {
         let Some(source) = table.source(OUTBOX) else { return Ok(None) };
         let mut tx = begin(&self.pool).await?;
         session::plan_by_index(&mut tx).await?;
-        let Some(now) = store::lead(&mut tx).await? else { return Ok(Some(Turn::Nothing)) };
+        let Some(now) = store::lead(&mut tx).await? else { return Ok(Some(Turn::Soon)) };
         let messages = store::oldest(&mut tx, &self.data_keys, A_TURN, BYTES_A_TURN).await?;
         let (clock, ids) = (DatabaseClock::new(now), messages.iter().map(|message| message.id).collect::<Vec<_>>());
         let mut arrivals = Vec::with_capacity(messages.len());

@@ -8,6 +8,7 @@ mod of_database;
 mod of_endpoints;
 mod of_handlers;
 mod of_intake;
+mod of_outbox;
 mod of_process;
 mod of_repair;
 mod of_sources;
@@ -47,6 +48,8 @@ pub(crate) async fn find(conn: &mut PgConnection, receiving: &Receiving) -> sqlx
     check!("steps", of_handlers::unsettled);
     check!("lanes", of_handlers::stopped_lanes);
     check!("queues", of_handlers::queues);
+    check!("outbox", of_outbox::late);
+    check!("messages", of_outbox::unhandled);
     check!("breakers", of_handlers::breakers);
     check!("pauses", of_handlers::pauses);
     let of_sources = found.len();

@@ -13,6 +13,7 @@ pub(crate) const EVENTS: &[(&str, &str)] = &[
     ("compensation.dead", "critical"),
     ("step.unsettled", "critical"),
     ("queue.old", "warning"),
+    ("outbox.old", "error"),
     ("refusals.burst", "error"),
     ("delivery.conflict", "warning"),
     ("destination.open", "warning"),

@@ -51,9 +51,11 @@ fn is_ours(name: &str) -> bool {
 }
 
 /// Gives what an administrator's `migrate` or restore has created to the schema's owner, which is the gateway's role.
+/// Also closes `hookgate.publish` again, if a restore has opened it to everybody.
 /// Transaction: one for each table, so that no lock is held while another is awaited.
 pub(super) async fn give_to_schema_owner(pool: &PgPool, turns: &mut Turns<'_>) -> sqlx::Result<()> {
-    let statements = schema::handovers(&mut *single(pool).await?).await?;
+    let mut statements = schema::revocations(&mut *single(pool).await?).await?;
+    statements.extend(schema::handovers(&mut *single(pool).await?).await?);
     for statement in statements {
         loop {
             let mut tx = turns.take().await?;

@@ -22,9 +22,11 @@ use super::claim_request::ClaimRequest;
 use super::unclaim::{UnclaimReason, unclaim};
 use super::{Worker, claiming, event, payload, sooner};
 use crate::database::{query, with_timeout};
-use crate::handler::{Pulled, pull};
+use crate::handler::{Draft, HandlerError, Pulled, pull};
 use crate::lock::locked;
 use crate::sealing;
+use crate::store::deliveries::PayloadRow;
+use crate::store::outbox::Message;
 use crate::store::pulled::{self, Leased};
 use crate::store::workers::{self, Lease};
 use crate::store::{JobKey, Token, deliveries};
@@ -47,6 +49,9 @@ pub(crate) enum PullError {
     /// The claim on the job was lost, so another worker may be running the job.
     #[error("the lease is lost")]
     Lost,
+    /// The messages of an acknowledgement can't be published, so the attempt was stored as a failure.
+    #[error("{0}")]
+    NotPublished(String),
     #[error(transparent)]
     Database(#[from] sqlx::Error),
 }
@@ -206,24 +211,48 @@ impl Worker {
     }
 
     /// Stores the result that a pull worker reports. The worker may safely repeat the report if the response was lost.
+    /// `drafts` are published together with the result, and so only by the report that stores it.
     pub(crate) async fn report(
         &self,
         handler: &str,
         claim: &str,
         ticket: Ticket,
         result: AttemptResult,
+        drafts: Vec<Draft>,
     ) -> Result<(), PullError> {
         let (active, worker) = (self.pulled(handler)?, pull::claimant(handler, claim));
         let outcome = result.outcome.as_str();
         let leased = self.query(async |conn| pulled::one(conn, worker, ticket.key).await).await?;
-        if let Some(leased) = leased.filter(|leased| (leased.claim, leased.job.attempt) == (ticket.n, ticket.attempt))
-            && self.conclude(&active, &leased, Token { worker, n: ticket.n }, result).await?
-        {
-            return Ok(());
+        if let Some(leased) = leased.filter(|leased| (leased.claim, leased.job.attempt) == (ticket.n, ticket.attempt)) {
+            let (result, reply) = match self.messages(&active, &leased, drafts).await? {
+                Ok(messages) => (AttemptResult { messages, ..result }, Ok(())),
+                Err(error) => {
+                    let why = error.describe();
+                    (AttemptResult::from(error), Err(PullError::NotPublished(why)))
+                }
+            };
+            if self.conclude(&active, &leased, Token { worker, n: ticket.n }, result).await? {
+                return reply;
+            }
         }
         let Ticket { key, attempt, .. } = ticket;
         let before = self.query(async |conn| pulled::outcome(conn, worker, key, attempt).await).await?;
         if before.as_deref() == Some(outcome) { Ok(()) } else { Err(PullError::Lost) }
+    }
+
+    /// Completes a job's messages from its event. The inner error ends the attempt, as it would that of a Rust handler.
+    async fn messages(
+        &self,
+        active: &ActiveHandler,
+        Leased { job, .. }: &Leased,
+        drafts: Vec<Draft>,
+    ) -> sqlx::Result<Result<Vec<Message>, HandlerError>> {
+        if drafts.is_empty() {
+            return Ok(Ok(Vec::new()));
+        }
+        let (payload, _memory) = payload::open_or_load(self, job, None::<PayloadRow>).await?;
+        let cause = event::for_handler(payload, job, &active.handler);
+        Ok(cause.and_then(|cause| Draft::all(drafts, &cause, &active.handler.name)))
     }
 
     /// Renews a claim's lease for the given time, by default the handler's timeout. Returns the new expiry time.

@@ -65,7 +65,7 @@ impl MessageIds {
         self.times.is_empty()
     }
 
-    fn next(&mut self, job: Uuid, said: MessageContent<'_>) -> Uuid {
+    pub(super) fn next(&mut self, job: Uuid, said: MessageContent<'_>) -> Uuid {
         let (topic, payload) = (said.topic.as_bytes(), canonical(said.payload.as_bytes()));
         let identity = match (said.name, said.key) {
             (Some(name), _) => derived("hookgate named message 1", &[job.as_bytes(), topic, name.as_bytes()]),

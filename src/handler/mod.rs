@@ -43,6 +43,7 @@ pub use from_delivery::{FromDelivery, Raw};
 pub use function::HandlerFn;
 pub(crate) use journal::Journal;
 pub use options::{Named, On, on};
+pub(crate) use publish::Draft;
 pub use publish::Publish;
 pub(crate) use pull::Pulled;
 pub(crate) use rehearsal::{Records, Rehearsal};

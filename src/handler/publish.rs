@@ -1,19 +1,16 @@
 //! Lets a handler publish messages, which are sent if, and only if, the handler's transaction commits.
 
+mod draft;
+
 use std::fmt;
 use std::pin::Pin;
 
 use serde::Serialize;
 
 use super::journal::Journal;
-use super::message_ids::{self, MessageContent};
-use super::{Context, HandlerError};
-use crate::config::OUTBOX;
-use crate::hops;
-use crate::store::outbox::{self, Message};
-
-/// The longest topic, in bytes.
-const LONGEST_TOPIC: usize = 200;
+use super::{Context, HandlerError, message_ids};
+use crate::store::outbox;
+pub(crate) use draft::Draft;
 
 /// A message, made by [`Context::publish`]. It is published when it is awaited.
 #[must_use = "a message is not published until it is awaited"]
@@ -71,46 +68,13 @@ impl Publish<'_> {
 
     async fn run(self) -> Result<(), HandlerError> {
         let Self { cx, topic, payload, key, name } = self;
-        let is_usable = |c: char| !c.is_control() && !c.is_whitespace();
-        if topic.is_empty() || topic.len() > LONGEST_TOPIC || !topic.chars().all(is_usable) {
-            let why = format!(
-                "`{}` is not a topic: use 1 to {LONGEST_TOPIC} bytes without spaces, such as `order.paid`",
-                topic.escape_debug()
-            );
-            return Err(HandlerError::permanently(why));
-        }
         let payload = payload.map_err(|error| {
             let kind = error.classify();
             HandlerError::permanently(format!("the message on `{topic}` can't be written as JSON ({kind:?})"))
         })?;
-        let received = || cx.delivery().headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes()));
-        // Handling a message can publish another message, and so on. To detect endless loops, a header counts the
-        // messages in such a chain. Trust the header only on outbox messages, where hookgate wrote it. On a webhook,
-        // the sender could forge the header.
-        let before = if cx.delivery().source == OUTBOX { hops::messages_so_far(received()) } else { 0 };
-        if before >= hops::MOST_MESSAGES {
-            let why = format!(
-                "`{topic}` would be message {} in a row, each published while handling the previous message. The \
-                 handlers probably trigger each other, or themselves, in an endless loop: change their topics to \
-                 break the loop",
-                before + 1
-            );
-            return Err(HandlerError::permanently(why));
-        }
-        let hops = i32::try_from(hops::so_far(received())).unwrap_or(i32::MAX);
-        let said = MessageContent { topic: &topic, key: key.as_deref(), payload: &payload, name: name.as_deref() };
-        let id = message_ids::next(cx, said).await?;
-        let key = key.or_else(|| cx.delivery().ordering_key().map(str::to_owned));
-        let message = Message {
-            id,
-            topic,
-            // Postgres can't store U+0000 in text, so replace it with the visible symbol for NUL.
-            ordering_key: key.map(|key| key.replace('\0', "\u{2400}")),
-            payload,
-            operation: cx.delivery().operation(),
-            hops,
-            depth: before as i32 + 1,
-        };
+        let draft = Draft::new(topic, payload, key, name).map_err(HandlerError::permanently)?;
+        let id = message_ids::next(cx, draft.content()).await?;
+        let message = draft.complete(id, cx.delivery())?;
         match cx.journal().clone() {
             Journal::Stored { data_keys, .. } => {
                 let delivery = cx.delivery().id;

@@ -1,14 +1,18 @@
-//! Queries for the table `outbox`, which stores handlers' published messages until they are recorded as deliveries.
+//! Queries for the table `outbox`, which stores published messages until they are recorded as deliveries.
+
+use std::fmt;
+use std::time::Duration;
 
 use chrono::{DateTime, Utc};
-use sqlx::{FromRow, PgConnection};
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::data_keys;
 use super::statement::sql;
+use super::{data_keys, search};
+use crate::config::OUTBOX;
 use crate::sealing::DataKeys;
 
-/// A published message. It does not implement `Debug`, so that the payload can't be logged by accident.
+/// A published message.
 #[derive(Clone, FromRow)]
 pub(crate) struct Message {
     pub(crate) id: Uuid,
@@ -23,6 +27,13 @@ pub(crate) struct Message {
     pub(crate) hops: i32,
     /// This message's position in a chain of messages, where each is published by a handler of the previous one.
     pub(crate) depth: i32,
+}
+
+/// Leaves out the payload and the key, so that they can't be logged by accident.
+impl fmt::Debug for Message {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Message").field("id", &self.id).finish_non_exhaustive()
+    }
 }
 
 #[derive(FromRow)]
@@ -51,17 +62,32 @@ pub(crate) async fn add(
     sql!(query, id, topic, ordering_key, payload, data_key, operation, hops, depth, delivery).run(conn).await
 }
 
-/// Whether the outbox contains any messages.
-pub(crate) async fn has_some(conn: &mut PgConnection) -> sqlx::Result<bool> {
-    sql!("select exists (select from hookgate.outbox)").value(conn).await
+/// What a poll of the outbox finds.
+#[derive(Debug, Clone, Copy, FromRow)]
+pub(crate) struct Look {
+    pub(crate) has_messages: bool,
+    /// Whether a handler subscribes to messages.
+    pub(crate) has_takers: bool,
 }
 
-/// Locks the oldest message, so that only one gateway at a time turns messages into deliveries. Returns the database's
-/// time, or `None` if the outbox is empty or another gateway holds the lock.
+pub(crate) async fn look(conn: &mut PgConnection) -> sqlx::Result<Look> {
+    let query = "\
+         select (select min(at) from hookgate.outbox) is not null as has_messages,
+                exists (select from hookgate.subscriptions
+                         where source = (select id from hookgate.sources where name = $1) and active) as has_takers";
+    sql!(query, OUTBOX).one(conn).await
+}
+
+/// Takes a lock, so that only one gateway at a time turns messages into deliveries. Returns the database's time, or
+/// `None` if the outbox is empty or another gateway holds the lock.
+///
+/// Earlier releases lock only the oldest message, so that is locked too. It is not enough: a transaction that commits
+/// late adds an older one, and two gateways that then record the same messages can deadlock.
 pub(crate) async fn lead(conn: &mut PgConnection) -> sqlx::Result<Option<DateTime<Utc>>> {
     let query = "\
          select clock_timestamp() from hookgate.outbox
-          where (at, id) = (select at, id from hookgate.outbox order by at, id limit 1) for update skip locked";
+          where (select pg_try_advisory_xact_lock(hashtext('hookgate.outbox')))
+            and (at, id) = (select at, id from hookgate.outbox order by at, id limit 1) for update skip locked";
     sql!(query).optional_value(conn).await
 }
 
@@ -76,7 +102,8 @@ pub(crate) async fn oldest(
     let query = "\
          select id, type as topic, aggregateid as ordering_key, payload::text as payload, data_key, operation, hops, depth
            from (select *, sum(size) over (order by at, id) - size as before
-                   from (select *, pg_column_size(payload)::bigint as size from hookgate.outbox order by at, id limit $1) o) o
+                   from (select *, coalesce(bytes, pg_column_size(payload))::bigint as size
+                           from hookgate.outbox order by at, id limit $1) o) o
           where before < $2
           order by at, id";
     let rows: Vec<SealedMessage> = sql!(query, limit, bytes).all(conn).await?;
@@ -94,4 +121,29 @@ pub(crate) async fn oldest(
 /// Deletes messages that have been recorded as deliveries.
 pub(crate) async fn remove(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<()> {
     sql!("delete from hookgate.outbox where id = any($1)", ids).run(conn).await
+}
+
+/// Counts the messages that have waited for longer than `late`. Returns their number and the first one's age in seconds.
+pub(crate) async fn late(conn: &mut PgConnection, late: Duration) -> sqlx::Result<Option<(i64, i64)>> {
+    let query = "\
+         select count(*), extract(epoch from now() - min(at))::bigint
+           from hookgate.outbox where at < now() - $1 having count(*) > 0";
+    sql!(query, late).optional(conn).await
+}
+
+/// Counts the last day's messages from `hookgate.publish` that no handler took, among the newest deliveries. Also returns
+/// some of their topics. A handler's message has a row in `published`.
+pub(crate) async fn unhandled(conn: &mut PgConnection) -> sqlx::Result<(i64, Vec<String>)> {
+    let query = format!(
+        "select count(*), coalesce((array_agg(distinct d.event_type))[1:5], '{{}}')
+           from (select id, retention, source, received_at, provider_id, event_type, conflict_with, filtered, erased_at
+                   from hookgate.deliveries
+                  where exists (select from hookgate.sources where name = $1) order by id desc limit $2) d
+          where case when d.source = (select id from hookgate.sources where name = $1) and d.erased_at is null
+                          and d.received_at > now() - interval '1 day' and d.event_type not like 'compensate.%'
+                     then {} = 'unhandled'
+                          and not exists (select from hookgate.published p where p.message = d.provider_id::uuid) end",
+        search::state(None)
+    );
+    sql!(AssertSqlSafe(query), OUTBOX, search::attention::EXAMINED).one(conn).await
 }

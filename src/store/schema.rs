@@ -71,7 +71,19 @@ pub(crate) async fn handovers(conn: &mut PgConnection) -> sqlx::Result<Vec<Strin
     sql!(query).values(conn).await
 }
 
-/// Runs one of the [`handovers`], in the caller's transaction. It locks one table exclusively until the commit.
+/// Returns the statements that take from everybody the right to call a function that runs with its owner's rights. A
+/// restore without privileges leaves the default, which gives that right.
+/// <https://www.postgresql.org/docs/current/ddl-priv.html>
+pub(crate) async fn revocations(conn: &mut PgConnection) -> sqlx::Result<Vec<String>> {
+    let query = "\
+         select format('revoke all on function %s from public', oid::regprocedure) from pg_proc
+          where pronamespace = 'hookgate'::regnamespace and proname in ('publish', 'stamp_commit')
+            and proacl is null and pg_has_role(proowner, 'usage')";
+    sql!(query).values(conn).await
+}
+
+/// Runs one of the [`revocations`] or [`handovers`], in the caller's transaction. It may lock one table exclusively
+/// until the commit.
 pub(crate) async fn hand_over(conn: &mut PgConnection, statement: String) -> sqlx::Result<()> {
     // No risk of SQL injection: Postgres has quoted the names.
     sql!(AssertSqlSafe(statement)).run(conn).await

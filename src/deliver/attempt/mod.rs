@@ -82,6 +82,9 @@ impl Attempt<'_> {
             Err(NotStored::Database(error)) => return Err(error),
             Ok(_) | Err(NotStored::Escaped) => return Ok(false),
         }
+        if !result.messages.is_empty() {
+            self.worker.wake.notify_outbox();
+        }
         self.tell_breaker_of_pulled(&result).await;
         self.measure(&result, transition);
         // The next job in the lane may be ready now.

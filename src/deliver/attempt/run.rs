@@ -21,6 +21,7 @@ use crate::deliver::{Worker, event};
 use crate::handler::{Context, ContextParts, Delivery, Handler, HandlerError, HandlerKind, Interruption, Journal};
 use crate::job::Outcome;
 use crate::store::jobs::Job;
+use crate::store::outbox::Message;
 use crate::store::scripts::Transformed;
 use crate::store::{Token, handler_tx};
 
@@ -44,6 +45,8 @@ pub(crate) struct AttemptResult {
     pub(crate) answer: Option<Answer>,
     /// Whether the handler published messages in its transaction.
     pub(crate) has_published: bool,
+    /// The messages that a pull worker publishes with its success.
+    pub(crate) messages: Vec<Message>,
     /// Whether the attempt reached a durable step that has a compensation.
     pub(crate) has_undoable: bool,
     /// Whether the handler stopped because it was asked to. Then only `output` counts.
@@ -63,6 +66,7 @@ impl AttemptResult {
             transformed: None,
             answer: None,
             has_published: false,
+            messages: Vec::new(),
             has_undoable: false,
             is_interrupted: false,
         }

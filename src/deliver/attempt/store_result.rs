@@ -21,7 +21,7 @@ use crate::store::job_updates::{Applied, AttemptRow, ERROR_LIMIT, JobUpdate, Nex
 use crate::store::jobs::Job;
 use crate::store::lanes::{self, Sequence};
 use crate::store::scripts::{self, ScriptRow, Transformed};
-use crate::store::{ClaimTarget, JobKey, compensations, handler_tx, holds, storable};
+use crate::store::{ClaimTarget, JobKey, compensations, handler_tx, holds, outbox, storable};
 use crate::telemetry::{self, outage};
 
 /// How many times to try storing a result that the database refuses. The cause may be temporary, such as a locked table
@@ -135,7 +135,7 @@ impl Attempt<'_> {
         }
         let update = self.update(result, transition, next);
         let has_more_writes = match transition {
-            Transition::Done => result.answer.is_some(),
+            Transition::Done => result.answer.is_some() || !result.messages.is_empty(),
             Transition::Dead(_) => self.may_undo(result),
             other => matches!(other, Transition::Hold { .. }),
         };
@@ -183,8 +183,8 @@ impl Attempt<'_> {
     /// Applies the update in the handler's transaction or in a new one, and commits. Waits for the lane's lock. The
     /// returned flag says whether a response for the sender was stored.
     ///
-    /// Transaction: the update commits together with the handler's writes, and with the job's answer, approval request
-    /// or compensations.
+    /// Transaction: the update commits together with the handler's writes, and with the job's answer, messages,
+    /// approval request or compensations.
     async fn commit_alone(
         &self,
         result: &AttemptResult,
@@ -200,6 +200,10 @@ impl Attempt<'_> {
                 .ok_or(NotStored::Escaped)?,
             None => begin(&worker.pool).await?,
         };
+        // Before the lane is locked, as in a handler's own transaction. A lost claim rolls them back.
+        for message in &result.messages {
+            outbox::add(&mut tx, &worker.data_keys, job.delivery, message).await?;
+        }
         let applied = match claim.target {
             ClaimTarget::Lane(lane) if !lanes::lock_held(&mut tx, &lane, claim.token).await? => Applied::Fenced,
             ClaimTarget::Lane(_) => {

@@ -24,7 +24,7 @@ use crate::api::{
 use crate::config::parse_duration;
 use crate::deliver::{AttemptResult, PullError, Ticket, Worker};
 use crate::handler::envelope::Envelope;
-use crate::handler::{Pulled, pull};
+use crate::handler::{Draft, Pulled, pull};
 use crate::job::Outcome;
 use crate::serve::Line;
 use crate::store::JobKey;
@@ -47,6 +47,8 @@ const LONGEST_WAIT: Duration = Duration::from_secs(60);
 const LONGEST_LEASE: Duration = Duration::from_secs(86_400);
 /// The longest id of a claim, in bytes.
 const LONGEST_ID: usize = 200;
+/// The most messages that one `ack` publishes.
+const MOST_MESSAGES: usize = 1000;
 /// The largest body of `ack` and `nack`, in bytes. It far exceeds what is stored, because a refused report leaves its
 /// job claimed, and the job then runs again.
 const LARGEST_REPORT: usize = 8 << 20;
@@ -169,6 +171,34 @@ pub(crate) struct JobDone {
     /// The job's result, as any JSON value. If the job belongs to a command, the command's caller receives this result.
     #[schemars(with = "Option<serde_json::Value>")]
     result: Option<Box<RawValue>>,
+    /// Up to 1,000 messages for the source `@outbox`. They are published if, and only if, this report ends the job.
+    publish: Option<Vec<NewMessage>>,
+}
+
+/// A message that a worker publishes.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct NewMessage {
+    /// The event type, such as `order.paid`: 1 to 200 bytes without spaces.
+    topic: String,
+    /// Any JSON value.
+    #[schemars(with = "serde_json::Value")]
+    payload: Box<RawValue>,
+    /// The ordering key. The default is that of the job.
+    key: Option<String>,
+    /// Names the message within its job and topic, so that a replay does not send it again with another payload.
+    id: Option<String>,
+}
+
+fn drafts(messages: Vec<NewMessage>) -> Result<Vec<Draft>, ApiError> {
+    if messages.len() > MOST_MESSAGES {
+        return Err(ApiError::Invalid(format!("publish may have {MOST_MESSAGES} messages: put more into each")));
+    }
+    let draft = |(n, NewMessage { topic, payload, key, id }): (usize, NewMessage)| {
+        Draft::of_worker(topic, payload.get().to_owned(), key, id)
+            .map_err(|why| ApiError::Invalid(format!("publish[{n}]: {why}")))
+    };
+    messages.into_iter().enumerate().map(draft).collect()
 }
 
 impl RequestBody for JobDone {
@@ -179,15 +209,16 @@ impl RequestBody for JobDone {
 async fn ack(
     operator: OperatorState,
     Path(name): Path<String>,
-    Body(JobDone { claim, job, result }): Body<JobDone>,
+    Body(JobDone { claim, job, result, publish }): Body<JobDone>,
 ) -> JsonResult<JobReported> {
+    let drafts = drafts(publish.unwrap_or_default())?;
     // The job is done even if its result can't be stored. The attempt then says why there is no result.
     let (answer, reason) = match result.map(|result| pull::result(&result)).transpose() {
         Ok(answer) => (answer, None),
         Err(error) => (None, Some(format!("its result was dropped: {}", error.describe().trim_start_matches("cx.")))),
     };
     let result = AttemptResult { answer, ..AttemptResult::new(Outcome::Ok, reason) };
-    worker(&operator)?.report(&name, &claim, read(&job)?, result).await?;
+    worker(&operator)?.report(&name, &claim, read(&job)?, result, drafts).await?;
     Ok(Json(JobReported {}))
 }
 
@@ -226,7 +257,7 @@ async fn nack(
     let outcome = if permanent { Outcome::Permanent } else { Outcome::Failed { retry_after } };
     let reason = why.and_then(ReportedText::into_text).unwrap_or_else(|| "its worker gave no reason".to_owned());
     let result = AttemptResult::new(outcome, Some(reason));
-    worker(&operator)?.report(&name, &claim, read(&job)?, result).await?;
+    worker(&operator)?.report(&name, &claim, read(&job)?, result, Vec::new()).await?;
     Ok(Json(JobReported {}))
 }
 
@@ -282,6 +313,7 @@ impl From<PullError> for ApiError {
                 "the lease of this job is lost, and another worker may have it: nothing was changed, so drop the job and claim others"
                     .to_owned(),
             ),
+            PullError::NotPublished(why) => Self::Conflict(format!("the job has failed, and published nothing: {why}")),
             PullError::Database(error) => error.into(),
         }
     }

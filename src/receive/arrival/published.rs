@@ -14,8 +14,8 @@ use crate::store::outbox::Message;
 use crate::{headers, hops};
 
 impl Arrival {
-    /// Builds an arrival from a published message. No verification is needed, because only handlers' transactions write
-    /// messages to the outbox table.
+    /// Builds an arrival from a published message. No verification is needed, because only handlers, and roles that may
+    /// call `hookgate.publish`, write messages to the outbox table.
     pub(crate) fn published(stamp: (Uuid, DateTime<Utc>), source: Arc<str>, message: Message) -> Self {
         let name = message.id.to_string();
         let mut stored = Headers::new();

@@ -19,7 +19,7 @@ use crate::store::unserved::TOLERATED;
 /// How long a death, a refusal or a conflict counts as recent.
 const RECENT: TimeDelta = TimeDelta::minutes(10);
 /// How many of the newest conflicts, and how many of the newest deliveries, are examined for parked ones.
-const EXAMINED: i64 = 2_000;
+pub(crate) const EXAMINED: i64 = 2_000;
 
 /// Whether any handler takes events.
 pub(crate) async fn has_subscriptions(conn: &mut PgConnection) -> sqlx::Result<bool> {
