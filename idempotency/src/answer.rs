@@ -79,9 +79,9 @@ pub(crate) fn replayed(status: i16, answer: &[u8]) -> Option<Response> {
         let name = HeaderName::from_bytes(&line[..colon]).ok()?;
         headers.append(name, HeaderValue::from_bytes(&line[colon + 1..]).ok()?);
     }
-    headers.insert(REPLAYED, HeaderValue::from_static("true"));
     let mut response = Response::new(Body::from(rest.to_vec()));
     *response.status_mut() = StatusCode::from_u16(u16::try_from(status).ok()?).ok()?;
     *response.headers_mut() = headers;
+    crate::refusal::mark_replayed(&mut response);
     Some(response)
 }

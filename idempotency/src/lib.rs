@@ -13,6 +13,7 @@ mod migrations;
 mod persist;
 mod problem;
 mod purge;
+mod refusal;
 mod resolve;
 mod running;
 mod settings;
@@ -40,6 +41,7 @@ pub mod contract {
     pub use crate::fingerprint::Covers;
     pub use crate::key::{read as key, read_optional as optional_key};
     pub use crate::migrations::{Begin, Turns};
+    pub use crate::refusal::{Refusal, Retry, mark_replayed};
     pub use crate::wait::{Patience, preferred as preferred_wait};
 }
 

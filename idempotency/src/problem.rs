@@ -2,15 +2,14 @@
 
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use serde_json::json;
 
-/// The value of the `Retry-After` header, in seconds.
-const RETRY_AFTER: HeaderValue = HeaderValue::from_static("1");
+use crate::refusal::{Refusal, Retry};
 
 /// Why a request was not carried out.
 ///
 /// As a response it is `application/problem+json`. Its member `retry` says whether the same request may be sent again
-/// under the same key.
+/// under the same key. For the libraries of Stripe, OpenAI and Anthropic, it also has a member `error` and the headers
+/// `Stripe-Should-Retry` and `X-Should-Retry`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Problem {
@@ -38,6 +37,24 @@ pub enum Problem {
     /// 409: it is unknown whether an earlier attempt with this key took effect.
     #[error("an earlier attempt with this key may have taken effect: check whether it did, and don't use a new key")]
     Uncertain,
+    /// 409: the request waits for a person's approval. Only a gateway's proxy answers this.
+    #[error(
+        "the request waits for approval as hold {hold}, and was not carried out: send the same request with the same key \
+         again after the approval"
+    )]
+    Held {
+        /// The number under which `hookgate held` lists it.
+        hold: i64,
+    },
+    /// 403: the request was not approved. Only a gateway's proxy answers this.
+    #[error("the request was not approved, and was not carried out: don't send it again")]
+    Rejected,
+    /// 409: the same request and key came with other credentials before. Only a gateway's proxy answers this.
+    #[error(
+        "this request was sent under this key with other credentials, and may have taken effect: send it with those, or \
+         check whether it did"
+    )]
+    OtherCaller,
     /// 410: the request was already processed, but its response is no longer stored.
     #[error("the request was carried out, and its answer is no longer stored")]
     AnswerGone {
@@ -57,23 +74,30 @@ pub enum Problem {
 
 impl Problem {
     /// Returns the status, the last part of the type URN, the title, and whether the caller should retry.
-    fn described(&self) -> (StatusCode, &'static str, &'static str, bool) {
+    fn described(&self) -> (StatusCode, &'static str, &'static str, Retry) {
         match self {
-            Self::KeyMissing => (StatusCode::BAD_REQUEST, "key-missing", "Idempotency-Key is missing", false),
-            Self::KeyInvalid(_) => (StatusCode::BAD_REQUEST, "key-invalid", "Idempotency-Key is invalid", false),
+            Self::KeyMissing => (StatusCode::BAD_REQUEST, "key-missing", "Idempotency-Key is missing", Retry::No),
+            Self::KeyInvalid(_) => (StatusCode::BAD_REQUEST, "key-invalid", "Idempotency-Key is invalid", Retry::No),
             Self::OperationInvalid(_) => {
-                (StatusCode::BAD_REQUEST, "operation-invalid", "The operation's name is invalid", false)
+                (StatusCode::BAD_REQUEST, "operation-invalid", "The operation's name is invalid", Retry::No)
             }
-            Self::KeyUnknown => (StatusCode::NOT_FOUND, "key-unknown", "The key is unknown", true),
+            Self::KeyUnknown => (StatusCode::NOT_FOUND, "key-unknown", "The key is unknown", Retry::Later),
             Self::KeyReused => {
-                (StatusCode::UNPROCESSABLE_ENTITY, "key-reused", "Idempotency-Key was used before", false)
+                (StatusCode::UNPROCESSABLE_ENTITY, "key-reused", "Idempotency-Key was used before", Retry::No)
             }
-            Self::Running => (StatusCode::CONFLICT, "running", "The request is running", true),
-            Self::Uncertain => (StatusCode::CONFLICT, "uncertain", "The outcome is uncertain", false),
-            Self::AnswerGone { .. } => (StatusCode::GONE, "answer-gone", "The answer is no longer stored", false),
-            Self::BodyTooLarge(_) => (StatusCode::PAYLOAD_TOO_LARGE, "body-too-large", "The body is too large", false),
-            Self::Unavailable => (StatusCode::SERVICE_UNAVAILABLE, "unavailable", "The key can't be checked", true),
-            Self::Misused(_) => (StatusCode::INTERNAL_SERVER_ERROR, "internal", "Internal error", false),
+            Self::Running => (StatusCode::CONFLICT, "running", "The request is running", Retry::Soon),
+            Self::Uncertain => (StatusCode::CONFLICT, "uncertain", "The outcome is uncertain", Retry::No),
+            Self::Held { .. } => (StatusCode::CONFLICT, "held", "The request waits for approval", Retry::Later),
+            Self::Rejected => (StatusCode::FORBIDDEN, "rejected", "The request was rejected", Retry::No),
+            Self::OtherCaller => (StatusCode::CONFLICT, "other-caller", "The key has other credentials", Retry::No),
+            Self::AnswerGone { .. } => (StatusCode::GONE, "answer-gone", "The answer is no longer stored", Retry::No),
+            Self::BodyTooLarge(_) => {
+                (StatusCode::PAYLOAD_TOO_LARGE, "body-too-large", "The body is too large", Retry::No)
+            }
+            Self::Unavailable => {
+                (StatusCode::SERVICE_UNAVAILABLE, "unavailable", "The key can't be checked", Retry::Soon)
+            }
+            Self::Misused(_) => (StatusCode::INTERNAL_SERVER_ERROR, "internal", "Internal error", Retry::No),
         }
     }
 }
@@ -81,22 +105,13 @@ impl Problem {
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let (status, name, title, retry) = self.described();
-        let mut problem = json!({
-            "type": format!("urn:hookgate:idempotency:{name}"),
-            "title": title,
-            "status": status.as_u16(),
-            "retry": retry,
-        });
+        let mut detail = None;
         match &self {
             Self::Misused(message) => tracing::error!(message, "idempotency.misused: the request gets 500"),
-            other => problem["detail"] = other.to_string().into(),
+            other => detail = Some(other.to_string()),
         }
-        let mut response = (status, problem.to_string()).into_response();
+        let mut response = Refusal { status, name, title, detail, retry }.into_response();
         let headers = response.headers_mut();
-        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
-        if matches!(self, Self::Running | Self::Unavailable) {
-            headers.insert(header::RETRY_AFTER, RETRY_AFTER);
-        }
         if let Self::AnswerGone { location: Some(location) } = &self
             && let Ok(location) = HeaderValue::from_str(location)
         {

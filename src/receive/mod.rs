@@ -211,7 +211,10 @@ impl Ingest {
             // The sender gets the same 404 as for an unknown source. The operator sees the reason.
             Err(error) => self.refuse(&call(String::new()), reply::unknown_source(), error.as_str(), 0),
         };
-        (Some(Arc::clone(&source.declared)), answered)
+        let (response, outcome) = answered;
+        let response =
+            if source.provider.takes_commands() { command::refusals::as_problem(response) } else { response };
+        (Some(Arc::clone(&source.declared)), (response, outcome))
     }
 }
 

@@ -10,6 +10,7 @@
 
 mod call_log;
 mod pointer;
+pub(super) mod refusals;
 pub(super) mod same_form;
 mod state;
 
