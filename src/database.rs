@@ -46,6 +46,9 @@ const LAST_MESSAGES: Duration = Duration::from_millis(100);
 /// The third claims jobs, reads large payloads and waits for locked lanes.
 pub(crate) const ENGINE: u32 = 3;
 
+/// The size of the `proxy` pool: two connections claim keys, two store responses, and one does the rest.
+pub(crate) const PROXY: u32 = 5;
+
 /// A separate pool for each purpose.
 #[derive(Debug, Clone)]
 pub(crate) struct Pools {
@@ -55,6 +58,8 @@ pub(crate) struct Pools {
     /// For the transactions in which handlers run their own SQL. Its size is `database.worker_connections`.
     pub(crate) handlers: PgPool,
     pub(crate) operator: PgPool,
+    /// For the keys of proxied requests. Without a proxy, it never connects.
+    pub(crate) proxy: PgPool,
     /// The tasks that carry the pools' connections, if a relay does.
     pub(crate) sessions: TaskTracker,
     pub(crate) replication: Replication,
@@ -88,6 +93,7 @@ impl Pools {
             engine: kept(ENGINE, 30).connect_lazy_with(to(&connections::ENGINE)),
             handlers: lent.connect_lazy_with(to(&connections::LENT)),
             operator: kept(settings.operator_connections, 3).connect_lazy_with(to(&connections::OPERATOR)),
+            proxy: kept(PROXY, 2).connect_lazy_with(to(&connections::INGEST)),
             sessions: route.sessions(),
             replication: Replication::new(settings.replicated),
         }
@@ -97,7 +103,8 @@ impl Pools {
     /// database stopped responding or a handler blocks its thread. Such a connection closes when the process exits.
     pub(crate) async fn close(&self, within: Duration) {
         let closed = async {
-            tokio::join!(self.ingest.close(), self.engine.close(), self.handlers.close(), self.operator.close())
+            let pools = [&self.ingest, &self.engine, &self.handlers, &self.operator, &self.proxy];
+            futures_util::future::join_all(pools.map(PgPool::close)).await
         };
         if tokio::time::timeout(within, closed).await.is_err() {
             tracing::warn!("database.grace_over: some connections were still in use and are closed with the process");

@@ -66,6 +66,7 @@ mod operations;
 mod outbound;
 mod outbox;
 mod plural;
+mod proxy_keys;
 mod receive;
 mod registry;
 mod repair;

@@ -20,11 +20,13 @@ const UNSTORED: [HeaderName; 6] = [
 
 /// The parts of a response that are stored, so that it can be sent again on a retry.
 #[derive(Debug)]
-pub(crate) struct Kept {
-    pub(crate) status: i16,
+pub struct Kept {
+    /// The status code.
+    pub status: i16,
     /// The header lines, followed by an empty line and the body. This is `None` for a large or streaming response.
-    pub(crate) answer: Option<Vec<u8>>,
-    pub(crate) location: Option<String>,
+    pub answer: Option<Vec<u8>>,
+    /// The header `Location`.
+    pub location: Option<String>,
 }
 
 impl Kept {
@@ -34,7 +36,7 @@ impl Kept {
     /// # Errors
     ///
     /// When the body can't be read.
-    pub(crate) async fn of(response: Response, limit: usize) -> Result<(Self, Response), axum::Error> {
+    pub async fn of(response: Response, limit: usize) -> Result<(Self, Response), axum::Error> {
         let (parts, body) = response.into_parts();
         let location = parts.headers.get(header::LOCATION).and_then(|value| value.to_str().ok()).map(str::to_owned);
         let small = body.size_hint().exact().is_some_and(|size| size <= limit as u64);
@@ -65,7 +67,7 @@ fn serialize(headers: &HeaderMap, body: &[u8]) -> Vec<u8> {
 }
 
 /// Restores a stored response and adds `Idempotent-Replayed: true`. Returns `None` if the data can't be parsed.
-pub(crate) fn replayed(status: i16, answer: &[u8]) -> Option<Response> {
+pub fn replayed(status: i16, answer: &[u8]) -> Option<Response> {
     let mut headers = HeaderMap::new();
     let mut rest = answer;
     loop {

@@ -57,16 +57,20 @@ impl Scope {
         Ok(Self { tenant: tenant.clone(), operation: path.as_str().to_owned(), key })
     }
 
-    /// Hashes the tenant, operation and key into an id. The id is the row's primary key.
-    /// Length prefixes keep the three parts unambiguous.
+    /// The primary key of the row.
     pub(crate) fn id(&self) -> Uuid {
-        let mut hasher = Sha256::new();
-        for part in [&self.tenant, &self.operation, &self.key] {
-            hasher.update((part.len() as u64).to_be_bytes());
-            hasher.update(part);
-        }
-        uuid::Builder::from_custom_bytes(half(hasher)).into_uuid()
+        id(&self.tenant, &self.operation, &self.key)
     }
+}
+
+/// Hashes a tenant, an operation and a key into an id. Length prefixes keep the three parts unambiguous.
+pub fn id(tenant: &str, operation: &str, key: &str) -> Uuid {
+    let mut hasher = Sha256::new();
+    for part in [tenant, operation, key] {
+        hasher.update((part.len() as u64).to_be_bytes());
+        hasher.update(part);
+    }
+    uuid::Builder::from_custom_bytes(half(hasher)).into_uuid()
 }
 
 /// Truncates a SHA-256 hash to 16 bytes, which is enough to avoid collisions among a tenant's requests.
@@ -84,7 +88,12 @@ pub fn read(headers: &HeaderMap) -> Result<String, Problem> {
 /// Reads the `Idempotency-Key` header, if there is one. The IETF draft's quoted form (`"abc"`) and the bare form (`abc`)
 /// give the same key.
 pub fn read_optional(headers: &HeaderMap) -> Result<Option<String>, Problem> {
-    let mut values = headers.get_all(IDEMPOTENCY_KEY).iter();
+    read_named(headers, IDEMPOTENCY_KEY)
+}
+
+/// Like [`read_optional`], for a key in the header `name`.
+pub fn read_named(headers: &HeaderMap, name: &str) -> Result<Option<String>, Problem> {
+    let mut values = headers.get_all(name).iter();
     let Some(value) = values.next() else { return Ok(None) };
     if values.next().is_some() {
         return Err(Problem::KeyInvalid("the request has several Idempotency-Key headers"));

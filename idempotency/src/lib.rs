@@ -37,11 +37,12 @@ pub use settings::Idempotency;
 /// public API and can change in any release.
 #[doc(hidden)]
 pub mod contract {
-    pub use crate::answer::REPLAYED;
+    pub use crate::answer::{Kept, REPLAYED, replayed};
     pub use crate::fingerprint::Covers;
-    pub use crate::key::{read as key, read_optional as optional_key};
+    pub use crate::key::{id as key_id, read as key, read_named as named_key, read_optional as optional_key};
     pub use crate::migrations::{Begin, Turns};
     pub use crate::refusal::{Refusal, Retry, mark_replayed};
+    pub use crate::store::statements;
     pub use crate::wait::{Patience, preferred as preferred_wait};
 }
 

@@ -3,14 +3,17 @@
 
 pub(crate) mod effect;
 pub(crate) mod inbox;
+pub mod statements;
 
 use std::time::Duration;
 
-use sqlx::{PgConnection, PgPool};
+use sqlx::{AssertSqlSafe, PgConnection, PgPool};
 use uuid::Uuid;
 
 use crate::answer::Kept;
 use crate::key::Scope;
+
+const TABLE: &str = "idempotency.keys";
 
 /// The result of an attempt to claim a key.
 #[derive(Debug)]
@@ -104,44 +107,23 @@ pub(crate) async fn finish(
     kept: &Kept,
     lives: Lives,
 ) -> sqlx::Result<bool> {
-    let done = sqlx::query(
-        "update idempotency.keys
-         set status = $3, answer = $4, location = $5,
-             expires_at = clock_timestamp() + make_interval(secs => greatest($6, $7)),
-             due_at = clock_timestamp() + make_interval(secs => case when $4 is null then greatest($6, $7) else $6 end),
-             owner = null, lease_until = null, began_at = null, tenant = null, operation = null, key = null,
-             downstream = null
-         where id = $1 and owner is not distinct from $2 and status is null",
-    )
-    .bind(id)
-    .bind(owner)
-    .bind(kept.status)
-    .bind(kept.answer.as_deref())
-    .bind(kept.location.as_deref())
-    .bind(lives.answer.as_secs_f64())
-    .bind(lives.record.as_secs_f64())
-    .execute(connection)
-    .await?;
+    let row = "(values ($1::uuid, $2::uuid, $3::int2, $4::bytea, $5::text))";
+    let done = sqlx::query(AssertSqlSafe(statements::finish(TABLE, row)))
+        .bind(id)
+        .bind(owner)
+        .bind(kept.status)
+        .bind(kept.answer.as_deref())
+        .bind(kept.location.as_deref())
+        .bind(lives.answer.as_secs_f64())
+        .bind(lives.record.as_secs_f64())
+        .execute(connection)
+        .await?;
     Ok(done.rows_affected() == 1)
 }
 
 /// Deletes expired keys and clears expired responses, in at most `limit` rows. An unfinished key expires with its
 /// lease, unless its handler has begun an external call.
 pub(crate) async fn purge(pool: &PgPool, limit: i64) -> sqlx::Result<u64> {
-    let changed: i64 = sqlx::query_scalar(
-        "with due as materialized (
-             select id, status is null or expires_at <= now() as expired from idempotency.keys
-             where due_at <= now() order by due_at limit $1 for update skip locked
-         ), deleted as (
-             delete from idempotency.keys k using due where k.id = due.id and due.expired
-         ), emptied as (
-             update idempotency.keys k set answer = null, due_at = k.expires_at
-             from due where k.id = due.id and not due.expired
-         )
-         select count(*) from due",
-    )
-    .bind(limit)
-    .fetch_one(pool)
-    .await?;
+    let changed: i64 = sqlx::query_scalar(AssertSqlSafe(statements::purge(TABLE))).bind(limit).fetch_one(pool).await?;
     Ok(changed.unsigned_abs())
 }

@@ -56,6 +56,8 @@ pub(crate) mod pauses;
 pub(crate) mod pick;
 pub(crate) mod place;
 pub(crate) mod processes;
+pub(crate) mod proxy_holds;
+pub(crate) mod proxy_keys;
 pub(crate) mod pulled;
 pub(crate) mod receipts;
 pub(crate) mod record;

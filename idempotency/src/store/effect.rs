@@ -20,13 +20,11 @@ pub(crate) async fn begin(pool: &PgPool, id: Uuid, owner: Uuid) -> sqlx::Result<
 
 /// Expires the lease now. If the external call has begun, the key becomes uncertain. Otherwise the key is released.
 pub(crate) async fn give_back(pool: &PgPool, id: Uuid, owner: Uuid) -> sqlx::Result<()> {
-    sqlx::query(
-        "update idempotency.keys set lease_until = clock_timestamp() where id = $1 and owner = $2 and status is null",
-    )
-    .bind(id)
-    .bind(owner)
-    .execute(pool)
-    .await?;
+    sqlx::query(sqlx::AssertSqlSafe(super::statements::give_back(super::TABLE)))
+        .bind(id)
+        .bind(owner)
+        .execute(pool)
+        .await?;
     Ok(())
 }
 

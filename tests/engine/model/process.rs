@@ -89,6 +89,7 @@ impl Process {
             ingest: pool.clone(),
             engine,
             handlers: pool.clone(),
+            proxy: pool.clone(),
             operator: pool,
             sessions: Default::default(),
             replication: Default::default(),
