@@ -10,6 +10,7 @@ mod of_handlers;
 mod of_intake;
 mod of_outbox;
 mod of_process;
+mod of_proxies;
 mod of_repair;
 mod of_sources;
 mod problem;
@@ -50,6 +51,7 @@ pub(crate) async fn find(conn: &mut PgConnection, receiving: &Receiving) -> sqlx
     check!("queues", of_handlers::queues);
     check!("outbox", of_outbox::late);
     check!("messages", of_outbox::unhandled);
+    check!("proxied requests", of_proxies::held);
     check!("breakers", of_handlers::breakers);
     check!("pauses", of_handlers::pauses);
     let of_sources = found.len();

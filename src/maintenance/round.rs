@@ -17,6 +17,7 @@ use crate::sealing::DataKeys;
 use crate::sqlstate::ErrorClass;
 use crate::store::failing_steps::{self, FailingStep};
 use crate::store::{breakers, compensations, configuration, erasures, lanes, refusals, request_keys, scripts};
+use crate::store::{proxy_holds, proxy_keys};
 use crate::telemetry::{self, outage};
 
 /// The interval between runs of the slower maintenance tasks.
@@ -26,6 +27,7 @@ const SLOW: Duration = Duration::from_secs(60);
 const UNUSED_BREAKER: Duration = Duration::from_secs(2 * 3600);
 const COUNTERS_A_BATCH: i64 = 500;
 const REFUSALS_A_BATCH: u64 = 1000;
+const KEYS_A_BATCH: i64 = 1000;
 const JOBS_A_BATCH: i64 = 1000;
 
 /// The outcomes of one run of the tasks.
@@ -105,6 +107,7 @@ pub(super) async fn run_forever(
         round.run("calls", async { rows.calls(pool, in_force(pool).await?.receipts).await }).await;
         round.run("erasures", async { keep_erasures(pool, in_force(pool).await?.receipts).await }).await;
         round.run("request_keys", async { purge_request_keys(pool, in_force(pool).await?.receipts).await }).await;
+        round.run("proxy_keys", async { purge_proxy_keys(pool, &in_force(pool).await?).await }).await;
         round.run("guards", async { rows.guards(pool, links_kept(pool).await?).await }).await;
         round.run("receipts", async { rows.receipts(pool, links_kept(pool).await?).await }).await;
         round.run("expired_receipts", rows.expired_receipts(pool)).await;
@@ -156,6 +159,15 @@ async fn purge_request_keys(pool: &PgPool, age: Duration) -> sqlx::Result<()> {
     request_keys::forget_answers(&mut conn, ANSWER_KEPT).await?;
     request_keys::purge(&mut conn, age.max(ANSWER_KEPT)).await?;
     conn.done().await
+}
+
+/// Leaves the rest to the next round before the task's time is up.
+async fn purge_proxy_keys(pool: &PgPool, retention: &Retention) -> sqlx::Result<()> {
+    let began = tokio::time::Instant::now();
+    while query(pool, async |conn| proxy_keys::purge(conn, KEYS_A_BATCH).await).await? >= KEYS_A_BATCH
+        && began.elapsed() < TIME_LIMIT / 2
+    {}
+    query(pool, async |conn| proxy_holds::purge(conn, retention).await).await
 }
 
 async fn purge_refusals(pool: &PgPool, retention: &Retention) -> sqlx::Result<()> {

@@ -156,6 +156,13 @@ pub(crate) async fn purge(conn: &mut PgConnection, limit: i64) -> sqlx::Result<i
     sql!(AssertSqlSafe(statements::purge(TABLE)), limit).value(conn).await
 }
 
+/// Whether any key or held request is stored.
+pub(crate) async fn any(conn: &mut PgConnection) -> sqlx::Result<bool> {
+    sql!("select exists (select from hookgate.proxy_keys) or exists (select from hookgate.proxy_holds)")
+        .value(conn)
+        .await
+}
+
 /// A time in seconds, cut to what Postgres can add to a date.
 pub(crate) fn seconds(time: Duration) -> f64 {
     time.min(Duration::from_secs(1000 * 366 * 24 * 3600)).as_secs_f64()

@@ -45,6 +45,32 @@ pub(crate) struct HeldJob {
     pub(crate) decided_at: Option<Stamp>,
     pub(crate) decided_by: Option<String>,
     pub(crate) reason: Option<String>,
+    /// Set if this is no job, but a request to a proxy. Then `source` is the proxy, `handler` is the route or else the
+    /// proxy, and `delivery` is all zeros.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[sqlx(skip)]
+    pub(crate) request: Option<HeldRequest>,
+}
+
+/// A proxied request, with its credentials masked. A while after the decision, its method, target, key and body are
+/// cleared.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct HeldRequest {
+    pub(crate) proxy: String,
+    pub(crate) route: Option<String>,
+    pub(crate) method: String,
+    /// The path and the query.
+    pub(crate) target: String,
+    /// The key that the caller sent, or that the route derived.
+    pub(crate) key: String,
+    /// The key that hookgate has for the request at the API.
+    pub(crate) downstream_key: Uuid,
+    /// The body to approve, if it is text. Null for a request that was sent.
+    pub(crate) body: Option<String>,
+    /// The body to approve, if it is not text.
+    pub(crate) body_base64: Option<String>,
+    /// Whether there is a body that is not shown: it can't be decrypted, or is above 64 KiB and `id` was not given.
+    pub(crate) body_left_out: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -53,7 +79,7 @@ pub(crate) struct DecisionRequest {
     /// The reason to store with the decision, at most 500 characters.
     pub(crate) reason: String,
     /// Only for `confirm`: the result of the call that did happen, as any JSON value. A durable step returns it to its
-    /// handler. For a forward, it takes the place of the destination's response.
+    /// handler. For a forward or a proxy, it takes the place of the destination's response.
     #[schemars(with = "Option<Value>")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) result: Option<Box<RawValue>>,
@@ -67,4 +93,7 @@ impl RequestBody for DecisionRequest {
 pub(crate) struct DecisionMade {
     pub(crate) id: i64,
     pub(crate) state: HeldState,
+    /// The decision was on a proxied request, and applies when its caller repeats it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) proxied: bool,
 }

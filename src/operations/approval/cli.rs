@@ -3,17 +3,19 @@
 use serde_json::json;
 use serde_json::value::RawValue;
 
-use super::api::{DecisionMade, DecisionRequest, HeldJob, HeldState};
+use super::api::{DecisionMade, DecisionRequest, HeldJob, HeldRequest, HeldState};
 use crate::config::Name;
 use crate::terminal::format::{query, text};
 use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, Run, Table};
 
-/// See the jobs that wait for approval, and approve, confirm or reject them
+/// See the jobs and proxied requests that wait for approval, and approve, confirm or reject them
 #[derive(Debug, clap::Parser)]
 #[command(name = "held")]
 pub(crate) enum Command {
     /// List held jobs, newest first, or jobs that were already decided
     List(List),
+    /// Show one held job or proxied request, with all of the request's body
+    Show(Show),
     /// Let a held job run; a call that it is held for is made again
     Approve(Decision),
     /// Say that the call which a job is held for did happen, so that it is not made again
@@ -27,10 +29,10 @@ pub(crate) struct List {
     /// Only jobs in this state
     #[arg(long, value_parser = HeldState::NAMES.to_vec(), default_value = "waiting")]
     state: String,
-    /// Only jobs of this handler
+    /// Only jobs of this handler, or requests of this route
     #[arg(long)]
     handler: Option<Name>,
-    /// Only jobs of this source
+    /// Only jobs of this source, or requests of this proxy
     #[arg(long)]
     source: Option<String>,
     /// Only jobs of this tenant
@@ -39,6 +41,14 @@ pub(crate) struct List {
     /// How many jobs to show
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
+    #[command(flatten)]
+    api: Api,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Show {
+    /// The number that `list` shows
+    id: u32,
     #[command(flatten)]
     api: Api,
 }
@@ -56,7 +66,7 @@ pub(crate) struct Decision {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Confirmation {
-    /// The call's result: what the step returns to its handler, or what a forward's destination would have answered
+    /// The call's result: what the step returns to its handler, or what a forward's destination or a proxy's API would have answered
     #[arg(long, value_name = "JSON", value_parser = result)]
     result: Option<Box<RawValue>>,
     #[command(flatten)]
@@ -73,6 +83,7 @@ impl Run for Command {
     async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
         let (verb, told, Decision { id, reason, api }, result) = match self {
             Command::List(args) => return list(invocation, args).await,
+            Command::Show(args) => return show(invocation, args).await,
             Command::Approve(decision) => ("approve", "is approved, and runs", decision, None),
             Command::Confirm(Confirmation { decision, result }) => {
                 ("confirm", "is confirmed: its call is not made again", decision, result.clone())
@@ -82,7 +93,12 @@ impl Run for Command {
         let client = Client::connect(invocation, api)?;
         let request = DecisionRequest { reason: reason.clone(), result };
         let done = client.post::<DecisionMade>(&format!("held/{id}/{verb}"), &request).await?;
-        invocation.screen.line(format!("Job {id} {told}."));
+        invocation.screen.line(match (done.proxied, verb) {
+            (false, _) => format!("Job {id} {told}."),
+            (true, "approve") => format!("Request {id} is approved, and is sent when its caller repeats it."),
+            (true, "confirm") => format!("Request {id} is confirmed: it is not sent again."),
+            (true, _) => format!("Request {id} is rejected: a repeat of it is not sent."),
+        });
         invocation.screen.value(&done);
         Ok(Exit::Done)
     }
@@ -96,11 +112,48 @@ async fn list(invocation: &Invocation, args: &List) -> Result<Exit, Failure> {
     let (items, next) = client.list::<HeldJob>("held", &filters, args.limit as usize).await?;
     invocation.screen.table(&table(&items));
     // The table cuts long cells short, and a person must see all of a call before deciding on it.
-    for job in items.iter().filter(|job| job.state == HeldState::Waiting && job.why.is_some()) {
-        invocation.screen.line(format!("\nJob {}: {}", text(&job.id), text(&job.why)));
+    for job in items.iter().filter(|job| job.state == HeldState::Waiting) {
+        details(job).iter().for_each(|line| invocation.screen.line(line));
     }
     invocation.screen.value(&json!({"items": items, "more": next.is_some()}));
     Ok(Exit::Done)
+}
+
+async fn show(invocation: &Invocation, Show { id, api }: &Show) -> Result<Exit, Failure> {
+    let client = Client::connect(invocation, api)?;
+    let (items, _) = client.list::<HeldJob>("held", &[("id", id.to_string())], 1).await?;
+    let Some(job) = items.first() else {
+        return Err(Failure::new(
+            Exit::NotFound,
+            format!("nothing is held under the number {id}: see `hookgate held list`"),
+        ));
+    };
+    invocation.screen.table(&table(&items));
+    details(job).iter().for_each(|line| invocation.screen.line(line));
+    invocation.screen.value(job);
+    Ok(Exit::Done)
+}
+
+/// The lines that describe the call or the request which a decision is about.
+fn details(job: &HeldJob) -> Vec<String> {
+    let Some(request) = &job.request else {
+        return job.why.iter().map(|why| format!("\nJob {}: {}", job.id, text(why))).collect();
+    };
+    let HeldRequest { method, target, key, downstream_key, body, body_base64, body_left_out, .. } = request;
+    let mut lines =
+        vec![format!("\nRequest {}: {} {}", job.id, text(method), text(target)), format!("  key: {}", text(key))];
+    if let Some(why) = &job.why {
+        lines.push(format!("  downstream key: {downstream_key}"));
+        lines.push(format!("  It may have taken effect: {}.", text(why)));
+        lines.push("  Check at the API. If it did, confirm it. If not, approve it, or reject it.".to_owned());
+    }
+    // The bar keeps a body from passing for lines of this command.
+    lines.extend(body.iter().flat_map(|body| body.lines()).map(|line| format!("  | {}", text(&line))));
+    lines.extend(body_base64.iter().map(|body| format!("  body, in base64: {}", text(body))));
+    if *body_left_out {
+        lines.push(format!("  Its body is long, or can't be decrypted: see `hookgate held show {}`.", job.id));
+    }
+    lines
 }
 
 fn table(items: &[ApiResponse<HeldJob>]) -> Table {
@@ -108,8 +161,13 @@ fn table(items: &[ApiResponse<HeldJob>]) -> Table {
         .column("ID", |job| text(&job.id))
         .column("HELD AT", |job| text(&job.held_at))
         .column("HANDLER", |job| text(&job.handler))
-        .column("EVENT", |job| text(&job.event_type))
-        .column("DELIVERY", |job| text(&job.delivery))
+        .column("EVENT", |job| match &job.request {
+            Some(request) => {
+                text(&format!("{} {}", request.method, request.target.split('?').next().unwrap_or_default()))
+            }
+            None => text(&job.event_type),
+        })
+        .column("DELIVERY", |job| text(&job.request.is_none().then_some(job.delivery)))
         .column("STATE", |job| text(&job.state))
         .column("BY", |job| text(&job.decided_by))
         .column("WHY", |job| text(&job.reason.as_ref().or(job.why.as_ref())))

@@ -6,6 +6,7 @@
 
 pub(crate) mod api;
 mod cli;
+mod proxied;
 mod routes;
 pub(crate) mod sql;
 
@@ -25,6 +26,8 @@ pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &
 
 /// The actor name that is recorded when the gateway itself rejects a job.
 const GATEWAY: &str = "hookgate";
+/// The reason that is recorded then.
+const TOO_LATE: &str = "nobody decided in time";
 /// The maximum number of jobs that one check rejects for missing their approval deadline.
 const MAX_EXPIRED_PER_CHECK: i64 = 100;
 
@@ -67,6 +70,14 @@ pub(crate) enum HeldError {
     Gone,
     #[error("this job waits for approval to start, so it has no call to confirm: approve or reject it")]
     NoCall,
+    #[error("the request was already {decision} by {by}")]
+    RequestDecided { decision: String, by: String },
+    #[error(
+        "the request does not wait any more: its caller has repeated it. See `hookgate held list` for what waits now"
+    )]
+    Repeated,
+    #[error("this request was never sent, so there is nothing to confirm: approve or reject it")]
+    NeverSent,
     #[error("the database did not answer")]
     Database(#[from] sqlx::Error),
 }
@@ -135,11 +146,11 @@ pub(crate) async fn confirm(
     Ok(tx.commit().await?)
 }
 
-/// Rejects jobs whose approval deadline has passed.
+/// Rejects jobs and proxied requests whose approval deadline has passed.
 pub(crate) async fn expire(pool: &PgPool) -> sqlx::Result<()> {
     let expired = store::expired(&mut *single(pool).await?, MAX_EXPIRED_PER_CHECK).await?;
     for id in expired {
-        match decide(pool, id, Decision::Expire, GATEWAY, Some("nobody decided in time")).await {
+        match decide(pool, id, Decision::Expire, GATEWAY, Some(TOO_LATE)).await {
             Err(HeldError::Database(error)) => return Err(error),
             // A person decided first, so there is nothing to reject.
             Err(_) => {}
@@ -148,7 +159,7 @@ pub(crate) async fn expire(pool: &PgPool) -> sqlx::Result<()> {
             }
         }
     }
-    Ok(())
+    proxied::expire(pool).await
 }
 
 /// Locks a held job and its lane, and stores the decision. Fails if the job is no longer held, or another decision came

@@ -75,6 +75,9 @@ pub(crate) struct ErasurePlan {
     /// may hold other requests too.
     #[serde(default)]
     pub(super) left_set_aside: i64,
+    /// Whether proxies have stored responses or held requests. No filter selects those, so they are left to expire.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) leaves_proxied: bool,
     /// When the oldest and the newest of the matching deliveries were received.
     pub(super) oldest: Option<Stamp>,
     pub(super) newest: Option<Stamp>,

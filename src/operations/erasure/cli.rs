@@ -242,6 +242,10 @@ pub(in crate::operations) fn summary(plan: &ErasurePlan, request: &ErasureReques
     {
         said += NO_MATCH;
     }
+    if plan.leaves_proxied {
+        said +=
+            " What proxies have stored is not erased: it expires `retention.short` after the response or the decision.";
+    }
     said
 }
 

@@ -59,6 +59,7 @@ pub(crate) async fn plan(
         plan.messages = content::count_messages(&mut tx, scope, OUTBOX).await?;
     }
     plan.lanes = idle_lanes(&mut tx, scope).await?.len() as i64;
+    plan.leaves_proxied = crate::store::proxy_keys::any(&mut tx).await?;
     tx.commit().await?;
     Ok(Some(plan))
 }
