@@ -48,6 +48,7 @@ mod pairing;
 mod pooler;
 mod promises;
 mod public_types;
+mod publishing;
 mod pull;
 mod quarantine;
 mod receive;

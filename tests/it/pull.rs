@@ -1,6 +1,7 @@
 //! Tests `[[pull]]` handlers, whose external workers claim jobs and report the results over the API.
 
 mod mishaps;
+mod publishing;
 
 use std::time::Duration;
 
