@@ -62,6 +62,8 @@ mod in_force;
 mod job;
 mod lock;
 mod maintenance;
+#[cfg(feature = "mcp")]
+mod mcp;
 mod operations;
 mod outbound;
 mod outbox;

@@ -61,6 +61,8 @@ const NOTICES: &str = "sqlx::postgres::notice";
 /// The NATS client's log target. Its lines are suppressed, because a job's failed attempt already records the
 /// connection error.
 const NATS: &str = "async_nats";
+/// The log target of the SDK for MCP. It logs several lines for each request, some with a client's own text.
+const MCP: &str = "rmcp";
 
 /// Starts logging to standard error, so that a command's output stays clean. A panic is logged with its location only,
 /// because its text may quote received data. The text of a handler's panic is stored in the attempt's row.
@@ -86,7 +88,10 @@ pub fn init(format: Format, filter: &str) -> Result<(), TelemetryError> {
 /// Filters out log events that may contain payloads or secrets, regardless of `log.level`.
 fn is_safe_to_log(event: &Metadata<'_>) -> bool {
     let from = event.target().split("::").next().unwrap_or_default();
-    event.target() != NOTICES && from != NATS && (*event.level() <= Level::INFO || !CARRIERS.contains(&from))
+    event.target() != NOTICES
+        && from != NATS
+        && from != MCP
+        && (*event.level() <= Level::INFO || !CARRIERS.contains(&from))
 }
 
 /// Whether a character can disguise the content of a line. Control characters can move a terminal's cursor, and

@@ -7,7 +7,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
     ("Get started", &["dev", "init", "send", "transform", "listen"]),
     (
         "Run and configure",
-        &["serve", "check", "health", "reload", "config", "migrate", "backup", "restore", "rewrap", "token"],
+        &["serve", "check", "health", "reload", "config", "migrate", "backup", "restore", "rewrap", "token", "mcp"],
     ),
     ("Inspect and operate", &[]),
     ("Test an API and its clients", &["probe", "mock", "openapi"]),

@@ -14,6 +14,7 @@ mod help;
 mod init;
 mod listen;
 mod man;
+mod mcp;
 mod migrate;
 mod mock;
 mod named_source;
@@ -74,6 +75,8 @@ enum Command {
     Serve(serve::Args),
     /// Ask the gateway on this machine whether it is ready, as a container's health check
     Health(health::Args),
+    /// Offer a gateway's tools to an MCP client on standard input and output
+    Mcp(mcp::Args),
     /// Bring the database's schema up to date
     Migrate,
     /// Write the database of hookgate's own Postgres to a file
@@ -176,6 +179,7 @@ async fn dispatch(cli: Cli, builder: Builder, matches: &ArgMatches) -> Result<Ex
         Command::Rewrap(args) => rewrap::run(invocation, &args, builder).await,
         Command::Check(args) => check::run(invocation, builder, &args),
         Command::Health(args) => health::run(invocation, &args).await,
+        Command::Mcp(args) => mcp::run(invocation, &args).await,
         Command::Tail(args) => tail::run(invocation, &args).await,
         Command::Explain(args) => explain::run(invocation, &args),
         Command::Token => token::run(invocation),

@@ -37,6 +37,8 @@ impl Settings {
         let pulls = |it: &Self| it.pulls.iter().map(|pull| snapshot(&pull.name, pull)).collect();
         let pulls = changes.compare("pull", &pulls(self), &pulls(next));
         changes.forwards.extend(pulls);
+        let tools = |it: &Self| it.tools.iter().map(|tool| snapshot(&tool.name, tool)).collect();
+        changes.compare("tool", &tools(self), &tools(next));
         let tokens = |it: &Self| it.operator.tokens.iter().map(|token| snapshot(&token.name, token)).collect();
         changes.compare("operator.token", &tokens(self), &tokens(next));
 

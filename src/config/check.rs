@@ -15,6 +15,7 @@ mod sign_in;
 mod tables;
 mod templates;
 mod times;
+mod tools;
 mod unmatched_patterns;
 mod wiring;
 
@@ -97,6 +98,7 @@ impl Settings {
         repair::check(self, &mut found);
         templates::check(self, &mut found);
         api_sources::check(self, &mut found);
+        tools::check(self, &mut found);
         coverage::check(self, &mut found);
         if self.secrets.seal_payloads && self.secrets.sealing_key.is_none() {
             found.error(

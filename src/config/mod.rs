@@ -44,6 +44,7 @@ mod settings;
 mod size;
 mod source;
 mod text;
+pub(crate) mod tool;
 mod unused_database;
 mod value;
 
@@ -78,7 +79,7 @@ pub use forward::{Connection, Forward, ForwardTls, Http2, Method, Permanent, Rep
 pub(crate) use load::one_source::{Interest, OneSource};
 pub use load::{DEFAULT_TOML, LoadOptions};
 pub use name::Name;
-pub(crate) use name::{OUTBOX, check_tenant, declared_name, is_endpoint, template_of};
+pub(crate) use name::{OUTBOX, check_tenant, declared_name, is_endpoint, is_operation, is_plain_in_url, template_of};
 pub(crate) use phrase::from_other_toml;
 pub(crate) use policy::{Conflict, GIVE_UP_AFTER, UNBOUNDED, bounds, listed};
 pub use policy::{HandlerPolicy, OnFailure, Order};
@@ -117,6 +118,7 @@ pub use settings::Settings;
 pub use size::{parse as parse_size, show as show_size};
 pub(crate) use source::SourceSettings;
 pub use source::{OnConflict, ReplayGuard, Source};
+pub(crate) use tool::ToolSettings;
 pub(crate) use unused_database::DatabaseVariables;
 
 /// A view of [`Settings`] whose fields a program can read and change. Serialising it hides the secrets.

@@ -34,6 +34,16 @@ pub(crate) fn check_tenant(tenant: &str) -> Result<(), &'static str> {
     Err("a tenant has 1 to 128 of A-Z, a-z, 0-9, `.`, `_`, `:`, `@` and `-`")
 }
 
+/// Whether this can be the operation of a command.
+pub(crate) fn is_operation(name: &str) -> bool {
+    name.len() <= 200 && name.split('/').all(|segment| !segment.is_empty() && segment.bytes().all(is_plain_in_url))
+}
+
+/// Whether no proxy changes this character in a URL's path.
+pub(crate) fn is_plain_in_url(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || b"-_.~:".contains(&byte)
+}
+
 /// A checked name: 1 to 64 of `a-z`, `0-9`, `_` and `-`. It needs no escaping in a URL path, a log field or a header.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]

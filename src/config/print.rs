@@ -46,6 +46,9 @@ impl Settings {
         if !self.pulls.is_empty() {
             shown["pull"] = self.pulls.iter().map(significant).collect();
         }
+        if !self.tools.is_empty() {
+            shown["tool"] = self.tools.iter().map(significant).collect();
+        }
         fingerprint(shown)
     }
 }
@@ -96,7 +99,7 @@ fn fingerprint(mut shown: Value) -> String {
     const SECTIONS: [&str; 8] =
         ["source", "forward", "pull", "outbound", "handler_defaults", "retention", "registry", "worker"];
     if let Some(sections) = shown.as_object_mut() {
-        sections.retain(|section, _| SECTIONS.contains(&section.as_str()));
+        sections.retain(|section, _| SECTIONS.contains(&section.as_str()) || section == "tool");
     }
     without_unbounded(&mut shown);
     let digest = Sha256::digest(shown.to_string().as_bytes());

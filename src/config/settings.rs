@@ -16,6 +16,7 @@ use super::proxy::ApiProxySettings;
 use super::pull::PullSettings;
 use super::reader::{Entry, Reader, Stop, Table, unless_refused};
 use super::source::SourceSettings;
+use super::tool::ToolSettings;
 use super::{BucketUrl, Config, Name, Source, aws, sections};
 
 /// Declares [`Settings`] with a field for each section, and the code that goes through the sections.
@@ -56,6 +57,8 @@ macro_rules! sections {
             pub(crate) pulls: Vec<PullSettings>,
             #[serde(rename = "proxy", skip_serializing_if = "BTreeMap::is_empty")]
             pub(crate) proxies: BTreeMap<Name, ApiProxySettings>,
+            #[serde(rename = "tool", skip_serializing_if = "Vec::is_empty")]
+            pub(crate) tools: Vec<ToolSettings>,
             #[serde(skip)]
             pub(super) written: Arc<Written>,
         }
@@ -84,6 +87,7 @@ macro_rules! sections {
                     pulls: handlers(root, "pull", |table| {
                         PullSettings::extend(Read::read(table, reader)?, table, reader)
                     })?,
+                    tools: handlers::<ToolSettings>(root, "tool", |table| Read::read(table, reader))?,
                     sources,
                     proxies: super::proxy::read(root, reader)?,
                     written: Arc::clone(&reader.written),
@@ -104,6 +108,7 @@ macro_rules! sections {
                     $($frozen: <$frozen_type>::extend(config.$frozen, &root.table(stringify!($frozen))?, reader)?,)*
                     $($(#[cfg($cfg)])? $newer: Read::read(&root.table(stringify!($newer))?, reader)?,)*
                     written: Arc::default(),
+                    tools: Vec::new(),
                     proxies: BTreeMap::new(),
                     sources: (config.sources.into_iter())
                         .map(|(name, it)| Ok((name, SourceSettings::extend(it, &source, reader)?)))
@@ -174,6 +179,7 @@ impl Settings {
             Declared { reload: true, is_list: true, ..Declared::section::<ForwardSettings>("forward") },
             Declared { reload: true, is_list: true, ..Declared::section::<PullSettings>("pull") },
             Declared { reload: true, example: Some("payments"), ..Declared::section::<ApiProxySettings>("proxy") },
+            Declared { reload: true, is_list: true, ..Declared::section::<ToolSettings>("tool") },
         ]);
         all
     }
@@ -196,7 +202,8 @@ impl Settings {
         let sources = self.sources.values().map(|it| ("source", &it.name, it as &dyn Group));
         let sources = sources.chain(self.proxies.iter().map(|(name, it)| ("proxy", name, it as &dyn Group)));
         let forwards = self.forwards.iter().map(|it| ("forward", &it.name, it as &dyn Group));
-        sources.chain(forwards).chain(self.pulls.iter().map(|it| ("pull", &it.name, it as &dyn Group)))
+        let tools = self.tools.iter().map(|it| ("tool", &it.name, it as &dyn Group));
+        sources.chain(forwards).chain(tools).chain(self.pulls.iter().map(|it| ("pull", &it.name, it as &dyn Group)))
     }
 }
 

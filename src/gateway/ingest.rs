@@ -101,7 +101,10 @@ pub(super) async fn start(
     let (grace, startup) = (process.config.server.shutdown_grace, process.startup.clone());
     let writers = Writers { tasks, uses, pool: operators, grace, startup };
     let unfinished = (Arc::clone(&ingest.writer), Arc::clone(&ingest.pairing), Arc::clone(&ingest.directory));
-    Ok((Receiver { router: receive::router(ingest), writers, unfinished }, ingest_state))
+    let router = receive::router(Arc::clone(&ingest));
+    #[cfg(feature = "mcp")]
+    let router = crate::mcp::beside_sources(router, Arc::clone(&process.tools), ingest.limits.clone());
+    Ok((Receiver { router, writers, unfinished }, ingest_state))
 }
 
 /// Builds the ingest listener's shared state, `Ingest`, without the database. The returned tasks exit when the `Ingest`

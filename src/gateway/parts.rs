@@ -54,6 +54,9 @@ pub(super) struct ProcessState {
     pub(super) api_settings: Arc<ArcSwap<admin::Settings>>,
     /// The sources and templates of the file. A reload replaces them. Used only if this process has the ingest role.
     pub(super) sources: Arc<Sources>,
+    /// The tools of the file. A reload replaces them.
+    #[cfg(feature = "mcp")]
+    pub(super) tools: Arc<crate::mcp::Tools>,
     /// Gets back the missed events of the sources that this process receives.
     pub(super) repair: Arc<Scheduler>,
     /// The OpenTelemetry tracer, or `None` if tracing is disabled.
@@ -102,6 +105,8 @@ pub(super) async fn start(
     });
     let wake = Arc::default();
     let process = Arc::new(ProcessState {
+        #[cfg(feature = "mcp")]
+        tools: Arc::new(crate::mcp::Tools::new(&config)),
         config: Arc::new(config),
         pools,
         wake,

@@ -198,6 +198,8 @@ impl Reload {
             worker.wake.notify_local();
         }
         self.process.sources.replace(config, &changes.sources);
+        #[cfg(feature = "mcp")]
+        self.process.tools.replace(config);
         let resolver = Resolver::of_operators(&config.outbound.allow, self.program.names.clone());
         self.process.repair.follow(config, &resolver, &changes.sources);
         self.process.api_settings.store(Arc::new(admin::Settings::of(config)));

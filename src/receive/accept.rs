@@ -29,7 +29,10 @@ impl Ingest {
         }
         source.heard_ms.store(self.clock.now().timestamp_millis(), Ordering::Relaxed);
         if let Some(Err(wait)) = source.deliveries.as_ref().map(|pace| pace.take(Instant::now())) {
-            self.quarantine_request(call, &body, "rate");
+            // Released from the quarantine, a tool's call would run without the approval that the tool asks for.
+            if command::ForTool::called(call.parts).is_none() {
+                self.quarantine_request(call, &body, "rate");
+            }
             return self.refuse(call, reply::too_many(wait), "rate", body.len());
         }
         if source.provider.takes_commands() {

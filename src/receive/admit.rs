@@ -10,9 +10,9 @@ impl Ingest {
     /// Reads the request's body if the sender's rate, the method and the coding allow it, and passes it on.
     pub(super) async fn admit(&self, call: &SourceRequest<'_>, body: Body) -> Answered {
         let SourceRequest { source, parts, .. } = call;
-        if let Some(Err(wait)) =
-            source.peers.as_ref().map(|peers| peers.take(call.origin.client.into(), Instant::now()))
-        {
+        // A tool's call was counted when its caller was admitted.
+        let peers = source.peers.as_ref().filter(|_| command::ForTool::called(parts).is_none());
+        if let Some(Err(wait)) = peers.map(|peers| peers.take(call.origin.client.into(), Instant::now())) {
             return self.refuse(call, reply::too_many(wait), "peer_rate", 0);
         }
         if !source.methods.contains(&parts.method.as_str()) {

@@ -1,5 +1,5 @@
 //! Queries for the table `calls`. The table logs requests from the user's own services and agents. A request is logged
-//! only if it names the task that it belongs to.
+//! only if it names the task that it belongs to, or is a call of a tool.
 
 use chrono::{DateTime, Utc};
 use sqlx::PgConnection;
@@ -13,9 +13,13 @@ pub(crate) struct Called {
     /// The call's id. If the call created a delivery, this is the delivery's id too.
     pub(crate) id: Uuid,
     pub(crate) at: DateTime<Utc>,
+    /// Empty if a tool was called without a task.
     pub(crate) task: String,
     pub(crate) step: Option<String>,
-    pub(crate) source: i32,
+    /// `None` if the call went to a proxy.
+    pub(crate) source: Option<i32>,
+    pub(crate) proxy: Option<String>,
+    pub(crate) tool: Option<String>,
     pub(crate) tenant: String,
     pub(crate) operation: String,
     pub(crate) key: Option<String>,
@@ -26,9 +30,10 @@ pub(crate) struct Called {
 /// Stores calls, skipping any that are already stored.
 pub(crate) async fn insert(conn: &mut PgConnection, calls: &[Called]) -> sqlx::Result<()> {
     let query = "\
-         insert into hookgate.calls (id, called_at, task, step, source, tenant, operation, key, outcome, delivery)
+         insert into hookgate.calls (id, called_at, task, step, source, tenant, operation, key, outcome, delivery,
+                                     tool, proxy)
          select * from unnest($1::uuid[], $2::timestamptz[], $3::text[], $4::text[], $5::int[], $6::text[], $7::text[],
-                              $8::text[], $9::text[], $10::uuid[])
+                              $8::text[], $9::text[], $10::uuid[], $11::text[], $12::text[])
              on conflict do nothing";
     sql!(query)
         .bind_column(calls, |call| call.id)
@@ -41,6 +46,8 @@ pub(crate) async fn insert(conn: &mut PgConnection, calls: &[Called]) -> sqlx::R
         .bind_column(calls, |call| call.key.as_deref())
         .bind_column(calls, |call| call.outcome)
         .bind_column(calls, |call| call.delivery)
+        .bind_column(calls, |call| call.tool.as_deref())
+        .bind_column(calls, |call| call.proxy.as_deref())
         .run(conn)
         .await
 }

@@ -8,12 +8,16 @@ use uuid::Uuid;
 use crate::operations::deliveries::api::DeliveryState;
 use crate::store::search::Stamp;
 
-/// A request that a service or agent sent as part of a task.
+/// A request that a service or agent sent as part of a task, or a call of a tool.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, FromRow, JsonSchema)]
 pub(super) struct Call {
     pub(super) id: Uuid,
     pub(super) called_at: Stamp,
+    /// `None` if a tool was called without a task.
+    pub(super) task: Option<String>,
     pub(super) step: Option<String>,
+    /// The tool that was called. `None` for a plain request.
+    pub(super) tool: Option<String>,
     pub(super) source: String,
     pub(super) tenant: String,
     pub(super) operation: String,

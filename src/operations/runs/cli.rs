@@ -8,33 +8,40 @@ use crate::terminal::client::segment;
 use crate::terminal::format::{text, time};
 use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, Run, Table};
 
-/// List the requests that carried the same name in their header Hookgate-Task
+/// List the calls of agents and services, and what each did
 #[derive(Debug, clap::Parser)]
 #[command(
     name = "runs",
     after_help = "Services and agents name their task in the header Hookgate-Task, and the step in Hookgate-Step."
 )]
 pub(super) struct Args {
-    /// The task's name, as sent in the header Hookgate-Task
-    task: String,
+    /// The task's name, as sent in the header Hookgate-Task [default: the latest 50 calls of tools and of all tasks]
+    task: Option<String>,
     #[command(flatten)]
     api: Api,
 }
 
+const LATEST: usize = 50;
+
 impl Run for Args {
     async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
         let client = Client::connect(invocation, &self.api)?;
-        let path = format!("runs/{}", segment(&self.task));
-        let (items, _) = client.list(&path, &[], usize::MAX).await?;
-        invocation.screen.table_or(&table(&items), "No calls were recorded for this task.");
+        let (path, most, none) = match &self.task {
+            Some(task) => (format!("runs/{}", segment(task)), usize::MAX, "No calls were recorded for this task."),
+            None => ("runs".to_owned(), LATEST, "No calls were recorded."),
+        };
+        let (items, _) = client.list(&path, &[], most).await?;
+        invocation.screen.table_or(&table(&items, self.task.is_none()), none);
         invocation.screen.value(&json!({"task": self.task, "items": items}));
         Ok(Exit::Done)
     }
 }
 
-fn table(items: &[ApiResponse<Call>]) -> Table {
+fn table(items: &[ApiResponse<Call>], with_tasks: bool) -> Table {
     Columns::of(items)
         .column("CALLED", |item| time(item.called_at))
+        .column_if(with_tasks, "TASK", |item| text(&item.task))
+        .column_if(items.iter().any(|item| item.tool.is_some()), "TOOL", |item| text(&item.tool))
         .column("STEP", |item| text(&item.step))
         .column("CALLER", |item| text(&item.tenant))
         .column("OPERATION", |item| format!("{}/{}", text(&item.source), text(&item.operation)))
@@ -63,7 +70,7 @@ mod tests {
                 "state": delivery.map(|_| "done")});
             serde_json::from_value(call).unwrap()
         };
-        let lines = table(&[call("accepted", Some(id)), call("key_reused", None)]).lines(None);
+        let lines = table(&[call("accepted", Some(id)), call("key_reused", None)], false).lines(None);
         assert!(lines[1].ends_with(&format!("charge  acme    payments/charge  accepted    {id}  done")), "{lines:?}");
         assert!(lines[2].ends_with(&format!("key_reused  {:36}  -", "-")), "{lines:?}");
     }

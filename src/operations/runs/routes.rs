@@ -10,7 +10,20 @@ use crate::api::path::Path;
 use crate::api::{Json, JsonResult, OperatorState, Page, Routes, cursor};
 
 pub(super) fn table(routes: Routes) -> Routes {
-    routes.get("/runs/{task}", "Lists your services' calls for a task, oldest first", &[LIMIT, CURSOR], show)
+    routes.get("/runs", "Lists the calls of tools and of all tasks, newest first", &[LIMIT, CURSOR], list).get(
+        "/runs/{task}",
+        "Lists your services' calls for a task, oldest first",
+        &[LIMIT, CURSOR],
+        show,
+    )
+}
+
+async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<Call>> {
+    let limit = parameters.limit()?;
+    let before = parameters.get("cursor").map(cursor::delivery).transpose()?.unwrap_or(Uuid::max());
+    let mut reading = operator.read().await?;
+    let items = sql::latest(&mut reading, before, limit + 1).await?;
+    Ok(Json(Page::cut(items, limit, |last| cursor::of_delivery(last.id))))
 }
 
 async fn show(operator: OperatorState, Path(task): Path<String>, parameters: Parameters) -> JsonResult<Page<Call>> {

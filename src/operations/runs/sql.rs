@@ -1,4 +1,4 @@
-//! Lists the requests that a service or agent sent for one task, with the state of each resulting delivery.
+//! Lists the requests that services and agents sent, with the state of each resulting delivery.
 
 use sqlx::{AssertSqlSafe, PgConnection};
 use uuid::Uuid;
@@ -9,13 +9,24 @@ use crate::store::statement::sql;
 
 /// Returns up to `limit` of a task's calls with ids above `after`, in arrival order.
 pub(super) async fn calls(conn: &mut PgConnection, task: &str, after: Uuid, limit: i64) -> sqlx::Result<Vec<Call>> {
-    let state = state(None);
-    let query = format!(
-        "select c.id, c.called_at, c.step, s.name as source, c.tenant, c.operation, c.key, c.outcome, c.delivery, v.state
-           from (select * from hookgate.calls where task = $1 and id > $2 order by id limit $3) c
-           join hookgate.sources s on s.id = c.source
-           left join lateral (select {state} as state from hookgate.deliveries d where d.id = c.delivery) v on true
-          order by c.id"
-    );
+    let query = shown("where task = $1 and id > $2 order by id limit $3", "asc");
     sql!(AssertSqlSafe(query), task, after, limit).all(conn).await
+}
+
+/// Returns up to `limit` calls with ids below `before`, newest first.
+pub(super) async fn latest(conn: &mut PgConnection, before: Uuid, limit: i64) -> sqlx::Result<Vec<Call>> {
+    let query = shown("where id < $1 order by id desc limit $2", "desc");
+    sql!(AssertSqlSafe(query), before, limit).all(conn).await
+}
+
+fn shown(selection: &str, direction: &str) -> String {
+    let state = state(None);
+    format!(
+        "select c.id, c.called_at, nullif(c.task, '') as task, c.step, c.tool, coalesce(s.name, c.proxy, '') as source,
+                c.tenant, c.operation, c.key, c.outcome, c.delivery, v.state
+           from (select * from hookgate.calls {selection}) c
+           left join hookgate.sources s on s.id = c.source
+           left join lateral (select {state} as state from hookgate.deliveries d where d.id = c.delivery) v on true
+          order by c.id {direction}"
+    )
 }

@@ -9,6 +9,7 @@
 //! reported to the caller at once, and only the database can detect one.
 
 mod call_log;
+mod for_tool;
 mod pointer;
 pub(super) mod refusals;
 pub(super) mod same_form;
@@ -44,6 +45,9 @@ use crate::store::calls::Called;
 use crate::store::search::Stamp;
 use crate::store::{commands, receipts, storable};
 use call_log::Calls;
+#[cfg(feature = "mcp")]
+pub(crate) use for_tool::Admitted;
+pub(crate) use for_tool::ForTool;
 pub(crate) use pointer::Pointer;
 use state::{CommandStatus, Lookup};
 
@@ -125,7 +129,7 @@ impl Commands {
         Ok(Lookup::Known(CommandStatus { delivery, received_at: Stamp(received_at), works }))
     }
 
-    /// Stores a record of the request and its outcome, if the request has a `Hookgate-Task` header (see `call_log.rs`).
+    /// Stores a record of the request and its outcome, if it names a task or is a tool's call (see `call_log.rs`).
     async fn keep(
         &self,
         call: &SourceRequest<'_>,
@@ -141,7 +145,9 @@ impl Commands {
             let value = call.headers.single(name).ok().flatten()?;
             Some(storable(&String::from_utf8_lossy(value), LONGEST_NAME)).filter(|name| !name.is_empty())
         };
-        let (Some(task), Some(source)) = (named("hookgate-task"), self.writer.known_id(&call.source.name)) else {
+        let tool = ForTool::called(call.parts).map(str::to_owned);
+        let task = named("hookgate-task").or_else(|| tool.is_some().then(String::new));
+        let (Some(task), Some(source)) = (task, self.writer.known_id(&call.source.name)) else {
             return;
         };
         let operation = behind(call.source, &call.kept_target).trim_start_matches('/');
@@ -149,7 +155,20 @@ impl Commands {
         let step = named("hookgate-step");
         let tenant = tenant.to_owned();
         let key = key.map(str::to_owned);
-        let called = Called { id, at, task, step, source, tenant, operation, key, outcome, delivery };
+        let called = Called {
+            id,
+            at,
+            task,
+            step,
+            source: Some(source),
+            proxy: None,
+            tool,
+            tenant,
+            operation,
+            key,
+            outcome,
+            delivery,
+        };
         self.calls.keep(called).await;
     }
 }
@@ -234,6 +253,11 @@ pub(super) async fn get(ingest: &Ingest, call: &SourceRequest<'_>) -> Answered {
             return (response, "refused");
         }
     };
+    if let Some(asked) = call.parts.extensions.get::<ForTool>()
+        && let Some(response) = asked.answer(ingest, call, tenant).await
+    {
+        return (response, "shown");
+    }
     let wait = contract::preferred_wait(&call.parts.headers).min(source.respond_within);
     match state(ingest, call, tenant, wait).await {
         Ok(response) => (response, "shown"),

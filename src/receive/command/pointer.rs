@@ -7,10 +7,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use hookgate_idempotency::Problem;
 
+use crate::config::{is_operation, is_plain_in_url as is_plain};
 use crate::receive::address::KEY_REMOVED;
-
-/// The longest name of an operation, in bytes.
-const LONGEST: usize = 200;
 
 /// The identity of a command within its source.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,8 +50,7 @@ pub(super) fn behind<'t>(target: &'t str, source: &str, has_url_key: bool) -> &'
 /// Validates the part of a POST request's path that follows the source's name, and returns it as the operation's name.
 pub(super) fn operation(behind: &str) -> Result<&str, Problem> {
     let Some(operation) = behind.strip_prefix('/') else { return Ok("") };
-    let is_segment = |segment: &str| !segment.is_empty() && segment.bytes().all(is_plain);
-    if operation.len() > LONGEST || !operation.split('/').all(is_segment) {
+    if !is_operation(operation) {
         return Err(Problem::OperationInvalid(
             "the path after the source's name is the operation: use letters, digits, - _ . ~ : and /, at most 200 \
              characters",
@@ -68,10 +65,6 @@ pub(super) fn asked(behind: &str) -> Result<(&str, String), Problem> {
         return Err(Problem::OperationInvalid("the path must end in the key: /in/SOURCE/OPERATION/KEY"));
     };
     Ok((operation(before)?, key(segment).ok_or(Problem::KeyUnknown)?))
-}
-
-fn is_plain(byte: u8) -> bool {
-    byte.is_ascii_alphanumeric() || b"-_.~:".contains(&byte)
 }
 
 /// Decodes a key from a URL segment. Returns `None` if the segment is invalid.

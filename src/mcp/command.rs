@@ -1,0 +1,180 @@
+//! Sends a call to an `api` source as a command, and reads the answer as any caller would (docs/reference/commands.md).
+
+use std::collections::BTreeMap;
+
+use axum::Router;
+use axum::body::{Body, to_bytes};
+use axum::extract::Request;
+use axum::response::Response;
+use hookgate_idempotency::contract::REPLAYED;
+use http::header::CONTENT_TYPE;
+use http::request::Parts;
+use http::{Extensions, HeaderMap, HeaderValue, Method, StatusCode};
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use tower::ServiceExt;
+
+use super::key::Place;
+use super::outcome::{Outcome, State};
+use super::server::Call;
+use super::{STEP, TASK};
+use crate::config::ToolSettings;
+use crate::receive::command::{Admitted, AskApproval, ForTool};
+use crate::receive::reply;
+
+/// The source's `respond_within` shortens this. The official TypeScript client gives up after a minute:
+/// <https://github.com/modelcontextprotocol/typescript-sdk> (`DEFAULT_REQUEST_TIMEOUT_MSEC`).
+const WAIT: &str = "wait=50";
+
+/// What a request that is made for a call takes over from the call's own: the caller's address and credentials.
+#[derive(Clone)]
+pub(super) struct Caller {
+    headers: HeaderMap,
+    extensions: Extensions,
+}
+
+impl Caller {
+    pub(super) fn of(parts: &Parts) -> Self {
+        const OF_MESSAGE: [&str; 7] = ["mcp-", "content-", "accept", "transfer-", "expect", "prefer", "idempotency-"];
+        let kept = parts.headers.iter().filter(|(name, _)| !OF_MESSAGE.iter().any(|it| name.as_str().starts_with(it)));
+        let mut extensions = Extensions::new();
+        if let Some(peer) = parts.extensions.get::<axum::extract::ConnectInfo<std::net::SocketAddr>>() {
+            extensions.insert(*peer);
+        }
+        Self { headers: kept.map(|(name, value)| (name.clone(), value.clone())).collect(), extensions }
+    }
+
+    /// `None` if `target` is no valid request target.
+    pub(super) fn request(&self, method: Method, target: &str, place: &Place) -> Option<Request> {
+        let mut request = Request::new(Body::empty());
+        *request.method_mut() = method;
+        *request.uri_mut() = target.parse().ok()?;
+        *request.extensions_mut() = self.extensions.clone();
+        *request.headers_mut() = self.headers.clone();
+        for (header, name) in [(TASK, &place.task), (STEP, &place.step)] {
+            match name {
+                Some(name) => request.headers_mut().insert(header, HeaderValue::from_bytes(name.as_bytes()).ok()?),
+                None => request.headers_mut().remove(header),
+            };
+        }
+        Some(request)
+    }
+}
+
+/// An `api` source, as one caller reaches it.
+#[derive(Clone)]
+pub(super) struct Source {
+    router: Router,
+    path: String,
+    caller: Caller,
+}
+
+impl Source {
+    pub(super) fn new(router: Router, address: &str, parts: &Parts) -> Self {
+        Self { router, path: format!("/in/{address}"), caller: Caller::of(parts) }
+    }
+
+    /// Returns the limit on the size of a body if the source knows the caller, and otherwise the source's refusal.
+    pub(super) async fn admit(&self) -> Result<usize, Box<Response>> {
+        let request = self.caller.request(Method::GET, &self.path, &Place::default());
+        let response = self.route(request, ForTool::Admit).await;
+        let admitted = response.extensions().get::<Admitted>().map(|admitted| admitted.max_body);
+        admitted.ok_or_else(|| Box::new(response))
+    }
+
+    pub(super) async fn log_refusal(&self, tool: &ToolSettings, place: &Place, why: &'static str) {
+        let request = self.caller.request(Method::GET, &format!("{}/{}", self.path, tool.operation()), place);
+        self.route(request, ForTool::Refused(tool.name.to_string(), why)).await;
+    }
+
+    pub(super) async fn send(&self, call: &Call<'_>) -> Outcome {
+        let request = self.command(call);
+        let (parts, body) = self.route(request, ForTool::Call(call.tool.name.to_string())).await.into_parts();
+        let mut outcome = read(parts.status, &to_bytes(body, usize::MAX).await.unwrap_or_default());
+        outcome.is_repeated = parts.headers.contains_key(REPLAYED);
+        outcome.id = parts.headers.get("hookgate-delivery-id").and_then(|id| id.to_str().ok()).map(str::to_owned);
+        if outcome.state == State::Pending && outcome.is_repeated && self.is_gone(call).await {
+            outcome.state = State::Gone;
+        }
+        outcome
+    }
+
+    fn command(&self, call: &Call<'_>) -> Option<Request> {
+        let target = format!("{}/{}", self.path, call.tool.operation());
+        let mut request = self.caller.request(Method::POST, &target, call.place)?;
+        let headers = request.headers_mut();
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        headers.insert("idempotency-key", HeaderValue::from_str(&call.key).ok()?);
+        headers.insert("prefer", HeaderValue::from_static(WAIT));
+        if call.needs_approval(request.headers()) {
+            request.extensions_mut().insert(AskApproval { hold_for: call.tool.hold_for });
+        }
+        *request.body_mut() = call.arguments.to_json().into();
+        Some(request)
+    }
+
+    /// A POST gets 202 also if the command's payload has expired. Only its status URL tells that.
+    async fn is_gone(&self, call: &Call<'_>) -> bool {
+        let target = format!("{}/{}/{}", self.path, call.tool.operation(), call.key);
+        let request = self.caller.request(Method::GET, &target, call.place);
+        self.route(request, ForTool::Call(call.tool.name.to_string())).await.status() == StatusCode::GONE
+    }
+
+    async fn route(&self, request: Option<Request>, purpose: ForTool) -> Response {
+        let Some(mut request) = request else { return reply::unknown_source() };
+        request.extensions_mut().insert(purpose);
+        let Ok(response) = self.router.clone().oneshot(request).await;
+        response
+    }
+}
+
+#[derive(Deserialize)]
+struct Status {
+    state: String,
+    results: Vec<HandlerResult>,
+}
+
+#[derive(Deserialize)]
+struct HandlerResult {
+    handler: String,
+    decision: Option<String>,
+    error: Option<String>,
+    body: Option<Box<RawValue>>,
+}
+
+fn read(status: StatusCode, body: &[u8]) -> Outcome {
+    match status {
+        StatusCode::OK => serde_json::from_slice(body).map_or_else(|_| Outcome::new(State::Pending), settled),
+        StatusCode::ACCEPTED => Outcome::new(State::Pending),
+        StatusCode::UNPROCESSABLE_ENTITY => Outcome::new(State::KeyReused),
+        StatusCode::PAYLOAD_TOO_LARGE => Outcome::new(State::Invalid).because("the arguments are too large"),
+        StatusCode::TOO_MANY_REQUESTS => Outcome::new(State::Unavailable).because("there are too many calls"),
+        status if status.is_client_error() || status == StatusCode::LOOP_DETECTED => {
+            Outcome::new(State::Refused).because(format!("the gateway answered {status}"))
+        }
+        _ => Outcome::new(State::Unavailable),
+    }
+}
+
+fn settled(Status { state, results }: Status) -> Outcome {
+    let is_unapproved = |result: &HandlerResult| matches!(result.decision.as_deref(), Some("rejected" | "expired"));
+    let state = match state.as_str() {
+        "completed" => State::Completed,
+        "pending" => State::Pending,
+        "held" => State::Held,
+        "failed" if results.iter().any(is_unapproved) => State::Rejected,
+        "failed" => State::Failed,
+        _ => State::Uncertain,
+    };
+    let bodies: BTreeMap<&str, &RawValue> =
+        results.iter().filter_map(|result| Some((result.handler.as_str(), result.body.as_deref()?))).collect();
+    let result = match (results.len(), bodies.values().next()) {
+        (_, None) => None,
+        (1, Some(body)) => Some(body.get().to_owned()),
+        _ => serde_json::to_string(&bodies).ok(),
+    };
+    // The error of an attempt that may have acted would read like a failure.
+    let detail = results.iter().find_map(|result| result.error.clone());
+    let detail = detail.filter(|_| matches!(state, State::Failed | State::Rejected));
+    Outcome { result, detail, ..Outcome::new(state) }
+}

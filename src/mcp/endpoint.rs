@@ -1,0 +1,75 @@
+//! `/mcp/NAME`: admits a caller, reads its message, and hands that to the SDK.
+//! <https://modelcontextprotocol.io/specification/2026-07-28/basic/transports>
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::response::{IntoResponse, Response};
+use axum::routing::any;
+use http::header::{HOST, ORIGIN, WWW_AUTHENTICATE};
+use http::request::Parts;
+use http::{HeaderValue, StatusCode};
+use http_body_util::Full;
+use rmcp::transport::streamable_http_server::session::never::NeverSessionManager;
+use rmcp::transport::streamable_http_server::{StreamableHttpServerConfig, StreamableHttpService};
+
+use super::Tools;
+use super::command::Source;
+use super::server::Server;
+use crate::config::declared_name;
+use crate::receive::body::BodyLimits;
+use crate::receive::reply;
+
+#[derive(Clone)]
+struct Sources {
+    router: Router,
+    tools: Arc<Tools>,
+    limits: BodyLimits,
+}
+
+/// Adds `/mcp/SOURCE` to the router of `/in/SOURCE`.
+pub(crate) fn beside_sources(router: Router, tools: Arc<Tools>, limits: BodyLimits) -> Router {
+    let sources = Sources { router: router.clone(), tools, limits };
+    router.route("/mcp/{*address}", any(of_source).with_state(sources))
+}
+
+async fn of_source(State(sources): State<Sources>, request: Request) -> Response {
+    let (parts, body) = request.into_parts();
+    // The source's name, and its URL key if it has one.
+    let address = parts.uri.path().strip_prefix("/mcp/").unwrap_or_default().trim_end_matches('/');
+    let name = address.split('/').next().unwrap_or_default();
+    let Some(tools) = sources.tools.of_source(declared_name(name)) else { return reply::unknown_source() };
+    let source = Source::new(sources.router, address, &parts);
+    match source.admit().await {
+        Ok(max_body) => serve(Server { tools, source }, (parts, body), &sources.limits, max_body).await,
+        Err(mut refusal) => {
+            if refusal.status() == StatusCode::UNAUTHORIZED {
+                refusal.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+            }
+            *refusal
+        }
+    }
+}
+
+async fn serve(server: Server, (mut parts, body): (Parts, Body), limits: &BodyLimits, max_body: usize) -> Response {
+    // The specification demands this against DNS rebinding. No web page is a client, so no origin is valid.
+    if parts.headers.contains_key(ORIGIN) {
+        let why = "web pages can't call these tools: send the request without the header Origin";
+        return (StatusCode::FORBIDDEN, why).into_response();
+    }
+    let (body, _memory) = match limits.read(&parts, body, max_body).await {
+        Ok(read) => read,
+        Err(why) => return reply::body_error(why),
+    };
+    parts.headers.entry(HOST).or_insert(HeaderValue::from_static("localhost"));
+    let config = StreamableHttpServerConfig::default()
+        .with_legacy_session_mode(false)
+        .with_json_response(true)
+        .disable_allowed_hosts()
+        .with_max_request_body_bytes(max_body);
+    let service =
+        StreamableHttpService::new(move || Ok(server.clone()), Arc::new(NeverSessionManager::default()), config);
+    service.handle(http::Request::from_parts(parts, Full::new(body))).await.map(Body::new)
+}
