@@ -15,7 +15,7 @@ use serde::de::{Deserializer, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use filter::{Filter, Subject};
-pub(crate) use hold::{HoldWhen, WrittenHold};
+pub(crate) use hold::HoldWhen;
 pub use pattern::Pattern;
 pub use scalar::Scalar;
 

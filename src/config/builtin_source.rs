@@ -6,10 +6,14 @@ pub(crate) const SOURCE: &str = "hookgate";
 /// The provider whose request format hookgate uses for the events that it emits itself.
 pub(crate) const PROVIDER: &str = "standard-webhooks";
 
+/// The event for each job or proxied request that begins to wait for a person.
+pub(crate) const APPROVAL_NEEDED: &str = "approval.needed";
+
 /// The built-in source's event types, each with its PagerDuty severity.
 pub(crate) const EVENTS: &[(&str, &str)] = &[
     ("job.dead", "error"),
     ("job.held", "warning"),
+    (APPROVAL_NEEDED, "warning"),
     ("compensation.dead", "critical"),
     ("step.unsettled", "critical"),
     ("queue.old", "warning"),

@@ -239,7 +239,7 @@ pub struct StaticHeader {
 }
 
 fn as_text<S: Serializer>(url: &Url, out: S) -> Result<S::Ok, S::Error> {
-    out.serialize_str(&with_key(url, "{key}"))
+    out.serialize_str(&crate::fields::url::as_written(url))
 }
 
 fn as_table<S: Serializer>(headers: &[StaticHeader], out: S) -> Result<S::Ok, S::Error> {

@@ -29,10 +29,13 @@ use crate::store::deliveries::PayloadRow;
 use crate::store::outbox::Message;
 use crate::store::pulled::{self, Leased};
 use crate::store::workers::{self, Lease};
-use crate::store::{JobKey, Token, deliveries};
+use crate::store::{JobKey, Token, deliveries, holds};
 
 /// The limit on a claim's total payload size. Jobs beyond it are requeued, but the first job is always included.
 const MOST_BYTES: usize = 8 << 20;
+
+/// How long a claim that does not wait goes on past jobs that need approval.
+const PAST_HELD: Duration = Duration::from_secs(2);
 
 /// Gives API requests from pull workers access to this process's `Worker`, if it has one.
 #[derive(Debug, Clone, Default)]
@@ -62,6 +65,8 @@ pub(crate) struct LeasedJobs {
     /// When the lease on the jobs expires. `None` if no jobs were claimed.
     pub(crate) until: Option<DateTime<Utc>>,
     pub(crate) jobs: Vec<(Ticket, Pulled)>,
+    /// Whether a claimed job was held for approval instead.
+    has_held: bool,
 }
 
 /// Identifies the job, attempt and claim that a pull worker reports on.
@@ -108,7 +113,15 @@ impl Worker {
             changed.as_mut().enable();
             let until = self.query(async |conn| workers::leased_until(conn, lease.token.worker).await).await?;
             if let Some(until) = until {
-                return self.load_lease(&active, &lease, until).await;
+                let loaded = self.load_lease(&active, &lease, until).await?;
+                if !(loaded.has_held && loaded.jobs.is_empty()) {
+                    return Ok(loaded);
+                }
+                // The pull worker must not learn of held jobs, so its claim is as if it had not been made.
+                self.query(async |conn| workers::leave(conn, lease.token.worker).await).await?;
+                if began.elapsed() >= wait.max(PAST_HELD) {
+                    return Ok(loaded);
+                }
             }
             // A request that has not waited is served in any case, because a client may close only its sending side.
             if turn.is_some() && has_gone() {
@@ -165,7 +178,8 @@ impl Worker {
     }
 
     /// Loads a claim's jobs and their events. If a job's payload is damaged, the attempt is recorded as failed. A job
-    /// is requeued if its payload is temporarily unreadable or would make the response too large.
+    /// is requeued if its payload is temporarily unreadable or would make the response too large. One that needs
+    /// approval is held.
     async fn load_lease(
         &self,
         active: &Arc<ActiveHandler>,
@@ -177,7 +191,7 @@ impl Worker {
         if leased.is_empty() {
             return Err(PullError::Over);
         }
-        let (mut jobs, mut bytes) = (Vec::with_capacity(leased.len()), 0);
+        let (mut jobs, mut bytes, mut has_held) = (Vec::with_capacity(leased.len()), 0, false);
         let wanted: Vec<_> = leased.iter().map(|leased| &leased.job).collect();
         let largest = payload::largest(self, leased.len());
         let small = self.query(async |conn| deliveries::small_payloads(conn, &wanted, largest).await).await?;
@@ -196,6 +210,13 @@ impl Worker {
                 }
             };
             let event = event::for_handler(payload, job, handler).and_then(|event| Pulled::of(event, &handler.name));
+            if event.as_ref().is_ok_and(|event| handler.needs_approval(&event.delivery))
+                && !self.query(async |conn| holds::is_approved(conn, job.key()).await).await?
+            {
+                self.conclude(active, &leased, token, HandlerError::unapproved().into()).await?;
+                has_held = true;
+                continue;
+            }
             match event {
                 Ok(event) if jobs.is_empty() || bytes + event.body.len() <= MOST_BYTES => {
                     bytes += event.body.len();
@@ -207,7 +228,7 @@ impl Worker {
                 }
             }
         }
-        Ok(LeasedJobs { until: Some(until).filter(|_| !jobs.is_empty()), jobs })
+        Ok(LeasedJobs { until: Some(until).filter(|_| !jobs.is_empty()), jobs, has_held })
     }
 
     /// Stores the result that a pull worker reports. The worker may safely repeat the report if the response was lost.

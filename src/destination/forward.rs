@@ -56,7 +56,7 @@ pub(super) struct Forwarder {
     pub(super) destination: Box<dyn Destination>,
     /// How long the destination recognises a repeated key, if the forward relies on that.
     pub(super) key_ttl: Option<Duration>,
-    composer: Composer,
+    pub(super) composer: Composer,
     /// The script as attempts name it.
     script: Option<Arc<ScriptRow>>,
     paces: Mutex<Paces>,

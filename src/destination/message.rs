@@ -66,12 +66,14 @@ pub(super) struct Route {
     pub(super) key: Option<String>,
     pub(super) subject: Option<String>,
     pub(super) args: Option<Vec<String>>,
+    /// The request's fields that `to` names. No script chooses them.
+    pub(super) fields: crate::fields::url::Values,
 }
 
 impl Route {
     /// The names of the fields that are set.
     pub(super) fn chosen(&self) -> impl Iterator<Item = &'static str> {
-        let Self { method, path, query, key, subject, args } = self;
+        let Self { method, path, query, key, subject, args, .. } = self;
         let fields = [
             ("method", method.is_some()),
             ("path", path.is_some()),

@@ -113,9 +113,14 @@ trait Destination: Send + Sync {
     /// Sends the message at most once, and waits for the destination's confirmation.
     fn send<'a>(&'a self, message: Message<'a>) -> BoxFuture<'a, Result<Accepted, Failure>>;
 
-    /// Asks what the message with this key has created. `None` if the destination knows no such message. Only kinds
+    /// Asks at this URL what the message with this key has created. `None` if the destination knows no such message. Only kinds
     /// that take the setting `lookup` are asked.
-    fn look_up<'a>(&'a self, _key: &'a str, _deadline: Instant) -> BoxFuture<'a, Result<Option<Accepted>, Failure>> {
+    fn look_up<'a>(
+        &'a self,
+        _key: &'a str,
+        _url: String,
+        _deadline: Instant,
+    ) -> BoxFuture<'a, Result<Option<Accepted>, Failure>> {
         Box::pin(async { Err(Failure::Unsendable("this kind of destination has no `lookup`".to_owned())) })
     }
 

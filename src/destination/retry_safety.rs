@@ -1,6 +1,6 @@
 //! Keeps a retry from repeating an effect at a destination that ignores `Idempotency-Key`.
 //!
-//! - `method = "PUT"`: the idempotency key is in the URL, so a second request replaces what the first one created.
+//! - `method = "PUT"`: the idempotency key or a field is in the URL, so a second request replaces the first.
 //! - `lookup`: before a retry, hookgate asks the destination whether an earlier attempt took effect.
 //! - `hold`: if an attempt may have taken effect, the job waits until a person approves a retry.
 //! - `idempotent`: once the destination may have forgotten the key (`key_ttl`), `lookup` or a person decides.
@@ -42,7 +42,16 @@ impl Forwarder {
             }
             _ => {}
         }
-        let found = self.destination.look_up(cx.idempotency_key(), Instant::now() + cx.left()).await;
+        let had_no_effect = earlier.doubtful_ago.is_none() && (earlier.is_approved || !cx.delivery().is_replay());
+        let url = match self.composer.lookup_url(cx.delivery(), cx.idempotency_key()) {
+            Ok(Some(url)) => url,
+            // An earlier attempt may have had another `lookup`, or none.
+            Err(why) if !had_no_effect || earlier.has_gaps(cx.attempt()) => {
+                return Err(held(&format!("the URL in `lookup` can't be made: {why}"), cx));
+            }
+            Ok(None) | Err(_) => return Ok(false),
+        };
+        let found = self.destination.look_up(cx.idempotency_key(), url, Instant::now() + cx.left()).await;
         let found = found.map_err(|failure| match failure {
             // It is the lookup that got no answer. The event was not sent.
             Failure::Unanswered(why) => self.record(Failure::Unreachable(why), cx),
@@ -60,7 +69,6 @@ impl Forwarder {
         // without an effect. If the job is a replay, it must also have been approved, because its original run may have
         // succeeded.
         let found_nothing = answer.as_ref().is_some_and(|answer| is_empty(&answer.body));
-        let had_no_effect = earlier.doubtful_ago.is_none() && (earlier.is_approved || !cx.delivery().is_replay());
         if found_nothing && had_no_effect {
             return Ok(false);
         }

@@ -30,6 +30,14 @@ pub(crate) fn fill(url: &Url, fields: &Fields<'_>, own: &[(&str, &str)]) -> Resu
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct Values(Vec<(String, String)>);
 
+impl Values {
+    /// Adds the value for `{name}`.
+    pub(crate) fn and(mut self, name: &str, value: &str) -> Self {
+        self.0.push((name.to_owned(), utf8_percent_encode(value, ESCAPED).to_string()));
+        self
+    }
+}
+
 /// The URL with these values in it.
 pub(crate) fn put(url: &Url, Values(values): &Values) -> String {
     let value = |name: &str| values.iter().find(|(known, _)| known == name).map(|(_, value)| value.clone());
@@ -38,7 +46,7 @@ pub(crate) fn put(url: &Url, Values(values): &Values) -> String {
 
 /// The first half of [`fill`].
 pub(crate) fn values(url: &Url, fields: &Fields<'_>, own: &[(&str, &str)]) -> Result<Values, String> {
-    let mut values = Vec::new();
+    let mut values = Values::default();
     replace(url, |name, is_in_path| {
         let value = match (own.iter().find(|(known, _)| *known == name), field(name)?) {
             (Some((_, value)), _) => (*value).to_owned(),
@@ -50,10 +58,10 @@ pub(crate) fn values(url: &Url, fields: &Fields<'_>, own: &[(&str, &str)]) -> Re
         if is_in_path && value.split(['/', '\\']).any(is_dots) {
             return Err(format!("`{name}` has `.` or `..` as a segment, which would lead to another path"));
         }
-        values.push((name.to_owned(), utf8_percent_encode(&value, ESCAPED).to_string()));
+        values = std::mem::take(&mut values).and(name, &value);
         Ok(None)
     })?;
-    Ok(Values(values))
+    Ok(values)
 }
 
 /// The URL as people write it. Parsing has escaped the braces in its path.

@@ -155,6 +155,8 @@ pub(super) async fn start(
     let reload = Arc::new(Reload { program, config, process: Arc::clone(&process), worker });
     running.reload = Some(Arc::clone(&reload));
     running.background(maintenance::incidents::watch(process.pools.operator.clone(), ingest_state.receiving.clone()));
+    let (pool, receiving) = (process.pools.operator.clone(), ingest_state.receiving.clone());
+    running.background(maintenance::approval_alerts::watch(pool, receiving, reload.dashboard_url()));
     let repairing = Arc::clone(&process.repair).run(ingest_state.receiving.clone());
     let repairing = running.stop_ingest.clone().run_until_cancelled_owned(repairing);
     running.background(repairing.map(drop));

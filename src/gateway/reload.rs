@@ -8,6 +8,7 @@ use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use serde_json::json;
 use tokio::sync::Mutex;
 
@@ -115,6 +116,18 @@ impl Reload {
             routed_otherwise: verdict.is_some_and(|verdict| verdict.is_routed_otherwise),
             warnings,
         })
+    }
+
+    /// A function that gives the dashboard's URL from the active configuration.
+    pub(super) fn dashboard_url(self: &Arc<Self>) -> impl Fn() -> BoxFuture<'static, Option<String>> + use<> {
+        let this = Arc::clone(self);
+        move || {
+            let this = Arc::clone(&this);
+            Box::pin(async move {
+                let config = this.config.lock().await;
+                config.operator.dashboard_url(&config.server)
+            })
+        }
     }
 
     fn loader(&self) -> Result<&Loader, Error> {

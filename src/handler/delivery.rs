@@ -93,6 +93,16 @@ impl Delivery {
         hookgate_providers::document(self.provider, &request).into_owned()
     }
 
+    /// Calls `read` with the fields of this event. In a batch, its JSON is its element.
+    pub(crate) fn with_own_fields<T>(&self, read: impl FnOnce(&Fields<'_>) -> T) -> T {
+        let document = self.document();
+        let own = match &self.element {
+            Some(pointer) => hookgate_providers::element(&document, pointer).unwrap_or_default().as_bytes(),
+            None => &document,
+        };
+        read(&self.fields().with_json(own))
+    }
+
     /// Whether this delivery is a command: a request to a source with `provider = "api"`.
     pub(crate) fn is_command(&self) -> bool {
         self.provider.takes_commands()

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use chrono::SecondsFormat;
+use chrono::{DateTime, SecondsFormat, Utc};
 use serde_json::{Value, json};
 use sqlx::PgPool;
 
@@ -69,16 +69,20 @@ fn problem(finding: Finding) -> Problem {
 
 /// Builds the event's id and body. Both depend only on the incident's row, so reports from two gateways are
 /// deduplicated.
-///
-/// The body can be forwarded unchanged to Slack and Mattermost, which show `text`, and to PagerDuty, which reads
-/// `event_action`, `dedup_key` and `payload`.
 fn event(incident: &Incident) -> (String, Value) {
-    let Incident { id, found: Problem { kind, about, detail, text }, began_at } = incident;
     // The id uses `_` as its separator, because the Standard Webhooks format allows no dot in an id.
-    let (id, at) = (format!("incident_{id}"), began_at.to_rfc3339_opts(SecondsFormat::Millis, true));
+    let id = format!("incident_{}", incident.id);
+    let body = body(&id, &incident.found, incident.began_at);
+    (id, body)
+}
+
+/// The body of an alert. It can be forwarded unchanged to Slack and Mattermost, which show `text`, and to PagerDuty,
+/// which reads `event_action`, `dedup_key` and `payload`.
+pub(super) fn body(id: &str, Problem { kind, about, detail, text }: &Problem, began_at: DateTime<Utc>) -> Value {
+    let at = began_at.to_rfc3339_opts(SecondsFormat::Millis, true);
     let severity = builtin_source::severity(kind);
     let text = text.clone().unwrap_or_else(|| format!("{kind}: {about}. See `hookgate status`"));
-    let body = json!({
+    json!({
         "id": id,
         "type": kind,
         "at": at,
@@ -91,8 +95,7 @@ fn event(incident: &Incident) -> (String, Value) {
             "summary": text, "source": builtin_source::SOURCE, "severity": severity, "timestamp": at,
             "component": about, "class": kind, "custom_details": detail,
         },
-    });
-    (id, body)
+    })
 }
 
 #[cfg(test)]

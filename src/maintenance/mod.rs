@@ -3,6 +3,7 @@
 //!
 //! Any number of gateways may run maintenance at once. Every task is safe to repeat, and none blocks incoming webhooks.
 
+pub(crate) mod approval_alerts;
 mod archiving;
 mod clock;
 mod expired_rows;

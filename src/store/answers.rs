@@ -67,6 +67,7 @@ pub(crate) async fn decided(
              or not exists (
                 select from hookgate.jobs j
                  where (j.delivery, j.event, j.subscription) = (w.delivery, w.event, w.subscription)
+                   and j.state <> 'held'
                    and greatest(j.due, j.snoozed_until) <= clock_timestamp() + w.left_ms * interval '1 millisecond')";
     let decided: Vec<Decided> = sql!(query)
         .bind_column(wanted, |(key, _)| key.delivery)

@@ -19,8 +19,11 @@ pub(crate) struct HandlerProgress {
     pub(crate) handler: String,
     /// The job's state: `pending`, `held`, `uncertain`, `completed`, `skipped` or `failed`.
     pub(crate) state: String,
-    /// Why the job is dead, or `superseded` or `stale` if `order = "latest"` left it out.
+    /// Why the job is dead, or `superseded` or `stale` if `order = "latest"` left it out, or `approval` while
+    /// it waits for a person.
     pub(crate) reason: Option<String>,
+    /// `rejected` or `expired`, if the job is dead because it was not approved.
+    pub(crate) decision: Option<String>,
     /// The job's last error message, unless the job has completed.
     pub(crate) error: Option<String>,
     /// The HTTP status that a forward received last.
@@ -34,6 +37,7 @@ struct ProgressRow {
     handler: String,
     state: String,
     reason: Option<String>,
+    decision: Option<String>,
     error: Option<String>,
     last_status: Option<i16>,
     #[sqlx(flatten)]
@@ -85,7 +89,7 @@ pub(crate) async fn works(
               where j.delivery = $1
               group by j.subscription
          ), dead as materialized (
-             select distinct on (subscription) subscription, reason, error, attempt
+             select distinct on (subscription) subscription, run, reason, error, attempt
                from hookgate.dead where delivery = $1 and redriven_to is null
               order by subscription, run desc
          )
@@ -99,7 +103,14 @@ pub(crate) async fn works(
                           then 'uncertain'
                      when d.subscription is null and t.skipped_at is not null then 'skipped'
                      else 'failed' end as state,
-                case when t.done is not true and q.subscription is null then coalesce(d.reason, t.left_out) end as reason,
+                case when t.done then null
+                     when q.asks then 'approval'
+                     when q.subscription is null then coalesce(d.reason, t.left_out) end as reason,
+                (select case when o.decision in ('rejected', 'expired') then o.decision end
+                   from hookgate.holds o
+                  where (o.delivery, o.event, o.subscription, o.run) = ($1, 0, w.subscription, d.run)
+                    and d.reason = 'cancelled' and t.done is not true and q.subscription is null
+                  order by o.id desc limit 1) as decision,
                 case when t.done is not true then coalesce(d.error, t.last_error) end as error,
                 t.last_status, $1 as delivery, 0 as event, w.subscription, a.status, a.headers, a.body, a.data_key
            from (select subscription from tried union select subscription from queued union select subscription from dead) w
@@ -116,7 +127,7 @@ pub(crate) async fn works(
     );
     let rows: Vec<ProgressRow> = sql!(AssertSqlSafe(query), delivery).all(conn).await?;
     let mut works = Vec::with_capacity(rows.len());
-    for ProgressRow { handler, mut state, reason, mut error, last_status, answer } in rows {
+    for ProgressRow { handler, mut state, reason, decision, mut error, last_status, answer } in rows {
         if state == "failed"
             && durable_steps::owners(&mut *conn, &[delivery]).await?.contains(&of_job(delivery, 0, &handler, 0))
         {
@@ -127,7 +138,7 @@ pub(crate) async fn works(
             error = Some("left out for a newer command with the same ordering key (`order = \"latest\"`)".to_owned());
         }
         let (_, result) = answer.into_answer(&mut *conn, keys).await?;
-        works.push(HandlerProgress { handler, state, reason, error, status: last_status, result });
+        works.push(HandlerProgress { handler, state, reason, decision, error, status: last_status, result });
     }
     Ok(works)
 }

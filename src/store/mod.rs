@@ -8,6 +8,7 @@
 //! same reason, receipts are sorted before they are inserted.
 
 pub(crate) mod answers;
+pub(crate) mod approval_alerts;
 pub(crate) mod archived;
 pub(crate) mod attempts;
 pub(crate) mod audit;

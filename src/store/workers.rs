@@ -24,12 +24,22 @@ pub(crate) struct Introduction {
 /// the process dead and deleted its row.
 pub(crate) async fn introduce(conn: &mut PgConnection, worker: &Introduction) -> sqlx::Result<()> {
     let query = "\
-         insert into hookgate.workers (id, host, release, config_hash, handlers, former_keys)
-         values ($1, $2, $3, $4, $5, false)
+         insert into hookgate.workers (id, host, release, config_hash, handlers, former_keys, heeds_asking)
+         values ($1, $2, $3, $4, $5, false, true)
              on conflict (id) do update
             set heartbeat_at = clock_timestamp(), release = excluded.release, config_hash = excluded.config_hash,
                 handlers = excluded.handlers";
     sql!(query, worker.id, &worker.host, worker.release, &worker.config_hash, &worker.handlers).run(conn).await
+}
+
+/// Whether every running worker holds a command that asks for approval. The time limit passes over the rows of a
+/// restored backup.
+pub(crate) async fn all_heed_asking(conn: &mut PgConnection) -> sqlx::Result<bool> {
+    let query = "\
+         select not exists (select from hookgate.workers
+                             where not heeds_asking and leased_until is null
+                               and heartbeat_at > now() - interval '1 minute')";
+    sql!(query).value(conn).await
 }
 
 /// Updates the worker's heartbeat and handler list. Returns `false` if the row was deleted, in which case the worker

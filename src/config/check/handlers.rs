@@ -12,6 +12,9 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
         latest_has_no_head(&handler.section, handler.policy, found);
     }
     responders(config, found);
+    for pull in config.pulls.iter().filter(|pull| pull.hold_for.is_some() && pull.hold_when.is_none()) {
+        found.error(format!("`pull.{}.hold_for` is set and nothing is held: add `hold_when`, or remove it", pull.name));
+    }
 }
 
 fn conflicts(section: &str, policy: &HandlerPolicy, defaults: &HandlerPolicy, found: &mut Findings) {

@@ -16,12 +16,13 @@ options! {
     #[derive(Debug, Clone, Default, Serialize)]
     #[non_exhaustive]
     pub struct Repeats {
-        /// `"POST"`, or `"PUT"` with `{key}` (the idempotency key) in `to`, so that a retry replaces what the first
-        /// request created. Only for HTTP.
+        /// `"POST"`, or `"PUT"` with `{key}` (the idempotency key) or a field of the request in `to`, so that a retry
+        /// replaces what the first request created. A field is written `{json:/order/id}`, `{form:NAME}`,
+        /// `{query:NAME}` or `{header:NAME}`. Only for HTTP.
         #[option(default = "POST", only = ["http"])]
         pub method: Method,
-        /// A URL with `{key}` that hookgate queries before each retry, with the same scheme, host and port as `to`. 2xx
-        /// means done, and 404 means not done. Only for HTTP.
+        /// A URL with `{key}` or a field that hookgate queries before each retry, with the same scheme, host and port
+        /// as `to`. 2xx means done, and 404 means not done. Only for HTTP.
         #[option(example = "https://billing.internal/charges/{key}", only = ["http"])]
         #[serde(serialize_with = "as_written", skip_serializing_if = "Option::is_none")]
         pub lookup: Option<Url>,
@@ -90,7 +91,7 @@ pub(crate) fn with_key(url: &Url, key: &str) -> String {
 }
 
 pub(super) fn as_written<S: Serializer>(url: &Option<Url>, out: S) -> Result<S::Ok, S::Error> {
-    out.serialize_str(&url.as_ref().map(|url| with_key(url, KEY)).unwrap_or_default())
+    out.serialize_str(&url.as_ref().map(crate::fields::url::as_written).unwrap_or_default())
 }
 
 impl Repeats {

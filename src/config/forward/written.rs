@@ -55,8 +55,9 @@ options! {
         #[option(default = [], example = [400, 410, 422], inherited)]
         permanent: Permanent,
         /// Conditions that an event must meet besides its type: at most 64, nested up to 8 deep. All in the list must
-        /// hold. A condition checks the `event` type (a pattern or a list of them), a `header`, or a `json` pointer (in
-        /// a batch: into the event's element). For `header` and `json`, write `equals`, `in`, `prefix` or `exists`; for
+        /// hold. A condition checks the `event` type (a pattern or a list of them), a `header`, a `form` field, a
+        /// `query` parameter, or a `json` pointer (in a batch: into the event's element). For all but `event`, write
+        /// `equals`, `in`, `prefix`, `exists`, or `above` or `below` for a number, which may be sent as text; for
         /// `json` also `null`. `{ not = … }`, `{ any = […] }` and `{ all = […] }` combine conditions. Other events are
         /// recorded as `filtered`, and can be replayed.
         #[option(example = [{ json = "/data/object/currency", in = ["eur", "usd"] }, { not = { event = "*.updated" } }])]
@@ -64,6 +65,7 @@ options! {
         /// Whether to relay the destination's 2xx response (status, content type and body, up to 256 kB) to the sender.
         /// The response must come within the source's `respond_within`. This option can't be combined with `order`. At
         /// most one handler may answer an event. For HTTP, and for a `command`, whose standard output is the response.
+        /// The caller of an `api` source gets it unless it sends `Prefer`.
         #[option(default = false, only = ["http", "command"])]
         respond: bool,
     }

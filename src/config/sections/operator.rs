@@ -17,6 +17,10 @@ settings! {
     /// Access to the operator listener. Without a token or a sign-in, everyone who can reach it is admin. That suits a
     /// developer's machine. If other machines can reach such a listener, hookgate refuses to start.
     struct OperatorSettings extends Operator {
+        /// The dashboard's address in a browser, for the links in alerts. If it is not set, it is `oidc.url`, or
+        /// `server.public_url` with `server.platform`, or the operator listener's address if that is on loopback.
+        #[option(example = "https://hookgate.example.com/", check = (crate::config::rules::base_url), reload)]
+        public_url: Option<String>,
         /// Lets people sign in to the dashboard with OpenID Connect. It needs `secrets.sealing_key`.
         #[option(reload)]
         oidc: Option<OidcSettings>,
@@ -94,6 +98,16 @@ impl Shown for TokenSecret {
 impl OperatorSettings {
     pub(crate) fn has_sign_in(&self) -> bool {
         self.oidc.is_some() || self.proxy.is_some()
+    }
+
+    /// The dashboard's address in a browser, if it is known.
+    pub(crate) fn dashboard_url(&self, server: &crate::config::Server) -> Option<String> {
+        let is_here = server.operator.ip().is_loopback() && server.operator.port() != 0;
+        let implied = match server.platform {
+            true => server.public_url.clone(),
+            false => is_here.then(|| format!("http://{}", server.operator)),
+        };
+        self.public_url.clone().or_else(|| Some(self.oidc.as_ref()?.url.clone())).or(implied)
     }
 
     /// Whether callers must say who they are.

@@ -20,6 +20,7 @@ use http::header::CONTENT_LENGTH;
 use super::sign::Signer;
 use super::{BoxError, Failure, Kind, Route, headers};
 use crate::config::{self, ForwardSettings};
+use crate::fields::url::{self, Values};
 use crate::handler::Delivery;
 use crate::transform::{Input, Limits, Output, Script, ScriptError, Start};
 pub(crate) use preview::{Preview, Shown, Verdict};
@@ -50,6 +51,8 @@ pub(crate) struct Composer {
     signer: Signer,
     /// The headers that the settings add to every message.
     headers: HeaderMap,
+    /// Whether `to` or `lookup` names a field of the request.
+    names_fields: bool,
     pub(super) schemes: OwnSchemes,
 }
 
@@ -97,6 +100,11 @@ impl From<ScriptError> for Unmade {
     }
 }
 
+fn names_fields(forward: &ForwardSettings) -> bool {
+    let urls = std::iter::once(&forward.to).chain(&forward.repeats.lookup);
+    forward.is_http() && urls.map(url::check).any(|has_field| has_field == Ok(true))
+}
+
 impl Composer {
     /// Compiles the forward's script, if it has one.
     pub(super) fn new(settings: &Arc<ForwardSettings>) -> Result<Self, BoxError> {
@@ -108,13 +116,17 @@ impl Composer {
             script: settings.transform.as_ref().map(|source| Script::compile(source, limits)).transpose()?,
             signer: Signer::of(settings)?,
             headers: headers::configured(settings, kind.auth_is_header),
+            names_fields: names_fields(settings),
             schemes: OwnSchemes::default(),
         })
     }
 
-    /// Whether each event of a batch is a message of its own. A script gets one event, and so do a command and a row.
+    /// Whether each event of a batch is a message of its own. A script gets one event, and so do a command, a row and
+    /// a URL with the event's fields.
     pub(super) fn is_per_event(&self) -> bool {
-        self.script.is_some() || matches!(self.settings.to.scheme(), "command" | "postgres" | "postgresql")
+        self.script.is_some()
+            || self.names_fields
+            || matches!(self.settings.to.scheme(), "command" | "postgres" | "postgresql")
     }
 
     /// The names of the headers that the forward adds to a script's, sorted. One pattern stands for hookgate's facts.
@@ -158,6 +170,7 @@ impl Composer {
         } else {
             (Route::default(), None)
         };
+        let route = Route { fields: self.fields(delivery)?, ..route };
         let (delivery, configured) = match &reshaped {
             Some(Reshaped { delivery, added }) => (delivery, added),
             None => (delivery, &self.headers),
@@ -182,6 +195,22 @@ impl Composer {
         Ok(Outgoing { headers, body: delivery.body.clone(), route })
     }
 
+    /// The received request's fields for `to`. A request is not sent if `lookup` could not ask about it later.
+    fn fields(&self, delivery: &Delivery) -> Result<Values, String> {
+        if !self.names_fields {
+            return Ok(Values::default());
+        }
+        let unsent = |option: &str, why: String| format!("not sent: the URL in `{option}` can't be made: {why}");
+        self.lookup_url(delivery, "").map_err(|why| unsent("lookup", why))?;
+        delivery.with_own_fields(|fields| url::values(&self.settings.to, fields, &[])).map_err(|why| unsent("to", why))
+    }
+
+    /// The URL at which the destination says whether it has this event, if the forward has a `lookup`.
+    pub(super) fn lookup_url(&self, delivery: &Delivery, key: &str) -> Result<Option<String>, String> {
+        let fill = |lookup: &reqwest::Url| delivery.with_own_fields(|it| url::fill(lookup, it, &[("key", key)]));
+        self.settings.repeats.lookup.as_ref().map(fill).transpose()
+    }
+
     /// Where the script sends the message, if the destination and its settings allow that.
     fn route(&self, chosen: &Output) -> Result<Route, String> {
         let route = Route {
@@ -191,6 +220,7 @@ impl Composer {
             key: chosen.key.clone(),
             subject: chosen.subject.clone(),
             args: chosen.args.clone(),
+            fields: Values::default(),
         };
         if let Some(Err(Failure::Unsendable(why))) = self.kind.map(|kind| kind.permit(&route)) {
             return Err(why);

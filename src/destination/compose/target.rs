@@ -9,6 +9,7 @@ use reqwest::Url;
 
 use crate::config::{self, ForwardSettings};
 use crate::destination::Route;
+use crate::fields;
 use crate::handler::envelope::percent_encoded;
 
 const METHODS: [Method; 5] = [Method::GET, Method::POST, Method::PUT, Method::PATCH, Method::DELETE];
@@ -40,9 +41,10 @@ pub(in crate::destination) fn method(forward: &ForwardSettings, route: &Route) -
     route.method.clone().unwrap_or_else(|| forward.repeats.method.http())
 }
 
-/// The URL of a request: `to` with the downstream key in it, and with what a [`confined`] route adds.
+/// The URL of a request: `to` with the downstream key and the request's fields in it, and with what a [`confined`]
+/// route adds.
 pub(in crate::destination) fn url(to: &Url, key: &str, route: &Route) -> String {
-    let to = config::with_key(to, key);
+    let to = fields::url::put(to, &route.fields.clone().and("key", key));
     if route.path.is_none() && route.query.is_none() {
         return to;
     }

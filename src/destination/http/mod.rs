@@ -83,14 +83,17 @@ impl Destination for Http {
         })
     }
 
-    fn look_up<'a>(&'a self, key: &'a str, deadline: Instant) -> BoxFuture<'a, Result<Option<Accepted>, Failure>> {
+    fn look_up<'a>(
+        &'a self,
+        key: &'a str,
+        url: String,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<Option<Accepted>, Failure>> {
         Box::pin(async move {
-            let Some(lookup) = &self.forward.repeats.lookup else { return Ok(None) };
             let mut headers = headers::configured(&self.forward, true);
             if let Ok(value) = HeaderValue::from_str(key) {
                 headers.insert("idempotency-key", value);
             }
-            let url = config::with_key(lookup, key);
             let response = self.request(Method::GET, url, &mut headers, Bytes::new(), deadline).await?;
             if response.status() == StatusCode::NOT_FOUND {
                 return Ok(None);

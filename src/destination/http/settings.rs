@@ -41,20 +41,25 @@ fn one_kind_of_credentials(prefix: &str, forward: &ForwardSettings) -> Result<()
     }
 }
 
-/// Checks that `{key}` is in the URLs that need it, and in no other.
+/// Checks that `{key}` or a field of the request is in the URLs that need one, and `{key}` in no other.
 fn places_of_key(prefix: &str, to: &Url, method: Method, lookup: Option<&Url>) -> Result<(), String> {
     let has_key = |url: &Url| with_key(url, "") != url.as_str();
+    let has_field = |option: &str, url: &Url| {
+        crate::fields::url::check(url).map_err(|why| format!("in `{prefix}.{option}`, {why}"))
+    };
+    let field_in_to = has_field("to", to)?;
+    let field_in_lookup = lookup.map(|lookup| has_field("lookup", lookup)).transpose()? == Some(true);
     match (method, has_key(to), lookup) {
-        (Method::Put, false, _) => Err(format!(
+        (Method::Put, false, _) if !field_in_to => Err(format!(
             "`{prefix}.method` is \"PUT\" and `{prefix}.to` has no {{key}}: write it where the new object's id belongs, as in \
-             https://api.example.com/charges/{{key}}"
+             https://api.example.com/charges/{{key}}, or a field of the request, such as {{json:/order}}"
         )),
         (Method::Post, true, _) => {
             Err(format!("`{prefix}.to` has {{key}}, which is for `{prefix}.method` = \"PUT\": set that, or remove it"))
         }
-        (.., Some(lookup)) if !has_key(lookup) => Err(format!(
+        (.., Some(lookup)) if !has_key(lookup) && !field_in_lookup => Err(format!(
             "`{prefix}.lookup` has no {{key}}: write a URL that answers 404 until the request with this key has taken \
-             effect, such as https://api.example.com/charges/{{key}}"
+             effect, such as https://api.example.com/charges/{{key}}, or one with a field, such as {{json:/order}}"
         )),
         // Requests to `lookup` carry the credentials that are meant for `to`. Another host must not receive them.
         (.., Some(lookup)) if lookup.origin() != to.origin() => Err(format!(

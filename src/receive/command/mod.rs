@@ -40,10 +40,10 @@ use super::request_spans::Spans;
 use super::secrets::Live;
 use super::source::Source;
 use super::write::Writer;
-use super::{Answered, Ingest, SourceRequest};
+use super::{Answered, Ingest, SourceRequest, respond};
 use crate::store::calls::Called;
 use crate::store::search::Stamp;
-use crate::store::{commands, receipts, storable};
+use crate::store::{commands, receipts, storable, workers};
 use call_log::Calls;
 #[cfg(feature = "mcp")]
 pub(crate) use for_tool::Admitted;
@@ -129,6 +129,19 @@ impl Commands {
         Ok(Lookup::Known(CommandStatus { delivery, received_at: Stamp(received_at), works }))
     }
 
+    /// Whether a command may be recorded with [`AskApproval`]. A worker of an earlier release would run it unasked.
+    async fn can_ask(&self) -> bool {
+        if !self.writer.startup.is_complete() {
+            return false;
+        }
+        let Writer { pool, replication, .. } = &*self.writer;
+        let heeded = confirmed_query(pool, replication, async |conn| workers::all_heed_asking(conn).await).await;
+        if matches!(heeded, Ok(false)) {
+            tracing::warn!("command.not_held: a command that needs approval gets 503 until every worker is upgraded");
+        }
+        heeded.unwrap_or(false)
+    }
+
     /// Stores a record of the request and its outcome, if it names a task or is a tool's call (see `call_log.rs`).
     async fn keep(
         &self,
@@ -174,7 +187,7 @@ impl Commands {
 }
 
 /// Records a command and responds with its status URL. With `Prefer: wait=N`, responds with the handlers' results if
-/// they are ready in time.
+/// they are ready in time. Without `Prefer`, a handler with `respond` gives the response, as for a webhook.
 pub(super) async fn post(
     ingest: &Ingest,
     call: &SourceRequest<'_>,
@@ -193,8 +206,11 @@ pub(super) async fn post(
             return ingest.refuse(call, problem.into_response(), word, size);
         }
     };
-    let arrival = ingest.build_arrival(call, body, verification).commanded(&command);
-    let arrival = Box::new(arrival.asking(call.parts.extensions.get()));
+    let asked = call.parts.extensions.get::<AskApproval>();
+    if asked.is_some() && !commands.can_ask().await {
+        return (Problem::Unavailable.into_response(), "not_durable");
+    }
+    let arrival = Box::new(ingest.build_arrival(call, body, verification).commanded(&command).asking(asked));
     let (stamp, pointer) = ((arrival.id, arrival.received_at), command.pointer);
     let mut spans = Spans::begin(ingest.tracer.as_ref(), &arrival, Some(call.started));
     let recorded = ingest.intake.record_or_refuse(arrival, memory).await;
@@ -210,7 +226,11 @@ pub(super) async fn post(
     if let Some(form) = command.form.filter(|_| recorded.status != Status::Duplicate) {
         same_form::note(&commands.writer.pool, recorded.delivery, form).await;
     }
-    let mut response = accepted(&recorded);
+    let answer = match call.parts.headers.contains_key("prefer") {
+        true => None,
+        false => respond::await_answer(&ingest.answers, call, &recorded).await,
+    };
+    let mut response = answer.map_or_else(|| accepted(&recorded), |answer| reply::handler_response(&recorded, &answer));
     let wait = contract::preferred_wait(&call.parts.headers).min(call.source.respond_within);
     if !wait.is_zero()
         // Ignore a failure to read the command's state. The command is already recorded, and the caller can query its

@@ -80,6 +80,8 @@ struct HandlerResult<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    decision: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     status: Option<u16>,
@@ -109,6 +111,7 @@ impl<'a> HandlerResult<'a> {
             handler: &work.handler,
             state: &work.state,
             reason: work.reason.as_deref(),
+            decision: work.decision.as_deref(),
             error: work.error.as_deref(),
             status: result.map(|answer| answer.status.as_u16()).or(work.status.map(i16::unsigned_abs)),
             content_type,
@@ -147,7 +150,15 @@ mod tests {
             headers: [(CONTENT_TYPE, HeaderValue::from_static(content_type))].into_iter().collect(),
             body: Bytes::from_static(body),
         });
-        HandlerProgress { handler: "h".into(), state: state.into(), reason: None, error: None, status: None, result }
+        HandlerProgress {
+            handler: "h".into(),
+            state: state.into(),
+            reason: None,
+            decision: None,
+            error: None,
+            status: None,
+            result,
+        }
     }
 
     #[test]
