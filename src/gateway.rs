@@ -28,6 +28,7 @@ mod listeners;
 mod operator_role;
 mod parts;
 mod provided;
+mod proxies;
 mod public_port;
 mod reload;
 mod running;
@@ -238,7 +239,9 @@ impl Builder {
         let AcceptedConfig { config, handlers, .. } = accepted;
         // Bind the ports first, so that an address conflict is reported before anything else has started. A platform
         // also kills a process that binds late, as after a long migration. Connections wait for the start at first.
-        let listeners = if program.provided.server { Listeners::default() } else { Listeners::bind(&config.server)? };
+        let mut listeners =
+            if program.provided.server { Listeners::default() } else { Listeners::bind(&config.server)? };
+        listeners.bind_proxies(&config)?;
         let database = Box::pin(program.provided.prepare(&config)).await?;
         // Boxed, because the caller's future would hold it, and unoptimized code copies that onto the stack many times.
         Box::pin(parts::start(config, program, handlers, Arc::new(state), listeners, database, test_server)).await

@@ -68,6 +68,7 @@ mod operations;
 mod outbound;
 mod outbox;
 mod plural;
+mod proxy;
 mod proxy_keys;
 mod receive;
 mod registry;

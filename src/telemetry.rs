@@ -131,6 +131,8 @@ pub const REFUSALS: &str = "hookgate_refusals_total";
 pub const QUARANTINED: &str = "hookgate_quarantined_total";
 /// Connections that the gateway closed or refused. Label: `reason`.
 pub const CONNECTIONS_CUT: &str = "hookgate_connections_cut_total";
+/// Requests to a `[proxy.NAME]`. Labels: `proxy`, `outcome`.
+pub const PROXY_REQUESTS: &str = "hookgate_proxy_requests_total";
 /// Handshake requests, which providers send to verify an endpoint. Labels: `source`, `outcome`.
 pub const HANDSHAKES: &str = "hookgate_handshakes_total";
 /// Fetches of providers' keys. Label: `outcome`.
@@ -240,6 +242,7 @@ const COUNTERS: &[(&str, &str)] = &[
     (REFUSALS, "Requests refused by source and reason"),
     (QUARANTINED, "Refused requests by whether they are kept"),
     (CONNECTIONS_CUT, "Connections that the gateway closed or refused, by reason"),
+    (PROXY_REQUESTS, "Requests to a proxy by outcome"),
     (HANDSHAKES, "Handshakes by source and outcome"),
     (KEY_FETCHES, "Fetches of providers' keys by outcome"),
     (RECORD_FAILURES, "Recording transactions that failed, by SQLSTATE class"),

@@ -17,7 +17,7 @@ use super::rules::{above_zero, at_least_one, refuse_if};
 use super::value::{Shown, Size, Value};
 use super::{Connection, Name, is_of_a_hop};
 pub(crate) use credential::Credential;
-pub(crate) use path::climbs;
+pub(crate) use path::{climbs, plain_path};
 pub(crate) use route::{Applied, KeyField, RouteSettings};
 
 /// The options of a proxy that a reload can't change.

@@ -53,12 +53,13 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
-pub(crate) use self::http::{Echoes, NoAnswer, Service, Wording};
+pub(crate) use self::http::{Echoes, NoAnswer, Service, Upstream, Wording, credential_forms};
 use crate::answers::Answer;
 use crate::config::{AllRules, ForwardSettings, Permanent, Rules};
 pub(crate) use dialer::Dialer;
 use kept::Kept;
 use message::{Message, Route};
+pub(crate) use retry_safety::is_empty as found_nothing;
 
 /// Every kind of destination.
 const KINDS: &[&Kind] =

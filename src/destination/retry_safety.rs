@@ -152,7 +152,7 @@ pub(super) fn is_unclear(failure: &Failure) -> bool {
 }
 
 /// Whether the response body from the `lookup` URL is blank or looks like an empty search result, such as `[]`.
-fn is_empty(body: &[u8]) -> bool {
+pub(crate) fn is_empty(body: &[u8]) -> bool {
     body.trim_ascii().is_empty() || serde_json::from_slice(body).is_ok_and(|value| has_nothing(&value))
 }
 

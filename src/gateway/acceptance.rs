@@ -1,21 +1,25 @@
 //! Decides whether a configuration is accepted. `hookgate check`, a start and a reload all ask here, so they agree.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::Program;
 use crate::Error;
-use crate::config::{IntakeLog, Order, Pattern, Problem, ProcessRole, Settings, Severity, events, events_of_handler};
+use crate::config::{
+    IntakeLog, Name, Order, Pattern, Problem, ProcessRole, Settings, Severity, events, events_of_handler,
+};
 use crate::database::Route;
 use crate::destination::{Dialer, forward};
 use crate::handler::{Handler, HandlerKind, pull, refuse_two_answers};
 use crate::outbound::Resolver;
+use crate::proxy::{self, Proxy};
 
 /// A configuration that a gateway can run with.
 pub(super) struct AcceptedConfig {
     pub(super) config: Settings,
     /// The application's Rust handlers, and the configured forwards and pull handlers.
     pub(super) handlers: Vec<Handler>,
+    pub(super) proxies: BTreeMap<Name, Arc<Proxy>>,
     /// The warnings and notes, most severe first.
     pub(super) remarks: Vec<Problem>,
 }
@@ -47,9 +51,15 @@ impl Program {
                 .map_err(|why| Error::contradiction(format!("`source.{}`: {why}", source.name)))?;
         }
         let handlers = self.all_handlers(&config, &mut remarks)?;
+        let proxies = self.proxies(&config)?;
         remarks.extend(order_in_local_log(&config, &handlers));
         remarks.sort_by_key(|problem| std::cmp::Reverse(problem.severity));
-        Ok(AcceptedConfig { config, handlers, remarks })
+        Ok(AcceptedConfig { config, handlers, proxies, remarks })
+    }
+
+    pub(super) fn proxies(&self, config: &Settings) -> Result<BTreeMap<Name, Arc<Proxy>>, Error> {
+        let dialer = Dialer::new(Resolver::of_operators(&config.outbound.allow, self.names.clone()));
+        proxy::configured(config, &dialer).map_err(Error::contradiction)
     }
 
     /// Lists all that [`Program::accept`] finds, most severe first. There is an error exactly if it refuses.

@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use tokio::net::{TcpListener, TcpSocket};
 
 use crate::Error;
-use crate::config::ServerSettings;
+use crate::config::{Name, ProcessRole, ServerSettings, Settings};
 
 /// The maximum number of connections waiting to be accepted. The kernel silently drops further connection attempts, and
 /// their senders retry only after a second. `net.core.somaxconn` (4096 by default on Linux) may lower this limit.
@@ -19,6 +19,7 @@ pub(super) struct Listeners {
     pub(super) public: Option<TcpListener>,
     pub(super) operator: Option<TcpListener>,
     pub(super) health: Option<TcpListener>,
+    pub(super) proxies: Vec<(Name, TcpListener)>,
 }
 
 impl Listeners {
@@ -38,7 +39,17 @@ impl Listeners {
             public: bind("server.ingest", server.public_listener())?,
             operator: bind("server.operator", server.operator_listener())?,
             health: bind("server.health", server.health)?,
+            proxies: Vec::new(),
         })
+    }
+
+    /// A proxy takes every path, so it has a listener even if the program serves the other routers itself.
+    pub(super) fn bind_proxies(&mut self, config: &Settings) -> Result<(), Error> {
+        for (name, proxy) in config.proxies.iter().filter(|_| config.server.roles.contains(&ProcessRole::Ingest)) {
+            let refused = |error| Error::listener(&format!("proxy.{name}.listen"), proxy.listen, error);
+            self.proxies.push((name.clone(), listen(proxy.listen).map_err(refused)?));
+        }
+        Ok(())
     }
 }
 

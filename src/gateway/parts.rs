@@ -1,6 +1,7 @@
 //! Builds the roles of a gateway, each after the parts that it depends on. None of that needs the database: whatever
 //! does is in `completion.rs`, or waits for it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -25,6 +26,7 @@ use crate::maintenance::key_rotation;
 use crate::operations::status::health::Vitals;
 use crate::operations::{bulk_replay, erasure};
 use crate::outbound::Resolver;
+use crate::proxy::Proxy;
 use crate::receive::keys::TestServer;
 use crate::receive::readiness::Recording;
 use crate::receive::sources::Sources;
@@ -57,6 +59,8 @@ pub(super) struct ProcessState {
     /// The tools of the file. A reload replaces them.
     #[cfg(feature = "mcp")]
     pub(super) tools: Arc<crate::mcp::Tools>,
+    /// A reload replaces each proxy, and neither adds nor removes one.
+    pub(super) proxies: BTreeMap<config::Name, Arc<ArcSwap<Proxy>>>,
     /// Gets back the missed events of the sources that this process receives.
     pub(super) repair: Arc<Scheduler>,
     /// The OpenTelemetry tracer, or `None` if tracing is disabled.
@@ -75,6 +79,8 @@ pub(super) async fn start(
     test_server: Option<TestServer>,
 ) -> Result<Running, Error> {
     let archive = Archive::start(&config).await?;
+    let proxies = program.proxies(&config)?.into_iter();
+    let proxies = proxies.map(|(name, proxy)| (name, Arc::new(ArcSwap::new(proxy)))).collect();
     let (pools, route, startup) = (database.pools.clone(), Arc::clone(&database.route), Startup::begin());
     let data_keys = Arc::new(DataKeys::new(config.secrets.keys.clone(), config.secrets.seal_payloads));
     let rows: Vec<_> = handlers.iter().map(Handler::row).collect();
@@ -116,6 +122,7 @@ pub(super) async fn start(
         archive,
         api_settings,
         sources,
+        proxies,
         repair,
         tracer,
         startup,
@@ -164,6 +171,7 @@ pub(super) async fn start(
         true => operator_role::start(&process, &mut running, listeners.operator, ingest_state, reload)?,
         false => None,
     };
+    super::proxies::start(&process, &mut running, listeners.proxies)?;
     if let Some(listener) = listeners.health {
         public_port::start_health(&process, &mut running, listener, vitals.clone());
     }

@@ -84,7 +84,7 @@ impl Reload {
         };
         let Prepared { accepted, changes, file, former_fingerprint } = prepared;
         accepted.log_remarks();
-        let AcceptedConfig { config: next, handlers, .. } = accepted;
+        let AcceptedConfig { config: next, handlers, proxies, .. } = accepted;
         let mut warnings = self.consequences(&config, &next, asked.yes).await?;
         let mut own = self.process.own.lock().await;
         if asked.force || !changes.lines.is_empty() {
@@ -98,6 +98,11 @@ impl Reload {
                 .await
                 .map_err(Error::database("the database did not take the new sources and handlers: reload again"))?;
             self.replace(&next, &file.fingerprint, handlers, &changes);
+            for (name, proxy) in proxies {
+                if let Some(current) = self.process.proxies.get(&name) {
+                    current.store(proxy);
+                }
+            }
             own.replace(file);
             *config = Arc::new(next);
         }

@@ -16,6 +16,7 @@ use super::endpoints::Endpoints;
 use super::reload::Reload;
 use crate::Error;
 use crate::admin::{self, ReloadRequest};
+use crate::config::Name;
 use crate::database::{query, with_timeout};
 use crate::deliver::Worker;
 use crate::startup::{Stage, Startup};
@@ -42,6 +43,7 @@ pub struct Running {
     pub(super) stop_operator: CancellationToken,
     pub(super) ingest: Option<JoinHandle<()>>,
     pub(super) operator: Option<JoinHandle<()>>,
+    pub(super) proxies: Vec<(Name, SocketAddr, JoinHandle<()>)>,
     pub(super) reload: Option<Arc<Reload>>,
     pub(super) api_settings: Arc<ArcSwap<admin::Settings>>,
     worker: Option<(Arc<Worker>, JoinHandle<()>)>,
@@ -70,6 +72,7 @@ impl Running {
             stop_operator,
             ingest: None,
             operator: None,
+            proxies: Vec::new(),
             reload: None,
             api_settings: Arc::default(),
             worker: None,
@@ -142,6 +145,11 @@ impl Running {
     /// The address of the operator API, if this process has one.
     pub fn operator_addr(&self) -> Option<SocketAddr> {
         self.operator_addr
+    }
+
+    /// The address of `[proxy.NAME]`, if this process serves it.
+    pub fn proxy_addr(&self, name: &str) -> Option<SocketAddr> {
+        self.proxies.iter().find(|(known, ..)| known.as_str() == name).map(|(_, address, _)| *address)
     }
 
     /// The router for `/in/{source}`. Available if the gateway has the ingest role and was built with
@@ -241,7 +249,7 @@ impl Running {
 
     /// Stops the gateway in this order:
     ///
-    /// - Ingest accepts no new requests. Those in flight are recorded and answered.
+    /// - Ingest accepts no new requests. Those in flight are recorded and answered, and so are proxied ones.
     /// - The worker claims no more jobs. Running jobs get the grace period to finish. Unfinished jobs return to the
     ///   queue.
     /// - The operator listener, the database connections and hookgate's own Postgres stop.
@@ -254,6 +262,9 @@ impl Running {
         }
         drop(self.ingest_router.take());
         ended("ingest", self.ingest.take()).await;
+        for (.., task) in std::mem::take(&mut self.proxies) {
+            ended("proxy", Some(task)).await;
+        }
         self.stop_worker.cancel();
         let (worker, working) = self.worker.take().unzip();
         ended("worker", working).await;

@@ -126,7 +126,8 @@ impl Body for Followed {
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
         let polled = Pin::new(&mut self.body).poll_frame(cx);
-        if matches!(polled, Poll::Ready(None)) {
+        // A proxied body is not polled again once its last byte has come.
+        if matches!(polled, Poll::Ready(None)) || self.body.is_end_stream() {
             self.progress.unread.store(false, Ordering::Relaxed);
         }
         polled

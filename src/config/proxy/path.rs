@@ -3,7 +3,7 @@
 //! Servers differ in which spellings of a path they take for the same. A route matches them all, because a request that
 //! missed its route would also miss its approval.
 
-use percent_encoding::percent_decode_str;
+use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 
 use crate::config::value::values;
@@ -71,6 +71,11 @@ impl PathPattern {
         &self.text
     }
 
+    /// Whether it ends in `*`.
+    pub(crate) fn is_open(&self) -> bool {
+        self.is_open
+    }
+
     /// The names in braces.
     pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
         self.segments.iter().filter_map(|segment| match segment {
@@ -123,6 +128,12 @@ impl PathPattern {
 /// Whether a server might read a segment of `path` as "one level up".
 pub(crate) fn climbs(path: &str) -> bool {
     path.contains(['.', '%']) && decoded(path).split(['/', '\\']).any(|segment| bare(segment) == "..")
+}
+
+/// A path without the differences between its spellings, except for case.
+pub(crate) fn plain_path(path: &str) -> String {
+    let segments = resolved(path.split('/').map(decoded));
+    segments.iter().map(|segment| format!("/{}", utf8_percent_encode(segment, NON_ALPHANUMERIC))).collect()
 }
 
 fn decoded(text: &str) -> String {

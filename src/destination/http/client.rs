@@ -6,11 +6,11 @@
 
 use std::time::Duration;
 
+use axum::body::Body;
 use bytes::Bytes;
 use http::header::{ACCEPT, HeaderMap, HeaderValue, PROXY_AUTHORIZATION};
 use http::uri::Scheme;
 use http::{Method, Request, Uri};
-use http_body_util::Full;
 use hyper_util::client::legacy::{self, ResponseFuture};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 
@@ -69,13 +69,18 @@ impl Client {
     /// Sends one request. hyper retries on another connection only if no byte of the request has been written yet.
     pub(super) fn request(&self, method: Method, to: Uri, mut headers: HeaderMap, body: Bytes) -> ResponseFuture {
         headers.entry(ACCEPT).or_insert(HeaderValue::from_static("*/*"));
-        if let Some(auth) = &self.proxy_auth {
-            headers.insert(PROXY_AUTHORIZATION, auth.clone());
-        }
-        let mut request = Request::new(Full::new(body));
+        let mut request = Request::new(Body::from(body));
         *request.method_mut() = method;
         *request.uri_mut() = to;
         *request.headers_mut() = headers;
+        self.pass(request)
+    }
+
+    /// Like [`Client::request`], but adds no header that the destination sees, except `host`.
+    pub(super) fn pass(&self, mut request: Request<Body>) -> ResponseFuture {
+        if let Some(auth) = &self.proxy_auth {
+            request.headers_mut().insert(PROXY_AUTHORIZATION, auth.clone());
+        }
         self.pool.request(request)
     }
 }

@@ -18,6 +18,9 @@ use crate::outbound::Unexpected;
 
 type DynError = dyn Error + 'static;
 
+/// What comes before the bytes that an error quotes.
+pub(super) const QUOTE: &str = ". It sent: ";
+
 /// Builds the error message for an attempt's record. `secrets` are masked in any text quoted from the destination.
 pub(super) fn attempt_error(error: &legacy::Error, endpoint: &Endpoint, secrets: &MaskedSecrets) -> String {
     let host = called(&endpoint.url, endpoint.connection.proxy.as_ref());
@@ -35,7 +38,7 @@ pub(super) fn attempt_error(error: &legacy::Error, endpoint: &Endpoint, secrets:
         let mut excerpt = Excerpt::default();
         let _ = excerpt.take(&heard);
         excerpt.end();
-        told.push_str(&format!(". It sent: {}", excerpt.without(secrets).text()));
+        told.push_str(&format!("{QUOTE}{}", excerpt.without(secrets).text()));
     }
     told
 }

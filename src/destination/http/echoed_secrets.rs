@@ -41,7 +41,7 @@ impl MaskedSecrets {
 
 /// The forms in which a destination may echo a secret header: the whole value, or the token without its scheme. For
 /// `Basic`, this also returns the decoded `user:password` and the password alone.
-pub(super) fn in_header(value: &HeaderValue) -> Vec<Vec<u8>> {
+pub(crate) fn in_header(value: &HeaderValue) -> Vec<Vec<u8>> {
     let value = value.as_bytes();
     let token = value.rsplit(u8::is_ascii_whitespace).next().unwrap_or_default();
     let mut found = vec![value.to_vec(), token.to_vec()];

@@ -1,7 +1,8 @@
 //! A server that a forward calls over HTTP: its destination, or the one that hands out its tokens.
 
+use axum::body::Body;
 use bytes::Bytes;
-use http::{HeaderMap, Method, Response};
+use http::{HeaderMap, Method, Request, Response};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use reqwest::Url;
@@ -10,6 +11,7 @@ use super::client::Client;
 use super::diagnosis;
 use super::echoed_secrets::MaskedSecrets;
 use super::response::{Excerpt, LONGEST_READ};
+use super::service::NoAnswer;
 use crate::config::Connection;
 use crate::destination::{BoxError, Dialer, Failure};
 
@@ -80,6 +82,15 @@ impl Endpoint {
         self.client.request(method, uri, headers, body).await.map_err(|error| {
             let why = diagnosis::attempt_error(&error, self, &secrets());
             if error.is_connect() { Failure::Unreachable(why) } else { Failure::Unanswered(why) }
+        })
+    }
+
+    /// Sends a request as it is. An error quotes nothing of what the server sent.
+    pub(super) async fn pass(&self, request: Request<Body>) -> Result<Response<Incoming>, NoAnswer> {
+        self.client.pass(request).await.map_err(|error| {
+            let mut why = diagnosis::attempt_error(&error, self, &MaskedSecrets::escaped_too(Vec::new()));
+            why.truncate(why.find(diagnosis::QUOTE).unwrap_or(why.len()));
+            NoAnswer { why, was_sent: !error.is_connect() }
         })
     }
 }

@@ -18,6 +18,7 @@ mod relay;
 mod response;
 mod service;
 mod settings;
+mod upstream;
 mod wire;
 
 use std::sync::Arc;
@@ -36,10 +37,12 @@ use super::{Accepted, BoxError, Destination, Dialer, Failure, Kind, Message, hea
 use crate::config::{self, ForwardSettings, Permanent};
 pub(super) use credentials::Credentials;
 use echoed_secrets::MaskedSecrets;
+pub(crate) use echoed_secrets::in_header as credential_forms;
 pub(crate) use endpoint::Wording;
 pub(super) use endpoint::{Endpoint, quoted, short_body};
 use response::Excerpt;
 pub(crate) use service::{Echoes, NoAnswer, Service};
+pub(crate) use upstream::Upstream;
 
 pub(super) const KIND: Kind = Kind {
     rules: settings::RULES,

@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
+use axum::body::Body;
 use http::{Request, Uri};
-use http_body_util::Full;
 use hyper_util::client::legacy::{self, ResponseFuture};
 
 use super::connect::Connector;
@@ -17,7 +16,7 @@ pub(super) struct Pool {
 }
 
 struct Connections {
-    client: legacy::Client<Connector, Full<Bytes>>,
+    client: legacy::Client<Connector, Body>,
     connector: Connector,
 }
 
@@ -32,7 +31,7 @@ impl Pool {
         Self { to, connections: Renewable::new(Connections::new(&builder, connector), resolver), builder }
     }
 
-    pub(super) fn request(&self, request: Request<Full<Bytes>>) -> ResponseFuture {
+    pub(super) fn request(&self, request: Request<Body>) -> ResponseFuture {
         let current = self.connections.current();
         self.connections.check_if_due(|| {
             let (to, builder, connector) = (self.to.clone(), self.builder.clone(), current.connector.clone());

@@ -1,0 +1,36 @@
+//! The API behind a proxy. It is called as forwards call theirs, but each request goes out as it is given.
+
+use std::time::Duration;
+
+use axum::body::Body;
+use http::{Request, Response};
+use hyper::body::Incoming;
+
+use super::endpoint::{Endpoint, Wording};
+use super::service::NoAnswer;
+use crate::config::{ApiProxySettings, Connection};
+use crate::destination::Dialer;
+
+/// Follows no redirect, decompresses nothing, and never sends a request again of which a byte was written.
+pub(crate) struct Upstream(Endpoint);
+
+impl Upstream {
+    /// Opens no connection yet.
+    pub(crate) fn new(proxy: &ApiProxySettings, dialer: &Dialer) -> Result<Self, String> {
+        // Connecting must fail before any timeout ends, because only that proves that nothing was sent.
+        let shortest = proxy.route.iter().filter_map(|route| route.timeout).fold(proxy.timeout, Duration::min);
+        let connection =
+            Connection { connect_timeout: proxy.connect_timeout.min(shortest / 2), ..proxy.frozen.clone() };
+        let endpoint = Endpoint::new(proxy.to.clone(), connection, &Wording::DESTINATION, dialer);
+        endpoint.map(Self).map_err(|error| error.to_string())
+    }
+
+    /// Waits for the head of the response. Returns `None` after `timeout`, when the request may have been sent.
+    pub(crate) async fn send(
+        &self,
+        request: Request<Body>,
+        timeout: Duration,
+    ) -> Option<Result<Response<Incoming>, NoAnswer>> {
+        tokio::time::timeout(timeout, self.0.pass(request)).await.ok()
+    }
+}

@@ -1,0 +1,65 @@
+//! Serves each `[proxy.NAME]` on its listener.
+
+use std::sync::Arc;
+
+use tokio::net::TcpListener;
+use tokio_util::task::TaskTracker;
+
+use super::parts::ProcessState;
+use super::running::Running;
+use crate::config::Name;
+use crate::proxy_keys::ProxyKeys;
+use crate::receive::body::BodyLimits;
+use crate::serve::{self, Certificates};
+use crate::{Error, proxy};
+
+pub(super) fn start(
+    process: &Arc<ProcessState>,
+    running: &mut Running,
+    listeners: Vec<(Name, TcpListener)>,
+) -> Result<(), Error> {
+    if listeners.is_empty() {
+        return Ok(());
+    }
+    let server = &process.config.server;
+    let shared = Arc::new(proxy::Shared {
+        keys: ProxyKeys::start(&process.pools, Arc::clone(&process.data_keys), process.startup.clone()),
+        limits: BodyLimits::new(server.bytes_in_flight, server.body_timeout, server.stall_timeout),
+        keyed: TaskTracker::new(),
+        stop: running.stop_ingest.clone(),
+    });
+    for (name, listener) in listeners {
+        let Some((settings, current)) = process.config.proxies.get(&name).zip(process.proxies.get(&name)) else {
+            continue;
+        };
+        let tls = server.tls.as_ref().filter(|_| settings.listen_tls);
+        let certificates = tls.map(Certificates::open).transpose()?.map(Arc::new);
+        if let Some(certificates) = &certificates {
+            running.at_once(Arc::clone(certificates).keep());
+        }
+        let address = listener.local_addr().unwrap_or(settings.listen);
+        tracing::info!(proxy = name.as_str(), %address, "proxy.listening");
+        let router = proxy::router(Arc::clone(current), Arc::clone(&shared));
+        let (server, shared) = (server.clone(), Arc::clone(&shared));
+        let serving = process.startup.serving(async move {
+            let grace_over = async {
+                shared.stop.cancelled().await;
+                tokio::time::sleep(server.shutdown_grace).await;
+            };
+            let done = async {
+                serve::serve(listener, router, &server, certificates, shared.stop.clone()).await;
+                // Requests whose callers have left have no connection to wait for.
+                shared.keyed.close();
+                shared.keyed.wait().await;
+            };
+            tokio::select! {
+                biased;
+                () = done => {}
+                () = grace_over => tracing::warn!("proxy.grace_over: requests that are still running will be uncertain"),
+            }
+        });
+        let task = running.watched(serving);
+        running.proxies.push((name, address, task));
+    }
+    Ok(())
+}

@@ -1,0 +1,95 @@
+//! Tells callers apart by their credentials. This module does no I/O.
+
+use std::sync::Arc;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use hookgate_idempotency::contract::Covers;
+use http::header::{CONTENT_TYPE, COOKIE};
+use http::request::Parts;
+use percent_encoding::percent_decode_str;
+use sha2::{Digest, Sha256};
+
+use crate::config::ApiProxySettings;
+use crate::destination::credential_forms;
+
+/// Who sent a request. There is no `Debug`, because this holds credentials.
+pub(super) struct Caller {
+    /// The same for all requests with the same credentials.
+    pub(super) hash: String,
+    /// The credentials, in each form in which a response may quote them.
+    pub(super) forms: Arc<[Vec<u8>]>,
+    /// The query's parameters that are credentials, as they were sent.
+    pub(super) parameters: Vec<String>,
+}
+
+impl Caller {
+    pub(super) fn of(proxy: &ApiProxySettings, parts: &Parts) -> Self {
+        // Each has its place, its name and its value.
+        let mut found: Vec<(u8, &[u8], &[u8])> = Vec::new();
+        let mut forms = Vec::new();
+        for (name, value) in parts.headers.iter().filter(|(name, _)| proxy.is_credential_header(name.as_str())) {
+            if name != COOKIE {
+                found.push((b'h', name.as_str().as_bytes(), value.as_bytes()));
+                forms.extend(credential_forms(value));
+                forms.extend(key_as_user(value.as_bytes()));
+                continue;
+            }
+            for cookie in value.as_bytes().split(|byte| *byte == b';').map(<[u8]>::trim_ascii) {
+                let mut halves = cookie.splitn(2, |byte| *byte == b'=');
+                let (name, value) = (halves.next().unwrap_or_default().trim_ascii(), halves.next().unwrap_or_default());
+                if proxy.is_credential_cookie(name) {
+                    found.push((b'c', name, value));
+                    forms.push(value.to_vec());
+                }
+            }
+        }
+        let parameters: Vec<&str> = pairs(parts).filter(|pair| is_credential(proxy, pair)).collect();
+        for (name, value) in parameters.iter().copied().map(halves) {
+            found.push((b'q', name.as_bytes(), value.as_bytes()));
+            forms.extend([value.as_bytes().to_vec(), percent_decode_str(value).collect()]);
+        }
+        // Repeated names keep their order, because servers take the first or the last.
+        found.sort_by_key(|(place, name, _)| (*place, *name));
+        forms.sort();
+        forms.dedup();
+        let mut hasher = Sha256::new();
+        for (place, name, value) in found {
+            hasher.update([place]);
+            for part in [name, value] {
+                hasher.update((part.len() as u64).to_be_bytes());
+                hasher.update(part);
+            }
+        }
+        let parameters = parameters.into_iter().map(str::to_owned).collect();
+        Self { hash: hex::encode(hasher.finalize()), forms: forms.into(), parameters }
+    }
+}
+
+/// What a request asks for, whoever sends it. So it stays the same when a token in its query is renewed.
+pub(super) fn fingerprint(proxy: &ApiProxySettings, parts: &Parts, body: &[u8]) -> [u8; 16] {
+    let query: Vec<&str> = pairs(parts).filter(|pair| !is_credential(proxy, pair)).collect();
+    let (mut bare, ()) = http::Request::new(()).into_parts();
+    bare.method = super::message::methods(parts).last().unwrap_or_default();
+    bare.uri = format!("{}?{}", parts.uri.path(), query.join("&")).parse().unwrap_or_else(|_| parts.uri.clone());
+    bare.headers.extend(parts.headers.get(CONTENT_TYPE).map(|kind| (CONTENT_TYPE, kind.clone())));
+    Covers::default().of(&bare, body)
+}
+
+fn pairs(parts: &Parts) -> impl Iterator<Item = &str> {
+    parts.uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty())
+}
+
+fn halves(pair: &str) -> (&str, &str) {
+    pair.split_once('=').unwrap_or((pair, ""))
+}
+
+fn is_credential(proxy: &ApiProxySettings, pair: &str) -> bool {
+    proxy.is_credential_parameter(&percent_decode_str(halves(pair).0).decode_utf8_lossy())
+}
+
+/// Stripe and others take the API key as the user's name in `Basic`: <https://docs.stripe.com/api/authentication>
+fn key_as_user(value: &[u8]) -> Option<Vec<u8>> {
+    let (scheme, token) = value.split_at_checked(6)?;
+    let pair = BASE64_STANDARD.decode(token.trim_ascii()).ok().filter(|_| scheme.eq_ignore_ascii_case(b"basic "))?;
+    pair.split(|byte| *byte == b':').next().map(<[u8]>::to_vec)
+}

@@ -1,0 +1,203 @@
+//! A proxy in front of an API: passes requests and responses on unchanged, and sends a request with a key only once.
+//!
+//! Promises:
+//!
+//! - Reads, and requests without a key, are streamed and need no database.
+//! - A request with a key is claimed before it is sent, and goes on to its end if its caller leaves.
+//! - A request that may have taken effect is sent again only if the API drops repeats, or on proof, or a person's word.
+//! - A stored response goes only to the credentials that got it first.
+
+mod attempt;
+mod caller;
+mod keyed;
+mod message;
+mod outcome;
+mod stream;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use arc_swap::ArcSwap;
+use axum::Router;
+use axum::body::Body;
+use axum::extract::Request;
+use axum::response::Response;
+use http::request::Parts;
+use hyper::body::Incoming;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::config::{ApiProxySettings, Name, RouteSettings, Settings, climbs};
+use crate::destination::{Dialer, NoAnswer, Upstream};
+use crate::lock::locked;
+use crate::proxy_keys::ProxyKeys;
+use crate::receive::body::BodyLimits;
+use crate::serve::Line;
+use crate::{hops, telemetry};
+pub(crate) use outcome::Outcome;
+
+/// The least time between two log lines about an API that does not answer.
+const BETWEEN_WARNINGS: Duration = Duration::from_secs(60);
+
+/// A request's extension: it waits for approval, whatever its route says.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct AskApproval {
+    pub(crate) hold_for: Option<Duration>,
+}
+
+/// One proxy, as one configuration has it. A request keeps it through a reload.
+pub(crate) struct Proxy {
+    name: Name,
+    settings: ApiProxySettings,
+    max_body: usize,
+    upstream: Upstream,
+    warned: Mutex<Option<Instant>>,
+}
+
+impl fmt::Debug for Proxy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Proxy").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
+/// The proxies of a configuration. Opens no connection.
+pub(crate) fn configured(config: &Settings, dialer: &Dialer) -> Result<BTreeMap<Name, Arc<Proxy>>, String> {
+    let each = config.proxies.iter().map(|(name, settings)| {
+        let upstream = Upstream::new(settings, dialer).map_err(|why| format!("`proxy.{name}`: {why}"))?;
+        let (settings, max_body) = (settings.clone(), config.server.max_body);
+        Ok((
+            name.clone(),
+            Arc::new(Proxy { name: name.clone(), settings, max_body, upstream, warned: Mutex::default() }),
+        ))
+    });
+    each.collect()
+}
+
+/// What the proxies of a process share.
+#[derive(Debug)]
+pub(crate) struct Shared {
+    pub(crate) keys: ProxyKeys,
+    pub(crate) limits: BodyLimits,
+    /// The requests with a key, which a stopping process waits for.
+    pub(crate) keyed: TaskTracker,
+    pub(crate) stop: CancellationToken,
+}
+
+/// Takes every request. Each response has its [`Outcome`] as an extension.
+pub(crate) fn router(current: Arc<ArcSwap<Proxy>>, shared: Arc<Shared>) -> Router {
+    Router::new().fallback(move |request: Request| {
+        let (proxy, shared) = (current.load_full(), Arc::clone(&shared));
+        async move {
+            let line = request.extensions().get::<Line>().cloned().unwrap_or_default();
+            let (outcome, mut response) = proxy.answer(&shared, request).await;
+            let name = proxy.name.to_string();
+            metrics::counter!(telemetry::PROXY_REQUESTS, "proxy" => name, "outcome" => outcome.as_str()).increment(1);
+            response.extensions_mut().insert(outcome);
+            stream::watched(response, line, &shared.stop)
+        }
+    })
+}
+
+type Answer = (Outcome, Response);
+
+/// A request's route: its place in the proxy's list, and the values of the names in its path.
+type Matched = (usize, Vec<String>);
+
+impl Proxy {
+    async fn answer(self: &Arc<Self>, shared: &Arc<Shared>, request: Request) -> Answer {
+        let (mut parts, body) = request.into_parts();
+        let path = parts.uri.path();
+        if !path.starts_with('/') || parts.method == http::Method::CONNECT {
+            return outcome::invalid("the request has no path: use the proxy's address as the API's base URL");
+        }
+        if self.settings.to.path() != "/" && climbs(path) {
+            return outcome::invalid("the path has `..` in it, which could lead out of the API: remove that");
+        }
+        if message::prepare(&mut parts) >= hops::MOST {
+            return outcome::circle();
+        }
+        let matched = self.matched(&parts);
+        let route = self.route(matched.as_ref());
+        let changes = message::methods(&parts).any(|method| !method.is_safe());
+        if changes {
+            match self.has_key(&parts, route) {
+                Ok(true) => return Box::pin(keyed::answer(self, shared, matched, parts, body)).await,
+                Ok(false) => {}
+                Err(refused) => return *refused,
+            }
+        }
+        let timeout = self.settings.applied(route).timeout;
+        let Some(request) = message::outgoing(parts.method, &self.url(&parts.uri), parts.headers, body) else {
+            return outcome::too_long();
+        };
+        match self.send(request, timeout).await {
+            Ok(response) => (Outcome::Passed, message::relayed(response).map(Body::new)),
+            Err(Silence::Unreachable) => outcome::unreachable(),
+            Err(_) => outcome::no_answer(Outcome::Unanswered, !changes),
+        }
+    }
+
+    fn matched(&self, parts: &Parts) -> Option<Matched> {
+        let takes_method = |route: &RouteSettings| {
+            route.method.as_ref().is_none_or(|own| message::methods(parts).any(|it| it == own.0))
+        };
+        let mut routes = self.settings.route.iter().enumerate().filter(|(_, route)| takes_method(route));
+        routes.find_map(|(place, route)| Some((place, route.path.matches(parts.uri.path())?)))
+    }
+
+    fn route(&self, matched: Option<&Matched>) -> Option<&RouteSettings> {
+        self.settings.route.get(matched?.0)
+    }
+
+    /// Whether a changing request brings a key, or gets one from its route. Refuses it if it needs one and has none.
+    fn has_key(&self, parts: &Parts, route: Option<&RouteSettings>) -> Result<bool, Box<Answer>> {
+        let header = &self.settings.key_header.0;
+        let has_key = route.is_some_and(|route| route.key.is_some()) || parts.headers.contains_key(header);
+        if !has_key && (self.settings.applied(route).require_key || parts.extensions.get::<AskApproval>().is_some()) {
+            return Err(Box::new(outcome::key_missing(&format!("the request needs a key in the header {header}"))));
+        }
+        Ok(has_key)
+    }
+
+    fn url(&self, asked: &http::Uri) -> String {
+        let target = asked.path_and_query().map_or("/", |target| target.as_str());
+        [self.settings.to.as_str().trim_end_matches('/'), target].concat()
+    }
+
+    /// Sends a request at most once, and waits for the head of its response.
+    async fn send(&self, request: Request, timeout: Duration) -> Result<http::Response<Incoming>, Silence> {
+        let (silence, why) = match self.upstream.send(request, timeout).await {
+            Some(Ok(response)) => return Ok(response),
+            Some(Err(NoAnswer { why, was_sent: false })) => (Silence::Unreachable, why),
+            Some(Err(NoAnswer { why, was_sent: true })) => (Silence::Broken, why),
+            None => (Silence::TimedOut, "the API did not answer within `timeout`".to_owned()),
+        };
+        let mut warned = locked(&self.warned);
+        if warned.is_none_or(|at| at.elapsed() >= BETWEEN_WARNINGS) {
+            *warned = Some(Instant::now());
+            tracing::warn!(proxy = self.name.as_str(), why, "proxy.no_answer: this is logged at most once a minute");
+        }
+        Err(silence)
+    }
+}
+
+/// Why the API gave no response.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Silence {
+    /// Nothing was sent.
+    Unreachable,
+    Broken,
+    TimedOut,
+}
+
+impl Silence {
+    fn why(self) -> &'static str {
+        match self {
+            Self::Unreachable => "the API can't be reached",
+            Self::Broken => "the connection to the API broke before its response was complete",
+            Self::TimedOut => "the API did not answer within `timeout`",
+        }
+    }
+}
