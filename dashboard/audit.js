@@ -55,6 +55,9 @@ const SENTENCES = {
     delivery(object, about),
   ],
   'job.reject': ({ object, about, detail }) => [`rejected a job of ${detail.handler} for `, delivery(object, about)],
+  'request.approve': ({ object, detail }) => `approved request ${object} to the proxy ${detail.proxy}`,
+  'request.confirm': ({ object, detail }) => `confirmed that request ${object} to the proxy ${detail.proxy} took effect`,
+  'request.reject': ({ object, detail }) => `rejected request ${object} to the proxy ${detail.proxy}`,
   'erasure.start': ({ detail: { request = {}, expected = 0 } }) =>
     `erased ${count(expected)} ${inWords(request.filter ?? request, deliveries(expected))}`,
   'erasure.cancel': (line) => `cancelled ${named(line, 'erasure')}`,

@@ -102,8 +102,8 @@ const VIEWS = {
     below(error, 'They are tried again by themselves.'),
     look(to('deliveries', '', { handler: about, state: 'retrying' })),
   ],
-  'job.held': ({ about, count }) => [
-    [h('b', null, about), ` has ${many(count, 'held job')}`],
+  'job.held': ({ about, count, detail }) => [
+    [h('b', null, about), ` has ${many(count, detail?.proxy ? 'held request' : 'held job')}`],
     count === 1 ? 'It waits until a person approves it.' : 'They wait until a person approves them.',
     h('a', { class: 'button primary', href: to('held') }, 'Decide'),
   ],

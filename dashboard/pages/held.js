@@ -1,4 +1,4 @@
-// Lists the jobs that wait for approval, with their payloads and buttons to approve, confirm or reject them.
+// Lists the jobs and proxied requests that wait for approval, with their payloads and buttons to approve, confirm or reject them.
 import { button, confirm, notify } from '../act.js';
 import { get, post } from '../api.js';
 import { h } from '../dom.js';
@@ -7,6 +7,7 @@ import { coloured, lines, parse } from '../json.js';
 import { badge, choice, empty, page, table } from '../parts.js';
 import { refresh } from '../refresh.js';
 import { to } from '../route.js';
+import * as proxied from './held-request.js';
 
 const STATES = { waiting: 'Waiting', approved: 'Approved', confirmed: 'Confirmed', rejected: 'Rejected', expired: 'Expired' };
 const PREVIEW = 4000;
@@ -16,12 +17,13 @@ const bodies = new Map();
 
 export async function load({ query }, signal) {
   const state = STATES[query.state] ? query.state : 'waiting';
-  const held = await get('held', { state, limit: state === 'waiting' ? 20 : 100, cursor: query.cursor }, signal);
-  if (state === 'waiting') {
-    const unread = [...new Set(held.items.map(({ delivery }) => delivery))].filter((id) => !bodies.has(id));
-    await Promise.all(unread.map((id) => read(id, signal)));
-  }
-  return { ...held, state };
+  const isAlone = Boolean(query.id);
+  const search = isAlone ? { id: query.id } : { state, limit: state === 'waiting' ? 20 : 100, cursor: query.cursor };
+  const held = await get('held', search, signal);
+  const waiting = held.items.filter((item) => item.state === 'waiting' && !item.request);
+  const unread = [...new Set(waiting.map(({ delivery }) => delivery))].filter((id) => !bodies.has(id));
+  await Promise.all(unread.map((id) => read(id, signal)));
+  return { ...held, state: isAlone ? (held.items[0]?.state ?? state) : state, isAlone };
 }
 
 /** Loads a job's payload. The payload may no longer exist if the job was approved or rejected in the meantime. */
@@ -33,20 +35,20 @@ async function read(id, signal) {
   }
 }
 
-export function view({ items, next, state }) {
+export function view({ items, next, state, isAlone }) {
   const states = Object.entries(STATES).map(([name, words]) => ({
     words,
     href: to('held', '', name === 'waiting' ? {} : { state: name }),
-    isCurrent: name === state,
+    isCurrent: name === state && !isAlone,
   }));
   return page(
     'Held',
     choice('State', states),
-    h('p', { class: 'faint' }, 'Jobs whose effects can’t be undone wait here until a person approves them.'),
+    h('p', { class: 'faint' }, 'Jobs and requests whose effects can’t be undone wait here until a person approves them.'),
     items.length === 0
-      ? empty(state === 'waiting' ? 'No job waits for a person' : `No job was ${state}`)
+      ? empty(isAlone ? 'This one does not wait any more' : state === 'waiting' ? 'No job waits for a person' : `No job was ${state}`)
       : state === 'waiting'
-        ? items.map(job)
+        ? items.map((held) => (held.request ? request(held, isAlone) : job(held)))
         : table('Decisions', ['Handler', 'Event', 'Decided by', 'Reason', 'When'], items.map(decision)),
     next && h('a', { href: to('held', '', { state, cursor: next }) }, 'Earlier ones'),
   );
@@ -85,6 +87,29 @@ function job(held) {
   );
 }
 
+function request(held, isAlone) {
+  const { id, source, handler, held_at: at, expires_at: until, why } = held;
+  const name = `${handler}: ${proxied.summary(held.request)}`;
+  return h(
+    'section',
+    { class: 'job', 'data-key': `held ${id}`, 'aria-label': `Request ${id}` },
+    h(
+      'div',
+      { class: 'head' },
+      h('h2', null, h('b', null, handler), ' ', proxied.summary(held.request)),
+      h(
+        'div',
+        { class: 'row' },
+        decide(held, name, 'reject', 'Reject…', 'danger'),
+        why && decide(held, name, 'confirm', 'Confirm…', ''),
+        !held.request.body_left_out && decide(held, name, 'approve', 'Approve…', 'primary'),
+      ),
+    ),
+    h('p', { class: 'faint' }, `To the proxy ${source}, held `, moment(at), until && [', rejected ', moment(until)]),
+    proxied.described(held, isAlone),
+  );
+}
+
 function preview(body, id) {
   if (!body) return h('p', { class: 'faint' }, 'Its payload is gone.');
   if (body.encoding !== 'utf-8') return h('p', { class: 'faint' }, 'Its payload is not text.');
@@ -94,12 +119,13 @@ function preview(body, id) {
 }
 
 /** A button that asks for the reason first. If the job is held for a call, the dialog shows that call. */
-function decide({ id, why }, name, verb, words, kind) {
-  const outcomes = {
+function decide({ id, why, request: isProxied }, name, verb, words, kind) {
+  const ofJob = {
     approve: why ? 'The call is made again. If it did happen, it then happens twice.' : 'The job runs at once.',
     confirm: 'The call is not made again. The job goes on with the result that you give.',
     reject: 'The job does not run. A replay brings it back to this list.',
   };
+  const outcomes = isProxied ? proxied.outcomes(why) : ofJob;
   const content = [
     why && h('p', { class: 'error' }, why),
     h('p', null, outcomes[verb]),
@@ -129,10 +155,10 @@ function result(text) {
   }
 }
 
-function decision({ delivery, handler, event_type: type, state, decided_by: by, decided_at: at, reason }) {
+function decision({ delivery, handler, event_type: type, state, decided_by: by, decided_at: at, reason, request: asked }) {
   return [
     [handler, ' ', badge(state)],
-    h('a', { href: to('deliveries', delivery) }, type ?? 'no type'),
+    asked ? proxied.summary(asked) : h('a', { href: to('deliveries', delivery) }, type ?? 'no type'),
     by,
     reason,
     moment(at),

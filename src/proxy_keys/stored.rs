@@ -57,8 +57,11 @@ pub(super) fn with_credentials(stored: Vec<u8>, id: Uuid, credentials: &[Vec<u8>
     longest_first(credentials).into_iter().rev().fold(stored, |bytes, n| replaced(bytes, &mark(id, n), &credentials[n]))
 }
 
+/// Hides credentials in what a person is shown. A caller chooses its own credentials and could thus hide part of an amount,
+/// so the gap is spelled out.
 pub(super) fn masked(bytes: &[u8], credentials: &[Vec<u8>]) -> Vec<u8> {
-    let mask = |bytes, n: usize| replaced(bytes, &credentials[n], MASK.as_bytes());
+    let gap = |n: usize| format!("[{} bytes hidden: they are also in the caller's credentials]", credentials[n].len());
+    let mask = |bytes, n: usize| replaced(bytes, &credentials[n], gap(n).as_bytes());
     longest_first(credentials).into_iter().fold(bytes.to_vec(), mask)
 }
 
