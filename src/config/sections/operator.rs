@@ -101,7 +101,7 @@ impl OperatorSettings {
     }
 
     /// The dashboard's address in a browser, if it is known.
-    pub(crate) fn dashboard_url(&self, server: &crate::config::Server) -> Option<String> {
+    pub(crate) fn dashboard_url(&self, server: &super::server::ServerSettings) -> Option<String> {
         let is_here = server.operator.ip().is_loopback() && server.operator.port() != 0;
         let implied = match server.platform {
             true => server.public_url.clone(),
