@@ -35,6 +35,9 @@ pub(super) struct Args {
     /// The environment variable that holds the caller's token [default: HOOKGATE_MCP_TOKEN]
     #[arg(long, value_name = "VARIABLE")]
     token_env: Option<String>,
+    /// Send the token as it is in this header, instead of as a bearer token
+    #[arg(long, value_name = "NAME")]
+    token_header: Option<HeaderName>,
     /// The task that the calls belong to, unless a call names its own
     #[arg(long, value_name = "NAME")]
     task: Option<String>,
@@ -104,7 +107,10 @@ fn client(invocation: &Invocation, args: &Args) -> Result<reqwest::Client, Failu
         None => invocation.needed_variable(TOKEN)?,
     };
     let named = [
-        (AUTHORIZATION, "the token", token.map(|token| format!("Bearer {token}"))),
+        match &args.token_header {
+            Some(header) => (header.clone(), "the token", token.map(str::to_owned)),
+            None => (AUTHORIZATION, "the token", token.map(|token| format!("Bearer {token}"))),
+        },
         (HeaderName::from_static("hookgate-task"), "--task", args.task.clone()),
         (HeaderName::from_static("hookgate-step"), "--step", args.step.clone()),
     ];

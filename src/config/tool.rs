@@ -6,15 +6,15 @@ pub(crate) mod schema;
 
 use std::time::Duration;
 
-use super::Name;
 use super::declare::settings;
 use super::forward::allows_approval;
 use super::rules::refuse_if;
+use super::{ApiProxySettings, Name, RouteSettings, Settings};
 use crate::condition::HoldWhen;
 use schema::InputSchema;
 
 settings! {
-    /// A [tool](tools.md) that agents can call over the Model Context Protocol, at `/mcp/SOURCE`. However often a call is
+    /// A [tool](tools.md) that agents can call over the Model Context Protocol, at `/mcp/NAME` of its source or proxy. However often a call is
     /// repeated, it takes effect once.
     struct ToolSettings {
         /// The name by which a model calls it.
@@ -29,7 +29,18 @@ settings! {
         /// The command's operation. If it is not set, it is the tool's name. It is part of every key.
         #[option(example = "refund", check = an_operation)]
         operation: Option<String>,
-        /// The JSON Schema of the arguments, as a table or as a string of JSON.
+        /// Instead of `source`: the proxy through which each call is sent.
+        #[option(example = "shop")]
+        proxy: Option<Name>,
+        /// The proxy's route. If it is not set, it is the one with the tool's name. Arguments fill the `{NAME}`s of its
+        /// path. The others are the body, or with GET and DELETE the query.
+        #[option(example = "refund")]
+        route: Option<Name>,
+        /// Whether a route's body is sent as a form instead of JSON, as Stripe's API takes it.
+        #[option(default = false, example = true)]
+        form: bool,
+        /// The JSON Schema of the arguments, as a table or as a string of JSON. Arguments that it does not name are
+        /// refused, unless it has `additionalProperties`.
         #[option(example = { type = "object", required = ["order"], properties = { order = { type = "string" } } })]
         input_schema: InputSchema,
         /// The arguments that tell one action from another. Calls with the same values are one call. If the list is
@@ -47,8 +58,16 @@ settings! {
 }
 
 impl ToolSettings {
+    /// The command's operation, or the route's name.
     pub(crate) fn operation(&self) -> &str {
-        self.operation.as_deref().unwrap_or(self.name.as_str())
+        self.operation.as_deref().unwrap_or(self.route.as_ref().unwrap_or(&self.name).as_str())
+    }
+}
+
+impl Settings {
+    pub(crate) fn route_of(&self, tool: &ToolSettings) -> Option<(&ApiProxySettings, &RouteSettings)> {
+        let proxy = self.proxies.get(tool.proxy.as_ref()?)?;
+        Some((proxy, proxy.route.iter().find(|route| route.name.as_str() == tool.operation())?))
     }
 }
 

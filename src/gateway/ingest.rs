@@ -1,6 +1,6 @@
 //! Starts the ingest role, which receives and stores webhooks.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use axum::Router;
@@ -33,6 +33,8 @@ use crate::{Error, hops};
 pub(super) struct Receiver {
     pub(super) router: Router,
     pub(super) writers: Writers,
+    /// For the proxies, which log the calls of their tools here.
+    pub(super) ingest: Weak<Ingest>,
     /// The parts that the completion of the start brings up to date.
     pub(super) unfinished: (Arc<Writer>, Arc<Pairing>, Arc<Directory>),
 }
@@ -104,7 +106,7 @@ pub(super) async fn start(
     let router = receive::router(Arc::clone(&ingest));
     #[cfg(feature = "mcp")]
     let router = crate::mcp::beside_sources(router, Arc::clone(&process.tools), ingest.limits.clone());
-    Ok((Receiver { router, writers, unfinished }, ingest_state))
+    Ok((Receiver { router, ingest: Arc::downgrade(&ingest), writers, unfinished }, ingest_state))
 }
 
 /// Builds the ingest listener's shared state, `Ingest`, without the database. The returned tasks exit when the `Ingest`

@@ -171,7 +171,8 @@ pub(super) async fn start(
         true => operator_role::start(&process, &mut running, listeners.operator, ingest_state, reload)?,
         false => None,
     };
-    super::proxies::start(&process, &mut running, listeners.proxies)?;
+    let ingest = receiver.as_ref().map(|receiver| receiver.ingest.clone()).unwrap_or_default();
+    super::proxies::start(&process, &mut running, listeners.proxies, &ingest)?;
     if let Some(listener) = listeners.health {
         public_port::start_health(&process, &mut running, listener, vitals.clone());
     }

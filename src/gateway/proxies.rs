@@ -1,6 +1,6 @@
 //! Serves each `[proxy.NAME]` on its listener.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use tokio::net::TcpListener;
 use tokio_util::task::TaskTracker;
@@ -9,6 +9,7 @@ use super::parts::ProcessState;
 use super::running::Running;
 use crate::config::Name;
 use crate::proxy_keys::ProxyKeys;
+use crate::receive::Ingest;
 use crate::receive::body::BodyLimits;
 use crate::serve::{self, Certificates};
 use crate::{Error, proxy};
@@ -17,6 +18,7 @@ pub(super) fn start(
     process: &Arc<ProcessState>,
     running: &mut Running,
     listeners: Vec<(Name, TcpListener)>,
+    #[cfg_attr(not(feature = "mcp"), allow(unused_variables))] ingest: &Weak<Ingest>,
 ) -> Result<(), Error> {
     if listeners.is_empty() {
         return Ok(());
@@ -40,6 +42,14 @@ pub(super) fn start(
         let address = listener.local_addr().unwrap_or(settings.listen);
         tracing::info!(proxy = name.as_str(), %address, "proxy.listening");
         let router = proxy::router(Arc::clone(current), Arc::clone(&shared));
+        #[cfg(feature = "mcp")]
+        let router = crate::mcp::beside_proxy(
+            name.as_str(),
+            router,
+            Arc::clone(&process.tools),
+            shared.limits.clone(),
+            ingest.clone(),
+        );
         let (server, shared) = (server.clone(), Arc::clone(&shared));
         let serving = process.startup.serving(async move {
             let grace_over = async {

@@ -41,6 +41,10 @@ impl Arguments {
         }
     }
 
+    pub(super) fn members(&self) -> &Map<String, Value> {
+        &self.0
+    }
+
     pub(super) fn to_json(&self) -> String {
         Value::Object(self.0.clone()).to_string()
     }

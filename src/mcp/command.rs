@@ -3,21 +3,21 @@
 use std::collections::BTreeMap;
 
 use axum::Router;
-use axum::body::{Body, to_bytes};
+use axum::body::to_bytes;
 use axum::extract::Request;
 use axum::response::Response;
 use hookgate_idempotency::contract::REPLAYED;
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
-use http::{Extensions, HeaderMap, HeaderValue, Method, StatusCode};
+use http::{HeaderValue, Method, StatusCode};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tower::ServiceExt;
 
+use super::caller::Caller;
 use super::key::Place;
 use super::outcome::{Outcome, State};
 use super::server::Call;
-use super::{STEP, TASK};
 use crate::config::ToolSettings;
 use crate::receive::command::{Admitted, AskApproval, ForTool};
 use crate::receive::reply;
@@ -25,41 +25,6 @@ use crate::receive::reply;
 /// The source's `respond_within` shortens this. The official TypeScript client gives up after a minute:
 /// <https://github.com/modelcontextprotocol/typescript-sdk> (`DEFAULT_REQUEST_TIMEOUT_MSEC`).
 const WAIT: &str = "wait=50";
-
-/// What a request that is made for a call takes over from the call's own: the caller's address and credentials.
-#[derive(Clone)]
-pub(super) struct Caller {
-    headers: HeaderMap,
-    extensions: Extensions,
-}
-
-impl Caller {
-    pub(super) fn of(parts: &Parts) -> Self {
-        const OF_MESSAGE: [&str; 7] = ["mcp-", "content-", "accept", "transfer-", "expect", "prefer", "idempotency-"];
-        let kept = parts.headers.iter().filter(|(name, _)| !OF_MESSAGE.iter().any(|it| name.as_str().starts_with(it)));
-        let mut extensions = Extensions::new();
-        if let Some(peer) = parts.extensions.get::<axum::extract::ConnectInfo<std::net::SocketAddr>>() {
-            extensions.insert(*peer);
-        }
-        Self { headers: kept.map(|(name, value)| (name.clone(), value.clone())).collect(), extensions }
-    }
-
-    /// `None` if `target` is no valid request target.
-    pub(super) fn request(&self, method: Method, target: &str, place: &Place) -> Option<Request> {
-        let mut request = Request::new(Body::empty());
-        *request.method_mut() = method;
-        *request.uri_mut() = target.parse().ok()?;
-        *request.extensions_mut() = self.extensions.clone();
-        *request.headers_mut() = self.headers.clone();
-        for (header, name) in [(TASK, &place.task), (STEP, &place.step)] {
-            match name {
-                Some(name) => request.headers_mut().insert(header, HeaderValue::from_bytes(name.as_bytes()).ok()?),
-                None => request.headers_mut().remove(header),
-            };
-        }
-        Some(request)
-    }
-}
 
 /// An `api` source, as one caller reaches it.
 #[derive(Clone)]
@@ -104,9 +69,9 @@ impl Source {
         let mut request = self.caller.request(Method::POST, &target, call.place)?;
         let headers = request.headers_mut();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        headers.insert("idempotency-key", HeaderValue::from_str(&call.key).ok()?);
+        headers.insert("idempotency-key", HeaderValue::from_str(call.key.as_deref()?).ok()?);
         headers.insert("prefer", HeaderValue::from_static(WAIT));
-        if call.needs_approval(request.headers()) {
+        if call.needs_approval(&self.caller) {
             request.extensions_mut().insert(AskApproval { hold_for: call.tool.hold_for });
         }
         *request.body_mut() = call.arguments.to_json().into();
@@ -115,7 +80,7 @@ impl Source {
 
     /// A POST gets 202 also if the command's payload has expired. Only its status URL tells that.
     async fn is_gone(&self, call: &Call<'_>) -> bool {
-        let target = format!("{}/{}/{}", self.path, call.tool.operation(), call.key);
+        let target = format!("{}/{}/{}", self.path, call.tool.operation(), call.key.as_deref().unwrap_or_default());
         let request = self.caller.request(Method::GET, &target, call.place);
         self.route(request, ForTool::Call(call.tool.name.to_string())).await.status() == StatusCode::GONE
     }

@@ -1,7 +1,7 @@
 //! `/mcp/NAME`: admits a caller, reads its message, and hands that to the SDK.
 //! <https://modelcontextprotocol.io/specification/2026-07-28/basic/transports>
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use axum::Router;
 use axum::body::Body;
@@ -14,13 +14,16 @@ use http::{HeaderValue, StatusCode};
 use http_body_util::Full;
 use rmcp::transport::streamable_http_server::session::never::NeverSessionManager;
 use rmcp::transport::streamable_http_server::{StreamableHttpServerConfig, StreamableHttpService};
+use tower::ServiceExt;
 
 use super::Tools;
+use super::caller::Caller;
 use super::command::Source;
-use super::server::Server;
+use super::route::Proxy;
+use super::server::{Server, Target};
 use crate::config::declared_name;
 use crate::receive::body::BodyLimits;
-use crate::receive::reply;
+use crate::receive::{Ingest, reply};
 
 #[derive(Clone)]
 struct Sources {
@@ -40,10 +43,13 @@ async fn of_source(State(sources): State<Sources>, request: Request) -> Response
     // The source's name, and its URL key if it has one.
     let address = parts.uri.path().strip_prefix("/mcp/").unwrap_or_default().trim_end_matches('/');
     let name = address.split('/').next().unwrap_or_default();
-    let Some(tools) = sources.tools.of_source(declared_name(name)) else { return reply::unknown_source() };
+    let tools = sources.tools.0.load().by_source.get(declared_name(name)).cloned();
+    let Some(tools) = tools else { return reply::unknown_source() };
     let source = Source::new(sources.router, address, &parts);
     match source.admit().await {
-        Ok(max_body) => serve(Server { tools, source }, (parts, body), &sources.limits, max_body).await,
+        Ok(max_body) => {
+            serve(Server { tools, target: Target::Source(source) }, (parts, body), &sources.limits, max_body).await
+        }
         Err(mut refusal) => {
             if refusal.status() == StatusCode::UNAUTHORIZED {
                 refusal.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
@@ -51,6 +57,42 @@ async fn of_source(State(sources): State<Sources>, request: Request) -> Response
             *refusal
         }
     }
+}
+
+/// Answers `/mcp/NAME` before the router of the proxy `name` does, as long as that has tools.
+///
+/// They are not served beside the sources, whose port is open to the internet. An API that trusts its network would
+/// then be open too.
+pub(crate) fn beside_proxy(
+    name: &str,
+    router: Router,
+    tools: Arc<Tools>,
+    limits: BodyLimits,
+    ingest: Weak<Ingest>,
+) -> Router {
+    let proxied = Arc::new(Proxied { name: name.to_owned(), router: router.clone(), tools, limits, ingest });
+    let answer = any(of_proxy).with_state(proxied);
+    router.route(&format!("/mcp/{name}"), answer.clone()).route(&format!("/mcp/{name}/"), answer)
+}
+
+struct Proxied {
+    name: String,
+    router: Router,
+    tools: Arc<Tools>,
+    limits: BodyLimits,
+    ingest: Weak<Ingest>,
+}
+
+async fn of_proxy(State(proxied): State<Arc<Proxied>>, request: Request) -> Response {
+    let (offered, router) = (proxied.tools.0.load_full(), proxied.router.clone());
+    let Some(tools) = offered.by_proxy.get(&proxied.name).cloned() else {
+        let Ok(response) = router.oneshot(request).await;
+        return response;
+    };
+    let (parts, body) = request.into_parts();
+    let proxy =
+        Proxy { name: proxied.name.clone(), router, caller: Caller::of(&parts), ingest: proxied.ingest.clone() };
+    serve(Server { tools, target: Target::Proxy(proxy) }, (parts, body), &proxied.limits, offered.max_body).await
 }
 
 async fn serve(server: Server, (mut parts, body): (Parts, Body), limits: &BodyLimits, max_body: usize) -> Response {

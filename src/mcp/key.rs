@@ -61,7 +61,7 @@ pub(super) fn of_arguments(names: &[String], arguments: &Arguments) -> Result<St
     Ok(hashed(&json!({ "key": values.collect::<Result<Vec<_>, _>>()? })))
 }
 
-fn hashed(value: &Value) -> String {
+pub(super) fn hashed(value: &Value) -> String {
     hex::encode(Sha256::digest(value.to_string()))
 }
 

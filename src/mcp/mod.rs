@@ -5,49 +5,81 @@
 //!
 //! Nothing is kept between requests, so any gateway can answer any of them, in every version of the protocol.
 //!
-//! Each step calls the next: `endpoint` → `server` → `arguments` → `key` → `command` → `outcome`.
+//! Each step calls the next: `endpoint` → `server` → `arguments` → `key` → `command` or `route` → `outcome`.
 
 mod arguments;
+mod caller;
 mod command;
+mod encoding;
 mod endpoint;
 mod key;
 mod outcome;
+mod route;
 mod server;
 
 use std::collections::HashMap;
+use std::ops::Deref;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 
 use crate::config::{Settings, ToolSettings};
-pub(crate) use endpoint::beside_sources;
+pub(crate) use endpoint::{beside_proxy, beside_sources};
+use route::Route;
 
 /// The headers in which an agent's program names its task and step.
-pub(crate) const TASK: &str = "hookgate-task";
-pub(crate) const STEP: &str = "hookgate-step";
+const TASK: &str = "hookgate-task";
+const STEP: &str = "hookgate-step";
 
-/// The tools of the file, by their source. A reload replaces them.
+#[derive(Debug, Clone)]
+struct Tool {
+    settings: ToolSettings,
+    /// `None` for the tool of a source.
+    route: Option<Route>,
+}
+
+impl Deref for Tool {
+    type Target = ToolSettings;
+
+    fn deref(&self) -> &ToolSettings {
+        &self.settings
+    }
+}
+
+/// The tools of the file. A reload replaces them.
+#[derive(Debug)]
+pub(crate) struct Tools(ArcSwap<Offered>);
+
 #[derive(Debug, Default)]
-pub(crate) struct Tools(ArcSwap<HashMap<String, Arc<Vec<ToolSettings>>>>);
+struct Offered {
+    by_source: HashMap<String, Arc<Vec<Tool>>>,
+    by_proxy: HashMap<String, Arc<Vec<Tool>>>,
+    /// `server.max_body`, which limits the calls to proxies.
+    max_body: usize,
+}
 
 impl Tools {
     pub(crate) fn new(config: &Settings) -> Self {
-        let tools = Self::default();
-        tools.replace(config);
-        tools
+        Self(ArcSwap::from_pointee(Offered::by(config)))
     }
 
     pub(crate) fn replace(&self, config: &Settings) {
-        let mut all: HashMap<String, Arc<Vec<ToolSettings>>> = HashMap::new();
-        for tool in &config.tools {
-            if let Some(source) = &tool.source {
-                Arc::make_mut(all.entry(source.to_string()).or_default()).push(tool.clone());
-            }
-        }
-        self.0.store(Arc::new(all));
+        self.0.store(Arc::new(Offered::by(config)));
     }
+}
 
-    fn of_source(&self, name: &str) -> Option<Arc<Vec<ToolSettings>>> {
-        self.0.load().get(name).cloned()
+impl Offered {
+    fn by(config: &Settings) -> Self {
+        let mut offered = Self { max_body: config.server.max_body, ..Self::default() };
+        for tool in &config.tools {
+            let route = config.route_of(tool).map(|(proxy, route)| Route::of(proxy, route));
+            let (list, name) = match (&tool.source, &tool.proxy) {
+                (Some(source), _) => (&mut offered.by_source, source),
+                (None, Some(proxy)) => (&mut offered.by_proxy, proxy),
+                (None, None) => continue,
+            };
+            Arc::make_mut(list.entry(name.to_string()).or_default()).push(Tool { settings: tool.clone(), route });
+        }
+        offered
     }
 }

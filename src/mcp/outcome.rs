@@ -32,7 +32,7 @@ pub(super) struct Outcome {
     pub(super) state: State,
     /// Whether an earlier call had the same key and arguments.
     pub(super) is_repeated: bool,
-    /// The delivery, for a person who looks into it.
+    /// The delivery or the hold, for a person who looks into it.
     pub(super) id: Option<String>,
     pub(super) detail: Option<String>,
     /// The result, as JSON whose numbers have all their digits.
@@ -48,9 +48,8 @@ impl Outcome {
         Self { detail: Some(detail.into()), ..self }
     }
 
-    /// `key` names the arguments that make the tool's key.
-    fn message(&self, key: &[String]) -> String {
-        let same = if key.is_empty() { "task and step".to_owned() } else { format!("`{}`", key.join("` and `")) };
+    /// `same` says what makes the tool's key.
+    fn message(&self, same: &str) -> String {
         let said = match self.state {
             State::Completed if self.is_repeated => {
                 "Already done. An earlier call with these arguments was carried out, and nothing was done again. This \
@@ -103,16 +102,16 @@ impl Outcome {
         }
     }
 
-    pub(super) fn text(&self, key: &[String]) -> String {
+    pub(super) fn text(&self, same: &str) -> String {
         match &self.result {
-            Some(result) => format!("{}\nResult: {result}", self.message(key)),
-            None => self.message(key),
+            Some(result) => format!("{}\nResult: {result}", self.message(same)),
+            None => self.message(same),
         }
     }
 
     /// It has the message too, because some clients show a model only this.
-    pub(super) fn structured(&self, key: &[String]) -> Value {
-        let mut shown = json!({ "state": self.state, "repeated": self.is_repeated, "message": self.message(key) });
+    pub(super) fn structured(&self, same: &str) -> Value {
+        let mut shown = json!({ "state": self.state, "repeated": self.is_repeated, "message": self.message(same) });
         if let Some(id) = &self.id {
             shown["id"] = id.as_str().into();
         }

@@ -2,21 +2,24 @@
 
 use std::sync::Arc;
 
-use http::HeaderMap;
+use http::HeaderValue;
+use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use rmcp::model::{
     CallToolRequestParams, CallToolResponse, CallToolResult, ContentBlock, Implementation, ListToolsResult,
-    PaginatedRequestParams, ServerCapabilities, ServerConfig, Tool, ToolAnnotations,
+    PaginatedRequestParams, ServerCapabilities, ServerConfig, ToolAnnotations,
 };
 use rmcp::service::RequestContext;
 use rmcp::{ErrorData, RoleServer, ServerHandler};
 use serde_json::{Map, Value};
 
+use super::Tool;
 use super::arguments::Arguments;
+use super::caller::Caller;
 use super::command::Source;
 use super::key::{self, Place};
 use super::outcome::{Outcome, State};
-use crate::config::ToolSettings;
+use super::route::Proxy;
 use crate::fields::Fields;
 
 const INSTRUCTIONS: &str = "Each of these tools takes effect once, however often it is called with the same arguments. \
@@ -25,62 +28,94 @@ const INSTRUCTIONS: &str = "Each of these tools takes effect once, however often
 
 #[derive(Clone)]
 pub(super) struct Server {
-    pub(super) tools: Arc<Vec<ToolSettings>>,
-    pub(super) source: Source,
+    pub(super) tools: Arc<Vec<Tool>>,
+    pub(super) target: Target,
+}
+
+/// Where the calls go.
+#[derive(Clone)]
+pub(super) enum Target {
+    Source(Source),
+    Proxy(Proxy),
+}
+
+/// What makes the key of a tool's calls.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Keyed {
+    ByArguments,
+    ByStep,
+    ByRoute,
+    /// The tool only reads.
+    Not,
+}
+
+impl Keyed {
+    fn of(tool: &Tool) -> Self {
+        match &tool.route {
+            Some(route) if route.only_reads() => Self::Not,
+            Some(route) if route.settings.key.is_some() => Self::ByRoute,
+            _ if tool.key.is_empty() => Self::ByStep,
+            _ => Self::ByArguments,
+        }
+    }
 }
 
 /// A call that can be sent.
 pub(super) struct Call<'a> {
-    pub(super) tool: &'a ToolSettings,
+    pub(super) tool: &'a Tool,
     pub(super) place: &'a Place,
     pub(super) arguments: Arguments,
-    pub(super) key: String,
+    /// `None` if the route makes the key, or needs none.
+    pub(super) key: Option<String>,
 }
 
+/// Why a call is not sent: the word for `hookgate runs`, the state, and what the caller is told.
+type Refusal = (&'static str, State, String);
+
 impl<'a> Call<'a> {
-    /// An error has the word for `hookgate runs`, and what the caller is told.
-    fn of(
-        tool: &'a ToolSettings,
-        place: &'a Place,
-        given: Map<String, Value>,
-    ) -> Result<Self, (&'static str, Outcome)> {
-        let invalid = |faults: String| ("arguments_invalid", Outcome::new(State::Invalid).because(faults));
+    fn of(tool: &'a Tool, place: &'a Place, given: Map<String, Value>) -> Result<Self, Refusal> {
+        const NO_STEP: &str = "this tool needs a task and a step, which the agent's program must send as hookgate/task \
+            and hookgate/step in the call's _meta, or in the headers Hookgate-Task and Hookgate-Step";
+        let invalid = |faults: String| ("arguments_invalid", State::Invalid, faults);
         let arguments = Arguments::of(given, &tool.input_schema.rules).map_err(invalid)?;
-        let key = if tool.key.is_empty() {
-            let why = "this tool needs a task and a step, which the agent's program must send as hookgate/task and \
-                       hookgate/step in the call's _meta, or in the headers Hookgate-Task and Hookgate-Step";
-            place.key().ok_or_else(|| ("key_missing", Outcome::new(State::Refused).because(why)))?
-        } else {
-            key::of_arguments(&tool.key, &arguments).map_err(invalid)?
+        let key = match Keyed::of(tool) {
+            Keyed::ByArguments => Some(key::of_arguments(&tool.key, &arguments).map_err(invalid)?),
+            Keyed::ByStep => Some(place.key().ok_or_else(|| ("key_missing", State::Refused, NO_STEP.to_owned()))?),
+            Keyed::ByRoute | Keyed::Not => None,
         };
         Ok(Self { tool, place, arguments, key })
     }
 
     /// Whether the tool's own condition makes this call wait for a person.
-    pub(super) fn needs_approval(&self, headers: &HeaderMap) -> bool {
+    pub(super) fn needs_approval(&self, caller: &Caller) -> bool {
         self.tool.hold_when.as_ref().is_some_and(|when| {
-            let body = self.arguments.to_json();
-            when.applies(Some(self.tool.operation()), &Fields::new(headers, None, body.as_bytes()))
+            let (mut headers, body) = (caller.headers.clone(), self.arguments.to_json());
+            headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+            when.applies(Some(self.tool.operation()), &Fields::new(&headers, None, body.as_bytes()))
         })
     }
 }
 
 impl Server {
-    async fn call(&self, tool: &ToolSettings, given: Map<String, Value>, place: Result<Place, String>) -> Outcome {
+    async fn call(&self, tool: &Tool, given: Map<String, Value>, place: Result<Place, String>) -> Outcome {
         let place = match place {
             Ok(place) => place,
-            Err(why) => {
-                self.source.log_refusal(tool, &Place::default(), "key_invalid").await;
-                return Outcome::new(State::Refused).because(why);
-            }
+            Err(why) => return self.refuse(tool, &Place::default(), ("key_invalid", State::Refused, why)).await,
         };
-        match Call::of(tool, &place, given) {
-            Ok(call) => self.source.send(&call).await,
-            Err((word, outcome)) => {
-                self.source.log_refusal(tool, &place, word).await;
-                outcome
-            }
+        match (Call::of(tool, &place, given), &self.target, &tool.route) {
+            (Err(refusal), ..) => self.refuse(tool, &place, refusal).await,
+            (Ok(call), Target::Source(source), _) => source.send(&call).await,
+            (Ok(call), Target::Proxy(proxy), Some(route)) => proxy.send(&call, route).await,
+            (Ok(_), Target::Proxy(_), None) => Outcome::new(State::Refused).because("the tool has no route"),
         }
+    }
+
+    async fn refuse(&self, tool: &Tool, place: &Place, (word, state, why): Refusal) -> Outcome {
+        match &self.target {
+            Target::Source(source) => source.log_refusal(tool, place, word).await,
+            Target::Proxy(proxy) => proxy.log(tool, place, None, word).await,
+        }
+        Outcome::new(state).because(why)
     }
 }
 
@@ -96,10 +131,11 @@ impl ServerHandler for Server {
         _: Option<PaginatedRequestParams>,
         _: RequestContext<RoleServer>,
     ) -> Result<ListToolsResult, ErrorData> {
-        let listed = |tool: &ToolSettings| {
-            Tool::new(tool.name.to_string(), tool.description.clone(), Arc::new(tool.input_schema.json.clone()))
-                // Under another step, the same arguments take effect again.
-                .with_annotations(ToolAnnotations::new().idempotent(!tool.key.is_empty()))
+        let listed = |tool: &Tool| {
+            let (keyed, schema) = (Keyed::of(tool), Arc::new(tool.input_schema.json.clone()));
+            // Under another step, the same arguments take effect again.
+            let hints = ToolAnnotations::new().read_only(keyed == Keyed::Not).idempotent(keyed != Keyed::ByStep);
+            rmcp::model::Tool::new(tool.name.to_string(), tool.description.clone(), schema).with_annotations(hints)
         };
         Ok(ListToolsResult::with_all_items(self.tools.iter().map(listed).collect()))
     }
@@ -116,14 +152,19 @@ impl ServerHandler for Server {
         let headers = context.extensions.get::<Parts>().map(|parts| parts.headers.clone()).unwrap_or_default();
         let place = Place::of(&context.meta.0.0, &headers);
         let outcome = self.call(tool, request.arguments.unwrap_or_default(), place).await;
-        let content = vec![ContentBlock::text(outcome.text(&tool.key))];
+        let same = match Keyed::of(tool) {
+            Keyed::ByArguments => format!("`{}`", tool.key.join("` and `")),
+            Keyed::ByStep => "task and step".to_owned(),
+            Keyed::ByRoute | Keyed::Not => "identifying arguments".to_owned(),
+        };
+        let content = vec![ContentBlock::text(outcome.text(&same))];
         // A program that reads only `isError` must not take a call that still waits for a success.
         let mut result = if outcome.state == State::Completed {
             CallToolResult::success(content)
         } else {
             CallToolResult::error(content)
         };
-        result.structured_content = Some(outcome.structured(&tool.key));
+        result.structured_content = Some(outcome.structured(&same));
         Ok(result.into())
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::Findings;
+use crate::config::tool::schema::Additional;
 use crate::config::{Settings, ToolSettings};
 
 pub(super) fn check(config: &Settings, found: &mut Findings) {
@@ -23,6 +24,14 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
                  might have no key: add it there"
             ));
         }
+        if matches!(rules.additional_properties, Some(Additional::Allowed(false))) {
+            for argument in rules.required.iter().filter(|argument| !rules.properties.contains_key(*argument)) {
+                found.error(format!(
+                    "`tool.{name}.input_schema` requires {argument:?}, which is not among its `properties`, so every \
+                     call would be refused: add it there"
+                ));
+            }
+        }
         if tool.hold_for.is_some() && tool.hold_when.is_none() {
             found.error(format!("`tool.{name}.hold_for` has no effect without `hold_when`: add that, or remove it"));
         }
@@ -39,12 +48,51 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
 
 fn target(config: &Settings, tool: &ToolSettings, found: &mut Findings) {
     let name = &tool.name;
-    let Some(source) = &tool.source else {
-        return found.error(format!("`tool.{name}` does not say where its calls go: set `source`"));
+    let misplaced = |options: &[(&str, bool)], with: &str, found: &mut Findings| {
+        for (option, _) in options.iter().filter(|(_, is_set)| *is_set) {
+            found.error(format!("`tool.{name}.{option}` has no effect with {with}: remove it"));
+        }
     };
-    if !config.sources.get(source).is_some_and(|source| source.provider.takes_commands()) {
-        found.error(format!(
-            "`tool.{name}.source` is \"{source}\", and no source of that name has provider = \"api\": name one that has"
-        ));
+    match (&tool.source, &tool.proxy) {
+        (Some(source), None) => {
+            misplaced(&[("route", tool.route.is_some()), ("form", tool.form)], "`source`", found);
+            if !config.sources.get(source).is_some_and(|source| source.provider.takes_commands()) {
+                found.error(format!(
+                    "`tool.{name}.source` is \"{source}\", and no source of that name has provider = \"api\": name one \
+                     that has"
+                ));
+            }
+        }
+        (None, Some(_)) if tool.operation.is_some() => misplaced(&[("operation", true)], "`proxy`", found),
+        (None, Some(proxy)) => {
+            let Some((_, route)) = config.route_of(tool) else {
+                return found.error(format!(
+                    "`tool.{name}` needs a `[[proxy.{proxy}.route]]` named \"{}\": add it, or correct `proxy` and `route`",
+                    tool.operation()
+                ));
+            };
+            let (has_key, section) = (!tool.key.is_empty(), format!("proxy.{proxy}.route.{}", route.name));
+            match &route.method {
+                None => found.error(format!("`tool.{name}` can't tell which method to use: set `{section}.method`")),
+                Some(method) if method.0.is_safe() => {
+                    let options = [("key", has_key), ("hold_when", tool.hold_when.is_some()), ("form", tool.form)];
+                    misplaced(&options, "a route that only reads", found);
+                }
+                Some(_) => misplaced(&[("key", has_key && route.key.is_some())], &format!("`{section}.key`"), found),
+            }
+            if route.path.as_str().ends_with('*') {
+                found.error(format!(
+                    "`tool.{name}` can't fill the `*` in `{section}.path`: give it a route without one"
+                ));
+            }
+            let required = &tool.input_schema.rules.required;
+            for argument in route.path.names().filter(|argument| !required.iter().any(|it| it == argument)) {
+                found.error(format!(
+                    "`{section}.path` has {{{argument}}}, which `tool.{name}.input_schema` does not list under \
+                     `required`: add it there"
+                ));
+            }
+        }
+        _ => found.error(format!("`tool.{name}` must say where its calls go: set either `source` or `proxy`")),
     }
 }

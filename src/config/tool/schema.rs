@@ -104,7 +104,11 @@ impl InputSchema {
             toml::Value::String(text) => serde_json::from_str(text),
             other => serde_json::to_value(other),
         };
-        let json: Value = json.map_err(|error| format!("is not JSON: {error}"))?;
+        let mut json: Value = json.map_err(|error| format!("is not JSON: {error}"))?;
+        if let Some(keywords) = json.as_object_mut() {
+            // A model must not reach options of the API that nobody meant to offer.
+            keywords.entry("additionalProperties").or_insert(false.into());
+        }
         let rules: Schema = serde_path_to_error::deserialize(&json)
             .map_err(|error| format!("is wrong at `{}`: {}", error.path(), error.inner()))?;
         match json {

@@ -18,12 +18,13 @@ pub(super) struct Call {
     pub(super) step: Option<String>,
     /// The tool that was called. `None` for a plain request.
     pub(super) tool: Option<String>,
+    /// The source, or the proxy of a tool's route.
     pub(super) source: String,
     pub(super) tenant: String,
     pub(super) operation: String,
     pub(super) key: Option<String>,
     /// `accepted` if this call created the delivery, or `duplicate` if it repeated an earlier call. Any other value is
-    /// the reason why the call was refused.
+    /// the reason why the call was refused. For a route it is the proxy's outcome, such as `sent`, `replayed` or `held`.
     pub(super) outcome: String,
     pub(super) delivery: Option<Uuid>,
     /// The delivery's state now. `None` if the call was refused, or the delivery is deleted.

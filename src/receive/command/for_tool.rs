@@ -8,8 +8,10 @@ use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use http::request::Parts;
 
-use super::behind;
+use super::{LONGEST_NAME, behind};
 use crate::receive::{Ingest, SourceRequest, reply};
+use crate::store::calls::Called;
+use crate::store::storable;
 
 /// An extension of a request. Only code in this process can set it.
 #[derive(Debug, Clone)]
@@ -26,6 +28,43 @@ pub(crate) enum ForTool {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Admitted {
     pub(crate) max_body: usize,
+}
+
+/// A call of a tool that went to a proxy. It is logged with those that went to sources.
+#[derive(Debug)]
+pub(crate) struct ProxiedCall<'a> {
+    pub(crate) proxy: &'a str,
+    pub(crate) route: &'a str,
+    pub(crate) tool: &'a str,
+    pub(crate) task: Option<&'a str>,
+    pub(crate) step: Option<&'a str>,
+    pub(crate) key: Option<String>,
+    pub(crate) outcome: &'static str,
+}
+
+impl ProxiedCall<'_> {
+    pub(crate) async fn keep(self, ingest: &Ingest) {
+        if !ingest.writer.startup.is_complete() {
+            return;
+        }
+        let (id, at) = ingest.clock.stamp();
+        let called = Called {
+            id,
+            at,
+            task: storable(self.task.unwrap_or_default(), LONGEST_NAME),
+            step: self.step.map(|step| storable(step, LONGEST_NAME)),
+            source: None,
+            proxy: Some(self.proxy.to_owned()),
+            tool: Some(self.tool.to_owned()),
+            // A proxy knows its callers only by their credentials, which are never stored.
+            tenant: String::new(),
+            operation: self.route.to_owned(),
+            key: self.key,
+            outcome: self.outcome,
+            delivery: None,
+        };
+        ingest.commands.calls.keep(called).await;
+    }
 }
 
 impl ForTool {

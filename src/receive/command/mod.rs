@@ -45,9 +45,9 @@ use crate::store::calls::Called;
 use crate::store::search::Stamp;
 use crate::store::{commands, receipts, storable, workers};
 use call_log::Calls;
-#[cfg(feature = "mcp")]
-pub(crate) use for_tool::Admitted;
 pub(crate) use for_tool::ForTool;
+#[cfg(feature = "mcp")]
+pub(crate) use for_tool::{Admitted, ProxiedCall};
 pub(crate) use pointer::Pointer;
 use state::{CommandStatus, Lookup};
 
