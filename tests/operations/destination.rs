@@ -46,6 +46,8 @@ pub(crate) struct Call {
 #[derive(Default)]
 struct State {
     calls: Vec<Call>,
+    /// The downstream keys of the calls that came through the proxy.
+    proxied: Vec<String>,
     fates: BTreeMap<(String, usize), Fate>,
     is_closed: bool,
 }
@@ -84,6 +86,11 @@ impl Destination {
         self.state.lock().unwrap().calls.push(call);
     }
 
+    /// Returns the downstream keys of the proxy's calls since the last time.
+    pub(crate) fn take_proxied(&self) -> Vec<String> {
+        std::mem::take(&mut self.state.lock().unwrap().proxied)
+    }
+
     /// Returns the calls since the last time, in order.
     pub(crate) fn take(&self) -> Vec<Call> {
         std::mem::take(&mut self.state.lock().unwrap().calls)
@@ -120,8 +127,12 @@ fn serve(mut stream: &TcpStream, state: &Mutex<State>) -> Option<()> {
     let key = header("idempotency-key").unwrap_or_default().to_owned();
 
     let mut state = state.lock().unwrap();
-    let fate = events.iter().find_map(|event| state.fates.remove(&(handler.clone(), *event))).unwrap_or(Fate::Ok);
-    state.calls.push(Call { handler, key, events, text, fate });
+    let planned = events.iter().find_map(|event| state.fates.remove(&(handler.clone(), *event)));
+    let fate = planned.or(header("x-fate").map(Fate::named)).unwrap_or(Fate::Ok);
+    match header("x-request-id").filter(|_| handler == "proxied") {
+        Some(key) => state.proxied.push(key.to_owned()),
+        None => state.calls.push(Call { handler, key, events, text, fate }),
+    }
     drop(state);
     let status = match fate {
         Fate::Ok => 200,

@@ -89,13 +89,22 @@ pub(crate) struct Gateway {
     pub(crate) roles: &'static str,
     pub(crate) operator: String,
     ingest: String,
+    proxy: String,
     process: Option<Process>,
 }
 
 impl Gateway {
     pub(crate) fn new(folder: PathBuf, file: File, roles: &'static str) -> Self {
         fs::create_dir_all(&folder).unwrap();
-        Self { folder, file, roles, operator: String::new(), ingest: String::new(), process: None }
+        Self {
+            folder,
+            file,
+            roles,
+            operator: String::new(),
+            ingest: String::new(),
+            proxy: String::new(),
+            process: None,
+        }
     }
 
     pub(crate) fn write(&self, name: &str, text: &str) {
@@ -140,6 +149,7 @@ impl Gateway {
                 values.find(|value| value["operator"].is_string()).ok_or_else(|| slow(self.last_words()))?;
             let address = |name: &str| addresses[name].as_str().unwrap_or_default().trim_end_matches('/').to_owned();
             (self.ingest, self.operator) = (address("ingest"), address("operator"));
+            self.proxy = addresses["proxies"]["api"].as_str().unwrap_or_default().trim_end_matches('/').to_owned();
             let answers = ["readyz", last_path].map(|path| fetch(HTTP.get(format!("{}/{path}", self.operator))));
             answers.iter().find(|answer| !answer.is_2xx()).map_or(Ok(true), |answer| Err(slow(answer.to_string())))
         })?;
@@ -189,6 +199,12 @@ impl Gateway {
 
     pub(crate) fn send(&self, wire: &Wire) -> Answer {
         self.ask(|| self.request(wire))
+    }
+
+    /// Calls the API behind the proxy, which lets the call meet `fate`.
+    pub(crate) fn through_proxy(&self, key: &str, fate: &str, body: &Value) -> Answer {
+        let url = format!("{}/proxied", self.proxy);
+        self.ask(|| HTTP.post(&url).header("idempotency-key", key).header("x-fate", fate).json(body))
     }
 
     pub(crate) fn send_once(&self, wire: &Wire) -> Answer {

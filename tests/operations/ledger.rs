@@ -124,6 +124,24 @@ pub(crate) struct Work {
     pub(crate) is_forced: bool,
 }
 
+/// A request to the proxy. Its index in the ledger is its key.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Proxied {
+    pub(crate) is_large: bool,
+    pub(crate) standing: Standing,
+    /// The time since `standing` changed.
+    pub(crate) hours_old: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Standing {
+    New,
+    Held,
+    Approved,
+    Uncertain,
+    Finished,
+}
+
 /// All that a restored backup takes back.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Ledger {
@@ -132,6 +150,7 @@ pub(crate) struct Ledger {
     pub(crate) recorded: BTreeMap<usize, usize>,
     pub(crate) work: BTreeMap<(usize, &'static str), Work>,
     pub(crate) endpoints: BTreeMap<&'static str, Endpoint>,
+    pub(crate) proxied: Vec<Proxied>,
     /// Legal holds: their keys by their numbers.
     pub(crate) holds: BTreeMap<u64, &'static str>,
     /// `all`, `tenant:NAME`, or names of handlers and sources.

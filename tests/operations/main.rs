@@ -99,6 +99,12 @@ const WRITTEN: &[(&str, &str, &[&str])] = &[
         &["approved", "status was red"],
     ),
     (
+        "a proxied request is sent once for each approval",
+        "proxied lost large; proxied-decide; dump; proxied-again 0 lost; proxied-again; restore; proxied-again; \
+         proxied lost; age 10d; proxied-decide confirm; proxied-again; proxied-again 1",
+        &["proxied", "proxied request kept back", "proxied request decided", "restored"],
+    ),
+    (
         "what a script skipped or failed arrives once it is mended",
         "script picky; batch cus_1 cus_2 flaky; script broken; text; batch cus_2 cus_10 ok overlapping; rollback",
         &["skipped by a script", "status was red", "rolled back", "programs run", "rows written"],

@@ -57,6 +57,8 @@ pub(crate) struct World {
     pub(crate) tasks: BTreeMap<String, Task>,
     /// The key of each task. That of a command is forgotten when data is aged, which changes the delivery ids.
     pub(crate) keys: BTreeMap<Task, String>,
+    /// Every downstream key that the proxy has sent, with the number of its request and whether that was large.
+    pub(crate) proxied_keys: BTreeMap<String, (usize, bool)>,
     /// Every write to a table that was seen: the row's key, and the transaction.
     pub(crate) writes: BTreeSet<(String, String)>,
     /// A time by which everything in the ledger was recorded, in milliseconds since 1970.
@@ -88,6 +90,7 @@ impl World {
             earlier_files: Vec::new(),
             tasks: BTreeMap::new(),
             keys: BTreeMap::new(),
+            proxied_keys: BTreeMap::new(),
             writes: BTreeSet::new(),
             recorded_by: 0,
             compared_by: Utc::now(),

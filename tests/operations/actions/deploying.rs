@@ -235,6 +235,7 @@ pub(super) fn let_time_pass(world: &mut World, hours: u64) -> Checked<bool> {
     for request in &mut world.ledger.requests {
         (request.id, request.hours_old) = (aged(request.id, hours), request.hours_old + hours);
     }
+    world.ledger.proxied.iter_mut().for_each(|request| request.hours_old += hours);
     if let Some(days) = world.ledger.days_announced.filter(|_| hours >= 3 * 24) {
         world.ledger.days_kept = days;
     }

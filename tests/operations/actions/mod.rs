@@ -6,6 +6,7 @@ mod buckets;
 mod customers;
 mod deploying;
 mod erasing;
+mod proxying;
 mod repairing;
 mod sending;
 mod steering;
@@ -73,6 +74,9 @@ pub(crate) static ACTIONS: &[Action] = &[
     action("resume", 2, &[], steering::resume),
     action("resume-lanes", 2, &[], steering::resume_lanes),
     action("approve", 2, &[], steering::approve),
+    action("proxied", 3, &[&["ok", "lost"], &["small", "large"]], proxying::request),
+    action("proxied-again", 3, &[WHICH, &["ok", "lost"]], proxying::repeat),
+    action("proxied-decide", 2, &[&["approve", "confirm"]], proxying::decide),
     action("mend", 1, &[], mend),
 ];
 
@@ -106,6 +110,7 @@ pub(crate) fn mend(world: &mut World, _: Values) -> Checked {
         deploying::script(world, &["good", "raised"])?;
     }
     repairing::mend(world)?;
+    proxying::mend(world)?;
     steering::resume(world, &[])?;
     retry_all(world)?;
     // A handler that no longer takes an event's type does not get it by a replay, so the operator first brings back the

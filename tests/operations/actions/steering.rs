@@ -117,7 +117,7 @@ pub(super) fn approve(world: &mut World, _: Values) -> Checked {
 pub(super) fn approve_one(world: &mut World) -> Checked<bool> {
     world.settle()?;
     let held = world.gateway.get("held?state=waiting");
-    let Some(job) = held.items().first() else { return Ok(false) };
+    let Some(job) = held.items().iter().find(|item| item["request"].is_null()) else { return Ok(false) };
     Rule::Uncertain.forbid(!job["why"].is_string(), "the approver is not shown the uncertain call", job)?;
     let approved = world.gateway.post(&format!("held/{}/approve", job["id"]), &json!({"reason": "looked it up"}));
     Rule::Said.forbid(!approved.is_2xx(), "a job that waits for approval can't be approved", approved)?;

@@ -1,0 +1,6 @@
+//! Tests what a proxy stores, and what operators decide on its requests.
+
+mod approval;
+mod scene;
+mod storage;
+mod uncertain;
