@@ -13,6 +13,8 @@ export class Gateway {
   #folder;
   #ingest;
   #operator;
+  // The base URL of each proxy, by its name.
+  proxies;
 
   // `settings` holds extra configuration lines for every source and forward.
   static async start({ binary, folder, clients, destination, forwardSecret, settings = {} }) {
@@ -41,6 +43,7 @@ export class Gateway {
       const announced = await gateway.#announced();
       gateway.#ingest = announced.ingest;
       gateway.#operator = announced.operator;
+      gateway.proxies = announced.proxies ?? {};
     } catch (error) {
       await gateway.stop();
       throw new Error(`${error.message}\n${gateway.log()}`);

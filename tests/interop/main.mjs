@@ -8,8 +8,10 @@ import { Checks } from './checks.mjs';
 import { clients } from './clients.mjs';
 import { Destination } from './destination.mjs';
 import { Gateway } from './gateway.mjs';
+import { mended } from './mended.mjs';
 import { python } from './python.mjs';
 import { resigned } from './resigned.mjs';
+import { retries } from './retries.mjs';
 import { Webhook, WebhookVerificationError } from 'standardwebhooks';
 
 const binary = process.argv[2];
@@ -29,6 +31,8 @@ try {
     }
   }
   await resigned(binary, folder, checks);
+  await retries(binary, folder, checks);
+  await mended(binary, folder, checks);
   await checks.that('nothing reached the destination but what was accepted', () => destination.unclaimed() === 0);
 } catch (error) {
   checks.broke('the run', error);
