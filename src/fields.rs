@@ -235,3 +235,6 @@ impl<'de> Visitor<'de> for Member<'_> {
         Ok(found)
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -64,3 +64,6 @@ impl<'de> Deserialize<'de> for WrittenHold {
         input.deserialize_any(AlwaysOrConditions).map(Self)
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -101,6 +101,8 @@ fn takes_effect(world: &mut World, call: &Call, handler: &'static str, event: us
     let (is_extra, about) = (work.effects > work.repeats, format!("{handler} got event {event}"));
     Rule::Uncertain.forbid(is_extra && work.is_uncertain, "an uncertain call is repeated without approval", &about)?;
     Rule::OneKey.forbid(is_extra, "finished work runs again unasked", &about)?;
+    let is_unapproved = handler == "refund" && world.events[event].is_large && work.effects >= work.approvals;
+    Rule::Plan.forbid(is_unapproved, "work runs without its approval", &about)?;
     (work.effects, work.is_uncertain) = (work.effects + 1, call.fate == Fate::Lost);
     world.note("effects");
     if handler == "program" {

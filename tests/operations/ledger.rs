@@ -41,6 +41,8 @@ pub(crate) struct Event {
     /// The ordering key of the handler `books`.
     pub(crate) account: &'static str,
     pub(crate) has_query: bool,
+    /// Whether the handler `refund` needs an approval for this command.
+    pub(crate) is_large: bool,
     pub(crate) happened_at: DateTime<Utc>,
     /// Whether a provider's API lists it.
     pub(crate) is_listed: bool,
@@ -72,7 +74,7 @@ impl Event {
             Source::Shop if file.is_narrow && self.kind != "invoice.paid" => &["books", "mirror", "shop_rows"],
             Source::Shop => &["app", "books", "mirror", "shop_rows"],
             Source::Bank | Source::Sms | Source::Customer => &["feeds", "digest", "agent", "program", "feed_rows"],
-            Source::Pay => &["charge", "receipt"],
+            Source::Pay => &["charge", "refund", "receipt"],
         }
     }
 }
@@ -120,6 +122,8 @@ pub(crate) struct Work {
     pub(crate) effects: u32,
     /// How many repetitions a person has asked for.
     pub(crate) repeats: u32,
+    /// How many runs a person has allowed to start.
+    pub(crate) approvals: u32,
     pub(crate) is_uncertain: bool,
     pub(crate) is_forced: bool,
 }

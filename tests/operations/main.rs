@@ -105,6 +105,11 @@ const WRITTEN: &[(&str, &str, &[&str])] = &[
         &["proxied", "proxied request kept back", "proxied request decided", "restored"],
     ),
     (
+        "each run of a large refund waits for its own approval",
+        "command ok ok large; duplicate; replay; dump; approve; replay 0 force; approve; restore",
+        &["approved to start"],
+    ),
+    (
         "what a script skipped or failed arrives once it is mended",
         "script picky; batch cus_1 cus_2 flaky; script broken; text; batch cus_2 cus_10 ok overlapping; rollback",
         &["skipped by a script", "status was red", "rolled back", "programs run", "rows written"],

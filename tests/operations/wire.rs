@@ -82,6 +82,7 @@ pub(crate) fn request(events: &[&Event], secret: &str) -> Wire {
         }
         Source::Pay => {
             let query = if event.has_query { format!("?note={}", query_content(number)) } else { String::new() };
+            let query = if event.is_large { query + "&amount=501" } else { query };
             let headers =
                 vec![("authorization", format!("Bearer {secret}")), ("idempotency-key", format!("k{number}"))];
             Wire { target: format!("{path}/order{query}"), headers, body: Some(json!({"note": text}).to_string()) }

@@ -16,6 +16,21 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
                 ));
             }
         }
+        let ignored = [
+            ("on_conflict", true, "a key that comes with another body gets 422"),
+            ("replay_guard", true, "equal bodies under different keys are different commands"),
+            ("tolerance", true, "commands have no signed time"),
+            ("signed", true, "commands are not signed"),
+            ("subpaths", !source.subpaths, "the path names the operation"),
+        ];
+        for (setting, differs, why) in ignored {
+            if differs && config.written.is_in_source(source.name.as_str(), setting) {
+                found.warning(format!(
+                    "`source.{}.{setting}` has no effect with the provider \"api\", because {why}: remove it",
+                    source.name
+                ));
+            }
+        }
     }
     for forward in &config.forwards {
         let commands = config

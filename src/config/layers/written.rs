@@ -100,6 +100,16 @@ impl Layers<'_> {
 }
 
 impl Written {
+    /// Whether an option is written in this source itself, and not only inherited.
+    pub(in crate::config) fn is_in_source(&self, source: &str, key: &str) -> bool {
+        let offset = |is_meant: &dyn Fn(&Section) -> bool| {
+            let section = self.sections.iter().find(|section| is_meant(section))?;
+            section.options.iter().find(|option| option.key == key).map(|option| option.at)
+        };
+        let own = offset(&|it| it.name == "source" && matches!(&it.member, Member::Named(name) if name == source));
+        own.is_some() && own != offset(&|it| it.name == "source_defaults")
+    }
+
     /// Formats the options that are set as TOML, in the order in which they were written. Each value comes from `all`,
     /// the printed form of the whole configuration, in which secrets are hidden.
     pub(in crate::config) fn as_toml(&self, all: &toml::Table) -> String {

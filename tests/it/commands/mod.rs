@@ -1,14 +1,17 @@
 //! Sources with `provider = "api"`: a command from a service or an agent runs once, however often it is sent.
 
 mod agents;
+mod approval;
 mod decisions;
 mod effects;
+mod fields;
 mod forgotten;
 mod forms;
 mod keys;
 mod races;
 mod released;
 mod repeats;
+mod responses;
 mod results;
 mod runs;
 mod settings;

@@ -56,6 +56,24 @@ fn a_forward_that_leaves_commands_out_gets_a_warning() {
 }
 
 #[test]
+fn an_option_that_commands_ignore_gets_a_warning_unless_it_is_inherited() {
+    let warnings = |text: &str| {
+        let settings = hookgate::config::Settings::from_toml(text, &BTreeMap::new(), Mode::Dev).unwrap();
+        settings.contradictions().iter().filter(|problem| problem.sentence.contains("has no effect")).count()
+    };
+    for option in [
+        "on_conflict = 'process'",
+        "replay_guard = 'park'",
+        "tolerance = '1m'",
+        "signed = 'decoded'",
+        "subpaths = false",
+    ] {
+        assert_eq!(warnings(&format!("{SOURCE}{option}")), 1, "{option}");
+    }
+    assert_eq!(warnings(&format!("[source_defaults]\nreplay_guard = 'park'\n{SOURCE}subpaths = true")), 0);
+}
+
+#[test]
 fn a_token_without_its_callers_name_is_refused() {
     let text = "[source.pay]\nprovider = 'api'\nsecrets = ['a token of somebody']\n";
     let refused = Config::from_toml(text, &BTreeMap::new(), Mode::Dev).unwrap_err().to_string();

@@ -26,7 +26,18 @@ pub(super) fn event(world: &mut World, source: Source, key: &'static str, fate: 
     let number = world.events.len();
     let (happened_at, is_listed) = (Utc::now(), source == Source::Shop && world.provider.is_some());
     let kind = "invoice.paid";
-    let event = Event { number, source, sent_to: "", kind, key, account: "", has_query: false, happened_at, is_listed };
+    let event = Event {
+        number,
+        source,
+        sent_to: "",
+        kind,
+        key,
+        account: "",
+        has_query: false,
+        is_large: false,
+        happened_at,
+        is_listed,
+    };
     for handler in event.handlers(&world.gateway.file) {
         world.destination.plan(handler, number, Fate::named(fate));
     }
@@ -118,7 +129,8 @@ pub(super) fn batch(world: &mut World, values: Values) -> Checked {
 pub(super) fn command(world: &mut World, values: Values) -> Checked {
     let number = event(world, Source::Pay, "", values[1]);
     world.destination.plan("charge", number, Fate::named(values[0]));
-    world.events[number].has_query = values[2] == "query";
+    world.events[number].has_query = values[2] != "plain";
+    world.events[number].is_large = values[2] == "large";
     deliver(world, &[number])
 }
 

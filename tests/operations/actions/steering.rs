@@ -118,14 +118,23 @@ pub(super) fn approve_one(world: &mut World) -> Checked<bool> {
     world.settle()?;
     let held = world.gateway.get("held?state=waiting");
     let Some(job) = held.items().iter().find(|item| item["request"].is_null()) else { return Ok(false) };
-    Rule::Uncertain.forbid(!job["why"].is_string(), "the approver is not shown the uncertain call", job)?;
+    let is_start = !job["why"].is_string();
+    Rule::Uncertain.forbid(
+        is_start && job["handler"] != "refund",
+        "the approver is not shown the uncertain call",
+        job,
+    )?;
     let approved = world.gateway.post(&format!("held/{}/approve", job["id"]), &json!({"reason": "looked it up"}));
     Rule::Said.forbid(!approved.is_2xx(), "a job that waits for approval can't be approved", approved)?;
     let request = world.ledger.requests.iter().find(|request| job["delivery"] == request.id.to_string());
     let event = request.ok_or_else(|| Rule::Said.broken("an unknown delivery waits for approval", job))?.events[0];
+    Rule::Said.forbid(is_start && !world.events[event].is_large, "a job waits though it meets no condition", job)?;
     for (_, work) in world.ledger.work.iter_mut().filter(|((of, name), _)| *of == event && job["handler"] == *name) {
-        work.repeats = work.repeats.max(work.effects);
+        match is_start {
+            true => work.approvals += 1,
+            false => work.repeats = work.repeats.max(work.effects),
+        }
     }
-    world.note("approved");
+    world.note(if is_start { "approved to start" } else { "approved" });
     Ok(true)
 }

@@ -1,0 +1,54 @@
+//! Tests that fields are read as they were written, and stay in their place in a URL.
+
+use http::HeaderValue;
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+use reqwest::Url;
+
+use super::*;
+
+fn filled(to: &str, body: &str) -> Result<String, String> {
+    let headers: HeaderMap =
+        [(HeaderName::from_static("x-shop"), HeaderValue::from_static("a b"))].into_iter().collect();
+    url::fill(&Url::parse(to).unwrap(), &Fields::new(&headers, Some("n=7"), body.as_bytes()), &[("key", "k-1")])
+}
+
+#[test]
+fn each_kind_of_field_goes_where_it_is_written() {
+    let to = "https://a.example/{json:/o/0/id}/{key}?s={header:X-Shop}&n={query:n}&f={other}";
+    let expected = "https://a.example/9007199254740993/k-1?s=a%20b&n=7&f={other}";
+    assert_eq!(filled(to, r#"{"o":[{"id":9007199254740993}]}"#).as_deref(), Ok(expected));
+    assert_eq!(url::as_written(&Url::parse(to).unwrap()), to);
+    for id in ["null", "\"\"", "[]", "{}", "\"..\"", "\"a/../b\"", "\"..;\""] {
+        assert!(filled(to, &format!(r#"{{"o":[{{"id":{id}}}]}}"#)).is_err(), "{id}");
+    }
+    assert!(url::check(&Url::parse("https://a.example/{json:id}").unwrap()).is_err());
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(36), ..ProptestConfig::default() })]
+
+    #[test]
+    fn a_value_stays_in_its_segment_and_its_parameter(value in "([/.?#&=%+{}\\\\ é\"]|%2e|\\{key\\}|a){1,8}") {
+        let body = serde_json::json!({ "id": value }).to_string();
+        match filled("https://a.example/o/{json:/id}/x?id={json:/id}&z=1", &body) {
+            Ok(text) => {
+                let url = Url::parse(&text).unwrap();
+                let decoded = |part: &str| percent_decode(part.as_bytes()).decode_utf8_lossy().into_owned();
+                let segments: Vec<String> = url.path_segments().unwrap().map(decoded).collect();
+                prop_assert_eq!(segments, ["o", value.as_str(), "x"]);
+                prop_assert_eq!(url.query_pairs().count(), 2);
+                prop_assert!(parameter(url.query().unwrap().as_bytes(), "id") == Found::Text(value.as_str().into()));
+            }
+            Err(_) => prop_assert!(value.contains('.')),
+        }
+    }
+
+    #[test]
+    fn a_pointer_finds_what_serde_finds(pointer in "(/(a|b|0|1|a~1b|~0)){1,4}") {
+        let document = serde_json::json!({"a": [{"b": 1, "a/b": "x"}, [null]], "b": {"0": true, "~": {}}});
+        let text = document.to_string();
+        let expected = document.pointer(&pointer).map(ToString::to_string);
+        prop_assert!(at(text.as_bytes(), &pointer) == expected.as_deref().map_or(Found::Missing, Found::Json));
+    }
+}

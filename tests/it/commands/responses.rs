@@ -1,0 +1,32 @@
+//! A forward with `respond` answers the caller of a command.
+
+use hookgate::Gateway;
+use serde_json::json;
+
+use super::approval::settings;
+use super::repeats::forward;
+use super::{ACME, Ask, location};
+use crate::support::postgres::database;
+use crate::support::scripted::Scripted;
+
+#[tokio::test]
+async fn the_caller_gets_the_destinations_response_unless_it_prefers_the_state() {
+    let bank = Scripted::start(async |_| (http::StatusCode::CREATED, axum::Json(json!({"id": "ch_1"})))).await;
+    let database = database().await;
+    let options =
+        format!("to = 'http://{}/'\nidempotent = true\nrespond = true\nhold_when = {{ event = 'refund' }}", bank.addr);
+    let gateway = Gateway::builder().settings(settings(&database, &forward(&options))).start().await.unwrap();
+    let ask = || Ask::of(gateway.ingest_addr().unwrap(), ACME);
+    for is_repeat in [false, true] {
+        let answer = ask().post("/in/payments/charge", "k", "{}").await;
+        assert_eq!((answer.status, &answer.json), (201, &json!({"id": "ch_1"})));
+        assert_eq!(location(&answer), "/in/payments/charge/k");
+        assert_eq!(answer.headers.contains_key("idempotent-replayed"), is_repeat);
+    }
+    let state = ask().with("prefer", "wait=20").post("/in/payments/charge", "k", "{}").await;
+    assert_eq!((state.status, &state.json["state"]), (200, &json!("completed")));
+    assert_eq!(ask().with("prefer", "respond-async").post("/in/payments/charge", "k", "{}").await.status, 202);
+    assert_eq!(ask().post("/in/payments/refund", "k", "{}").await.status, 202, "it waits for a person");
+    assert_eq!(bank.asked().len(), 1);
+    gateway.shutdown().await;
+}
