@@ -53,7 +53,7 @@ impl Outcome {
             Self::Uncertain => "uncertain",
             Self::Reused => "reused",
             Self::Gone => "gone",
-            Self::OtherCaller => "other_credentials",
+            Self::OtherCaller => "other_caller",
             Self::Unavailable => "unavailable",
             Self::Unreachable => "unreachable",
             Self::Unanswered => "unanswered",

@@ -1,0 +1,38 @@
+//! No caller gets another's response, and a renewed token causes no second effect.
+
+use super::rig::Rig;
+
+const CREDENTIALS: [&str; 5] = ["authorization", "x-api-key", "cookie", "stripe-account", "x-shopify-access-token"];
+
+#[tokio::test]
+async fn the_same_request_under_other_credentials_is_neither_sent_nor_answered() {
+    let rig = Rig::start("").await;
+    for name in CREDENTIALS {
+        let request = |token: &str, tries: &str| rig.charge(name).header(name, token).header("x-retry-count", tries);
+        rig.sent(request("a=old", "0"), 201, "first").await;
+        rig.unsent(request("a=new", "1")).await.assert_problem(409, "other-caller");
+        assert_eq!(rig.unsent(request("a=old", "2")).await.said(), (201, "first"));
+        assert_eq!(rig.sent(request("a=other", "0").body("{}"), 201, "own").await.said(), (201, "own"));
+    }
+    let request = |token: &str| rig.post(&format!("/charges?a=1&access_token={token}"), "{}").header("idempotency-key", "k");
+    rig.sent(request("old"), 201, "first").await;
+    rig.unsent(request("new")).await.assert_problem(409, "other-caller");
+}
+
+#[tokio::test]
+async fn a_token_that_was_refused_can_be_renewed() {
+    let rig = Rig::start("").await;
+    rig.sent(rig.charge("k").bearer_auth("expired"), 401, "").await;
+    assert_eq!(rig.sent(rig.charge("k").bearer_auth("fresh"), 201, "paid").await.said(), (201, "paid"));
+}
+
+#[tokio::test]
+async fn listed_credentials_that_never_change_give_each_caller_its_own_keys() {
+    let rig = Rig::start("credentials = ['cookie:session', 'header:X-Shop']\ncredentials_rotate = false").await;
+    let request = |cookies: &str, shop: &str| rig.charge("1").header("cookie", cookies).header("x-shop", shop);
+    for (cookies, shop) in [("session=a; lb=1", "x"), ("session=b; lb=1", "x"), ("session=a; lb=1", "y")] {
+        rig.sent(request(cookies, shop), 201, &format!("{} {shop}", &cookies[8..9])).await;
+    }
+    assert_eq!(rig.unsent(request("lb=2; session=a", "x")).await.said(), (201, "a x"));
+    assert_eq!(rig.unsent(request("session=b", "x")).await.said(), (201, "b x"));
+}

@@ -1,0 +1,59 @@
+//! What `check` refuses of a proxy, and what a reload can change.
+
+use std::collections::BTreeMap;
+
+use hookgate::Gateway;
+use hookgate::config::{Config, Mode, Settings, Severity};
+
+use super::rig::Rig;
+
+const PROXY: &str = "[proxy.pay]\nlisten = '127.0.0.1:8090'\nto = 'http://127.0.0.1:3000'\n";
+const ROUTE: &str = "[[proxy.pay.route]]\nname = 'r'\npath = '/orders/{id}'\n";
+
+fn errors(text: &str) -> String {
+    let settings = match Settings::from_toml(text, &BTreeMap::new(), Mode::Dev) {
+        Ok(settings) => settings,
+        Err(refused) => return refused.to_string(),
+    };
+    let problems = Gateway::builder().settings(settings).check().into_iter();
+    problems.filter(|problem| problem.severity == Severity::Error).map(|problem| problem.sentence).collect()
+}
+
+#[test]
+fn what_would_not_keep_its_promise_is_refused_by_name() {
+    let route = |options: &str| format!("{PROXY}{ROUTE}{options}");
+    assert_eq!(errors(&route("key = ['path:id']\nidempotent = true\npass_key = 'x-id'\nlookup = '/a/{key}'")), "");
+    for (text, part) in [
+        (route("key = ['path:id']\nidempotent = true"), "`proxy.pay.route.r.key` makes a key that the API never gets"),
+        (route("key = ['path:id']\nlookup = '/a/{key}'"), "`proxy.pay.route.r.lookup` has {key}, which the API never"),
+        (route("key = ['path:order']"), "`path` has no {order}"),
+        (route("key = ['header:x-api-key']"), "counts as a credential"),
+        (route("lookup = '/orders'"), "is the same for every request"),
+        (route("lookup = '/orders/{id}'"), "write {key}, {path:id}"),
+        (route("put = 'http://127.0.0.1:3001/{key}'"), "leads to another host"),
+        (route("method = 'GET'\nhold_when = 'always'"), "only reads"),
+        (route("hold_when = 'always'\nrequire_key = false"), "work only with a key"),
+        (route("hold_for = '1d'"), "nothing is held"),
+        (route("timeout = '0s'"), "`proxy.pay.route.r.timeout` is 0"),
+        (route("[[proxy.pay.route]]\nname = 's'\npath = '/orders/all'"), "`proxy.pay.route.s` never applies"),
+        (format!("{PROXY}key_ttl = '1h'"), "add `idempotent = true`"),
+        (format!("{PROXY}listen_tls = true"), "`server.tls` is not set"),
+        (format!("{PROXY}key_header = 'authorization'"), "no header that can hold a key"),
+        (PROXY.replace("8090", "8080"), "use the same port"),
+        (PROXY.replace("3000", "8090"), "hookgate's own `proxy.pay.listen`"),
+    ] {
+        let errors = errors(&text);
+        assert!(errors.contains(part), "{text}\n{errors}");
+    }
+    let refused = Config::from_toml(PROXY, &BTreeMap::new(), Mode::Dev).unwrap_err().to_string();
+    assert!(refused.contains("`proxy.pay.listen` is set"), "{refused}");
+}
+
+#[tokio::test]
+async fn a_reload_does_not_move_add_or_remove_a_listener() {
+    let rig = Rig::start("").await;
+    let refused = rig.change("listen = '127.0.0.1:0'", "listen = '127.0.0.2:0'").await.unwrap_err();
+    assert!(refused.contains("`proxy.pay.listen` changed, which needs a restart"), "{refused}");
+    let refused = rig.change("[proxy.pay]", "[proxy.other]").await.unwrap_err();
+    assert!(refused.contains("`proxy.pay` changed") && refused.contains("`proxy.other` changed"), "{refused}");
+}

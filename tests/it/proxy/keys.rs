@@ -1,0 +1,150 @@
+//! A request with a key is sent once.
+
+use std::time::Duration;
+
+use axum::response::Response;
+use http::Method;
+use tokio::io::AsyncWriteExt;
+use tokio::net::{TcpSocket, TcpStream};
+
+use super::passing::trickle;
+use super::rig::{Rig, begin, soon};
+use crate::support::eventually::eventually;
+use crate::support::postgres::database;
+
+#[tokio::test]
+async fn a_repeat_gets_the_stored_response_and_another_request_gets_422() {
+    let rig = Rig::start("").await;
+    for (key, status) in [("paid", 201), ("declined", 402), ("invalid", 400), ("form", 303)] {
+        let first = rig.sent(rig.charge(key), status, key).await;
+        let again = rig.unsent(rig.charge(key).body(r#"{"amount": 5, "order": "A/1"}"#)).await;
+        assert_eq!([first.said(), again.said()], [(status, key); 2]);
+        assert_eq!([first.is_replayed(), again.is_replayed()], [false, true]);
+    }
+    rig.unsent(rig.charge("paid").body("{}")).await.assert_problem(422, "key-reused");
+    let elsewhere = rig.post("/refunds", r#"{"order":"A/1","amount":5}"#).header("idempotency-key", "paid");
+    rig.unsent(elsewhere).await.assert_problem(422, "key-reused");
+    for _ in 0..2 {
+        rig.sent(rig.post("/charges", "{}"), 201, "no key").await;
+    }
+}
+
+#[tokio::test]
+async fn a_caller_that_leaves_and_its_rivals_all_end_with_the_first_response() {
+    let rig = Rig::start("").await;
+    let first = begin(rig.charge("k"));
+    let call = rig.calls.next().await;
+    first.abort();
+    let rivals: Vec<_> = (0..20).map(|_| begin(rig.charge("k"))).collect();
+    let impatient = rig.unsent(rig.charge("k").header("prefer", "wait=0")).await;
+    impatient.assert_problem(409, "running");
+    call.answer(201, "one");
+    for rival in rivals {
+        assert_eq!(rival.await.unwrap().said(), (201, "one"));
+    }
+}
+
+#[tokio::test]
+async fn a_refusal_that_did_nothing_leaves_the_key_usable() {
+    let rig = Rig::start("").await;
+    for status in [401, 403, 429, 307] {
+        assert_eq!(rig.sent(rig.charge("k"), status, "not now").await.said(), (status, "not now"));
+    }
+    // A socket that is bound and does not listen refuses connections.
+    let closed = TcpSocket::new_v4().unwrap();
+    closed.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let (api, nobody) = (format!("http://{}", rig.api), format!("http://{}", closed.local_addr().unwrap()));
+    assert_eq!(rig.change(&api, &nobody).await.unwrap(), ["~ proxy pay: to"]);
+    let refused = rig.unsent(rig.charge("k")).await;
+    refused.assert_problem(502, "unreachable");
+    assert!(refused.advises_retry());
+    rig.change(&nobody, &api).await.unwrap();
+    assert_eq!(rig.sent(rig.charge("k").body("{}"), 201, "paid").await.said(), (201, "paid"));
+}
+
+#[tokio::test]
+async fn a_response_of_unknown_length_is_stored_unless_it_is_too_large() {
+    let rig = Rig::start("max_response = '8B'").await;
+    for (key, parts) in [("small", ["1234", "5678"]), ("large", ["123456789", "0"])] {
+        let response = begin(rig.charge(key));
+        let (sender, body) = trickle();
+        parts.iter().for_each(|part| sender.send(part).unwrap());
+        drop(sender);
+        rig.calls.next().await.respond(Response::builder().header("location", "/charges/1").body(body).unwrap());
+        assert_eq!(response.await.unwrap().body, parts.concat());
+    }
+    assert_eq!(rig.unsent(rig.charge("small")).await.said(), (200, "12345678"));
+    let gone = rig.unsent(rig.charge("large")).await;
+    gone.assert_problem(410, "answer-gone");
+    assert_eq!(gone.headers["location"], "/charges/1");
+}
+
+#[tokio::test]
+async fn the_key_has_a_named_header_or_comes_from_fields_which_outlast_a_rename() {
+    let rig = Rig::start(
+        "key_header = 'PayPal-Request-Id'\nrequire_key = true\n[[proxy.pay.route]]\nname = 'refund'\n\
+         path = '/orders/{id}/refunds'\nkey = ['path:id', 'form:item', 'query:round']\npass_key = 'x-request-id'",
+    )
+    .await;
+    rig.unsent(rig.charge("k")).await.assert_problem(400, "key-missing");
+    rig.sent(rig.charge("one").header("paypal-request-id", "k"), 201, "paid").await;
+    assert!(rig.unsent(rig.charge("two").header("paypal-request-id", "k")).await.is_replayed());
+
+    let refund = |target: &str, form: &'static str| {
+        rig.request(Method::POST, target).header("content-type", "application/x-www-form-urlencoded").body(form)
+    };
+    let response = begin(refund("/orders/7/refunds?round=1", "item=hat"));
+    let call = rig.calls.next().await;
+    assert!(call.headers["x-request-id"].to_str().unwrap().parse::<uuid::Uuid>().is_ok());
+    call.answer(201, "refunded");
+    response.await.unwrap();
+    rig.change("'refund'", "'repay'").await.unwrap();
+    let with_own_key = refund("/orders/7/refunds?round=1", "item=hat").header("paypal-request-id", "new");
+    assert_eq!(rig.unsent(with_own_key).await.said(), (201, "refunded"));
+    rig.unsent(refund("/orders/7/refunds?round=1", "item=hat&amount=9")).await.assert_problem(422, "key-reused");
+    rig.unsent(refund("/orders/7/refunds", "item=hat")).await.assert_problem(400, "key-missing");
+    rig.sent(refund("/orders/8/refunds?round=1", "item=hat"), 201, "").await;
+    rig.sent(refund("/orders/7/refunds?round=1", "item=cap"), 201, "").await;
+}
+
+#[tokio::test]
+async fn a_held_request_is_sent_once_after_approval_however_its_path_is_spelled() {
+    let rig = Rig::start(
+        "[[proxy.pay.route]]\nname = 'refund'\nmethod = 'POST'\npath = '/refunds'\n\
+         hold_when = { json = '/amount', above = 500 }",
+    )
+    .await;
+    let large = || rig.post("//Refunds/", r#"{"amount":501}"#);
+    rig.sent(rig.post("/refunds", r#"{"amount":500}"#).header("idempotency-key", "small"), 201, "").await;
+    rig.unsent(large()).await.assert_problem(400, "key-missing");
+    let disguised = rig.request(Method::GET, "/refunds").header("x-http-method-override", "post");
+    rig.unsent(disguised).await.assert_problem(400, "key-missing");
+    for _ in 0..2 {
+        rig.unsent(large().header("idempotency-key", "k")).await.assert_problem(409, "held");
+    }
+    let waiting = begin(large().header("idempotency-key", "k").header("prefer", "wait=30"));
+    rig.decide("approve").await;
+    rig.calls.next().await.answer(201, "refunded");
+    assert_eq!(waiting.await.unwrap().said(), (201, "refunded"));
+    assert!(rig.unsent(large().header("idempotency-key", "k")).await.is_replayed());
+}
+
+#[tokio::test]
+async fn a_stopping_gateway_stores_the_response_for_a_caller_that_has_left() {
+    let database = database().await;
+    let rig = Rig::on(&database, "").await;
+    let (address, body) = (rig.address(), r#"{"order":"A/1","amount":5}"#);
+    let mut stream = TcpStream::connect(address).await.unwrap();
+    let head = format!("POST /charges HTTP/1.1\r\nhost: a\r\nidempotency-key: k\r\ncontent-length: {}", body.len());
+    stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).await.unwrap();
+    let call = rig.calls.next().await;
+    socket2::SockRef::from(&stream).set_linger(Some(Duration::ZERO)).unwrap();
+    drop(stream);
+    let answering = async {
+        eventually("the port is closed", true, async || TcpStream::connect(address).await.is_err()).await;
+        call.answer(201, "paid");
+    };
+    soon("the end", async { tokio::join!(rig.gateway.shutdown(), answering) }).await;
+    let next = Rig::on(&database, "").await;
+    assert_eq!(next.unsent(next.charge("k")).await.said(), (201, "paid"));
+}
