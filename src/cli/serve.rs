@@ -153,7 +153,14 @@ fn announce(invocation: &Invocation, running: &Running) {
     if let Some(url) = &operator {
         invocation.screen.line(format!("operator  {url}"));
     }
-    invocation.screen.value(&json!({"ingest": ingest, "operator": operator}));
+    let mut announced = json!({"ingest": ingest, "operator": operator});
+    for (name, address, is_tls) in running.proxy_listeners() {
+        let url = local_url(address).to_string();
+        let url = if is_tls { url.replacen("http:", "https:", 1) } else { url };
+        invocation.screen.line(format!("proxy     {url} ({name})"));
+        announced["proxies"][name] = url.into();
+    }
+    invocation.screen.value(&announced);
 }
 
 /// Stops the gateway gracefully. On a second signal, returns without waiting for running jobs; other workers then

@@ -152,6 +152,14 @@ impl Running {
         self.proxies.iter().find(|(known, ..)| known.as_str() == name).map(|(_, address, _)| *address)
     }
 
+    /// Each proxy's name and address, and whether it serves TLS.
+    pub(crate) fn proxy_listeners(&self) -> impl Iterator<Item = (&str, SocketAddr, bool)> {
+        self.proxies.iter().map(|(name, address, _)| {
+            let settings = self.reload.as_ref().and_then(|reload| reload.process.config.proxies.get(name));
+            (name.as_str(), *address, settings.is_some_and(|settings| settings.listen_tls))
+        })
+    }
+
     /// The router for `/in/{source}`. Available if the gateway has the ingest role and was built with
     /// [`Builder::without_listeners`](crate::Builder::without_listeners). Merge this router into the program's own.
     ///

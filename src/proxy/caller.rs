@@ -69,7 +69,7 @@ impl Caller {
 pub(super) fn fingerprint(proxy: &ApiProxySettings, parts: &Parts, body: &[u8]) -> [u8; 16] {
     let query: Vec<&str> = pairs(parts).filter(|pair| !is_credential(proxy, pair)).collect();
     let (mut bare, ()) = http::Request::new(()).into_parts();
-    bare.method = super::message::methods(parts).last().unwrap_or_default();
+    bare.method = super::message::meant_method(parts);
     bare.uri = format!("{}?{}", parts.uri.path(), query.join("&")).parse().unwrap_or_else(|_| parts.uri.clone());
     bare.headers.extend(parts.headers.get(CONTENT_TYPE).map(|kind| (CONTENT_TYPE, kind.clone())));
     Covers::default().of(&bare, body)

@@ -15,7 +15,7 @@ use sha2::{Digest, Sha256};
 
 use super::attempt::Attempt;
 use super::caller::{self, Caller};
-use super::{Answer, AskApproval, Matched, Outcome, Proxy, Shared, outcome};
+use super::{Answer, AskApproval, Matched, Outcome, Proxy, Shared, message, outcome};
 use crate::config::{KeyField, RouteSettings};
 use crate::fields::Fields;
 use crate::proxy_keys::{Found, Request, Resend};
@@ -111,7 +111,7 @@ fn prepare<'a>(
         caller: hash,
         key: key.clone(),
         fingerprint: caller::fingerprint(settings, parts, &body),
-        method: parts.method.clone(),
+        method: message::meant_method(parts),
         target: parts.uri.path_and_query().map_or("/", |target| target.as_str()).to_owned(),
         credentials: forms,
         lease: applied.timeout.saturating_mul(if has_lookup { 2 } else { 1 }).saturating_add(TO_STORE),

@@ -34,6 +34,11 @@ pub(super) fn methods(parts: &Parts) -> impl Iterator<Item = Method> + '_ {
     std::iter::once(parts.method.clone()).chain(named)
 }
 
+/// The method to compare and to show. An API may ignore an override, so one that only reads does not count.
+pub(super) fn meant_method(parts: &Parts) -> Method {
+    methods(parts).filter(|method| !method.is_safe()).last().unwrap_or_else(|| parts.method.clone())
+}
+
 /// Returns `None` if the URL is too long.
 pub(super) fn outgoing(method: Method, url: &str, mut headers: HeaderMap, body: Body) -> Option<Request<Body>> {
     // Without this, hyper would drop the body of a GET.

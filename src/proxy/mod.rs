@@ -139,12 +139,15 @@ impl Proxy {
         }
     }
 
+    /// An API may follow a header that overrides the method, or ignore it. So of their routes, one that holds counts.
     fn matched(&self, parts: &Parts) -> Option<Matched> {
-        let takes_method = |route: &RouteSettings| {
-            route.method.as_ref().is_none_or(|own| message::methods(parts).any(|it| it == own.0))
+        let of_method = |method: http::Method| {
+            let takes_it = |route: &RouteSettings| route.method.as_ref().is_none_or(|own| own.0 == method);
+            let mut routes = self.settings.route.iter().enumerate().filter(|(_, route)| takes_it(route));
+            routes.find_map(|(place, route)| Some((place, route.path.matches(parts.uri.path())?)))
         };
-        let mut routes = self.settings.route.iter().enumerate().filter(|(_, route)| takes_method(route));
-        routes.find_map(|(place, route)| Some((place, route.path.matches(parts.uri.path())?)))
+        let holds = |matched: &Matched| self.route(Some(matched)).is_some_and(|route| route.hold_when.is_some());
+        message::methods(parts).filter_map(of_method).max_by_key(holds)
     }
 
     fn route(&self, matched: Option<&Matched>) -> Option<&RouteSettings> {

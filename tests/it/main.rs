@@ -47,6 +47,7 @@ mod order;
 mod pairing;
 mod pooler;
 mod promises;
+mod proxy;
 mod proxy_keys;
 mod public_types;
 mod publishing;
