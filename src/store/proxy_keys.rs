@@ -2,6 +2,9 @@
 //! writes the statements which end an attempt and purge keys.
 //!
 //! Statements on several keys lock them in the order given, so callers sort them by id.
+//!
+//! An attempt may end after its lease, when a person has decided on it and `began_at` is null. Only proof then changes
+//! the key: a response, or that a first attempt had no effect.
 
 use std::time::Duration;
 
@@ -103,7 +106,8 @@ pub(crate) async fn finish(
 
 /// Ends the lease of an attempt that may have taken effect, so that its key is uncertain.
 pub(crate) async fn give_back(conn: &mut PgConnection, attempt: Attempt) -> sqlx::Result<()> {
-    sql!(AssertSqlSafe(statements::give_back(TABLE)), attempt.key, attempt.owner).run(conn).await
+    let query = format!("{} and began_at is not null", statements::give_back(TABLE));
+    sql!(AssertSqlSafe(query), attempt.key, attempt.owner).run(conn).await
 }
 
 /// Deletes the key of a first attempt that had no effect.
@@ -130,7 +134,8 @@ pub(crate) async fn restore_doubt(
     ended: DateTime<Utc>,
 ) -> sqlx::Result<()> {
     let query = "\
-         update hookgate.proxy_keys set owner = $3, lease_until = $4 where id = $1 and owner = $2 and status is null";
+         update hookgate.proxy_keys set owner = $3, lease_until = $4
+          where id = $1 and owner = $2 and status is null and began_at is not null";
     sql!(query, attempt.key, attempt.owner, earlier, ended).run(conn).await
 }
 
@@ -147,7 +152,7 @@ pub(crate) async fn park(
          update hookgate.proxy_keys
             set owner = $3, lease_until = 'infinity', began_at = null, due_at = $4, expires_at = $4,
                 twin = case when $5 then twin end
-          where id = $1 and owner = $2 and status is null";
+          where id = $1 and owner = $2 and status is null and (owner = $3 or began_at is not null)";
     sql!(query, attempt.key, attempt.owner, held, until, may_have_happened).run(conn).await
 }
 

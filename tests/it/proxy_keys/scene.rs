@@ -24,7 +24,7 @@ pub(super) const SECRET: &str = "sk_test_of_the_caller";
 /// The downstream key of each request that reached the API.
 type Calls = Arc<Mutex<Vec<String>>>;
 
-/// Each call takes effect. `/fails` answers its first with 500 and `/hangs` never answers its first.
+/// Each call takes effect. `/fails` answers its first with 500, and `/hangs` does so once another call has come.
 async fn api(State(calls): State<Calls>, uri: Uri, headers: HeaderMap, body: String) -> axum::response::Response {
     let text = |name: &str| headers.get(name).map_or("", |value| value.to_str().unwrap()).to_owned();
     if headers.contains_key("x-busy") {
@@ -37,7 +37,12 @@ async fn api(State(calls): State<Calls>, uri: Uri, headers: HeaderMap, body: Str
     };
     match (uri.path(), number) {
         ("/fails", 1) | ("/always-fails", _) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
-        ("/hangs", 1) => std::future::pending().await,
+        ("/hangs", 1) => {
+            while calls.lock().unwrap().len() == 1 {
+                tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+            }
+            StatusCode::INTERNAL_SERVER_ERROR.into_response()
+        }
         _ => {
             let made = json!({"number": number, "sent": body, "by": text("authorization")});
             (StatusCode::CREATED, [("location", "/made/for-jane-doe")], axum::Json(made)).into_response()

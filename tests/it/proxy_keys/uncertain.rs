@@ -93,6 +93,21 @@ async fn a_rejection_does_not_make_an_uncertain_request_a_failed_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_attempt_that_ends_after_a_decision_on_it_does_not_undo_that() {
+    let (scene, body) = (Scene::new().await, json!({"amount": 5}));
+    let front = scene.gateway("").await;
+    let slow = tokio::spawn(Got::of(request(&front.proxy, "/hangs", "k", &body)));
+    eventually("the API has the request", 1, async || scene.calls().len()).await;
+    scene.let_pass("1 hour").await;
+    let _maintaining = scene.gateway("").await;
+    eventually("it is listed", 1, async || front.held("").await.len()).await;
+    assert_eq!(front.decide(&front.waiting().await, "reject").await.status, 200);
+    front.send("/charges", "another", &body).await;
+    assert_eq!(slow.await.unwrap().status, 500);
+    assert_eq!(front.send("/hangs", "k", &body).await.said(), "409 uncertain");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_request_that_its_repeat_settles_leaves_the_list() {
     let (scene, body) = (Scene::new().await, json!({"amount": 5}));
     let file = scene.file(&scene.database, "").replace("[proxy.pay]", "[proxy.pay]\nidempotent = true");
