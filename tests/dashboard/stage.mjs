@@ -20,13 +20,16 @@ const BROWSER = process.env.CHROMIUM ?? (existsSync(SHELL) ? SHELL : '/usr/bin/c
 export class Stage {
   #folder = mkdtempSync(join(tmpdir(), 'hookgate-dashboard-'));
 
-  /** @param {{ hasTokens?: boolean }} options If `hasTokens` is false, every local caller has the admin role. */
-  static async open({ hasTokens = true } = {}) {
+  /**
+   * If `hasTokens` is false, every local caller has the admin role. `more` gives further tables for the application's URL.
+   * @param {{ hasTokens?: boolean, more?: (application: string) => string }} options
+   */
+  static async open({ hasTokens = true, more = () => '' } = {}) {
     const stage = new Stage();
     // If root starts the gateway, its Postgres runs as another user, who needs access to the folder.
     chmodSync(stage.#folder, 0o755);
     stage.application = await Application.start();
-    const toml = configuration(join(stage.#folder, 'data'), stage.application.url, hasTokens);
+    const toml = configuration(join(stage.#folder, 'data'), stage.application.url, hasTokens) + more(stage.application.url);
     const env = { ...secrets, READER: tokens.reader, ANNA: tokens.anna, OLGA: tokens.olga, SEALING: randomBytes(32).toString('base64') };
     stage.gateway = await Gateway.run({ binary: process.env.HOOKGATE_BINARY, folder: stage.#folder, toml, env });
     // Chromium's sandbox does not work for root, and CI runs as root.
