@@ -34,7 +34,8 @@ pub(super) async fn run(invocation: &Invocation, builder: Builder, args: &Args) 
         config.log.format = LogFormat::Text;
         Ok(config)
     };
-    if read()?.sources.is_empty() {
+    let first = read()?;
+    if first.sources.is_empty() && first.proxies.is_empty() {
         eprintln!("note: there is no source yet; add one with `hookgate init PROVIDER`");
     }
     let builder = builder.environment(&invocation.options).wait_for_database(false);

@@ -5,7 +5,7 @@ use super::{ProcessRole, Secret, Settings, SourceSettings};
 /// What a change does to those who call the gateway.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Consequence {
-    /// The source whose senders are affected. `None` if the change is about the operator API.
+    /// The source whose senders are affected. `None` if the change is about the operator API or a proxy.
     pub(crate) source: Option<String>,
     pub(crate) sentence: String,
     /// Whether the operator must confirm the change. The others are asked for by name, or their refused requests can be
@@ -41,6 +41,15 @@ impl Settings {
                 needs_yes,
             }));
             found.extend(next.sources.get(name).and_then(|after| of_longer_class(next, before, after)));
+        }
+        for (name, before) in self.proxies.iter().filter(|_| runs(ProcessRole::Ingest)) {
+            for option in next.proxies.get(name).map(|after| before.rekeyed_by(after)).unwrap_or_default() {
+                let sentence = format!(
+                    "`proxy.{name}.{option}` changes how requests are recognised, so the repeat of an earlier one can \
+                     take effect again"
+                );
+                found.push(Consequence { source: None, sentence, needs_yes: true });
+            }
         }
         if runs(ProcessRole::Operator) && self.operator.is_guarded() && !next.operator.is_guarded() {
             let effect = if next.server.platform {

@@ -49,6 +49,13 @@ impl Settings {
         if !self.tools.is_empty() {
             shown["tool"] = self.tools.iter().map(significant).collect();
         }
+        for (name, proxy) in &self.proxies {
+            let mut options = significant(proxy);
+            if let Some(options) = options.as_object_mut() {
+                options.retain(|option, _| !super::proxy::NEED_RESTART.contains(&option.as_str()));
+            }
+            shown["proxy"][name.as_str()] = options;
+        }
         fingerprint(shown)
     }
 }
@@ -99,7 +106,7 @@ fn fingerprint(mut shown: Value) -> String {
     const SECTIONS: [&str; 8] =
         ["source", "forward", "pull", "outbound", "handler_defaults", "retention", "registry", "worker"];
     if let Some(sections) = shown.as_object_mut() {
-        sections.retain(|section, _| SECTIONS.contains(&section.as_str()) || section == "tool");
+        sections.retain(|section, _| SECTIONS.contains(&section.as_str()) || section == "tool" || section == "proxy");
     }
     without_unbounded(&mut shown);
     let digest = Sha256::digest(shown.to_string().as_bytes());

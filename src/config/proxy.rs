@@ -2,6 +2,7 @@
 
 mod credential;
 mod path;
+mod rekeying;
 mod route;
 
 use std::collections::BTreeMap;

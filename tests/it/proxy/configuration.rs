@@ -57,3 +57,26 @@ async fn a_reload_does_not_move_add_or_remove_a_listener() {
     let refused = rig.change("[proxy.pay]", "[proxy.other]").await.unwrap_err();
     assert!(refused.contains("`proxy.pay` changed") && refused.contains("`proxy.other` changed"), "{refused}");
 }
+
+#[tokio::test]
+async fn a_reload_that_gives_requests_new_keys_needs_a_yes() {
+    let rig = Rig::start(&format!("{ROUTE}key = ['path:id']")).await;
+    let before = rig.file.lock().unwrap().clone();
+    for (from, to, is_harmless) in [
+        ("['path:id']", "['path:id', 'json:/item']", false),
+        ("'/orders/{id}'", "'/v2/orders/{id}'", false),
+        ("name = 'r'", "name = 's'", true),
+    ] {
+        *rig.file.lock().unwrap() = before.replace(from, to);
+        let reloaded = rig.gateway.reload_if_harmless().await.map_err(|refused| refused.to_string());
+        assert_eq!(reloaded.is_ok(), is_harmless, "{to}");
+        assert!(reloaded.err().is_none_or(|why| why.contains("`proxy.pay.route.r.key` changes how")));
+    }
+}
+
+#[test]
+fn the_fingerprint_has_a_proxys_rules_and_not_its_listener() {
+    let of = |text: &str| Settings::from_toml(text, &BTreeMap::new(), Mode::Dev).unwrap().fingerprint();
+    assert_eq!(of(PROXY), of(&PROXY.replace("8090", "8091")));
+    assert_ne!(of(&format!("{PROXY}{ROUTE}")), of(&format!("{PROXY}{ROUTE}hold_when = 'always'")));
+}
