@@ -3,6 +3,7 @@
 
 mod backup;
 mod bucket_log;
+mod daemon;
 mod destinations;
 mod drains;
 mod failover;
@@ -15,6 +16,7 @@ mod many;
 mod node;
 mod outcome;
 mod print;
+mod proxy;
 mod qhook;
 mod race;
 mod replay;
@@ -105,6 +107,7 @@ enum Scenario {
     Latency,
     Handlers,
     Many,
+    Proxy,
     Backup,
     Replay,
     Storage,
@@ -207,6 +210,7 @@ impl Scenario {
             Self::Latency => flow::latency(stage).await,
             Self::Handlers => handlers::run(stage, rounds).await,
             Self::Many => return many::run(stage, &options.many).await?.into_iter().try_for_each(finish),
+            Self::Proxy => return proxy::run(stage, rounds).await?.into_iter().try_for_each(finish),
             Self::Backup => {
                 let length = options.minutes.map(|minutes| Duration::from_secs(60 * minutes));
                 let usual = Duration::from_secs(if stage.smoke { 2 } else { 600 });

@@ -14,8 +14,8 @@ use axum::extract::{Extension, MatchedPath, Request};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use hookgate_idempotency::Problem;
-use hookgate_idempotency::contract::{self, Covers, REPLAYED};
-use http::{HeaderValue, StatusCode};
+use hookgate_idempotency::contract::{self, Covers};
+use http::StatusCode;
 use sha2::{Digest, Sha256};
 use tracing::Instrument;
 use uuid::Uuid;
@@ -121,7 +121,7 @@ fn repeated(earlier: EarlierRequest, fingerprint: [u8; 16]) -> Result<Response, 
         _ => return Err(Problem::Uncertain),
     };
     let (headers, body) = earlier.headers.zip(earlier.body).ok_or(Problem::AnswerGone { location: None })?;
-    let mut headers = headers::decode_map(&headers);
-    headers.insert(REPLAYED, HeaderValue::from_static("true"));
-    Ok((status, headers, Body::from(body)).into_response())
+    let mut response = (status, headers::decode_map(&headers), Body::from(body)).into_response();
+    contract::mark_replayed(&mut response);
+    Ok(response)
 }

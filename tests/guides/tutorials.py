@@ -2,6 +2,7 @@
 
 - A block whose first line is a comment with a file's name is appended to that file.
 - An `sh` block is run. If its last command is a server, that command keeps running, as in a terminal of its own.
+- `npm install` downloads nothing: the packages of tests/interop stand in.
 - The lines of a `text` block must have been printed since the previous such block. `…` stands for any text.
 """
 
@@ -18,6 +19,14 @@ from programs import Failure, at, environment, eventually, free_address, listed,
 INGEST = "127.0.0.1:8080"
 OPERATOR = "127.0.0.1:8081"
 APP = "127.0.0.1:3000"
+PROXY = "127.0.0.1:8090"
+
+
+def installed_packages() -> Path:
+    packages = ROOT / "tests/interop/node_modules"
+    if not packages.exists():
+        raise Failure("run `tests/interop/run install` first")
+    return packages
 
 
 class Reader:
@@ -25,7 +34,7 @@ class Reader:
         self.folder = folder
         self.servers = servers
         self.programs = {"hookgate": hookgate, "cargo run --": hookgate.parent / "examples/quickstart"}
-        self.addresses = {address: free_address() for address in (INGEST, OPERATOR, APP)}
+        self.addresses = {address: free_address() for address in (INGEST, OPERATOR, APP, PROXY)}
         self.new_terminal = environment(
             HOOKGATE__SERVER__INGEST=self.addresses[INGEST], HOOKGATE__SERVER__OPERATOR=self.addresses[OPERATOR]
         )
@@ -53,10 +62,12 @@ class Reader:
         for shown, program in self.programs.items():
             if line.startswith(f"{shown} "):
                 line = f"'{program}'{line.removeprefix(shown)}"
-        if " dev " in line:
+        if " dev " in f"{line} ":
             self.start(line, OPERATOR)
             self.gateway_runs = True
-        elif line.startswith(("node ", "python3 ")):
+        elif "npm install" in line:
+            (self.folder / "node_modules").symlink_to(installed_packages())
+        elif line.startswith(("node ", "python3 ")) and not line.startswith("node pay.mjs"):
             self.start(line, APP)
         else:
             printed = run(["bash", "-ec", f"{line}\nenv -0 > terminal.env"], self.folder, self.terminal)
@@ -118,6 +129,14 @@ def with_python(hookgate: Path, folder: Path) -> int:
 def with_rust(hookgate: Path, folder: Path) -> int:
     """The page's program is examples/quickstart.rs, so the built example stands in for `cargo run`."""
     return follow("rust.md", hookgate, folder)
+
+
+def with_proxy(hookgate: Path, folder: Path) -> int:
+    steps = follow("safe-retries.md", hookgate, folder)
+    charges = re.findall(r"^(?:charged|paid) order-2 \w+ (.*)", (folder / "terminals.log").read_text(), re.MULTILINE)
+    if len(charges) != 2 or charges[0] != charges[1]:
+        raise Failure(f"the API should charge once, and the client get that charge, but they printed {charges}")
+    return steps
 
 
 def with_slack(hookgate: Path, folder: Path) -> int:

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::response::{IntoResponse, Response};
 use hookgate_idempotency::Problem;
-use hookgate_idempotency::contract::{Covers, REPLAYED, key, preferred_wait};
+use hookgate_idempotency::contract::{Covers, key, mark_replayed, preferred_wait};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, header};
 use hyper::body::Incoming;
@@ -87,7 +87,7 @@ async fn routed(shared: &Shared, parts: &Parts, body: &[u8]) -> (Call, Response)
             Claim::Mine => {}
             Claim::Finished(stored) => {
                 let mut response = stored.into_response();
-                response.headers_mut().insert(REPLAYED, HeaderValue::from_static("true"));
+                mark_replayed(&mut response);
                 return (Call { replayed: true, lost, ..call }, response);
             }
             Claim::Refused(problem) => return (call, problem.into_response()),

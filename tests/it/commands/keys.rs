@@ -70,7 +70,11 @@ async fn an_unknown_token_gets_a_plain_401_and_a_known_one_gets_reasons() {
     for path in ["/in/payments/charge", "/in/payments/a%20b"] {
         for method in ["POST", "GET"] {
             let refused = Ask::of(to, "token-of-nobody").send(method, path, "{}").await;
-            assert_eq!((refused.status, refused.text.as_str()), (401, "unauthorized"), "{method} {path}");
+            assert_eq!(
+                (refused.status, refused.json["error"]["code"].as_str()),
+                (401, Some("unauthorized")),
+                "{method} {path}"
+            );
         }
     }
     let missing = Ask::of(to, ACME).send("POST", "/in/payments/charge", "{}").await;

@@ -1,7 +1,6 @@
 //! The `destinations` scenario. In each round, one forward drains the same backlog to a kind of destination and to an
 //! HTTP endpoint. The server's own client then sends the same messages, which shows whether the server is the limit.
 
-mod daemon;
 mod headers;
 #[path = "../../../../tests/it/support/python.rs"]
 mod interpreter;
@@ -16,11 +15,11 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 
-use super::drains;
 use super::hookgate::{Drained, Handlers, Hookgate};
 use super::outcome::{Outcome, Side};
 use super::race::check;
 use super::stage::{Stage, emptied_with};
+use super::{daemon, drains};
 use crate::{Failed, documents};
 
 /// The usual backlog is this many times too long for the emulator of SQS.
