@@ -4,7 +4,7 @@
 
 set local lock_timeout = '2s';
 
--- The payload's size before compression. Only `hookgate.publish` sets it.
+-- The payload's size before compression. Only `hookgate.publish` sets it, and the trigger below relies on that.
 alter table hookgate.outbox add column bytes integer;
 
 -- Adds a message to the outbox, and returns its id. It refuses whatever the relay could not record.
@@ -79,3 +79,27 @@ end
 $$;
 
 revoke all on function hookgate.publish from public;
+
+-- The relay reads the outbox in the order of `at`. Setting it while the transaction commits, and still holds its locks,
+-- gives messages the order of the commits. A lock for each key would do that too, but would make applications wait and
+-- deadlock. If the trigger does not fire, the message is still sent, in the order of the calls.
+-- https://www.postgresql.org/docs/current/sql-createtrigger.html
+create function hookgate.stamp_commit() returns trigger
+language plpgsql
+security definer
+set search_path = pg_catalog, pg_temp
+-- A scan of the table or of an index would make serializable transactions that publish conflict with each other:
+-- https://www.postgresql.org/docs/current/transaction-iso.html#XACT-SERIALIZABLE
+set enable_seqscan = off
+set enable_tidscan = on
+as $$
+begin
+    update hookgate.outbox set at = clock_timestamp() where ctid = new.ctid;
+    return null;
+end
+$$;
+
+revoke all on function hookgate.stamp_commit from public;
+
+create constraint trigger stamp_commit after insert on hookgate.outbox deferrable initially deferred
+    for each row when (new.bytes is not null) execute function hookgate.stamp_commit();

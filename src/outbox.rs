@@ -2,7 +2,8 @@
 //! breakers and replays then work as for any other event.
 //!
 //! Promise: a message is recorded exactly once if the publishing transaction committed, and never otherwise.
-//! Messages with the same key are recorded in the order in which they were published.
+//! Messages with the same key are recorded in the order in which they were published. An application's message counts
+//! as published when its transaction commits (`migrations/0055_publish.sql`).
 //!
 //! Every gateway runs this task (the relay), but only the gateway that gets the lock proceeds. That gateway
 //! records a batch of messages and deletes their outbox rows in one transaction. If anybody later publishes the same

@@ -9,6 +9,7 @@ import { clients } from './clients.mjs';
 import { Destination } from './destination.mjs';
 import { Gateway } from './gateway.mjs';
 import { mended } from './mended.mjs';
+import { publishing } from './publishing.mjs';
 import { python } from './python.mjs';
 import { resigned } from './resigned.mjs';
 import { retries } from './retries.mjs';
@@ -31,6 +32,7 @@ try {
     }
   }
   await resigned(binary, folder, checks);
+  await publishing(binary, folder, checks);
   await retries(binary, folder, checks);
   await mended(binary, folder, checks);
   await checks.that('nothing reached the destination but what was accepted', () => destination.unclaimed() === 0);

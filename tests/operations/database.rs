@@ -109,7 +109,7 @@ impl Database {
         RUNTIME.block_on(sqlx::query_scalar(AssertSqlSafe(sql)).persistent(false).fetch_all(&mut self.connection))
     }
 
-    fn execute(&mut self, sql: &str) {
+    pub(crate) fn execute(&mut self, sql: &str) {
         RUNTIME.block_on(self.connection.execute(AssertSqlSafe(sql))).expect(sql);
     }
 

@@ -19,6 +19,8 @@ pub(crate) enum Source {
     Pay,
     /// Like `Bank`, to an endpoint of a template.
     Customer,
+    /// Messages that an application publishes.
+    App,
 }
 
 /// An endpoint that is not deleted, as its provider knows it.
@@ -74,6 +76,7 @@ impl Event {
             Source::Shop if file.is_narrow && self.kind != "invoice.paid" => &["books", "mirror", "shop_rows"],
             Source::Shop => &["app", "books", "mirror", "shop_rows"],
             Source::Bank | Source::Sms | Source::Customer => &["feeds", "digest", "agent", "program", "feed_rows"],
+            Source::App => &["messages"],
             Source::Pay => &["charge", "refund", "receipt"],
         }
     }

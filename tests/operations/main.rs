@@ -88,6 +88,11 @@ const WRITTEN: &[(&str, &str, &[&str])] = &[
         &["restored", "renamed", "sent to the old name", "released", "rows outlived a restore"],
     ),
     (
+        "a committed message arrives once, through a restart, a restore and an erasure",
+        "publish cus_1 ok rollback; publish cus_2 rejected stopped; dump; publish; restore; publish; duplicate; erase cus_1; duplicate",
+        &["publishing rolled back", "published", "published again", "restored", "erased"],
+    ),
+    (
         "a released event takes the place of its receipt",
         "listen; refuse; send; release; pause books; refuse; send; release; resume; refuse cus_2 acct_10; \
          send cus_2 acct_10; age 10d; release",

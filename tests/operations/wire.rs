@@ -80,6 +80,7 @@ pub(crate) fn request(events: &[&Event], secret: &str) -> Wire {
             let target = format!("{path}?{query}&sig={}", sign(&format!("&{query}")));
             Wire { target, headers: Vec::new(), body: None }
         }
+        Source::App => unreachable!("a message is no request"),
         Source::Pay => {
             let query = if event.has_query { format!("?note={}", query_content(number)) } else { String::new() };
             let query = if event.is_large { query + "&amount=501" } else { query };

@@ -20,8 +20,8 @@ options! {
         /// The handler's name. It is part of a job's identity, so a renamed forward is a new handler.
         #[option(example = "billing")]
         name: Name,
-        /// The name of a source, or a pattern that matches several. `"@outbox"` takes the messages that handlers
-        /// publish, and `"hookgate"` the gateway's own events. No wildcard matches these two.
+        /// The name of a source, or a pattern that matches several. `"@outbox"` takes the messages that handlers and
+        /// applications publish, and `"hookgate"` the gateway's own events. No wildcard matches these two.
         #[option(example = "stripe")]
         from: Pattern,
         /// The event types to take. If a type has two parts, like GitHub's `pull_request.opened`, the first part alone

@@ -93,6 +93,25 @@ async fn an_open_transaction_holds_up_nobody_and_its_messages_follow_when_it_com
     gateway.shutdown().await;
 }
 
+#[tokio::test]
+async fn messages_that_wait_together_have_the_order_of_their_commits() {
+    let database = database().await;
+    let mut destination = Destination::answering(&[]).await;
+    let (mut slow, mut quick) = (connect(&database).await, connect(&database).await);
+    run(&mut slow, "begin; savepoint released").await;
+    let words: Vec<String> = (0..20).map(|n| n.to_string()).collect();
+    for word in &words[1..] {
+        publish(&mut slow, word, "a", None).await;
+    }
+    publish(&mut quick, &words[0], "a", None).await;
+    run(&mut slow, "release released; commit").await;
+    let gateway = start(&database, &forward(&destination), Vec::new()).await;
+    for word in words {
+        assert_eq!(next_word(&mut destination).await, word);
+    }
+    gateway.shutdown().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn rivals_for_one_row_are_delivered_in_the_order_of_their_changes_by_two_gateways() {
     let database = database().await;

@@ -7,6 +7,7 @@ mod customers;
 mod deploying;
 mod erasing;
 mod proxying;
+mod publishing;
 mod repairing;
 mod sending;
 mod steering;
@@ -48,6 +49,7 @@ pub(crate) static ACTIONS: &[Action] = &[
     action("command", 4, &[&["ok", "lost", "rejected"], FATES, &["plain", "query", "large"]], sending::command),
     action("customer", 4, &[customers::NAMES, KEYS, FATES], customers::customer),
     action("endpoint", 3, &[customers::NAMES, &["rotate", "disable", "enable", "delete"]], customers::change),
+    action("publish", 3, &[KEYS, FATES, &["commit", "rollback", "stopped"]], publishing::publish),
     action("duplicate", 4, &[WHICH], sending::duplicate),
     action("refuse", 4, &[KEYS, ACCOUNTS], sending::refuse),
     action("release", 3, &[], sending::release),

@@ -6,7 +6,7 @@ use chrono::Utc;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::{Values, customers, deploying, pick};
+use super::{Values, customers, deploying, pick, publishing};
 use crate::destination::Fate;
 use crate::fault::{Checked, Rule, eventually};
 use crate::gateway::{self, Gateway, Process};
@@ -49,7 +49,7 @@ fn id(value: &Value) -> Uuid {
     value.as_str().and_then(|id| id.parse().ok()).unwrap_or_else(|| panic!("{value} is no id"))
 }
 
-fn enter(world: &mut World, id: Uuid, events: &[usize]) -> usize {
+pub(super) fn enter(world: &mut World, id: Uuid, events: &[usize]) -> usize {
     world.ledger.requests.push(Request { id, events: events.to_vec(), sent_at: Utc::now(), ..Request::default() });
     world.ledger.requests.len() - 1
 }
@@ -63,6 +63,7 @@ pub(super) fn deliver(world: &mut World, events: &[usize]) -> Checked {
         Source::Sms => "feed-sms",
         Source::Pay => "pay",
         Source::Customer => first.sent_to,
+        Source::App => return publishing::commit(world, events[0]),
     };
     let endpoint = world.ledger.endpoints.get(name).filter(|endpoint| endpoint.is_enabled);
     if first.source == Source::Customer && endpoint.is_none() {
