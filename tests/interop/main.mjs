@@ -13,6 +13,7 @@ import { publishing } from './publishing.mjs';
 import { python } from './python.mjs';
 import { resigned } from './resigned.mjs';
 import { retries } from './retries.mjs';
+import { tools } from './tools/main.mjs';
 import { Webhook, WebhookVerificationError } from 'standardwebhooks';
 
 const binary = process.argv[2];
@@ -32,6 +33,7 @@ try {
     }
   }
   await resigned(binary, folder, checks);
+  await tools(binary, folder, checks);
   await publishing(binary, folder, checks);
   await retries(binary, folder, checks);
   await mended(binary, folder, checks);

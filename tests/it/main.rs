@@ -41,6 +41,8 @@ mod legal_holds;
 mod limits;
 mod lock_order;
 mod maintenance;
+#[cfg(feature = "mcp")]
+mod mcp;
 mod migrations;
 mod monitoring;
 mod order;

@@ -82,7 +82,7 @@ fn the_default_file_shows_every_key_there_is() {
     assert_eq!(&keys(&[&written]) - &inherited, keys(&[&resolved]));
     for section in keys(&[&resolved]) {
         match section.as_str() {
-            "source" | "proxy" | "forward" | "pull" => {
+            "source" | "proxy" | "forward" | "pull" | "tool" => {
                 assert_eq!(keys(&elements(&written[&section])), keys(&elements(&resolved[&section])), "{section}")
             }
             _ => assert_eq!(keys(&[&written[&section]]), keys(&[&resolved[&section]]), "{section}"),

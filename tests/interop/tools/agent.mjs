@@ -1,0 +1,22 @@
+// An agent on the official TypeScript clients. It makes the calls of its argument at once, and prints their results.
+// The old era is version 1 of the SDK, and the new one is version 2.
+const plan = JSON.parse(process.argv[2]);
+const load = (old, current) => import(plan.era === 'old' ? `@modelcontextprotocol/sdk/client/${old}.js` : current);
+const { Client } = await load('index', '@modelcontextprotocol/client');
+
+async function transport() {
+  if (plan.bridge) {
+    const { StdioClientTransport } = await load('stdio', '@modelcontextprotocol/client/stdio');
+    return new StdioClientTransport({ command: plan.bridge, args: plan.args, env: { HOOKGATE_MCP_TOKEN: plan.token } });
+  }
+  const { StreamableHTTPClientTransport } = await load('streamableHttp', '@modelcontextprotocol/client');
+  const headers = { authorization: `Bearer ${plan.token}` };
+  return new StreamableHTTPClientTransport(new URL(plan.url), { requestInit: { headers } });
+}
+
+const client = new Client({ name: 'agent', version: '1' }, plan.era === 'old' ? {} : { versionNegotiation: { mode: 'auto' } });
+await client.connect(await transport());
+const tools = (await client.listTools()).tools.map((tool) => tool.name);
+const results = await Promise.all(plan.calls.map((call) => client.callTool(call)));
+console.log(JSON.stringify({ version: client.getNegotiatedProtocolVersion?.(), tools, results }));
+await client.close();

@@ -1,0 +1,112 @@
+//! Tools of an `api` source.
+
+use serde_json::{Value, json};
+
+use super::{ACME, GLOBEX, Offer, PAYMENTS, message, request, state};
+use crate::support::work::execute;
+
+const SMALL: &str = r#"{"order": 7, "amount": 100}"#;
+
+#[tokio::test]
+async fn a_call_that_is_written_anew_is_the_same_call() {
+    let mut offer = Offer::start(PAYMENTS, &[]).await;
+    assert_eq!(state(&offer.call("refund", SMALL).await), ("completed", false));
+    assert_eq!(offer.api.next().await.body, r#"{"amount":100,"order":7}"#);
+    assert_eq!(state(&offer.call("refund", r#"{"amount": 1e2, "order": 7.0}"#).await), ("completed", true));
+    for other in [r#"{"order": "7", "amount": 100}"#, r#"{"order": 7, "amount": 99}"#] {
+        let reused = offer.call("refund", other).await;
+        assert!(reused["state"] == "key_reused" && message(&reused).contains("Do not change `order`"), "{reused}");
+    }
+    let invalid = offer.call("refund", r#"{"amount": "100", "approved": true}"#).await;
+    for fault in ["`order` is missing", "`amount` must be an integer, not a string", "`approved` is not an argument"] {
+        assert!(invalid["state"] == "invalid" && message(&invalid).contains(fault), "{invalid}");
+    }
+    assert!(!offer.api.has_more());
+    assert_eq!(state(&offer.call_with(GLOBEX, "refund", SMALL, json!({})).await), ("completed", false));
+
+    let calls = offer.listed("runs").await;
+    let outcomes: Vec<&Value> = calls.iter().rev().map(|call| &call["outcome"]).collect();
+    assert_eq!(
+        json!(outcomes),
+        json!(["accepted", "duplicate", "key_reused", "key_reused", "arguments_invalid", "accepted"])
+    );
+    assert_eq!(json!([calls[0]["tool"], calls[0]["task"], calls[0]["tenant"]]), json!(["refund", null, "globex"]));
+
+    execute(&offer.database.pool().await, "delete from hookgate.deliveries").await;
+    assert_eq!(state(&offer.call("refund", SMALL).await), ("gone", true));
+    offer.running.shutdown().await;
+}
+
+#[tokio::test]
+async fn without_key_arguments_the_task_and_step_make_the_key() {
+    let offer = Offer::start(&PAYMENTS.replace("key = [\"order\"]", ""), &[]).await;
+    assert_eq!(state(&offer.call("refund", SMALL).await), ("refused", false));
+    for (step, is_repeated) in [("ä", false), ("ö", false), ("ä", true)] {
+        let meta = json!({"hookgate/task": "ticket 1", "hookgate/step": step});
+        assert_eq!(state(&offer.call_with(ACME, "refund", SMALL, meta).await), ("completed", is_repeated));
+    }
+    let call = request(&offer.url, ACME, "tools/call", &format!(r#"{{"name": "refund", "arguments": {SMALL}}}"#));
+    let call = call.header("hookgate-task", "ticket 1").header("hookgate-step", &b"\xf6"[..]);
+    let answer: Value = call.header("idempotency-key", "made up").send().await.unwrap().json().await.unwrap();
+    assert_eq!(state(&answer["result"]["structuredContent"]), ("completed", true));
+    assert_eq!(offer.listed("runs/ticket%201").await.len(), 4);
+    offer.running.shutdown().await;
+}
+
+#[tokio::test]
+async fn rejected_failed_and_uncertain_calls_are_told_apart_and_not_sent_again() {
+    let mut offer = Offer::start(PAYMENTS, &[422, 500]).await;
+    let large = r#"{"order": 1, "amount": 501}"#;
+    offer.becomes("refund", large, "held").await;
+    offer.decide("reject").await;
+    offer.becomes("refund", large, "rejected").await;
+    assert!(message(&offer.call("refund", large).await).contains("as the policy says"));
+    assert!(!offer.api.has_more());
+    for (arguments, expected) in [(r#"{"order": 2, "amount": 500}"#, "failed"), (SMALL, "uncertain")] {
+        offer.becomes("refund", arguments, expected).await;
+        offer.api.next().await;
+        assert_eq!(state(&offer.call("refund", arguments).await), (expected, true));
+    }
+    assert!(!offer.api.has_more());
+    offer.running.shutdown().await;
+}
+
+#[tokio::test]
+async fn only_the_callers_of_the_source_are_answered_and_its_limits_hold() {
+    let limits =
+        "provider = \"api\"\nurl_key = \"0123456789abcdef0123456789abcdef\"\nmax_body = \"1kB\"\nrate = \"1/h\"";
+    let mut offer = Offer::start(&PAYMENTS.replace("provider = \"api\"", limits), &[]).await;
+    let (bare, url) = (offer.url.clone(), format!("{}/0123456789abcdef0123456789abcdef", offer.url));
+    let list = |url: &str, token: &str| request(url, token, "tools/list", "{}");
+    for (request, status) in [
+        (list(&url, ACME), 200),
+        (list(&url, "token-of-nobody-01"), 401),
+        (list(&bare, ACME), 404),
+        (list(&format!("{url}/other"), ACME), 404),
+        (list(&bare.replace("payments", "stripe"), ACME), 404),
+        (list(&url, ACME).header("origin", "http://localhost"), 403),
+        (list(&url, ACME).body(" ".repeat(2000)), 413),
+    ] {
+        assert_eq!(request.send().await.unwrap().status(), status);
+    }
+    offer.url = url;
+    assert_eq!(offer.call("refund", SMALL).await["state"], "completed");
+    assert_eq!(offer.call("refund", r#"{"order": 8, "amount": 900}"#).await["state"], "unavailable");
+    let pool = offer.database.pool().await;
+    offer.running.shutdown().await;
+    let kept: i64 = sqlx::query_scalar("select count(*) from hookgate.quarantine").fetch_one(&pool).await.unwrap();
+    assert_eq!(kept, 0, "a release would skip the approval");
+}
+
+#[tokio::test]
+async fn a_reload_renames_a_tool_and_its_keys_stay() {
+    let offer = Offer::start(PAYMENTS, &[]).await;
+    offer.call("refund", SMALL).await;
+    let renamed = offer.text.lock().unwrap().replace("name = \"refund\"", "name = \"repay\"\noperation = \"refund\"");
+    *offer.text.lock().unwrap() = renamed;
+    assert_eq!(offer.running.reload().await.unwrap(), ["- tool refund", "+ tool repay"]);
+    assert_eq!(state(&offer.call("repay", SMALL).await), ("completed", true));
+    let former = request(&offer.url, ACME, "tools/call", r#"{"name": "refund"}"#).send().await.unwrap();
+    assert_eq!(former.json::<Value>().await.unwrap()["error"]["code"], -32602);
+    offer.running.shutdown().await;
+}
