@@ -12,7 +12,7 @@ import * as proxied from './held-request.js';
 const STATES = { waiting: 'Waiting', approved: 'Approved', confirmed: 'Confirmed', rejected: 'Rejected', expired: 'Expired' };
 const PREVIEW = 4000;
 
-/** Caches bodies by delivery id, because they never change. */
+/** Caches what senders sent by delivery id, because it never changes. */
 const bodies = new Map();
 
 export async function load({ query }, signal) {
@@ -29,7 +29,8 @@ export async function load({ query }, signal) {
 /** Loads a job's payload. The payload may no longer exist if the job was approved or rejected in the meantime. */
 async function read(id, signal) {
   try {
-    bodies.set(id, (await get(`deliveries/${id}`, {}, signal)).body);
+    const { body, query, caller } = await get(`deliveries/${id}`, {}, signal);
+    bodies.set(id, { body, query, caller });
   } catch (error) {
     if (error.status !== 404) throw error;
   }
@@ -57,6 +58,8 @@ export function view({ items, next, state, isAlone }) {
 function job(held) {
   const { id, delivery, event, run, source, handler, event_type: type, held_at: at, expires_at: until, why } = held;
   const name = `${handler}: ${type ?? 'no type'}`;
+  const { body, query, caller } = bodies.get(delivery) ?? {};
+  const isCut = body && (body.truncated || body.preview.length > PREVIEW);
   return h(
     'section',
     { class: 'job', 'data-key': `held ${id}`, 'aria-label': `Job ${id}` },
@@ -76,6 +79,7 @@ function job(held) {
       'p',
       { class: 'faint' },
       `From ${source}`,
+      caller && `, sent by ${caller}`,
       event > 0 && `, event ${event + 1}`,
       run > 0 && `, replay ${run}`,
       ', held ',
@@ -83,7 +87,9 @@ function job(held) {
       until && [', rejected ', moment(until)],
     ),
     why && h('p', { class: 'error' }, why),
-    preview(bodies.get(delivery), id),
+    query && h('p', null, 'Query: ', h('code', null, query)),
+    preview(body, id),
+    isCut && h('p', { class: 'error' }, 'This is only its start. ', h('a', { href: to('deliveries', delivery) }, 'Read all of it'), '.'),
   );
 }
 

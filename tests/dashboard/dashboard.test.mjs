@@ -257,12 +257,13 @@ test('a person sees what a held job would do, and approves one and rejects the o
   stage.application.refuses = () => false;
   const payout = (to) => partner(JSON.stringify({ type: 'payout.requested', data: { id: to }, cents: 129900 }));
   await stage.send(payout('acme'));
-  await stage.send(payout('globex'));
+  await stage.send(partner(JSON.stringify({ type: 'payout.requested', data: { id: 'globex' }, note: 'x'.repeat(5000), cents: 1 })));
   const page = await stage.dashboard('anna');
   await page.getByText('payout has 2 held jobs').waitFor();
   await page.getByRole('link', { name: 'Decide' }).click();
   const job = (to) => page.getByRole('region', { name: /^Job / }).filter({ hasText: to });
   await job('acme').getByText('129900').waitFor();
+  await job('globex').getByRole('link', { name: 'Read all of it' }).waitFor();
   const sent = () => stage.application.accepted.filter(({ path }) => path === '/payout').map(({ body }) => JSON.parse(body).data.id);
   assert.deepEqual(sent(), []);
 

@@ -5,6 +5,7 @@ use serde_json::value::RawValue;
 
 use super::api::{DecisionMade, DecisionRequest, HeldJob, HeldRequest, HeldState};
 use crate::config::Name;
+use crate::operations::deliveries::api::Delivery;
 use crate::terminal::format::{query, text};
 use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, Run, Table};
 
@@ -14,7 +15,7 @@ use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocati
 pub(crate) enum Command {
     /// List held jobs, newest first, or jobs that were already decided
     List(List),
-    /// Show one held job or proxied request, with all of the request's body
+    /// Show one held job or proxied request, with what it would send
     Show(Show),
     /// Let a held job run; a call that it is held for is made again
     Approve(Decision),
@@ -130,8 +131,25 @@ async fn show(invocation: &Invocation, Show { id, api }: &Show) -> Result<Exit, 
     };
     invocation.screen.table(&table(&items));
     details(job).iter().for_each(|line| invocation.screen.line(line));
+    if job.request.is_none() && job.state == HeldState::Waiting {
+        let delivery = client.get::<Delivery>(&format!("deliveries/{}", job.delivery), &[]).await?;
+        payload(&delivery).iter().for_each(|line| invocation.screen.line(line));
+    }
     invocation.screen.value(job);
     Ok(Exit::Done)
+}
+
+/// The lines that show what a held job would act on.
+fn payload(Delivery { caller, query, body, .. }: &Delivery) -> Vec<String> {
+    let mut lines = vec![String::new()];
+    lines.extend(caller.iter().map(|caller| format!("  caller: {}", text(caller))));
+    lines.extend(query.iter().map(|query| format!("  query: {}", text(query))));
+    lines.push(format!("  body, in {}:", text(&body.encoding)));
+    lines.extend(body.preview.lines().map(|line| format!("  | {}", text(&line))));
+    if body.truncated {
+        lines.push(format!("  This is only the start of its {} bytes: the dashboard has all of it.", body.size));
+    }
+    lines
 }
 
 /// The lines that describe the call or the request which a decision is about.
