@@ -63,6 +63,8 @@ async fn a_refund_above_the_limit_waits_and_happens_once() {
         assert_eq!((&seen["state"], &seen["results"][0]["reason"]), (&json!("held"), &json!("approval")));
     }
     assert!(!bank.has_more());
+    let (_, shown) = super::decisions::run(&gateway, &["held", "show", "1"]).await;
+    assert!(shown.contains("caller: acme") && shown.contains(&format!("| {large}")), "{shown}");
     decide(&gateway, "approve").await;
     assert_eq!(refund(&gateway, "large", large).await["state"], "completed");
     assert_eq!(bank.next().await.body, large);

@@ -18,7 +18,7 @@ use crate::support::rows::{count, tables_with};
 use crate::support::work::{deaths, execute, lanes, number, unfinished};
 
 /// Runs a command against a gateway. Returns whether it succeeded, and what it printed.
-async fn run(gateway: &Running, arguments: &[&str]) -> (bool, String) {
+pub(super) async fn run(gateway: &Running, arguments: &[&str]) -> (bool, String) {
     let api = format!("http://{}", gateway.operator_addr().unwrap());
     let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_hookgate"));
     let output = command.args(arguments).args(["--api", &api]).env_remove("HOOKGATE_TOKEN").output().await.unwrap();
