@@ -102,6 +102,7 @@ struct Status {
 #[derive(Deserialize)]
 struct HandlerResult {
     handler: String,
+    reason: Option<String>,
     decision: Option<String>,
     error: Option<String>,
     body: Option<Box<RawValue>>,
@@ -141,5 +142,8 @@ fn settled(Status { state, results }: Status) -> Outcome {
     // The error of an attempt that may have acted would read like a failure.
     let detail = results.iter().find_map(|result| result.error.clone());
     let detail = detail.filter(|_| matches!(state, State::Failed | State::Rejected));
+    let asks = results.iter().any(|result| result.reason.as_deref() == Some("approval"));
+    let stopped = "its handler is paused or missing, which an operator has to change";
+    let detail = detail.or_else(|| (state == State::Held && !asks).then(|| stopped.to_owned()));
     Outcome { result, detail, ..Outcome::new(state) }
 }

@@ -63,7 +63,7 @@ impl Outcome {
             }
             State::Held => {
                 "Waiting for a person. This call was accepted, and is not carried out until a person lets it go ahead. \
-                 It has not failed. Tell the user that it awaits approval, and call again later with exactly the same \
+                 It has not failed. Tell the user that it waits, and call again later with exactly the same \
                  arguments, which never repeats the action. Do not change the arguments, split the action or use \
                  another tool to get around the wait."
             }

@@ -94,7 +94,7 @@ async fn only_the_callers_of_the_source_are_answered_and_its_limits_hold() {
     assert_eq!(offer.call("refund", r#"{"order": 8, "amount": 900}"#).await["state"], "unavailable");
     let pool = offer.database.pool().await;
     offer.running.shutdown().await;
-    let kept: i64 = sqlx::query_scalar("select count(*) from hookgate.quarantine").fetch_one(&pool).await.unwrap();
+    let kept: i64 = sqlx::query_scalar("select count(*) from hookgate.refusals").fetch_one(&pool).await.unwrap();
     assert_eq!(kept, 0, "a release would skip the approval");
 }
 
