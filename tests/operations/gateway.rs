@@ -224,7 +224,9 @@ impl Gateway {
     fn ask(&self, request: impl Fn() -> reqwest::RequestBuilder) -> Answer {
         let mut answer = None;
         let _ = eventually(patience(), || {
-            Rule::Said.forbid(answer.insert(fetch(request())).code == 503, "the gateway is unavailable", "")
+            let answer = answer.insert(fetch(request()));
+            let is_away = answer.code == 503 || answer.json["result"]["structuredContent"]["state"] == "unavailable";
+            Rule::Said.forbid(is_away, "the gateway is unavailable", "")
         });
         answer.unwrap()
     }

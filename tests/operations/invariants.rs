@@ -264,7 +264,7 @@ fn reached_or_named(world: &mut World) -> Checked {
 fn no_effect_is_called_failed(world: &World) -> Checked {
     for ((event, handler), work) in &world.ledger.work {
         if world.events[*event].source == Source::Pay && *handler == "charge" && work.effects > 0 {
-            let state = world.gateway.send(&command_state(*event));
+            let state = world.gateway.send(&command_state(&world.events[*event]));
             Rule::Uncertain.forbid(
                 state.json["state"] == "failed",
                 "a command that charged is called failed",

@@ -45,6 +45,8 @@ pub(crate) struct Event {
     pub(crate) has_query: bool,
     /// Whether the handler `refund` needs an approval for this command.
     pub(crate) is_large: bool,
+    /// Whether this command is sent as the call of a tool.
+    pub(crate) is_call: bool,
     pub(crate) happened_at: DateTime<Utc>,
     /// Whether a provider's API lists it.
     pub(crate) is_listed: bool,

@@ -111,7 +111,7 @@ const WRITTEN: &[(&str, &str, &[&str])] = &[
     ),
     (
         "each run of a large refund waits for its own approval",
-        "command ok ok large; duplicate; replay; dump; approve; replay 0 force; approve; restore",
+        "command lost ok tool; duplicate; approve; command ok ok large; duplicate; replay; dump; approve; replay 0 force; approve; restore",
         &["approved to start"],
     ),
     (

@@ -2,7 +2,7 @@
 
 use hmac::{Hmac, KeyInit, Mac};
 use serde_json::{Value, json};
-use sha2::Sha256;
+use sha2::{Digest, Sha256};
 
 use crate::ledger::{Event, Source};
 
@@ -81,6 +81,13 @@ pub(crate) fn request(events: &[&Event], secret: &str) -> Wire {
             Wire { target, headers: Vec::new(), body: None }
         }
         Source::App => unreachable!("a message is no request"),
+        Source::Pay if event.is_call => {
+            let params = json!({"name": "order", "arguments": {"note": text}});
+            let call = json!({"jsonrpc": "2.0", "id": now, "method": "tools/call", "params": params});
+            let accept = ("accept", "application/json, text/event-stream".to_owned());
+            let headers = vec![("authorization", format!("Bearer {secret}")), accept];
+            Wire { target: "/mcp/pay".to_owned(), headers, body: Some(call.to_string()) }
+        }
         Source::Pay => {
             let query = if event.has_query { format!("?note={}", query_content(number)) } else { String::new() };
             let query = if event.is_large { query + "&amount=501" } else { query };
@@ -92,7 +99,11 @@ pub(crate) fn request(events: &[&Event], secret: &str) -> Wire {
 }
 
 /// Asks for the state of a command.
-pub(crate) fn command_state(event: usize) -> Wire {
+pub(crate) fn command_state(event: &Event) -> Wire {
+    let key = match event.is_call {
+        true => hex::encode(Sha256::digest(json!({"key": [content(event.number)]}).to_string())),
+        false => format!("k{}", event.number),
+    };
     let headers = vec![("authorization", format!("Bearer {SECRET}"))];
-    Wire { target: format!("/in/pay/order/k{event}"), headers, body: None }
+    Wire { target: format!("/in/pay/order/{key}"), headers, body: None }
 }

@@ -46,7 +46,7 @@ pub(crate) static ACTIONS: &[Action] = &[
     action("send", 10, &[KEYS, ACCOUNTS, FATES, TYPES], sending::send),
     action("text", 2, &[KEYS, FATES], sending::text),
     action("batch", 3, &[KEYS, KEYS, FATES, &["new", "overlapping"]], sending::batch),
-    action("command", 4, &[&["ok", "lost", "rejected"], FATES, &["plain", "query", "large"]], sending::command),
+    action("command", 4, &[&["ok", "lost", "rejected"], FATES, &["plain", "query", "large", "tool"]], sending::command),
     action("customer", 4, &[customers::NAMES, KEYS, FATES], customers::customer),
     action("endpoint", 3, &[customers::NAMES, &["rotate", "disable", "enable", "delete"]], customers::change),
     action("publish", 3, &[KEYS, FATES, &["commit", "rollback", "stopped"]], publishing::publish),

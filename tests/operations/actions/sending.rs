@@ -35,6 +35,7 @@ pub(super) fn event(world: &mut World, source: Source, key: &'static str, fate: 
         account: "",
         has_query: false,
         is_large: false,
+        is_call: false,
         happened_at,
         is_listed,
     };
@@ -81,8 +82,14 @@ pub(super) fn deliver(world: &mut World, events: &[usize]) -> Checked {
     if let Some(endpoint) = endpoint {
         request.target.clone_from(&endpoint.path);
     }
-    let answer = gateway.send(&request);
+    let mut answer = gateway.send(&request);
     Rule::Reached.forbid(!answer.is_2xx(), "a genuine request is refused", &answer)?;
+    if first.is_call {
+        let outcome = answer.json["result"]["structuredContent"].take();
+        Rule::Reached.forbid(outcome["id"].is_null(), "a genuine call of a tool is refused", &answer)?;
+        let status = if outcome["repeated"] == true { "duplicate" } else { "accepted" };
+        answer.json = json!({"id": outcome["id"], "status": status});
+    }
     events.iter().for_each(|event| world.events[*event].sent_to = name);
     if world.events[events[0]].source == Source::Shop && name != world.ledger.in_force.shop {
         world.note("sent to the old name");
@@ -130,7 +137,8 @@ pub(super) fn batch(world: &mut World, values: Values) -> Checked {
 pub(super) fn command(world: &mut World, values: Values) -> Checked {
     let number = event(world, Source::Pay, "", values[1]);
     world.destination.plan("charge", number, Fate::named(values[0]));
-    world.events[number].has_query = values[2] != "plain";
+    world.events[number].has_query = matches!(values[2], "query" | "large");
+    world.events[number].is_call = values[2] == "tool";
     world.events[number].is_large = values[2] == "large";
     deliver(world, &[number])
 }
