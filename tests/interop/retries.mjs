@@ -156,7 +156,7 @@ export async function retries(binary, folder, checks) {
     await gateway.post('limited/use-up-the-rate', '{}', { authorization: `Bearer ${TOKEN}`, 'idempotency-key': '1' });
     const decide = (decision, held) => {
       const [, hold] = held.raised.message.match(/hold (\d+)/);
-      return promisify(execFile)(binary, ['held', decision, hold, '--reason', 'test', '--url', gateway.operator], { cwd: home });
+      return promisify(execFile)(binary, ['held', decision, hold, '--reason', 'test', '--api', gateway.operator], { cwd: home });
     };
     const run = async (library, sentence, steps) => {
       const [id, key] = [randomUUID(), randomUUID()];

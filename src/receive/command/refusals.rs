@@ -12,14 +12,11 @@ pub(crate) fn as_problem(response: Response) -> Response {
     }
     let status = response.status();
     let (name, title, detail, retry) = match status {
-        StatusCode::BAD_REQUEST => (
-            "body-incomplete",
-            "The body is incomplete",
-            "the body broke off: send the same request again",
-            Retry::Soon,
-        ),
+        StatusCode::BAD_REQUEST => {
+            ("body-unread", "The body was not read", "the body broke off: send the same request again", Retry::Soon)
+        }
         StatusCode::REQUEST_TIMEOUT => {
-            ("body-incomplete", "The body is incomplete", "the body came too slowly: send it again", Retry::Soon)
+            ("body-unread", "The body was not read", "the body came too slowly: send it again", Retry::Soon)
         }
         StatusCode::UNAUTHORIZED => {
             ("unauthorized", "Unauthorized", "send a token of this source as `Authorization: Bearer`", Retry::No)
@@ -49,8 +46,8 @@ pub(crate) fn as_problem(response: Response) -> Response {
             Retry::Soon,
         ),
         StatusCode::LOOP_DETECTED => (
-            "loop",
-            "Loop detected",
+            "circle",
+            "The request runs in a circle",
             "the request has passed too many gateways: check the forwards for a circle",
             Retry::No,
         ),
