@@ -17,7 +17,7 @@ use std::sync::Arc;
 use chrono::{DateTime, Utc};
 use sqlx::{PgConnection, PgPool};
 
-use crate::condition::Filter;
+use crate::condition::{Filter, HoldWhen};
 use crate::config::{OUTBOX, Pattern, builtin_source, declared_name};
 use crate::database::{begin, single};
 use crate::store::pauses;
@@ -61,6 +61,8 @@ pub(crate) struct Subscription {
     pub(crate) routing: Routing,
     /// The handler's filter conditions, parsed from `routing.when`. `None` if the handler has no conditions.
     pub(crate) filter: Option<Filter>,
+    /// Parsed from `routing.hold_when`.
+    hold_when: Option<Arc<HoldWhen>>,
     /// Whether the subscription gets new events.
     pub(crate) active: bool,
     patterns: Vec<Pattern>,
@@ -86,6 +88,7 @@ impl RoutingTable {
                 whole: row.whole,
                 weight: row.weight.unsigned_abs(),
                 filter: row.routing.0.when.as_ref().map(Filter::stored),
+                hold_when: row.routing.0.hold_when.as_ref().map(|when| Arc::new(HoldWhen::stored(when))),
                 routing: row.routing.0,
                 active: row.active,
                 // Skip event patterns that can't be parsed. A newer hookgate release may have written them.
@@ -130,6 +133,11 @@ impl RoutingTable {
     /// All subscriptions of a handler. Inactive subscriptions are included, because they may still have queued jobs.
     pub(crate) fn of_handler<'a>(&'a self, handler: &'a str) -> impl Iterator<Item = &'a Arc<Subscription>> {
         self.by_handler.get(handler).into_iter().flatten()
+    }
+
+    /// The handler's `hold_when` that is in force. Only active subscriptions follow a change of it.
+    pub(crate) fn hold_when(&self, handler: &str) -> Option<Arc<HoldWhen>> {
+        self.of_handler(handler).find(|subscription| subscription.active)?.hold_when.clone()
     }
 }
 

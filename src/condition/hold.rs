@@ -28,6 +28,12 @@ impl HoldWhen {
         Ok(Self { written: when.unwrap_or_default().0, filter })
     }
 
+    /// Reads the option as the registry has it. If a newer release wrote what this one can't read, everything waits.
+    pub(crate) fn stored(written: &serde_json::Value) -> Self {
+        let read = WrittenHold::deserialize(written).ok().and_then(|written| Self::new("hold_when", written).ok());
+        read.unwrap_or(Self { written: Vec::new(), filter: None })
+    }
+
     /// Whether this request has to wait for a person.
     pub(crate) fn applies(&self, event_type: Option<&str>, fields: &Fields<'_>) -> bool {
         self.filter.as_ref().and_then(|filter| filter.verdict(event_type, fields)) != Some(false)

@@ -12,8 +12,10 @@ use super::Worker;
 use super::claim_request::Schedule;
 use super::slots::Slots;
 use super::stall::Stages;
-use crate::handler::{Handler, HandlerKind};
+use crate::condition::HoldWhen;
+use crate::handler::{Delivery, Handler, HandlerKind};
 use crate::lock::locked;
+use crate::registry::RoutingTable;
 use crate::store::unserved::TOLERATED;
 use crate::store::workers::Introduction;
 
@@ -31,6 +33,8 @@ pub(super) struct ActiveHandler {
     pub(super) pulled_at: Mutex<Option<Instant>>,
     /// Set when a reload removes or replaces this handler. Its claimed jobs are then requeued instead of started.
     pub(super) is_replaced: AtomicBool,
+    /// The `hold_when` that was in force at the last search, if this process's file says something else.
+    hold_in_force: Mutex<Option<Arc<HoldWhen>>>,
 }
 
 impl ActiveHandler {
@@ -44,7 +48,20 @@ impl ActiveHandler {
             pull_turn: tokio::sync::Mutex::default(),
             pulled_at: Mutex::default(),
             is_replaced: AtomicBool::new(false),
+            hold_in_force: Mutex::default(),
         }
+    }
+
+    /// Notes the `hold_when` that is in force. Every search does this before it claims.
+    pub(super) fn note_in_force(&self, table: &RoutingTable) {
+        let in_force = table.hold_when(&self.handler.name);
+        *locked(&self.hold_in_force) = in_force.filter(|when| self.handler.hold_when.as_ref() != Some(&**when));
+    }
+
+    /// Applies the `hold_when` that is in force, so that a process with an outdated file runs nothing unapproved.
+    pub(super) fn under_hold_in_force(&self, delivery: Delivery) -> Delivery {
+        let when = locked(&self.hold_in_force).clone();
+        delivery.held_under(when.as_deref())
     }
 
     /// Whether workers outside of the gateway run the handler's jobs.

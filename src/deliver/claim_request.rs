@@ -154,6 +154,7 @@ impl ClaimRequest {
         table: &RoutingTable,
         now: Instant,
     ) -> Result<Self, Option<Duration>> {
+        active.note_in_force(table);
         let (handler, breakers, mut schedule) = (&active.handler, &worker.breakers, locked(&active.schedule));
         let probes = match handler.breaker.as_ref().map(|name| breakers.availability(name)) {
             Some(Availability::Open(left)) => return Err(Some(left)),

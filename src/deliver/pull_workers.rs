@@ -209,7 +209,8 @@ impl Worker {
                     continue;
                 }
             };
-            let event = event::for_handler(payload, job, handler).and_then(|event| Pulled::of(event, &handler.name));
+            let event = event::for_handler(payload, job, handler)
+                .and_then(|event| Pulled::of(active.under_hold_in_force(event), &handler.name));
             if event.as_ref().is_ok_and(|event| handler.needs_approval(&event.delivery))
                 && !self.query(async |conn| holds::is_approved(conn, job.key()).await).await?
             {

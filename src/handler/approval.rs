@@ -24,6 +24,14 @@ impl Handler {
     }
 }
 
+impl Delivery {
+    /// Demands an approval if the event meets a condition besides its handler's own.
+    pub(crate) fn held_under(mut self, when: Option<&HoldWhen>) -> Self {
+        self.asks_approval = self.asks_approval || when.is_some_and(|when| meets(&self, when));
+        self
+    }
+}
+
 /// A job for several events of a batch waits if one of them has to.
 fn meets(delivery: &Delivery, when: &HoldWhen) -> bool {
     let (fields, document) = (delivery.fields(), delivery.document());

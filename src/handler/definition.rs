@@ -112,6 +112,7 @@ impl Handler {
             // `to_value` can't fail: it writes a number that JSON can't represent, such as NaN, as null. That null is
             // never stored, because `Handler::check` rejects a condition with such a number first.
             when: (!self.when.is_empty()).then(|| serde_json::to_value(&self.when).unwrap_or_default()),
+            hold_when: self.hold_when.as_ref().map(|when| serde_json::to_value(when).unwrap_or_default()),
             respond: self.responds,
             per_event: self.per_event,
         }

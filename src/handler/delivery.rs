@@ -34,7 +34,7 @@ pub struct Delivery {
     pub(crate) indexes: Vec<i32>,
     /// The type of each event in `indexes`.
     pub(crate) types: Vec<Option<String>>,
-    /// Whether the command was recorded with the demand that a person approves it.
+    /// Whether a person has to approve the job, whatever its handler's options say in this process.
     pub(crate) asks_approval: bool,
     pub(crate) ordering_key: Option<String>,
     pub(crate) sequence: Option<i64>,

@@ -119,6 +119,7 @@ fn of_handler(own: &HandlerRow, stored: &StoredHandler) -> Vec<&'static str> {
         ("reorder_window", routing.reorder_ms != in_force.reorder_ms),
         ("on_failure", routing.halts != in_force.halts),
         ("when", routing.when != in_force.when),
+        ("hold_when", routing.hold_when != in_force.hold_when),
         ("respond", routing.respond != in_force.respond),
     ])
 }

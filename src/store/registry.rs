@@ -62,6 +62,9 @@ pub(crate) struct Routing {
     /// a newer release does not prevent the other options from being parsed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) when: Option<serde_json::Value>,
+    /// Which jobs wait for a person. A worker heeds this besides its own file. Raw JSON, like `when`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) hold_when: Option<serde_json::Value>,
     /// Whether the handler's responses are sent to the provider.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) respond: bool,

@@ -86,3 +86,12 @@ fn a_mistake_is_refused_with_its_remedy() {
         assert!(error.contains(told), "{error}");
     }
 }
+
+#[test]
+fn a_stored_condition_reads_back_and_an_unknown_one_holds_everything() {
+    for written in [json!("always"), json!({"json": "/amount", "above": 500.5})] {
+        let when = read(&written).unwrap();
+        assert_eq!(HoldWhen::stored(&serde_json::to_value(&when).unwrap()), when);
+    }
+    assert_eq!(HoldWhen::stored(&json!([{"moon": "full"}])), read(&json!("always")).unwrap());
+}

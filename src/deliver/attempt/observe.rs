@@ -22,6 +22,8 @@ impl Attempt<'_> {
         let Some(name) = &self.claim.active.handler.breaker else { return };
         let report = match result.outcome {
             Outcome::Failed { .. } => HealthReport::Failed { unavailable_for: None },
+            // No worker has seen the job.
+            Outcome::Held { .. } => HealthReport::Unclear,
             _ => HealthReport::Succeeded,
         };
         let breakers = &self.worker.breakers;

@@ -91,10 +91,11 @@ impl<'a> Attempt<'a> {
         let running = active.stages.enter(Stage::Running);
         let began = Instant::now();
         let delivery = if active.handler.per_event && job.elements.is_some() {
-            Box::pin(self.split(admitted.payload)).await.map(Arc::new)
+            Box::pin(self.split(admitted.payload)).await
         } else {
-            event::for_handler(admitted.payload, job, &active.handler).map(Arc::new)
+            event::for_handler(admitted.payload, job, &active.handler)
         };
+        let delivery = delivery.map(|delivery| Arc::new(active.under_hold_in_force(delivery)));
         let result = match delivery {
             Ok(delivery) => self.call_handler(delivery).await,
             Err(error) => error.into(),

@@ -170,6 +170,58 @@ async fn a_pull_worker_gets_a_job_only_once_it_is_approved() {
 }
 
 #[tokio::test]
+async fn a_gateway_with_an_outdated_file_heeds_the_condition_in_force() {
+    let (database, mut bank) = (database().await, Destination::answering(&[]).await);
+    let pool = database.pool().await;
+    let with = |more: &str| {
+        let options = format!("to = '{}'\nidempotent = true\n{more}", bank.url());
+        format!("{}\n[[pull]]\nname = 'agent'\nfrom = 'payments'\n{more}", forward(&options))
+    };
+    let outdated = start(&database, &with("")).await;
+    start(&database, &with(LARGE)).await.shutdown().await;
+    let send = async |key: &str, body: &str| {
+        Ask::of(outdated.ingest_addr().unwrap(), ACME).post("/in/payments/refund", key, body).await
+    };
+    send("large", r#"{"amount":501}"#).await;
+    eventually("both wait", 2, async || {
+        assert_eq!(operate(&outdated, "pull/agent/claim", Some(json!({"claim": "one"}))).await["jobs"], json!([]));
+        count(&pool, "jobs where state = 'held'").await
+    })
+    .await;
+    send("small", r#"{"amount":5}"#).await;
+    assert_eq!(bank.next().await.body, r#"{"amount":5}"#);
+    outdated.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_held_job_does_not_close_the_breaker_of_a_pull_handler() {
+    let database = database().await;
+    let pool = database.pool().await;
+    let open = "insert into hookgate.breakers (name, state, openings, opened_at, open_until)
+                values ('pull#agent', 'open', 1, now(), now())";
+    execute(&pool, open).await;
+    let pull = format!("{SOURCE}[[pull]]\nname = 'agent'\nfrom = 'payments'\nbreaker = true\n{LARGE}");
+    let gateway = start(&database, &pull).await;
+    let send = async |key: &str, body: &str| {
+        Ask::of(gateway.ingest_addr().unwrap(), ACME).post("/in/payments/refund", key, body).await
+    };
+    let claim = async || operate(&gateway, "pull/agent/claim", Some(json!({"claim": "one"}))).await;
+    send("large", r#"{"amount":501}"#).await;
+    eventually("it is held", 1, async || {
+        claim().await;
+        count(&pool, "holds").await
+    })
+    .await;
+    assert_eq!(count(&pool, "breakers where state <> 'closed'").await, 1);
+    send("small", r#"{"amount":5}"#).await;
+    eventually("the next job is the probe", json!(r#"{"amount":5}"#), async || {
+        claim().await["jobs"][0]["body"].clone()
+    })
+    .await;
+    gateway.shutdown().await;
+}
+
+#[tokio::test]
 async fn each_hold_is_one_alert_with_a_link_however_many_gateways_run() {
     let (bank, mut chat) = (Destination::answering(&[500]).await, Destination::answering(&[]).await);
     let alerts = "from = 'hookgate'\nevents = ['approval.needed']\nsign = 'none'";
