@@ -133,12 +133,14 @@ end
 $$;
 
 -- Claims a key and begins its attempt, so that both take one commit. With a `_body`, a new request is parked for approval instead.
--- With `_looks_up`, an uncertain key is taken in the state 'doubt'.
+-- With `_looks_up`, an uncertain key is taken in the state 'doubt'. With `_is_derived`, the caller can't choose another key, so a
+-- corrected request may take the key of one that the API refused.
 --
 -- If the key was uncertain or approved, `was_owner` and `was_until` let an attempt that sent nothing put it back.
 create function hookgate.claim_proxied(
   _id uuid, _fingerprint bytea, _owner uuid, _lease double precision, _memory double precision,
   _proxy text, _route text, _request text, _downstream uuid, _twin uuid, _looks_up boolean, _hold_for double precision, _body bytea,
+  _is_derived boolean,
   out state text, out status smallint, out answer bytea, out location text, out downstream uuid,
   out hold bigint, out was_owner uuid, out was_until timestamptz, out ago double precision
 )
@@ -163,8 +165,17 @@ begin
   end if;
 
   begin
-    -- A decision takes the same lock. A finished key is not locked, so that a replay writes nothing.
-    select k.* into known from hookgate.proxy_keys k where k.id = _id and k.status is null for update;
+    if _is_derived then
+      -- 409 and 410 may mean that it was done before.
+      delete from hookgate.proxy_keys k
+      where (k.id = _id or k.twin = _twin) and k.status between 400 and 499 and k.status not in (409, 410)
+        and (k.id <> _id or k.fingerprint <> _fingerprint or k.answer is null or k.due_at <= moment);
+    end if;
+
+    -- A decision takes the same lock. A finished or running key is not locked, so that a replay or a rival writes nothing, and a batch
+    -- of responses never waits for a batch of claims.
+    select k.* into known from hookgate.proxy_keys k
+    where k.id = _id and k.status is null and (k.lease_until <= moment or k.lease_until = 'infinity') for update;
     moment := clock_timestamp();
     if known.lease_until = 'infinity' and coalesce(known.expires_at > moment, true) then
       select h.id, h.decision, h.why into decided.id, decided.decision, decided.why
@@ -188,7 +199,7 @@ begin
       select c.state, c.status, c.answer, c.location, c.downstream into state, status, answer, location, downstream
       from hookgate.claim_keyed(_id, _fingerprint, _owner, _lease, _memory, _proxy, _route, _request, _downstream) c;
       if state in ('again', 'uncertain') and known.id is null then
-        -- The row appeared after the look at it, so nothing is known of the attempt before.
+        -- The key became uncertain after the look at it, so nothing is known of the attempt before.
         raise lock_not_available;
       elsif state = 'uncertain' and _looks_up then
         state := 'doubt';

@@ -17,7 +17,7 @@ use super::reader::{Entry, Reader, Stop, Table, unless_refused};
 use super::rules::{above_zero, at_least_one, refuse_if};
 use super::value::{Shown, Size, Value};
 use super::{Connection, Name, is_of_a_hop};
-pub(crate) use credential::Credential;
+pub(crate) use credential::{Credential, Credentials};
 pub(crate) use path::{climbs, plain_path};
 pub(crate) use route::{Applied, KeyField, RouteSettings};
 
@@ -49,8 +49,8 @@ settings! {
         #[option(example = "x-request-id")]
         pass_key: Option<KeyHeader>,
         /// What tells callers apart: `header:NAME`, `cookie:NAME` and `query:NAME`. Only a request with the same values
-        /// gets a stored response. If it is not set, all cookies count, and all headers and query parameters whose
-        /// names suggest a credential or an account.
+        /// gets a stored response. If it is not set, or a request has none of them, all cookies count, and all headers
+        /// and query parameters whose names suggest a credential or an account.
         #[option(example = ["header:authorization", "cookie:session"])]
         credentials: Option<Vec<Credential>>,
         /// Whether a caller's credentials can change between two tries, as tokens that expire do. The same request with

@@ -17,7 +17,7 @@ use super::outcome::{Outcome, State};
 use super::server::Call;
 use super::{Tool, encoding};
 use crate::config::{ApiProxySettings, RouteSettings};
-use crate::proxy::{self, AskApproval};
+use crate::proxy::{self, AskApproval, DerivedKey};
 use crate::receive::Ingest;
 use crate::receive::command::ProxiedCall;
 
@@ -96,6 +96,7 @@ impl Proxy {
             headers.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
             *request.body_mut() = body.into();
         }
+        request.extensions_mut().insert(DerivedKey);
         if call.needs_approval(&self.caller) {
             request.extensions_mut().insert(AskApproval { hold_for: call.tool.hold_for });
         }

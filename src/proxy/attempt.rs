@@ -6,6 +6,7 @@ use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
 use hookgate_idempotency::contract::REPLAYED;
+use http::header::ACCEPT_ENCODING;
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
@@ -80,6 +81,10 @@ impl Attempt<'_> {
 
     fn headers(&self, downstream: Uuid) -> HeaderMap {
         let mut headers = self.parts.headers.clone();
+        // A repeat may accept other encodings, and credentials can't be cut out of a compressed response.
+        if headers.contains_key(ACCEPT_ENCODING) {
+            headers.insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
+        }
         if let (Some(name), Ok(key)) = (self.applied.pass_key, HeaderValue::from_str(&downstream.to_string())) {
             headers.insert(name.clone(), key);
         }
@@ -102,7 +107,7 @@ impl Attempt<'_> {
         };
         let (deadline, longest) = (Instant::now() + self.applied.timeout, self.proxy.settings.max_response.0);
         let response = match self.proxy.send(request, self.applied.timeout).await {
-            Ok(response) => message::relayed(response),
+            Ok(response) => response,
             Err(Silence::Unreachable) => {
                 claimed.release().await;
                 return if is_in_doubt {
@@ -176,7 +181,7 @@ impl Attempt<'_> {
         // These describe the request's body or method, or would change the form of the result.
         let is_unfit = |name: &str| {
             ["content-", "if-", "x-http-method", "x-method-"].iter().any(|start| name.starts_with(start))
-                || matches!(name, "accept-encoding" | "range")
+                || name == "range"
         };
         for name in self.parts.headers.keys().filter(|name| is_unfit(name.as_str())) {
             headers.remove(name);
@@ -187,7 +192,7 @@ impl Attempt<'_> {
         let deadline = Instant::now() + self.applied.timeout;
         let response =
             self.proxy.send(request, self.applied.timeout).await.map_err(|it| format!("`lookup`: {}", it.why()))?;
-        let (head, body) = message::relayed(response).into_parts();
+        let (head, body) = response.into_parts();
         if head.status == StatusCode::NOT_FOUND {
             return Ok(None);
         }

@@ -9,7 +9,7 @@ use http::request::Parts;
 use percent_encoding::percent_decode_str;
 use sha2::{Digest, Sha256};
 
-use crate::config::ApiProxySettings;
+use crate::config::{ApiProxySettings, Credentials};
 use crate::destination::credential_forms;
 
 /// Who sent a request. There is no `Debug`, because this holds credentials.
@@ -20,16 +20,29 @@ pub(super) struct Caller {
     pub(super) forms: Arc<[Vec<u8>]>,
     /// The query's parameters that are credentials, as they were sent.
     pub(super) parameters: Vec<String>,
+    /// The request has none of the listed `credentials`, so the default ones count. They may change between tries.
+    pub(super) is_guessed: bool,
 }
 
 impl Caller {
+    /// After a slip in `credentials`, or with another way to log in, all callers would count as one. So a request that
+    /// has none of the listed ones is read as if there were no list.
     pub(super) fn of(proxy: &ApiProxySettings, parts: &Parts) -> Self {
+        let caller = Self::by(proxy.credentials(), parts);
+        if caller.forms.is_empty() && proxy.credentials.as_ref().is_some_and(|listed| !listed.is_empty()) {
+            return Self { is_guessed: true, ..Self::by(proxy.credentials().by_default(), parts) };
+        }
+        caller
+    }
+
+    fn by(credentials: Credentials<'_>, parts: &Parts) -> Self {
         // Each has its place, its name and its value.
         let mut found: Vec<(u8, &[u8], &[u8])> = Vec::new();
         let mut forms = Vec::new();
-        for (name, value) in parts.headers.iter().filter(|(name, _)| proxy.is_credential_header(name.as_str())) {
+        for (name, value) in parts.headers.iter().filter(|(name, _)| credentials.has_header(name.as_str())) {
             if name != COOKIE {
                 found.push((b'h', name.as_str().as_bytes(), value.as_bytes()));
+                forms.push(value.as_bytes().to_vec());
                 forms.extend(credential_forms(value));
                 forms.extend(key_as_user(value.as_bytes()));
                 continue;
@@ -37,13 +50,13 @@ impl Caller {
             for cookie in value.as_bytes().split(|byte| *byte == b';').map(<[u8]>::trim_ascii) {
                 let mut halves = cookie.splitn(2, |byte| *byte == b'=');
                 let (name, value) = (halves.next().unwrap_or_default().trim_ascii(), halves.next().unwrap_or_default());
-                if proxy.is_credential_cookie(name) {
+                if credentials.has_cookie(name) {
                     found.push((b'c', name, value));
                     forms.push(value.to_vec());
                 }
             }
         }
-        let parameters: Vec<&str> = pairs(parts).filter(|pair| is_credential(proxy, pair)).collect();
+        let parameters: Vec<&str> = pairs(parts).filter(|pair| is_credential(credentials, pair)).collect();
         for (name, value) in parameters.iter().copied().map(halves) {
             found.push((b'q', name.as_bytes(), value.as_bytes()));
             forms.extend([value.as_bytes().to_vec(), percent_decode_str(value).collect()]);
@@ -61,13 +74,13 @@ impl Caller {
             }
         }
         let parameters = parameters.into_iter().map(str::to_owned).collect();
-        Self { hash: hex::encode(hasher.finalize()), forms: forms.into(), parameters }
+        Self { hash: hex::encode(hasher.finalize()), forms: forms.into(), parameters, is_guessed: false }
     }
 }
 
 /// What a request asks for, whoever sends it. So it stays the same when a token in its query is renewed.
 pub(super) fn fingerprint(proxy: &ApiProxySettings, parts: &Parts, body: &[u8]) -> [u8; 16] {
-    let query: Vec<&str> = pairs(parts).filter(|pair| !is_credential(proxy, pair)).collect();
+    let query: Vec<&str> = pairs(parts).filter(|pair| !is_credential(proxy.credentials(), pair)).collect();
     let (mut bare, ()) = http::Request::new(()).into_parts();
     bare.method = super::message::meant_method(parts);
     bare.uri = format!("{}?{}", parts.uri.path(), query.join("&")).parse().unwrap_or_else(|_| parts.uri.clone());
@@ -83,8 +96,8 @@ fn halves(pair: &str) -> (&str, &str) {
     pair.split_once('=').unwrap_or((pair, ""))
 }
 
-fn is_credential(proxy: &ApiProxySettings, pair: &str) -> bool {
-    proxy.is_credential_parameter(&percent_decode_str(halves(pair).0).decode_utf8_lossy())
+fn is_credential(credentials: Credentials<'_>, pair: &str) -> bool {
+    credentials.has_parameter(&percent_decode_str(halves(pair).0).decode_utf8_lossy())
 }
 
 /// Stripe and others take the API key as the user's name in `Basic`: <https://docs.stripe.com/api/authentication>

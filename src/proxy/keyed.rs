@@ -15,7 +15,7 @@ use sha2::{Digest, Sha256};
 
 use super::attempt::Attempt;
 use super::caller::{self, Caller};
-use super::{Answer, AskApproval, Matched, Outcome, Proxy, Shared, message, outcome};
+use super::{Answer, AskApproval, DerivedKey, Matched, Outcome, Proxy, Shared, message, outcome};
 use crate::config::{KeyField, RouteSettings};
 use crate::fields::Fields;
 use crate::proxy_keys::{Found, Request, Resend};
@@ -53,7 +53,7 @@ pub(super) async fn answer(
 }
 
 async fn claim(shared: &Shared, request: &Request, attempt: Attempt<'_>) -> Answer {
-    let (outcome, problem) = match shared.keys.claim(request).await {
+    let (outcome, problem) = match shared.keys.claim(request, &shared.stop).await {
         Found::Send(claimed) => {
             let is_in_doubt = claimed.is_uncertain();
             return attempt.send(claimed, is_in_doubt).await;
@@ -94,6 +94,7 @@ fn prepare<'a>(
         }
         None => (None, false),
     };
+    let is_derived = derived.is_some() || parts.extensions.get::<DerivedKey>().is_some();
     let key = match derived {
         Some(key) => key,
         None => named_key(&parts.headers, settings.key_header.0.as_str())
@@ -101,7 +102,7 @@ fn prepare<'a>(
             .map_err(|problem| Box::new((Outcome::Invalid, problem.into_response())))?,
     };
     let asked = parts.extensions.get::<AskApproval>();
-    let Caller { hash, forms, parameters } = Caller::of(settings, parts);
+    let Caller { hash, forms, parameters, is_guessed } = Caller::of(settings, parts);
     let (has_lookup, has_put) = route.map_or((false, false), |route| (route.lookup.is_some(), route.put.is_some()));
     let preferred = preferred_wait(&parts.headers).min(applied.timeout);
     let names_wait = |value: &http::HeaderValue| value.as_bytes().windows(4).any(|it| it.eq_ignore_ascii_case(b"wait"));
@@ -110,6 +111,7 @@ fn prepare<'a>(
         route: route.map(|route| route.name.to_string()),
         caller: hash,
         key: key.clone(),
+        is_derived,
         fingerprint: caller::fingerprint(settings, parts, &body),
         method: message::meant_method(parts),
         target: parts.uri.path_and_query().map_or("/", |target| target.as_str()).to_owned(),
@@ -121,7 +123,7 @@ fn prepare<'a>(
         hold_for: asked.and_then(|asked| asked.hold_for).or(route.and_then(|route| route.hold_for)),
         resend: if has_put { Resend::Always } else { applied.key_ttl.map_or(Resend::Never, Resend::Within) },
         has_lookup,
-        guard_twins: settings.credentials_rotate,
+        guard_twins: settings.credentials_rotate || is_guessed,
     };
     let own_key = (applied.pass_key.is_none() && !has_put).then_some(key);
     let attempt = Attempt { proxy, route, applied, parts, body, named, parameters, own_key };

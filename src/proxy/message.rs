@@ -2,9 +2,10 @@
 //! <https://www.rfc-editor.org/rfc/rfc9110#section-7.6.1>
 
 use axum::body::{Body, HttpBody as _};
-use http::header::{CONNECTION, CONTENT_LENGTH, COOKIE, TRANSFER_ENCODING};
+use http::header::{CONNECTION, CONTENT_LENGTH, COOKIE, LOCATION, TRANSFER_ENCODING};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Version};
+use reqwest::Url;
 
 use crate::config::is_of_a_hop;
 use crate::hops;
@@ -53,12 +54,32 @@ pub(super) fn outgoing(method: Method, url: &str, mut headers: HeaderMap, body: 
 }
 
 /// The API's response as the caller gets it.
-pub(super) fn relayed<B>(response: Response<B>) -> Response<B> {
+pub(super) fn relayed<B>(response: Response<B>, to: &Url) -> Response<B> {
     let (mut parts, body) = response.into_parts();
     remove_those_of_the_hop(&mut parts.headers);
+    let location = parts.headers.get(LOCATION).filter(|_| parts.status.is_redirection());
+    if let Some(location) = location.and_then(|location| through_proxy(location, to)) {
+        parts.headers.insert(LOCATION, location);
+    }
     parts.version = Version::default();
     parts.extensions.clear();
     Response::from_parts(parts, body)
+}
+
+/// The path at the proxy for a redirect that leads into the API. A client would otherwise send its request there
+/// directly, on each try. Flask adds a missing slash so: <https://flask.palletsprojects.com/quickstart/#unique-urls-redirection-behavior>
+fn through_proxy(location: &HeaderValue, to: &Url) -> Option<HeaderValue> {
+    let written = location.to_str().ok()?;
+    let url = if written.starts_with('/') { to.join(written) } else { Url::parse(written) }.ok()?;
+    let rest = url.as_str().strip_prefix(to.as_str().trim_end_matches('/'))?;
+    let start = match rest.as_bytes() {
+        // Two slashes would name a host.
+        [b'/', b'/', ..] => "/.",
+        [b'/', ..] => "",
+        [] | [b'?' | b'#', ..] => "/",
+        _ => return None,
+    };
+    HeaderValue::from_str(&[start, rest].concat()).ok()
 }
 
 /// Keeps `Content-Length` if it is the body's. An empty POST and the response to a HEAD would otherwise have none.

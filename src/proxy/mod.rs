@@ -47,6 +47,10 @@ pub(crate) struct AskApproval {
     pub(crate) hold_for: Option<Duration>,
 }
 
+/// A request's extension: the key in its header was derived from its content, and its caller can't choose another.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct DerivedKey;
+
 /// One proxy, as one configuration has it. A request keeps it through a reload.
 pub(crate) struct Proxy {
     name: Name,
@@ -133,7 +137,7 @@ impl Proxy {
             return outcome::too_long();
         };
         match self.send(request, timeout).await {
-            Ok(response) => (Outcome::Passed, message::relayed(response).map(Body::new)),
+            Ok(response) => (Outcome::Passed, response.map(Body::new)),
             Err(Silence::Unreachable) => outcome::unreachable(),
             Err(_) => outcome::no_answer(Outcome::Unanswered, !changes),
         }
@@ -169,10 +173,10 @@ impl Proxy {
         [self.settings.to.as_str().trim_end_matches('/'), target].concat()
     }
 
-    /// Sends a request at most once, and waits for the head of its response.
+    /// Sends a request at most once, and waits for the head of its response, which it returns as the caller gets it.
     async fn send(&self, request: Request, timeout: Duration) -> Result<http::Response<Incoming>, Silence> {
         let (silence, why) = match self.upstream.send(request, timeout).await {
-            Some(Ok(response)) => return Ok(response),
+            Some(Ok(response)) => return Ok(message::relayed(response, &self.settings.to)),
             Some(Err(NoAnswer { why, was_sent: false })) => (Silence::Unreachable, why),
             Some(Err(NoAnswer { why, was_sent: true })) => (Silence::Broken, why),
             None => (Silence::TimedOut, "the API did not answer within `timeout`".to_owned()),

@@ -14,6 +14,7 @@ use std::time::Duration;
 use axum::response::Response;
 use hookgate_idempotency::contract::{Patience, replayed};
 use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
 
 use crate::database::{Pools, polled, query};
 use crate::sealing::DataKeys;
@@ -76,11 +77,11 @@ impl ProxyKeys {
     }
 
     /// Claims the request's key, or says why the request must not be sent. Waits for a rival, and for an approval, as
-    /// long as the request says.
+    /// long as the request says. After `stop`, it does not wait for an approval.
     ///
     /// Dropping this future while it waits is safe. Use a [`Claimed`] in a task that outlives the caller's connection,
     /// because one that is dropped leaves its key uncertain.
-    pub(crate) async fn claim(&self, request: &Request) -> Found {
+    pub(crate) async fn claim(&self, request: &Request, stop: &CancellationToken) -> Found {
         if !self.0.startup.is_complete() {
             return Found::Unavailable;
         }
@@ -92,7 +93,7 @@ impl ProxyKeys {
             let found = self.found(request, &claim, outcome).await;
             let waits = match found {
                 Found::Running => for_rival.pause().await,
-                Found::Held(_) => for_approval.pause().await,
+                Found::Held(_) => for_approval.pause().await && !stop.is_cancelled(),
                 _ => false,
             };
             if !waits {

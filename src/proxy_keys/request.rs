@@ -21,6 +21,8 @@ pub(crate) struct Request {
     /// A hash of the caller's credentials. Only a hash of it is stored.
     pub(crate) caller: String,
     pub(crate) key: String,
+    /// Whether the caller can't choose the key. A corrected request may then take it from one that the API refused.
+    pub(crate) is_derived: bool,
     /// An approval covers every request with this fingerprint, so it must cover the method, the target and the body.
     pub(crate) fingerprint: [u8; 16],
     pub(crate) method: Method,
@@ -83,6 +85,7 @@ impl Request {
             looks_up: self.has_lookup,
             hold_for: self.hold_for.map(seconds),
             body: self.hold.as_ref().map(shown).transpose()?,
+            is_derived: self.is_derived,
         })
     }
 }

@@ -40,6 +40,7 @@ pub(crate) struct Claim {
     pub(crate) looks_up: bool,
     pub(crate) hold_for: Option<f64>,
     pub(crate) body: Option<Vec<u8>>,
+    pub(crate) is_derived: bool,
 }
 
 /// The result of `claim_proxied`. `Debug` is not implemented, because it may hold a response.
@@ -60,11 +61,12 @@ pub(crate) struct Outcome {
 pub(crate) async fn claim(conn: &mut PgConnection, claims: &[&Claim]) -> sqlx::Result<Vec<Outcome>> {
     let query = "\
          select c.* from unnest($1::uuid[], $2::bytea[], $3::uuid[], $4::float8[], $5::float8[], $6::text[], $7::text[],
-                                $8::text[], $9::uuid[], $10::uuid[], $11::bool[], $12::float8[], $13::bytea[])
+                                $8::text[], $9::uuid[], $10::uuid[], $11::bool[], $12::float8[], $13::bytea[],
+                                $14::bool[])
                 with ordinality as a(id, print, owner, lease, memory, proxy, route, request, downstream, twin, looks_up,
-                                     hold_for, body, n),
+                                     hold_for, body, is_derived, n),
                 lateral hookgate.claim_proxied(a.id, a.print, a.owner, a.lease, a.memory, a.proxy, a.route, a.request,
-                                               a.downstream, a.twin, a.looks_up, a.hold_for, a.body) c
+                                               a.downstream, a.twin, a.looks_up, a.hold_for, a.body, a.is_derived) c
           order by a.n";
     let statement = Statement::new(query)
         .bind_column(claims, |claim| claim.attempt.key)
@@ -79,7 +81,8 @@ pub(crate) async fn claim(conn: &mut PgConnection, claims: &[&Claim]) -> sqlx::R
         .bind_column(claims, |claim| claim.twin)
         .bind_column(claims, |claim| claim.looks_up)
         .bind_column(claims, |claim| claim.hold_for)
-        .bind_column(claims, |claim| claim.body.as_deref());
+        .bind_column(claims, |claim| claim.body.as_deref())
+        .bind_column(claims, |claim| claim.is_derived);
     statement.all(conn).await
 }
 

@@ -41,6 +41,7 @@ to = "${api.url}"
 
 [[proxy.shop.route]]
 name = "looked-up"
+method = "POST"
 path = "/v1/crashes/looked-up/{id}"
 lookup = "/found/{path:id}"
 

@@ -99,9 +99,9 @@ fn faults(proxy: &ApiProxySettings, route: &RouteSettings) -> Vec<(&'static str,
             "needs `lookup`: add that, or remove it",
         ),
         (
-            "hold_for",
-            route.hold_for.is_some() && route.hold_when.is_none(),
-            "is set and nothing is held: add `hold_when`, or remove it",
+            "method",
+            route.method.is_none() && (route.lookup.is_some() || route.put.is_some()),
+            "is not set, so `lookup` or `put` would apply to a DELETE as to a POST: name the method",
         ),
         (
             "require_key",
@@ -141,8 +141,8 @@ fn faults(proxy: &ApiProxySettings, route: &RouteSettings) -> Vec<(&'static str,
 fn key_field(proxy: &ApiProxySettings, route: &RouteSettings, field: &KeyField) -> Option<String> {
     let is_credential = match field {
         KeyField::Path(name) => return unknown_name(route, name),
-        KeyField::Other(Field::Header(name)) => proxy.is_credential_header(name),
-        KeyField::Other(Field::Query(name)) => proxy.is_credential_parameter(name),
+        KeyField::Other(Field::Header(name)) => proxy.credentials().has_header(name),
+        KeyField::Other(Field::Query(name)) => proxy.credentials().has_parameter(name),
         KeyField::Other(_) => false,
     };
     is_credential.then(|| {

@@ -8,9 +8,12 @@ use crate::config::value::values;
 use crate::headers::is_sensitive;
 
 /// Parts of names that choose whom a request is made for, as `Stripe-Account` and `OpenAI-Organization` do, or that a
-/// proxy in front sets once it has checked a login, as in `X-Forwarded-User`.
-const OF_ACCOUNTS: [&str; 10] =
-    ["account", "organization", "project", "tenant", "user", "session", "client-id", "jwt", "email", "stripe-context"];
+/// proxy in front sets once it has checked a login, as in `X-Forwarded-User` and `X-Forwarded-Client-Cert`.
+#[rustfmt::skip]
+const OF_ACCOUNTS: [&str; 19] = [
+    "account", "organization", "org-id", "project", "tenant", "workspace", "merchant", "customer", "consumer", "user",
+    "principal", "identity", "session", "client-id", "cert", "ssl-client", "jwt", "email", "stripe-context",
+];
 
 /// Parts of names that seem to be credentials, and are none.
 const HARMLESS: [&str; 3] = ["idempoten", "user-agent", "request-id"];
@@ -50,11 +53,29 @@ impl From<Credential> for String {
     }
 }
 
+/// The parts of a request that count as credentials: the listed ones, or else those whose names suggest it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Credentials<'a> {
+    proxy: &'a ApiProxySettings,
+    listed: Option<&'a [Credential]>,
+}
+
 impl ApiProxySettings {
-    /// Whether a header, named in lower case, holds credentials. For `cookie`, see also [`Self::is_credential_cookie`].
-    pub(crate) fn is_credential_header(&self, name: &str) -> bool {
-        let Some(listed) = &self.credentials else {
-            let holds_key = self.key_header.0 == name || self.pass_key.as_ref().is_some_and(|header| header.0 == name);
+    pub(crate) fn credentials(&self) -> Credentials<'_> {
+        Credentials { proxy: self, listed: self.credentials.as_deref() }
+    }
+}
+
+impl Credentials<'_> {
+    pub(crate) fn by_default(self) -> Self {
+        Self { listed: None, ..self }
+    }
+
+    /// Whether a header, named in lower case, holds credentials. For `cookie`, see also [`Self::has_cookie`].
+    pub(crate) fn has_header(self, name: &str) -> bool {
+        let Some(listed) = self.listed else {
+            let ApiProxySettings { key_header, pass_key, .. } = self.proxy;
+            let holds_key = key_header.0 == name || pass_key.as_ref().is_some_and(|header| header.0 == name);
             return !holds_key && suggests_a_caller(name);
         };
         listed.iter().any(|it| match it {
@@ -65,8 +86,8 @@ impl ApiProxySettings {
         })
     }
 
-    pub(crate) fn is_credential_cookie(&self, name: &[u8]) -> bool {
-        self.credentials.as_ref().is_none_or(|listed| {
+    pub(crate) fn has_cookie(self, name: &[u8]) -> bool {
+        self.listed.is_none_or(|listed| {
             listed.iter().any(|it| match it {
                 Credential::Header(header) => header == "cookie",
                 Credential::Cookie(cookie) => cookie.as_bytes() == name,
@@ -76,8 +97,8 @@ impl ApiProxySettings {
     }
 
     /// Whether a query parameter, named without escapes, holds credentials.
-    pub(crate) fn is_credential_parameter(&self, name: &str) -> bool {
-        match &self.credentials {
+    pub(crate) fn has_parameter(self, name: &str) -> bool {
+        match self.listed {
             Some(listed) => listed.iter().any(|it| matches!(it, Credential::Query(parameter) if parameter == name)),
             // A parameter that is no credential is compared with the first request's, so it needs no more protection.
             None => is_sensitive(name) && !name.to_ascii_lowercase().contains("idempoten"),

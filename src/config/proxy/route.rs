@@ -20,7 +20,7 @@ settings! {
         /// The route's name, for operators and tools. Renaming a route keeps its keys.
         #[option(example = "refund")]
         name: Name,
-        /// The method to match. If it is not set, all match.
+        /// The method to match. If it is not set, all match. `lookup` and `put` need it.
         #[option(example = "POST")]
         method: Option<RouteMethod>,
         /// The path to match, as clients write it. `{NAME}` takes one segment, and `*` at the end all further ones.
@@ -62,7 +62,8 @@ settings! {
         /// An approved request is sent when its caller repeats it.
         #[option(example = { json = "/amount", above = 500 })]
         hold_when: Option<HoldWhen>,
-        /// How long a held request waits for approval before it is rejected. If it is not set, it waits for ever.
+        /// How long a held or uncertain request waits for a person before it is rejected. If it is not set, it waits for
+        /// ever.
         #[option(example = "7d", check = above_zero)]
         hold_for: Option<Duration>,
     }

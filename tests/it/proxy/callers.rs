@@ -2,7 +2,8 @@
 
 use super::rig::Rig;
 
-const CREDENTIALS: [&str; 5] = ["authorization", "x-api-key", "cookie", "stripe-account", "x-shopify-access-token"];
+const CREDENTIALS: [&str; 6] =
+    ["authorization", "x-forwarded-client-cert", "x-api-key", "cookie", "stripe-account", "x-shopify-access-token"];
 
 #[tokio::test]
 async fn the_same_request_under_other_credentials_is_neither_sent_nor_answered() {
@@ -14,7 +15,8 @@ async fn the_same_request_under_other_credentials_is_neither_sent_nor_answered()
         assert_eq!(rig.unsent(request("a=old", "2")).await.said(), (201, "first"));
         assert_eq!(rig.sent(request("a=other", "0").body("{}"), 201, "own").await.said(), (201, "own"));
     }
-    let request = |token: &str| rig.post(&format!("/charges?a=1&access_token={token}"), "{}").header("idempotency-key", "k");
+    let request =
+        |token: &str| rig.post(&format!("/charges?a=1&access_token={token}"), "{}").header("idempotency-key", "k");
     rig.sent(request("old"), 201, "first").await;
     rig.unsent(request("new")).await.assert_problem(409, "other-caller");
 }
@@ -35,4 +37,12 @@ async fn listed_credentials_that_never_change_give_each_caller_its_own_keys() {
     }
     assert_eq!(rig.unsent(request("lb=2; session=a", "x")).await.said(), (201, "a x"));
     assert_eq!(rig.unsent(request("session=b", "x")).await.said(), (201, "b x"));
+}
+
+#[tokio::test]
+async fn callers_without_the_listed_credentials_do_not_count_as_one() {
+    let rig = Rig::start("credentials = ['header:authorisation']\ncredentials_rotate = false").await;
+    rig.sent(rig.charge("k").bearer_auth("ann"), 201, "for ann").await;
+    rig.unsent(rig.charge("k").bearer_auth("bob")).await.assert_problem(409, "other-caller");
+    assert_eq!(rig.unsent(rig.charge("k").bearer_auth("ann")).await.said(), (201, "for ann"));
 }

@@ -8,7 +8,7 @@ use hookgate::config::{Config, Mode, Settings, Severity};
 use super::rig::Rig;
 
 const PROXY: &str = "[proxy.pay]\nlisten = '127.0.0.1:8090'\nto = 'http://127.0.0.1:3000'\n";
-const ROUTE: &str = "[[proxy.pay.route]]\nname = 'r'\npath = '/orders/{id}'\n";
+const ROUTE: &str = "[[proxy.pay.route]]\nname = 'r'\nmethod = 'POST'\npath = '/orders/{id}'\n";
 
 fn errors(text: &str) -> String {
     let settings = match Settings::from_toml(text, &BTreeMap::new(), Mode::Dev) {
@@ -31,11 +31,14 @@ fn what_would_not_keep_its_promise_is_refused_by_name() {
         (route("lookup = '/orders'"), "is the same for every request"),
         (route("lookup = '/orders/{id}'"), "write {key}, {path:id}"),
         (route("put = 'http://127.0.0.1:3001/{key}'"), "leads to another host"),
-        (route("method = 'GET'\nhold_when = 'always'"), "only reads"),
+        (route("hold_when = 'always'").replace("POST", "GET"), "only reads"),
         (route("hold_when = 'always'\nrequire_key = false"), "work only with a key"),
-        (route("hold_for = '1d'"), "nothing is held"),
+        (route("lookup = '/a/{key}'").replace("method = 'POST'", ""), "`proxy.pay.route.r.method` is not set"),
         (route("timeout = '0s'"), "`proxy.pay.route.r.timeout` is 0"),
-        (route("[[proxy.pay.route]]\nname = 's'\npath = '/orders/all'"), "`proxy.pay.route.s` never applies"),
+        (
+            route("[[proxy.pay.route]]\nname = 's'\nmethod = 'POST'\npath = '/orders/all'"),
+            "`proxy.pay.route.s` never applies",
+        ),
         (format!("{PROXY}key_ttl = '1h'"), "add `idempotent = true`"),
         (format!("{PROXY}listen_tls = true"), "`server.tls` is not set"),
         (format!("{PROXY}key_header = 'authorization'"), "no header that can hold a key"),

@@ -11,6 +11,7 @@ use super::passing::trickle;
 use super::rig::{Rig, begin, soon};
 use crate::support::eventually::eventually;
 use crate::support::postgres::database;
+use crate::support::rows::count;
 
 #[tokio::test]
 async fn a_repeat_gets_the_stored_response_and_another_request_gets_422() {
@@ -147,4 +148,37 @@ async fn a_stopping_gateway_stores_the_response_for_a_caller_that_has_left() {
     soon("the end", async { tokio::join!(rig.gateway.shutdown(), answering) }).await;
     let next = Rig::on(&database, "").await;
     assert_eq!(next.unsent(next.charge("k")).await.said(), (201, "paid"));
+}
+
+#[tokio::test]
+async fn a_corrected_request_takes_a_derived_key_only_from_one_that_was_refused() {
+    let rig = Rig::start("[[proxy.pay.route]]\nname = 'charge'\npath = '/charges'\nkey = ['json:/order']").await;
+    let pay = |order: u16, card: &str| rig.post("/charges", &format!(r#"{{"order":{order},"card":"{card}"}}"#));
+    for status in [400, 402] {
+        rig.sent(pay(status, "bad"), status, "refused").await;
+        assert_eq!(rig.unsent(pay(status, "bad")).await.said(), (status, "refused"));
+        rig.sent(pay(status, "bad").bearer_auth("renewed"), status, "refused").await;
+        assert_eq!(rig.sent(pay(status, "good").bearer_auth("renewed"), 201, "paid").await.said(), (201, "paid"));
+        rig.unsent(pay(status, "bad").bearer_auth("renewed")).await.assert_problem(422, "key-reused");
+    }
+    for status in [409, 500] {
+        rig.sent(pay(status, "bad"), status, "").await;
+        rig.unsent(pay(status, "good")).await.assert_problem(422, "key-reused");
+    }
+    let chosen = |body: &str| rig.post("/other", body).header("idempotency-key", "k");
+    rig.sent(chosen("1"), 402, "").await;
+    rig.unsent(chosen("2")).await.assert_problem(422, "key-reused");
+}
+
+#[tokio::test]
+async fn a_stopping_gateway_does_not_wait_for_an_approval() {
+    let database = database().await;
+    let rig =
+        Rig::on(&database, "[[proxy.pay.route]]\nname = 'all'\npath = '/*'\nhold_when = 'always'\ntimeout = '1h'")
+            .await;
+    let waiting = begin(rig.charge("k").header("prefer", "wait=3600"));
+    let pool = database.pool().await;
+    eventually("it is held", 1, async || count(&pool, "proxy_holds").await).await;
+    rig.gateway.shutdown().await;
+    waiting.await.unwrap().assert_problem(409, "held");
 }

@@ -104,3 +104,37 @@ async fn a_base_path_is_put_in_front_and_can_not_be_left() {
         assert_eq!(&status, b"HTTP/1.1 400", "{path}");
     }
 }
+
+#[tokio::test]
+async fn a_redirect_into_the_api_leads_through_the_proxy() {
+    let rig = Rig::start("").await;
+    rig.change(&format!("{}'", rig.api), &format!("{}/v1'", rig.api)).await.unwrap();
+    let api = format!("http://{}", rig.api);
+    for (status, written, relayed) in [
+        (308, format!("{api}/v1/charges/?a=1"), Some("/charges/?a=1")),
+        (307, "/v1/charges/".to_owned(), Some("/charges/")),
+        (307, format!("{api}/v1?a=1"), Some("/?a=1")),
+        (307, format!("{api}/v1//example.com"), Some("/.//example.com")),
+        (307, format!("{api}/v10/charges"), None),
+        (307, "https://example.com/v1/login".to_owned(), None),
+        (307, "charges/".to_owned(), None),
+        (201, format!("{api}/v1/charges/1"), None),
+    ] {
+        let response = begin(rig.charge("k"));
+        let head = Response::builder().status(status).header("location", &written);
+        rig.calls.next().await.respond(head.body(Body::empty()).unwrap());
+        assert_eq!(response.await.unwrap().headers["location"], relayed.unwrap_or(&written));
+    }
+}
+
+#[tokio::test]
+async fn a_response_that_will_be_stored_is_asked_for_without_compression() {
+    let rig = Rig::start("").await;
+    for (request, accepted) in [(rig.charge("k"), "identity"), (rig.request(Method::GET, "/"), "gzip, br")] {
+        let response = begin(request.header("accept-encoding", "gzip, br"));
+        let call = rig.calls.next().await;
+        assert_eq!(call.headers["accept-encoding"], accepted);
+        call.answer(200, "");
+        response.await.unwrap();
+    }
+}

@@ -4,7 +4,7 @@ use http::Method;
 
 use super::rig::{Rig, begin};
 
-const ROUTE: &str = "[[proxy.pay.route]]\nname = 'charge'\npath = '/charges'\n";
+const ROUTE: &str = "[[proxy.pay.route]]\nname = 'charge'\nmethod = 'POST'\npath = '/charges'\n";
 
 #[tokio::test]
 async fn without_proof_only_a_person_lets_it_be_sent_again() {
