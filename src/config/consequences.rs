@@ -5,7 +5,7 @@ use super::{ProcessRole, Secret, Settings, SourceSettings};
 /// What a change does to those who call the gateway.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Consequence {
-    /// The source whose senders are affected. `None` if the change is about the operator API or a proxy.
+    /// The source whose senders are affected. `None` if the change is about the operator API, a proxy or a tool.
     pub(crate) source: Option<String>,
     pub(crate) sentence: String,
     /// Whether the operator must confirm the change. The others are asked for by name, or their refused requests can be
@@ -50,6 +50,13 @@ impl Settings {
                 );
                 found.push(Consequence { source: None, sentence, needs_yes: true });
             }
+        }
+        for name in self.tools_rekeyed_by(next).filter(|_| runs(ProcessRole::Ingest)) {
+            let sentence = format!(
+                "the calls of tool {name} get other keys, so the repeat of an earlier one can take effect again (keys \
+                 follow `key`, and the source and `operation` or the route's method and path)"
+            );
+            found.push(Consequence { source: None, sentence, needs_yes: true });
         }
         if runs(ProcessRole::Operator) && self.operator.is_guarded() && !next.operator.is_guarded() {
             let effect = if next.server.platform {

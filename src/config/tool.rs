@@ -2,6 +2,7 @@
 
 #![cfg_attr(not(feature = "mcp"), allow(dead_code, reason = "every build reads the same files"))]
 
+mod rekeying;
 pub(crate) mod schema;
 
 use std::time::Duration;

@@ -53,6 +53,7 @@ impl Program {
         let handlers = self.all_handlers(&config, &mut remarks)?;
         let proxies = self.proxies(&config)?;
         remarks.extend(order_in_local_log(&config, &handlers));
+        remarks.extend(unhandled_tools(&config, &handlers));
         remarks.sort_by_key(|problem| std::cmp::Reverse(problem.severity));
         Ok(AcceptedConfig { config, handlers, proxies, remarks })
     }
@@ -131,6 +132,24 @@ fn order_in_local_log(config: &Settings, handlers: &[Handler]) -> Option<Problem
              order, set `intake.log` to \"s3\" on all of them",
             ordered.name
         ),
+    })
+}
+
+/// Another program may have the handler, so this is a warning.
+fn unhandled_tools<'a>(config: &'a Settings, handlers: &'a [Handler]) -> impl Iterator<Item = Problem> {
+    let matches = |pattern: &str, text: &str| pattern.parse::<Pattern>().is_ok_and(|pattern| pattern.matches(text));
+    config.tools.iter().filter_map(move |tool| {
+        let (source, operation) = (tool.source.as_ref()?.as_str(), tool.operation());
+        let mut subscribers = handlers.iter().filter(|handler| matches(&handler.from, source));
+        let is_handled = subscribers.any(|handler| handler.patterns.iter().any(|it| matches(it, operation)));
+        (!is_handled).then(|| Problem {
+            severity: Severity::Warning,
+            sentence: format!(
+                "`tool.{}` sends the operation \"{operation}\" to `source.{source}`, and no handler takes that, so its \
+                 calls are not carried out: add it to the `events` of a forward, or correct `operation`",
+                tool.name
+            ),
+        })
     })
 }
 

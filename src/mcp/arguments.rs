@@ -129,6 +129,8 @@ fn compare(value: &Value, schema: &Schema, at: &str, faults: &mut Vec<String>) {
         Value::Number(number) => compare_number(number.as_f64().unwrap_or_default(), schema, at, faults),
         Value::String(text) => {
             compare_length(text.chars().count(), (schema.min_length, schema.max_length), at, "characters", faults);
+            let pattern = schema.pattern.as_ref().and_then(|pattern| pattern.0.as_ref());
+            faults.extend(pattern.filter(|it| !it.is_match(text)).map(|it| format!("`{at}` must match {it}")));
         }
         Value::Array(items) => {
             compare_length(items.len(), (schema.min_items, schema.max_items), at, "items", faults);
@@ -205,6 +207,7 @@ mod tests {
             (json!({"exclusiveMinimum": 0}), "0.1", "0", "`a` must be above 0"),
             (json!({"exclusiveMaximum": 2}), "1", "2", "`a` must be below 2"),
             (json!({"maxLength": 2}), "\"äö\"", "\"abc\"", "`a` may have at most 2 characters"),
+            (json!({"pattern": "^A-[0-9]+$"}), "\"A-7\"", "\"A-7\\n\"", "`a` must match ^A-[0-9]+$"),
             (json!({"minItems": 2}), "[1, 2]", "[1]", "`a` needs at least 2 items"),
             (json!({"items": {"required": ["b"]}}), "[{\"b\": 1}]", "[{\"b\": 1}, {}]", "`a[1].b` is missing"),
             (json!({"additionalProperties": {"const": 1}}), "{\"b\": 1}", "{\"b\": 2}", "`a.b` must be 1"),

@@ -77,8 +77,8 @@ impl Outcome {
                  Calling again later with exactly the same arguments is safe, and shows what was found."
             }
             State::Failed => {
-                "Failed. This call had no effect, and calling again gives the same answer. Tell the user why. Do not \
-                 make up other values to get it through."
+                "Failed. This call had no effect, and repeating it does not help. Tell the user why. Do not make up \
+                 other values to get it through."
             }
             State::Gone => {
                 "Already handled. An earlier call with these arguments is over, and its result is no longer stored. \

@@ -22,9 +22,9 @@ use super::outcome::{Outcome, State};
 use super::route::Proxy;
 use crate::fields::Fields;
 
-const INSTRUCTIONS: &str = "Each of these tools takes effect once, however often it is called with the same arguments. \
-    After an error, a timeout or a restart, call it again with exactly the same arguments: that is safe, and returns the \
-    first result. Never change the arguments to get past a call that is pending, held, rejected or uncertain.";
+const INSTRUCTIONS: &str = "Each of these tools that changes something takes effect once, however often a call is \
+    repeated. After an error, a timeout or a restart, call it again with exactly the same arguments: that is safe, and \
+    returns the first result. Never change the arguments to get past a call that is pending, held, rejected or uncertain.";
 
 #[derive(Clone)]
 pub(super) struct Server {

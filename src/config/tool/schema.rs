@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use regex::Regex;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
@@ -43,6 +44,7 @@ pub(crate) struct Schema {
     pub(crate) exclusive_maximum: Option<f64>,
     pub(crate) min_length: Option<usize>,
     pub(crate) max_length: Option<usize>,
+    pub(crate) pattern: Option<TextPattern>,
     pub(crate) min_items: Option<usize>,
     pub(crate) max_items: Option<usize>,
     #[serde(flatten)]
@@ -66,6 +68,17 @@ pub(crate) enum Kind {
     Object,
     Array,
     Null,
+}
+
+/// `None` if it uses what the crate `regex` lacks, such as a lookahead. It is then not enforced.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(from = "String")]
+pub(crate) struct TextPattern(pub(crate) Option<Regex>);
+
+impl From<String> for TextPattern {
+    fn from(written: String) -> Self {
+        Self(Regex::new(&written).ok())
+    }
 }
 
 /// What holds for the members that `properties` does not name.
@@ -93,7 +106,8 @@ impl Schema {
             inner.push(schema);
         }
         let own = self.other.keys().map(String::as_str).filter(|keyword| !ANNOTATIONS.contains(keyword));
-        own.chain(inner.into_iter().flat_map(Self::unenforced)).collect()
+        let unread = matches!(self.pattern, Some(TextPattern(None))).then_some("pattern");
+        own.chain(unread).chain(inner.into_iter().flat_map(Self::unenforced)).collect()
     }
 }
 

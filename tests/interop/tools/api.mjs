@@ -5,7 +5,7 @@ import net from 'node:net';
 import { json } from 'node:stream/consumers';
 
 /** @param {net.Server} server */
-export async function listening(server) {
+async function listening(server) {
   await once(server.listen(0, '127.0.0.1'), 'listening');
   return server.address().port;
 }

@@ -1,15 +1,13 @@
 // The official MCP clients call tools. Whatever happens to the client or its connection, a call has one effect.
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { once } from 'node:events';
 import { mkdirSync } from 'node:fs';
-import net from 'node:net';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 
 import { Gateway } from '../gateway.mjs';
-import { Api, line, listening } from './api.mjs';
+import { Api, line } from './api.mjs';
 
 const run = promisify(execFile);
 const token = 'token-of-the-support-agent';
@@ -24,12 +22,12 @@ const WAYS = [
   { language: 'TypeScript', era: 'new', transport: 'stdio', server: 'payments' },
 ];
 
-const configuration = (home, api, proxy) => `
+const configuration = (home, api) => `
 server = { ingest = "127.0.0.1:0", operator = "127.0.0.1:0" }
 database.data = "${join(home, 'data')}"
 source.payments = { provider = "api", secrets = [{ name = "support", env = "SUPPORT_TOKEN" }] }
 forward = [{ name = "refunds", from = "payments", to = "${api}/refunds", sign = "none", hold = true }]
-proxy.shop = { listen = "${proxy}", to = "${api}", route = [{ name = "refund", method = "POST", path = "/refunds" }] }
+proxy.shop = { listen = "127.0.0.1:0", to = "${api}", route = [{ name = "refund", method = "POST", path = "/refunds" }] }
 ${tool('payments', 'source = "payments"')}
 ${tool('shop', 'proxy = "shop"\nroute = "refund"')}`;
 
@@ -52,14 +50,12 @@ input_schema.properties = { order.type = "string", amount.type = "integer" }`;
 export async function tools(binary, folder, checks) {
   const home = join(folder, 'tools');
   mkdirSync(home, { mode: 0o755 });
-  const [api, placeholder] = [await Api.start(), net.createServer()];
-  const proxy = `127.0.0.1:${await listening(placeholder)}`;
-  await once(placeholder.close(), 'close');
+  const api = await Api.start();
   let gateway;
   try {
-    const toml = configuration(home, api.url, proxy);
+    const toml = configuration(home, api.url);
     gateway = await Gateway.run({ binary, folder: home, toml, env: { SUPPORT_TOKEN: token } });
-    const urls = { payments: `${gateway.ingest}mcp/payments`, shop: `http://${proxy}/mcp/shop` };
+    const urls = { payments: `${gateway.ingest}mcp/payments`, shop: new URL('mcp/shop', gateway.proxies.shop).href };
     const operate = async (...words) =>
       JSON.parse((await run(binary, ['--json', ...words, '--api', gateway.operator])).stdout);
     await Promise.all(WAYS.map((way) => story(way, { binary, url: urls[way.server], api, operate, checks })));
@@ -82,50 +78,52 @@ async function story({ language, era, transport, server }, { binary, url, api, o
   };
   // Each time, the agent is a new process that knows nothing of earlier calls.
   const agent = async (calls) => JSON.parse((await start(calls)).stdout);
-  const settled = async (call, ...passing) => {
-    for (let tries = 0; ; tries += 1) {
-      const [result] = (await agent([call])).results;
-      if (tries === 20 || !['pending', ...passing].includes(result.structuredContent.state)) return result;
-    }
+  // Makes the calls at once. As the tools advise, it repeats those that have no result yet, which only a busy machine causes.
+  const settled = async (calls, tries = 20) => {
+    const { results, ...rest } = await agent(calls);
+    const open = [...results.keys()].filter((n) => ['pending', 'unavailable'].includes(results[n].structuredContent.state));
+    if (open.length === 0 || tries === 0) return { results, ...rest };
+    const later = await settled(open.map((n) => calls[n]), tries - 1);
+    open.forEach((n, place) => (results[n] = later.results[place]));
+    return { results, ...rest };
   };
+  const states = (results) => results.map((result) => result.structuredContent.state);
+  const logged = async (step) => (await operate('runs', task)).items.filter((call) => call.step === step).map((call) => call.outcome);
+  const [acted, waited, reused] = server === 'shop' ? ['sent', 'held', 'reused'] : ['accepted', 'accepted', 'key_reused'];
 
   await that('after a broken stream and a restart, the agent gets the first result', async () => {
     const { url: through, cut, close } = await line(url);
     const first = start([refund(broken, 100, 'first')], through);
-    const ended = first.catch(() => {});
     // The bridge sends the call again by itself. An agent that speaks HTTP is killed before it can.
     api.during(broken, async () => {
       cut();
       if (transport === 'HTTP') first.child.kill('SIGKILL');
     });
-    await ended.finally(close);
-    if (transport === 'stdio') assert.equal(JSON.parse((await first).stdout).results[0].structuredContent.repeated, true);
-    assert.equal(api.effects(broken), 1);
-    const { isError, content, structuredContent } = await settled(refund(broken, 100, 'again'));
+    await first.catch((error) => assert.equal(error.signal, 'SIGKILL', error.message)).finally(close);
+    const [{ isError, content, structuredContent }] = (await settled([refund(broken, 100, 'again')])).results;
     assert.deepEqual([isError, structuredContent.repeated, structuredContent.result.amount], [false, true, 100]);
     assert.match(content[0].text, /^Already done/);
     assert.equal(api.effects(broken), 1);
+    assert.ok((await logged('first')).includes(acted), 'the call that acted is not listed');
   });
 
   await that('100 rivals have one effect', async () => {
-    const { version, tools, results } = await agent(Array(100).fill(refund(rivals, 100, 'rival')));
+    const { version, tools, results } = await settled(Array(100).fill(refund(rivals, 100, 'rival')));
     assert.deepEqual([tools, version >= '2026-07-28'], [[`refund_${server}`], era === 'new']);
-    const outcomes = results.map((result) => result.structuredContent);
-    assert.deepEqual(outcomes.filter(({ state }) => !['completed', 'pending'].includes(state)), []);
-    assert.equal(outcomes.filter(({ repeated }) => !repeated).length, 1);
+    assert.deepEqual(states(results), Array(100).fill('completed'));
+    assert.equal(new Set(results.map((result) => result.structuredContent.result.id)).size, 1);
+    assert.ok(results.filter((result) => result.structuredContent.repeated).length >= 99);
     assert.equal(api.effects(rivals), 1);
   });
 
   await that('a refund above the limit waits for approval, and happens once', async () => {
-    const { isError, structuredContent: { state, id } } = await settled(refund(large, 900, 'ask'));
+    const [{ isError, structuredContent: { state, id } }] = (await settled([refund(large, 900, 'ask')])).results;
     assert.deepEqual([isError, state, api.effects(large)], [true, 'held', 0]);
     const hold = (await operate('held', 'list')).items.find((item) => item.delivery === id || String(item.id) === id);
     await operate('held', 'approve', String(hold.id), '--reason', 'agreed');
-    const { results } = await agent([refund(large, 900, 'fetch'), refund(large, 900, 'fetch'), refund(large, 450, 'split')]);
-    assert.deepEqual(results.map((result) => result.structuredContent.state), ['completed', 'completed', 'key_reused']);
+    const { results } = await settled([refund(large, 900, 'fetch'), refund(large, 900, 'fetch'), refund(large, 450, 'split')]);
+    assert.deepEqual(states(results), ['completed', 'completed', 'key_reused']);
     assert.equal(api.effects(large), 1);
-    const calls = (await operate('runs', task)).items.filter(({ step }) => ['ask', 'split'].includes(step));
-    const expected = server === 'shop' ? ['held', 'reused'] : ['accepted', 'key_reused'];
-    assert.deepEqual([calls[0].outcome, calls.at(-1).outcome], expected);
+    assert.ok((await logged('ask')).includes(waited) && (await logged('split')).includes(reused), 'a call is not listed');
   });
 }

@@ -21,6 +21,7 @@ async fn a_call_that_is_written_anew_is_the_same_call() {
     for fault in ["`order` is missing", "`amount` must be an integer, not a string", "`approved` is not an argument"] {
         assert!(invalid["state"] == "invalid" && message(&invalid).contains(fault), "{invalid}");
     }
+    assert_eq!(offer.call("refund", r##"{"order": "#7", "amount": 100}"##).await["state"], "invalid");
     assert!(!offer.api.has_more());
     assert_eq!(state(&offer.call_with(GLOBEX, "refund", SMALL, json!({})).await), ("completed", false));
 
@@ -28,7 +29,15 @@ async fn a_call_that_is_written_anew_is_the_same_call() {
     let outcomes: Vec<&Value> = calls.iter().rev().map(|call| &call["outcome"]).collect();
     assert_eq!(
         json!(outcomes),
-        json!(["accepted", "duplicate", "key_reused", "key_reused", "arguments_invalid", "accepted"])
+        json!([
+            "accepted",
+            "duplicate",
+            "key_reused",
+            "key_reused",
+            "arguments_invalid",
+            "arguments_invalid",
+            "accepted"
+        ])
     );
     assert_eq!(json!([calls[0]["tool"], calls[0]["task"], calls[0]["tenant"]]), json!(["refund", null, "globex"]));
 
@@ -99,12 +108,21 @@ async fn only_the_callers_of_the_source_are_answered_and_its_limits_hold() {
 }
 
 #[tokio::test]
-async fn a_reload_renames_a_tool_and_its_keys_stay() {
+async fn a_reload_renames_a_tool_and_asks_before_it_changes_its_keys() {
     let offer = Offer::start(PAYMENTS, &[]).await;
     offer.call("refund", SMALL).await;
-    let renamed = offer.text.lock().unwrap().replace("name = \"refund\"", "name = \"repay\"\noperation = \"refund\"");
-    *offer.text.lock().unwrap() = renamed;
-    assert_eq!(offer.running.reload().await.unwrap(), ["- tool refund", "+ tool repay"]);
+    let text = offer.text.lock().unwrap().clone();
+    for (was, now) in [
+        ("name = \"refund\"", "name = \"repay\""),
+        ("key = [\"order\"]", "key = [\"order\"]\noperation = \"repay\""),
+        ("key = [\"order\"]", "key = [\"order\", \"amount\"]"),
+    ] {
+        *offer.text.lock().unwrap() = text.replace(was, now);
+        let refused = offer.running.reload_if_harmless().await.unwrap_err().to_string();
+        assert!(refused.contains("the calls of tool refund get other keys"), "{now}: {refused}");
+    }
+    *offer.text.lock().unwrap() = text.replace("name = \"refund\"", "name = \"repay\"\noperation = \"refund\"");
+    assert_eq!(offer.running.reload_if_harmless().await.unwrap(), ["- tool refund", "+ tool repay"]);
     assert_eq!(state(&offer.call("repay", SMALL).await), ("completed", true));
     let former = request(&offer.url, ACME, "tools/call", r#"{"name": "refund"}"#).send().await.unwrap();
     assert_eq!(former.json::<Value>().await.unwrap()["error"]["code"], -32602);

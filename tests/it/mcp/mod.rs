@@ -42,7 +42,7 @@ key = ["order"]
 hold_when = { json = "/amount", above = 500 }
 input_schema.type = "object"
 input_schema.required = ["order", "amount"]
-input_schema.properties = { order.type = ["string", "integer"], amount.type = "integer" }
+input_schema.properties = { order = { type = ["string", "integer"], pattern = "^[0-9]+$" }, amount.type = "integer" }
 "#;
 
 /// A gateway with tools, and the API behind it.

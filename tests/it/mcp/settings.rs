@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use hookgate::Gateway;
 use hookgate::config::{Config, Mode, Settings};
 
 use super::PAYMENTS;
@@ -11,7 +12,7 @@ use super::routes::SHOP;
 fn said(text: &str) -> String {
     match Settings::from_toml(&text.replace("API", "http://127.0.0.1:1"), &BTreeMap::new(), Mode::Dev) {
         Ok(settings) => {
-            let all = settings.contradictions().into_iter().map(|problem| problem.to_string());
+            let all = Gateway::builder().settings(settings).check().into_iter().map(|problem| problem.to_string());
             all.filter(|problem| problem.contains("tool")).collect()
         }
         Err(refused) => refused.to_string(),
@@ -37,6 +38,13 @@ fn each_mistake_is_named() {
             "amount.maximun = 5",
             "warning: `tool.refund.input_schema` has \"maximun\"",
         ),
+        (
+            PAYMENTS,
+            "amount.type = \"integer\"",
+            "amount.pattern = \"(?!0)\"",
+            "has \"pattern\", which models are shown",
+        ),
+        (PAYMENTS, "hold = true", "hold = true\nevents = [\"repay\"]", "warning: `tool.refund` sends the operation"),
         (PAYMENTS, "amount.type", "cents.type", "requires \"amount\", which is not among its `properties`"),
         (SHOP, "name = \"ship\"\nd", "name = \"refund\"\nd", "two tools are named `refund`"),
         (SHOP, "form = true", "route = \"repay\"", "needs a `[[proxy.shop.route]]` named \"repay\""),
