@@ -43,6 +43,11 @@ impl Forwarder {
             _ => {}
         }
         let had_no_effect = earlier.doubtful_ago.is_none() && (earlier.is_approved || !cx.delivery().is_replay());
+        // If this request has certainly done nothing, whatever a lookup by its fields finds belongs to another.
+        let is_by_fields = repeats.lookup.as_ref().is_some_and(|url| config::with_key(url, "") == url.as_str());
+        if is_by_fields && had_no_effect && !earlier.is_approved && !earlier.has_gaps(cx.attempt()) {
+            return Ok(false);
+        }
         let url = match self.composer.lookup_url(cx.delivery(), cx.idempotency_key()) {
             Ok(Some(url)) => url,
             // An earlier attempt may have had another `lookup`, or none.

@@ -43,6 +43,16 @@ async fn a_lookup_asks_for_the_order_and_a_request_without_one_is_not_sent() {
 }
 
 #[tokio::test]
+async fn a_request_that_was_clearly_refused_is_not_taken_for_another_of_its_order() {
+    let (database, mut shop) = (database().await, Destination::answering(&[400]).await);
+    let options = format!("to = '{0}'\nlookup = '{0}/{{json:/order}}'\nretry = ['10ms']", shop.url());
+    let gateway = start(&database, &forward(&options), vec![]).await;
+    Ask::of(gateway.ingest_addr().unwrap(), ACME).post("/in/payments/refund", "second", r#"{"order":7}"#).await;
+    assert_eq!([shop.next().await.method, shop.next().await.method], ["POST", "POST"]);
+    gateway.shutdown().await;
+}
+
+#[tokio::test]
 async fn each_event_of_a_batch_is_put_to_its_own_url() {
     let (database, mut app) = (database().await, Destination::answering(&[]).await);
     let bank =
