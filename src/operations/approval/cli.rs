@@ -9,7 +9,7 @@ use crate::operations::deliveries::api::Delivery;
 use crate::terminal::format::{query, text};
 use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, Run, Table};
 
-/// See the jobs and proxied requests that wait for approval, and approve, confirm or reject them
+/// See what waits for a person, and approve, confirm or reject it
 #[derive(Debug, clap::Parser)]
 #[command(name = "held")]
 pub(crate) enum Command {
