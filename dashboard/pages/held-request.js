@@ -9,7 +9,7 @@ import { to } from '../route.js';
  * @property {string} method
  * @property {string} target
  * @property {string} key
- * @property {string} downstream_key
+ * @property {?string} downstream_key
  * @property {?string} body
  * @property {?string} body_base64
  * @property {boolean} body_left_out
@@ -40,7 +40,7 @@ export function described({ id, why, request }, isAlone) {
   const box = { class: 'body', tabindex: 0, 'aria-label': 'Body', 'data-key': `payload ${id}`, 'data-own': true };
   return [
     why && h('p', { class: 'error' }, `It may have taken effect: ${why}.`),
-    target && facts(fact('Request', mono(`${method} ${target}`)), fact('Key', mono(key)), fact('Downstream key', mono(downstream))),
+    target && facts(fact('Request', mono(`${method} ${target}`)), fact('Key', mono(key)), downstream && fact('Downstream key', mono(downstream))),
     binary && h('p', { class: 'faint' }, 'Its body is not text, and is shown in base64.'),
     text && h('pre', box, json ? coloured(json) : text),
     isLeftOut &&

@@ -38,6 +38,10 @@ settings! {
         /// The API's base URL. Each request's path and query are appended to it.
         #[option(example = "https://payments.internal", check = without_query)]
         to: Url,
+        /// Whether the API gets the `Host` that the client sent, for its links and its checks of `Origin`. Otherwise it
+        /// gets that of `to`.
+        #[option(default = false, example = true)]
+        pass_host: bool,
         /// The header in which clients send their key.
         #[option(default = "idempotency-key", example = "paypal-request-id")]
         key_header: KeyHeader,

@@ -12,6 +12,9 @@ use sha2::{Digest, Sha256};
 use crate::config::{ApiProxySettings, Credentials};
 use crate::destination::credential_forms;
 
+/// A credential: its place (`h`eader, `c`ookie or `q`uery), its name and its value.
+type Part<'a> = (u8, &'a [u8], &'a [u8]);
+
 /// Who sent a request. There is no `Debug`, because this holds credentials.
 pub(super) struct Caller {
     /// The same for all requests with the same credentials.
@@ -20,6 +23,8 @@ pub(super) struct Caller {
     pub(super) forms: Arc<[Vec<u8>]>,
     /// The query's parameters that are credentials, as they were sent.
     pub(super) parameters: Vec<String>,
+    /// The credentials' names, as `credentials` would list them.
+    pub(super) names: String,
     /// The request has none of the listed `credentials`, so the default ones count. They may change between tries.
     pub(super) is_guessed: bool,
 }
@@ -36,13 +41,11 @@ impl Caller {
     }
 
     fn by(credentials: Credentials<'_>, parts: &Parts) -> Self {
-        // Each has its place, its name and its value.
-        let mut found: Vec<(u8, &[u8], &[u8])> = Vec::new();
+        let mut found: Vec<Part<'_>> = Vec::new();
         let mut forms = Vec::new();
         for (name, value) in parts.headers.iter().filter(|(name, _)| credentials.has_header(name.as_str())) {
             if name != COOKIE {
                 found.push((b'h', name.as_str().as_bytes(), value.as_bytes()));
-                forms.push(value.as_bytes().to_vec());
                 forms.extend(credential_forms(value));
                 forms.extend(key_as_user(value.as_bytes()));
                 continue;
@@ -65,6 +68,7 @@ impl Caller {
         found.sort_by_key(|(place, name, _)| (*place, *name));
         forms.sort();
         forms.dedup();
+        let names = found.iter().map(listed_as).collect::<Vec<_>>().join(", ");
         let mut hasher = Sha256::new();
         for (place, name, value) in found {
             hasher.update([place]);
@@ -74,8 +78,18 @@ impl Caller {
             }
         }
         let parameters = parameters.into_iter().map(str::to_owned).collect();
-        Self { hash: hex::encode(hasher.finalize()), forms: forms.into(), parameters, is_guessed: false }
+        Self { hash: hex::encode(hasher.finalize()), forms: forms.into(), parameters, names, is_guessed: false }
     }
+}
+
+/// A cookie or a parameter without a value may be all secret, so its name is left out.
+fn listed_as((place, name, value): &Part<'_>) -> String {
+    let place = match place {
+        b'h' => "header",
+        b'c' => "cookie",
+        _ => "query",
+    };
+    format!("{place}:{}", if value.is_empty() { "?".into() } else { String::from_utf8_lossy(name) })
 }
 
 /// What a request asks for, whoever sends it. So it stays the same when a token in its query is renewed.

@@ -62,7 +62,17 @@ async fn claim(shared: &Shared, request: &Request, attempt: Attempt<'_>) -> Answ
         Found::Replay(response) => return (Outcome::Replayed, response),
         Found::Held(hold) => (Outcome::Held(hold), Problem::Held { hold }),
         Found::Rejected => (Outcome::Rejected, Problem::Rejected),
-        Found::OtherCaller => (Outcome::OtherCaller, Problem::OtherCaller),
+        Found::OtherCaller => {
+            if attempt.proxy.other_caller.take_turn() {
+                tracing::warn!(
+                    proxy = request.proxy,
+                    counted = crate::store::storable(&request.credential_names, 500),
+                    "proxy.other_caller: a request came again under its key with other credentials, and got 409. If one \
+                     of those that counted changes between tries, list the others in `credentials`"
+                );
+            }
+            (Outcome::OtherCaller, Problem::OtherCaller)
+        }
         Found::Running => (Outcome::Running, Problem::Running),
         Found::Uncertain => (Outcome::Uncertain, Problem::Uncertain),
         Found::Reused => (Outcome::Reused, Problem::KeyReused),
@@ -84,8 +94,9 @@ fn prepare<'a>(
     let named: Vec<(String, String)> = (route.into_iter().flat_map(|route| route.path.names()).zip(values))
         .map(|(name, value)| (format!("path:{name}"), value.clone()))
         .collect();
-    let reads_fields = route.filter(|route| route.key.is_some() || route.hold_when.is_some());
-    let (derived, is_held) = match reads_fields {
+    let is_read = |route: &&RouteSettings| route.key.is_some() || route.hold_when.is_some();
+    let content = message::content(&parts.headers, &body);
+    let (derived, is_held) = match route.filter(is_read) {
         Some(route) => {
             let fields = Fields::new(&parts.headers, parts.uri.query(), &body);
             let key = route.key.as_deref().map(|key| derived_key(route, key, &named, parts, &fields)).transpose();
@@ -102,7 +113,7 @@ fn prepare<'a>(
             .map_err(|problem| Box::new((Outcome::Invalid, problem.into_response())))?,
     };
     let asked = parts.extensions.get::<AskApproval>();
-    let Caller { hash, forms, parameters, is_guessed } = Caller::of(settings, parts);
+    let Caller { hash, forms, parameters, names, is_guessed } = Caller::of(settings, parts);
     let (has_lookup, has_put) = route.map_or((false, false), |route| (route.lookup.is_some(), route.put.is_some()));
     let preferred = preferred_wait(&parts.headers).min(applied.timeout);
     let names_wait = |value: &http::HeaderValue| value.as_bytes().windows(4).any(|it| it.eq_ignore_ascii_case(b"wait"));
@@ -112,14 +123,17 @@ fn prepare<'a>(
         caller: hash,
         key: key.clone(),
         is_derived,
-        fingerprint: caller::fingerprint(settings, parts, &body),
+        fingerprint: caller::fingerprint(settings, parts, &content),
         method: message::meant_method(parts),
         target: parts.uri.path_and_query().map_or("/", |target| target.as_str()).to_owned(),
         credentials: forms,
+        credential_names: names,
+        passes_key: applied.pass_key.is_some()
+            || route.and_then(|it| it.put.as_ref()).is_some_and(|it| it.contains("{key}")),
         lease: applied.timeout.saturating_mul(if has_lookup { 2 } else { 1 }).saturating_add(TO_STORE),
         wait: if parts.headers.get_all("prefer").iter().any(names_wait) { preferred } else { applied.timeout },
         wait_for_approval: preferred,
-        hold: (is_held || asked.is_some()).then(|| body.clone()),
+        hold: (is_held || asked.is_some()).then(|| content.clone()),
         hold_for: asked.and_then(|asked| asked.hold_for).or(route.and_then(|route| route.hold_for)),
         resend: if has_put { Resend::Always } else { applied.key_ttl.map_or(Resend::Never, Resend::Within) },
         has_lookup,

@@ -1,8 +1,13 @@
 //! What changes in a message on its way through: only what belongs to one connection.
 //! <https://www.rfc-editor.org/rfc/rfc9110#section-7.6.1>
 
+use std::net::SocketAddr;
+
 use axum::body::{Body, HttpBody as _};
-use http::header::{CONNECTION, CONTENT_LENGTH, COOKIE, LOCATION, TRANSFER_ENCODING};
+use axum::extract::ConnectInfo;
+use bytes::Bytes;
+use hookgate_providers::{Headers, decoded};
+use http::header::{CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH, COOKIE, HOST, LOCATION, TRANSFER_ENCODING};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Version};
 use reqwest::Url;
@@ -10,12 +15,23 @@ use reqwest::Url;
 use crate::config::is_of_a_hop;
 use crate::hops;
 
+const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+
 /// Makes a request's headers those that the API gets. Returns how many gateways it has passed before.
-pub(super) fn prepare(parts: &mut Parts) -> u32 {
+pub(super) fn prepare(parts: &mut Parts, passes_host: bool) -> u32 {
+    let host = passes_host.then(|| host(parts)).flatten();
     let headers = &mut parts.headers;
     let passed = hops::so_far(headers.get_all(hops::HEADER).iter().map(|value| (hops::HEADER, value.as_bytes())));
     remove_those_of_the_hop(headers);
     headers.insert(hops::HEADER, HeaderValue::from(passed.saturating_add(1)));
+    headers.extend(host.map(|host| (HOST, host)));
+    // An API may count the addresses in this header to find its client, so one from a load balancer stays as it is.
+    if !headers.contains_key(FORWARDED_FOR)
+        && let Some(ConnectInfo(peer)) = parts.extensions.get::<ConnectInfo<SocketAddr>>()
+        && let Ok(address) = HeaderValue::try_from(peer.ip().to_canonical().to_string())
+    {
+        headers.insert(FORWARDED_FOR, address);
+    }
     // HTTP/2 may split this header, and HTTP/1 may not: <https://www.rfc-editor.org/rfc/rfc9113#section-8.2.3>
     if parts.version == Version::HTTP_2 {
         let cookies: Vec<&[u8]> = headers.get_all(COOKIE).iter().map(HeaderValue::as_bytes).collect();
@@ -25,6 +41,11 @@ pub(super) fn prepare(parts: &mut Parts) -> u32 {
         }
     }
     passed
+}
+
+/// HTTP/2 has it in the URI.
+fn host(parts: &Parts) -> Option<HeaderValue> {
+    parts.headers.get(HOST).cloned().or_else(|| HeaderValue::from_str(parts.uri.authority()?.as_str()).ok())
 }
 
 /// The request's method, and those that many frameworks would take instead.
@@ -38,6 +59,15 @@ pub(super) fn methods(parts: &Parts) -> impl Iterator<Item = Method> + '_ {
 /// The method to compare and to show. An API may ignore an override, so one that only reads does not count.
 pub(super) fn meant_method(parts: &Parts) -> Method {
     methods(parts).filter(|method| !method.is_safe()).last().unwrap_or_else(|| parts.method.clone())
+}
+
+/// A request's body as it is compared and shown. Compressing it again can give other bytes, because gzip notes the time.
+pub(super) fn content(headers: &HeaderMap, body: &Bytes) -> Bytes {
+    if !headers.contains_key(CONTENT_ENCODING) {
+        return body.clone();
+    }
+    let headers: Headers = headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
+    decoded(&hookgate_providers::Request { method: "POST", url: "", headers: &headers, body }).into_owned().into()
 }
 
 /// Returns `None` if the URL is too long.

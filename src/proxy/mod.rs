@@ -38,7 +38,7 @@ use crate::serve::Line;
 use crate::{hops, telemetry};
 pub(crate) use outcome::Outcome;
 
-/// The least time between two log lines about an API that does not answer.
+/// The least time between two log lines of one kind about one proxy.
 const BETWEEN_WARNINGS: Duration = Duration::from_secs(60);
 
 /// A request's extension: it waits for approval, whatever its route says.
@@ -57,7 +57,24 @@ pub(crate) struct Proxy {
     settings: ApiProxySettings,
     max_body: usize,
     upstream: Upstream,
-    warned: Mutex<Option<Instant>>,
+    no_answer: Warning,
+    other_caller: Warning,
+}
+
+/// When a kind of log line was last written.
+#[derive(Default)]
+struct Warning(Mutex<Option<Instant>>);
+
+impl Warning {
+    /// Whether to write the line now.
+    fn take_turn(&self) -> bool {
+        let mut last = locked(&self.0);
+        let is_due = last.is_none_or(|at| at.elapsed() >= BETWEEN_WARNINGS);
+        if is_due {
+            *last = Some(Instant::now());
+        }
+        is_due
+    }
 }
 
 impl fmt::Debug for Proxy {
@@ -71,9 +88,10 @@ pub(crate) fn configured(config: &Settings, dialer: &Dialer) -> Result<BTreeMap<
     let each = config.proxies.iter().map(|(name, settings)| {
         let upstream = Upstream::new(settings, dialer).map_err(|why| format!("`proxy.{name}`: {why}"))?;
         let (settings, max_body) = (settings.clone(), config.server.max_body);
+        let (no_answer, other_caller) = Default::default();
         Ok((
             name.clone(),
-            Arc::new(Proxy { name: name.clone(), settings, max_body, upstream, warned: Mutex::default() }),
+            Arc::new(Proxy { name: name.clone(), settings, max_body, upstream, no_answer, other_caller }),
         ))
     });
     each.collect()
@@ -95,7 +113,11 @@ pub(crate) fn router(current: Arc<ArcSwap<Proxy>>, shared: Arc<Shared>) -> Route
         let (proxy, shared) = (current.load_full(), Arc::clone(&shared));
         async move {
             let line = request.extensions().get::<Line>().cloned().unwrap_or_default();
+            let origin = outcome::admitted_origin(request.headers(), &proxy.settings.key_header.0);
             let (outcome, mut response) = proxy.answer(&shared, request).await;
+            if let Some(origin) = origin {
+                outcome::show_error_to(origin, &mut response);
+            }
             let name = proxy.name.to_string();
             metrics::counter!(telemetry::PROXY_REQUESTS, "proxy" => name, "outcome" => outcome.as_str()).increment(1);
             response.extensions_mut().insert(outcome);
@@ -119,7 +141,7 @@ impl Proxy {
         if self.settings.to.path() != "/" && climbs(path) {
             return outcome::invalid("the path has `..` in it, which could lead out of the API: remove that");
         }
-        if message::prepare(&mut parts) >= hops::MOST {
+        if message::prepare(&mut parts, self.settings.pass_host) >= hops::MOST {
             return outcome::circle();
         }
         let matched = self.matched(&parts);
@@ -139,7 +161,8 @@ impl Proxy {
         match self.send(request, timeout).await {
             Ok(response) => (Outcome::Passed, response.map(Body::new)),
             Err(Silence::Unreachable) => outcome::unreachable(),
-            Err(_) => outcome::no_answer(Outcome::Unanswered, !changes),
+            Err(_) if changes => outcome::no_answer(Outcome::Unanswered, false),
+            Err(_) => outcome::read_unanswered(),
         }
     }
 
@@ -181,9 +204,7 @@ impl Proxy {
             Some(Err(NoAnswer { why, was_sent: true })) => (Silence::Broken, why),
             None => (Silence::TimedOut, "the API did not answer within `timeout`".to_owned()),
         };
-        let mut warned = locked(&self.warned);
-        if warned.is_none_or(|at| at.elapsed() >= BETWEEN_WARNINGS) {
-            *warned = Some(Instant::now());
+        if self.no_answer.take_turn() {
             tracing::warn!(proxy = self.name.as_str(), why, "proxy.no_answer: this is logged at most once a minute");
         }
         Err(silence)

@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use axum::response::{IntoResponse, Response};
-use hookgate_idempotency::Problem;
 use hookgate_idempotency::contract::{Refusal, Retry};
-use http::header::RETRY_AFTER;
-use http::{HeaderValue, StatusCode};
+use http::header::{ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_ORIGIN, CONTENT_TYPE, ORIGIN, RETRY_AFTER};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 
 use super::Answer;
 use crate::receive::body::BodyError;
@@ -76,7 +75,11 @@ pub(super) fn key_missing(why: &str) -> Answer {
 
 pub(super) fn unread(why: BodyError, limit: usize) -> Answer {
     let (outcome, status, why) = match why {
-        BodyError::TooLarge => return (Outcome::Invalid, Problem::BodyTooLarge(limit).into_response()),
+        BodyError::TooLarge => {
+            let why = format!("the body is longer than {limit} bytes: send a shorter one, or raise `server.max_body`");
+            let status = StatusCode::PAYLOAD_TOO_LARGE;
+            return (Outcome::Invalid, refusal(status, "body-too-large", "The body is too large", &why, false));
+        }
         BodyError::TooSlow => (Outcome::Invalid, StatusCode::REQUEST_TIMEOUT, "the body came too slowly"),
         BodyError::Broken => (Outcome::Invalid, StatusCode::BAD_REQUEST, "the body is incomplete"),
         BodyError::NoMemory => (Outcome::Unavailable, StatusCode::SERVICE_UNAVAILABLE, "the proxy is busy"),
@@ -99,6 +102,11 @@ pub(super) fn no_answer(outcome: Outcome, can_settle: bool) -> Answer {
     (outcome, Refusal::no_answer(can_settle).into_response())
 }
 
+pub(super) fn read_unanswered() -> Answer {
+    let detail = Some("the API did not answer: send the request again".to_owned());
+    (Outcome::Unanswered, Refusal { detail, ..Refusal::no_answer(true) }.into_response())
+}
+
 /// For a repeat that could not find out what happened, although a later one may.
 pub(super) fn unsettled(why: &str, wait: Option<Duration>) -> Answer {
     let why = format!("an earlier attempt may have taken effect ({why}): send the same request again later");
@@ -107,6 +115,23 @@ pub(super) fn unsettled(why: &str, wait: Option<Duration>) -> Answer {
         response.headers_mut().insert(RETRY_AFTER, HeaderValue::from(wait.as_secs().saturating_add(1)));
     }
     (Outcome::Uncertain, response)
+}
+
+/// The origin of a page's request, if the API has admitted that in a preflight. A browser makes one before it sends a key
+/// or JSON: <https://fetch.spec.whatwg.org/#cors-safelisted-request-header>
+pub(super) fn admitted_origin(headers: &HeaderMap, key_header: &HeaderName) -> Option<HeaderValue> {
+    let origin = headers.get(ORIGIN)?;
+    let is_json = headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
+    (is_json || headers.contains_key(key_header)).then(|| origin.clone())
+}
+
+/// Lets a page read an error of the proxy's own, which it would otherwise take for a failure of the network.
+pub(super) fn show_error_to(origin: HeaderValue, response: &mut Response) {
+    if response.extensions().get::<Refusal>().is_some() {
+        let headers = response.headers_mut();
+        headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+        headers.insert(ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
+    }
 }
 
 fn refusal(status: StatusCode, name: &'static str, title: &'static str, why: &str, retry: bool) -> Response {

@@ -31,6 +31,10 @@ pub(crate) struct Request {
     /// The caller's credentials, in each form in which the request or a response may quote them. They are cut out of
     /// all that is stored, and a replay gets those of its own caller.
     pub(crate) credentials: Arc<[Vec<u8>]>,
+    /// For the log.
+    pub(crate) credential_names: String,
+    /// Whether the API gets the downstream key.
+    pub(crate) passes_key: bool,
     /// How long the attempt owns the key: longer than a lookup and the request together may take.
     pub(crate) lease: Duration,
     /// How long to wait while another request with the key is running.
@@ -67,6 +71,8 @@ impl Request {
         let (id, content) = (self.id(), hex::encode(self.fingerprint));
         let attempt = Attempt { key: id, owner: Uuid::new_v4() };
         let shown = |body: &Bytes| stored::seal(keys, id, &stored::masked(body, &self.credentials));
+        // Callers choose equal keys by chance. A derived key names the thing itself, whatever else the request says.
+        let twin = key_id(if self.is_derived { "derived" } else { &content }, &self.proxy, &self.key);
         Ok(Claim {
             attempt,
             fingerprint: self.fingerprint,
@@ -81,7 +87,7 @@ impl Request {
             request: Shown::of(self).sealed(keys, id),
             // It is derived, so that it is the same after a restored backup has lost the row.
             downstream: key_id(&id.to_string(), "downstream", &content),
-            twin: self.guard_twins.then(|| key_id(&content, &self.proxy, &self.key)),
+            twin: self.guard_twins.then_some(twin),
             looks_up: self.has_lookup,
             hold_for: self.hold_for.map(seconds),
             body: self.hold.as_ref().map(shown).transpose()?,

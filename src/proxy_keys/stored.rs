@@ -21,6 +21,8 @@ pub(crate) struct Shown {
     pub(crate) method: String,
     pub(crate) target: String,
     pub(crate) key: String,
+    /// Whether the API gets the downstream key. If not, a person who found no such key there would learn nothing.
+    pub(crate) passes_key: bool,
 }
 
 impl Shown {
@@ -34,7 +36,12 @@ impl Shown {
             Some((path, query)) => format!("{path}?{}", query.split('&').map(parameter).collect::<Vec<_>>().join("&")),
             None => request.target.clone(),
         };
-        Self { method: request.method.to_string(), target: clean(&target), key: clean(&request.key) }
+        Self {
+            method: request.method.to_string(),
+            target: clean(&target),
+            key: clean(&request.key),
+            passes_key: request.passes_key,
+        }
     }
 
     pub(super) fn sealed(&self, keys: &DataKeys, id: Uuid) -> String {

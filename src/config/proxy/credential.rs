@@ -10,9 +10,9 @@ use crate::headers::is_sensitive;
 /// Parts of names that choose whom a request is made for, as `Stripe-Account` and `OpenAI-Organization` do, or that a
 /// proxy in front sets once it has checked a login, as in `X-Forwarded-User` and `X-Forwarded-Client-Cert`.
 #[rustfmt::skip]
-const OF_ACCOUNTS: [&str; 19] = [
-    "account", "organization", "org-id", "project", "tenant", "workspace", "merchant", "customer", "consumer", "user",
-    "principal", "identity", "session", "client-id", "cert", "ssl-client", "jwt", "email", "stripe-context",
+const OF_ACCOUNTS: [&str; 20] = [
+    "account", "organization", "org-id", "project", "tenant", "workspace", "merchant", "shop", "customer", "consumer",
+    "user", "principal", "identity", "session", "client-id", "cert", "ssl-client", "jwt", "email", "stripe-context",
 ];
 
 /// Parts of names that seem to be credentials, and are none.

@@ -22,7 +22,7 @@ use crate::destination::{BoxError, Dialer};
 /// How long an idle connection is kept. If the server closes a connection just as an attempt reuses it, the attempt
 /// fails. So hookgate should close idle connections first. The value is therefore just below the 5 s after which a
 /// Node.js server closes them (<https://nodejs.org/api/http.html#serverkeepalivetimeout>).
-const IDLE: Duration = Duration::from_secs(4);
+pub(super) const IDLE: Duration = Duration::from_secs(4);
 
 /// Sends requests to one destination, without following redirects or decompressing responses. Only the configured proxy
 /// is used. HTTP_PROXY and NO_PROXY are ignored, so they can't change where payloads go.
@@ -35,7 +35,7 @@ pub(super) struct Client {
 
 impl Client {
     /// Builds a client for the destination `to`. The client has no request timeout, so the caller must enforce one.
-    pub(super) fn new(to: &Uri, connection: &Connection, dialer: &Dialer) -> Result<Self, BoxError> {
+    pub(super) fn new(to: &Uri, connection: &Connection, idle: Duration, dialer: &Dialer) -> Result<Self, BoxError> {
         let via = match &connection.proxy {
             Some(proxy) => Some(Via {
                 proxy: proxy.as_str().parse()?,
@@ -61,7 +61,7 @@ impl Client {
         builder
             .timer(TokioTimer::new())
             .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(IDLE)
+            .pool_idle_timeout(idle)
             .http2_only(connection.http2 == Http2::PriorKnowledge);
         Ok(Self { pool: Pool::new(to.clone(), builder, connector, &dialer.resolver), proxy_auth })
     }

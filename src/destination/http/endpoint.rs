@@ -1,5 +1,7 @@
 //! A server that a forward calls over HTTP: its destination, or the one that hands out its tokens.
 
+use std::time::Duration;
+
 use axum::body::Body;
 use bytes::Bytes;
 use http::{HeaderMap, Method, Request, Response};
@@ -7,7 +9,7 @@ use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use reqwest::Url;
 
-use super::client::Client;
+use super::client::{Client, IDLE};
 use super::diagnosis;
 use super::echoed_secrets::MaskedSecrets;
 use super::response::{Excerpt, LONGEST_READ};
@@ -57,10 +59,21 @@ impl Endpoint {
         wording: &'static Wording,
         dialer: &Dialer,
     ) -> Result<Self, BoxError> {
+        Self::keeping(IDLE, url, connection, wording, dialer)
+    }
+
+    /// Like [`Self::new`], but keeps an unused connection for `idle`.
+    pub(super) fn keeping(
+        idle: Duration,
+        url: Url,
+        connection: Connection,
+        wording: &'static Wording,
+        dialer: &Dialer,
+    ) -> Result<Self, BoxError> {
         let Wording { url: option, tls, .. } = wording;
         let uri = (url.as_str().parse())
             .map_err(|_| format!("`{option}` is not a URL: use one such as `http://127.0.0.1:3000/hooks`"))?;
-        let client = Client::new(&uri, &connection, dialer).map_err(|_| {
+        let client = Client::new(&uri, &connection, idle, dialer).map_err(|_| {
             format!(
                 "the HTTP client could not be set up: for https, are CA certificates installed? With `{tls}`, does the \
                  key belong to the certificate?"

@@ -11,6 +11,10 @@ use super::service::NoAnswer;
 use crate::config::{ApiProxySettings, Connection};
 use crate::destination::Dialer;
 
+/// How long an idle connection is kept. A request that meets the API's closing of it is uncertain, and may need a person.
+/// Gunicorn closes one after 2 s: <https://docs.gunicorn.org/en/stable/settings.html#keepalive>
+const IDLE: Duration = Duration::from_secs(1);
+
 /// Follows no redirect, decompresses nothing, and never sends a request again of which a byte was written.
 pub(crate) struct Upstream(Endpoint);
 
@@ -21,7 +25,7 @@ impl Upstream {
         let shortest = proxy.route.iter().filter_map(|route| route.timeout).fold(proxy.timeout, Duration::min);
         let connection =
             Connection { connect_timeout: proxy.connect_timeout.min(shortest / 2), ..proxy.frozen.clone() };
-        let endpoint = Endpoint::new(proxy.to.clone(), connection, &Wording::DESTINATION, dialer);
+        let endpoint = Endpoint::keeping(IDLE, proxy.to.clone(), connection, &Wording::DESTINATION, dialer);
         endpoint.map(Self).map_err(|error| error.to_string())
     }
 

@@ -63,8 +63,8 @@ pub(crate) struct HeldRequest {
     pub(crate) target: String,
     /// The key that the caller sent, or that the route derived.
     pub(crate) key: String,
-    /// The key that hookgate has for the request at the API.
-    pub(crate) downstream_key: Uuid,
+    /// The key that hookgate makes for the API. Null unless the API gets it, by `pass_key` or `put`.
+    pub(crate) downstream_key: Option<Uuid>,
     /// The body to approve, if it is text. Null for a request that was sent.
     pub(crate) body: Option<String>,
     /// The body to approve, if it is not text.

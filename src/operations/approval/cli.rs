@@ -161,7 +161,7 @@ fn details(job: &HeldJob) -> Vec<String> {
     let mut lines =
         vec![format!("\nRequest {}: {} {}", job.id, text(method), text(target)), format!("  key: {}", text(key))];
     if let Some(why) = &job.why {
-        lines.push(format!("  downstream key: {downstream_key}"));
+        lines.extend(downstream_key.map(|key| format!("  downstream key: {key}")));
         lines.push(format!("  It may have taken effect: {}.", text(why)));
         lines.push("  Check at the API. If it did, confirm it. If not, approve it, or reject it.".to_owned());
     }

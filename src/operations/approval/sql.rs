@@ -131,7 +131,7 @@ pub(super) async fn proxied(
         data_keys::open_text(conn, keys, key, &mut shown).await;
         // A text that can't be opened says why in the place of the target.
         let read = |text: String| serde_json::from_str(&text).unwrap_or(Shown { target: text, ..Shown::default() });
-        let Shown { method, target, key: sent_key } = shown.map(read).unwrap_or_default();
+        let Shown { method, target, key: sent_key, passes_key } = shown.map(read).unwrap_or_default();
         let body = match body {
             Some(body) => stored::open(conn, keys, key, &body).await.ok(),
             None => None,
@@ -148,7 +148,7 @@ pub(super) async fn proxied(
             method,
             target,
             key: sent_key,
-            downstream_key: downstream,
+            downstream_key: passes_key.then_some(downstream),
             body,
             body_base64,
             body_left_out,

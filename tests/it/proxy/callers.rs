@@ -46,3 +46,11 @@ async fn callers_without_the_listed_credentials_do_not_count_as_one() {
     rig.unsent(rig.charge("k").bearer_auth("bob")).await.assert_problem(409, "other-caller");
     assert_eq!(rig.unsent(rig.charge("k").bearer_auth("ann")).await.said(), (201, "for ann"));
 }
+
+#[tokio::test]
+async fn a_derived_key_is_used_once_even_if_the_token_and_the_body_both_change() {
+    let rig = Rig::start("[[proxy.pay.route]]\nname = 'order'\npath = '/orders'\nkey = ['json:/order']").await;
+    let order = |nonce: u8| rig.post("/orders", &format!(r#"{{"order":"A","nonce":{nonce}}}"#)).bearer_auth(nonce);
+    rig.sent(order(1), 201, "").await;
+    rig.unsent(order(2)).await.assert_problem(409, "other-caller");
+}

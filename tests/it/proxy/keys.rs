@@ -182,3 +182,16 @@ async fn a_stopping_gateway_does_not_wait_for_an_approval() {
     rig.gateway.shutdown().await;
     waiting.await.unwrap().assert_problem(409, "held");
 }
+
+#[tokio::test]
+async fn a_body_that_is_compressed_anew_is_the_same_request() {
+    let rig = Rig::start("").await;
+    let charge = |second: u32, body: &str| {
+        let mut packer = flate2::GzBuilder::new().mtime(second).write(Vec::new(), flate2::Compression::fast());
+        std::io::Write::write_all(&mut packer, body.as_bytes()).unwrap();
+        rig.charge("k").header("content-encoding", "gzip").body(packer.finish().unwrap())
+    };
+    rig.sent(charge(1, "[1]"), 201, "paid").await;
+    assert_eq!(rig.unsent(charge(2, "[1]")).await.said(), (201, "paid"));
+    rig.unsent(charge(1, "[2]")).await.assert_problem(422, "key-reused");
+}

@@ -34,7 +34,10 @@ async fn every_part_of_a_message_goes_through_with_or_without_a_key() {
             assert_eq!((call.method.as_str(), call.target.as_str(), &call.body), (method, target, &binary));
             let mut names: Vec<&str> = call.headers.keys().map(|name| name.as_str()).filter(|it| *it != key).collect();
             names.sort_unstable();
-            assert_eq!(names, ["accept", "authorization", "content-length", "hookgate-hops", "host", "x-twice"]);
+            assert_eq!(
+                names,
+                ["accept", "authorization", "content-length", "hookgate-hops", "host", "x-forwarded-for", "x-twice"]
+            );
             assert_eq!(call.headers.get_all("x-twice").iter().collect::<Vec<_>>(), ["1", "2"]);
             assert_eq!([&call.headers[key], &call.headers["host"]], [method, rig.api.to_string().as_str()]);
             let head = Response::builder().status(303).header("location", "/next").header("content-encoding", "gzip");
@@ -137,4 +140,30 @@ async fn a_response_that_will_be_stored_is_asked_for_without_compression() {
         call.answer(200, "");
         response.await.unwrap();
     }
+}
+
+#[tokio::test]
+async fn the_api_learns_the_clients_address_and_can_get_its_host() {
+    let rig = Rig::start("pass_host = true").await;
+    let request = || rig.request(Method::GET, "/").header("host", "pay.example");
+    for (request, client) in [(request(), "127.0.0.1"), (request().header("x-forwarded-for", "192.0.2.1"), "192.0.2.1")]
+    {
+        let response = begin(request);
+        let call = rig.calls.next().await;
+        assert_eq!([&call.headers["host"], &call.headers["x-forwarded-for"]], ["pay.example", client]);
+        call.answer(200, "");
+        response.await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_page_can_read_the_proxys_errors_only_after_a_preflight() {
+    const ALLOWED: &str = "access-control-allow-origin";
+    let rig = Rig::start("require_key = true").await;
+    let charge = || rig.charge("k").header("origin", "https://shop.example");
+    assert!(!rig.sent(charge(), 201, "").await.headers.contains_key(ALLOWED));
+    assert!(!rig.unsent(charge()).await.headers.contains_key(ALLOWED));
+    assert_eq!(rig.unsent(charge().body("{}")).await.headers[ALLOWED], "https://shop.example");
+    let plain = rig.request(Method::POST, "/charges").header("origin", "https://shop.example");
+    assert!(!rig.unsent(plain).await.headers.contains_key(ALLOWED));
 }

@@ -181,13 +181,14 @@ impl Rig {
         }
     }
 
-    /// Decides on the only request that waits for a person.
-    pub(crate) async fn decide(&self, act: &str) {
+    /// Decides on the only request that waits for a person, and returns it as it was shown.
+    pub(crate) async fn decide(&self, act: &str) -> Value {
         let held = format!("http://{}/api/v1/held", self.gateway.operator_addr().unwrap());
         let list: Value = self.client.get(&held).send().await.unwrap().json().await.unwrap();
         let [hold] = list["items"].as_array().unwrap().as_slice() else { panic!("{list}") };
         let decided = self.client.post(format!("{held}/{}/{act}", hold["id"])).json(&json!({"reason": "checked"}));
         assert_eq!(decided.send().await.unwrap().status(), 200);
+        hold["request"].clone()
     }
 
     /// Replaces a text in the file, and reloads.

@@ -13,7 +13,8 @@ async fn without_proof_only_a_person_lets_it_be_sent_again() {
     let again = rig.unsent(rig.charge("k")).await;
     again.assert_problem(409, "uncertain");
     assert!(!again.advises_retry());
-    rig.decide("approve").await;
+    let shown = rig.decide("approve").await;
+    assert!(shown["key"] == "k" && shown["downstream_key"].is_null(), "the API got only the caller's key: {shown}");
     assert_eq!(rig.sent(rig.charge("k"), 201, "paid").await.said(), (201, "paid"));
 
     for request in [rig.charge("broken"), rig.post("/charges", "{}").header("idempotency-key", "too")] {

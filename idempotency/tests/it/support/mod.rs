@@ -31,6 +31,11 @@ impl Answer {
         assert_eq!(self.header("content-type"), Some("application/problem+json"), "{self:?}");
         assert_eq!(self.body["status"], self.status.as_u16());
         let name = self.body["type"].as_str().and_then(|name| name.strip_prefix("urn:hookgate:idempotency:"));
+        // Client libraries read these.
+        assert_eq!(self.body["error"]["code"].as_str(), name);
+        assert!(self.body["error"]["message"].as_str().is_some_and(|message| !message.is_empty()));
+        let advice = Some(if self.header("retry-after").is_some() { "true" } else { "false" });
+        assert_eq!([self.header("stripe-should-retry"), self.header("x-should-retry")], [advice; 2]);
         (name.expect("a type of this crate"), self.body["retry"].as_bool().expect("retry"))
     }
 }
