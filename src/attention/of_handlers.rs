@@ -93,8 +93,11 @@ fn late(queue: &Backlog) -> Option<Finding> {
     Some(finding.count(*late).detail(json!({ "jobs": late, "seconds": seconds })))
 }
 
-fn held(Backlog { handler, held, .. }: &Backlog) -> Option<Finding> {
-    let summary = format!("{} for approval in handler {handler}", counted(held, "job waits", "jobs wait"));
+fn held(Backlog { handler, held, uncertain, .. }: &Backlog) -> Option<Finding> {
+    let mut summary = format!("{} for approval in handler {handler}", counted(held, "job waits", "jobs wait"));
+    if *uncertain > 0 {
+        summary += &format!(", of which {uncertain} may have taken effect");
+    }
     let finding = Finding::new("job.held", handler, summary, "See `hookgate held list`");
     (*held > 0).then(|| finding.count(*held).detail(json!({ "jobs": held })))
 }

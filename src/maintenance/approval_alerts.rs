@@ -75,13 +75,17 @@ async fn report(pool: &PgPool, receiving: &Receiving, dashboard: Option<&str>) -
 }
 
 fn problem(hold: &Unalerted, dashboard: Option<&str>) -> Problem {
-    let Unalerted { id, about, source, delivery, route, is_uncertain, expires_at, .. } = hold;
+    let Unalerted { id, about, source, delivery, route, is_uncertain, is_replay, expires_at, .. } = hold;
     let (what, kind) = match (source, route) {
         (Some(source), _) => (format!("A job of handler {about} from source {source}"), "job"),
         (None, Some(route)) => (format!("A request to route {route} of proxy {about}"), "request"),
         (None, None) => (format!("A request to proxy {about}"), "request"),
     };
-    let waits = if *is_uncertain { "may have taken effect, and waits for a decision" } else { "waits for approval" };
+    let waits = match (is_uncertain, is_replay) {
+        (true, _) => "may have taken effect, and waits for a decision",
+        (false, true) => "is a replay of a finished job, and waits for approval",
+        (false, false) => "waits for approval",
+    };
     let url = dashboard.map(|base| format!("{}/#/held?id={id}", base.trim_end_matches('/')));
     let advice = url.clone().unwrap_or_else(|| format!("`hookgate held show {id}`"));
     let expires_at = expires_at.map(|at| at.to_rfc3339_opts(SecondsFormat::Millis, true));

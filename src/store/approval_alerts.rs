@@ -14,6 +14,8 @@ pub(crate) struct Unalerted {
     pub(crate) expires_at: Option<DateTime<Utc>>,
     /// Whether a call may have taken effect already.
     pub(crate) is_uncertain: bool,
+    /// Whether the job repeats one that has finished.
+    pub(crate) is_replay: bool,
     /// False for a job that has left the queue without a decision.
     pub(crate) is_waiting: bool,
     /// The handler's name, or the proxy's.
@@ -32,7 +34,7 @@ pub(crate) async fn take_turn(conn: &mut PgConnection) -> sqlx::Result<bool> {
 /// The oldest holds without an alert. Jobs and proxied requests take their ids from one sequence.
 pub(crate) async fn due(conn: &mut PgConnection, limit: i64) -> sqlx::Result<Vec<Unalerted>> {
     let query = "\
-         (select o.id, o.held_at, o.expires_at, o.why is not null as is_uncertain,
+         (select o.id, o.held_at, o.expires_at, o.why is not null as is_uncertain, o.run > 0 as is_replay,
                  exists (select from hookgate.jobs j
                           where (j.delivery, j.event, j.subscription, j.run) = (o.delivery, o.event, o.subscription, o.run)
                             and j.state = 'held') as is_waiting,
@@ -44,7 +46,7 @@ pub(crate) async fn due(conn: &mut PgConnection, limit: i64) -> sqlx::Result<Vec
            where o.alerted_at is null and o.decision is null
            order by o.id limit $1)
          union all
-         (select o.id, o.held_at, o.expires_at, o.why is not null, true, o.proxy, null, null, o.route
+         (select o.id, o.held_at, o.expires_at, o.why is not null, false, true, o.proxy, null, null, o.route
             from hookgate.proxy_holds o
             join hookgate.proxy_keys k on k.id = o.key and k.owner = o.attempt and k.status is null
            where o.alerted_at is null and o.decision is null

@@ -10,8 +10,8 @@ use crate::handler::{Context, HandlerError};
 use crate::store::decisions::{self, Decided};
 
 /// What a person who looks at a call can do, as the end of the message that holds its job.
-pub(crate) const CHOICES: &str = "If it did, say so with `hookgate held confirm ID --result JSON`. If it did not, \
-     `hookgate held approve ID` makes the call again. `hookgate held list` shows the ID";
+pub(crate) const CHOICES: &str = "If it did, say so with `hookgate held confirm ID --result JSON --reason TEXT`. If \
+     it did not, `hookgate held approve ID --reason TEXT` makes the call again. `hookgate held list` shows the ID";
 
 /// Returns the decision of a person who was shown this call. `None` if there is none, and always in handler tests,
 /// whose database may lack hookgate's tables.
@@ -32,7 +32,8 @@ pub(super) async fn about<T: DeserializeOwned>(
     from_json(&result, "").map(|result| Some(Decided::Happened(result))).map_err(|why| {
         let text = format!(
             "a person confirmed that the call of step `{name}` with the idempotency key {key} took effect, but the \
-             result does not fit the step's type: {why}. Confirm it again with `hookgate held confirm ID --result JSON`"
+             result does not fit the step's type: {why}. Confirm it again with \
+             `hookgate held confirm ID --result JSON --reason TEXT`"
         );
         HandlerError::held_step(key, text)
     })

@@ -152,10 +152,15 @@ fn payload(Delivery { caller, query, body, .. }: &Delivery) -> Vec<String> {
     lines
 }
 
+/// What the approver must know besides the payload.
+fn why(job: &HeldJob) -> Option<&str> {
+    job.why.as_deref().or((job.run > 0).then_some("a replay of a finished job: approving it can repeat its effect"))
+}
+
 /// The lines that describe the call or the request which a decision is about.
 fn details(job: &HeldJob) -> Vec<String> {
     let Some(request) = &job.request else {
-        return job.why.iter().map(|why| format!("\nJob {}: {}", job.id, text(why))).collect();
+        return why(job).iter().map(|why| format!("\nJob {}: {}", job.id, text(why))).collect();
     };
     let HeldRequest { method, target, key, downstream_key, body, body_base64, body_left_out, .. } = request;
     let mut lines =
@@ -188,7 +193,7 @@ fn table(items: &[ApiResponse<HeldJob>]) -> Table {
         .column("DELIVERY", |job| text(&job.request.is_none().then_some(job.delivery)))
         .column("STATE", |job| text(&job.state))
         .column("BY", |job| text(&job.decided_by))
-        .column("WHY", |job| text(&job.reason.as_ref().or(job.why.as_ref())))
+        .column("WHY", |job| text(&job.reason.as_deref().or(why(job))))
         .table()
 }
 

@@ -94,6 +94,8 @@ pub(crate) struct Backlog {
     pub(crate) unserved_since: Option<Stamp>,
     pub(crate) jobs: i64,
     pub(crate) held: i64,
+    /// How many of `held` wait because a call may have taken effect.
+    pub(crate) uncertain: i64,
     /// The jobs that have failed and will be retried. Jobs in halted or paused lanes are not retried.
     pub(crate) retrying: i64,
     /// How many of `retrying` have failed at least twice.
@@ -110,6 +112,10 @@ pub(crate) async fn queues(conn: &mut PgConnection, late: Duration) -> sqlx::Res
     let query = "\
          with counted as (
              select j.subscription, count(*) as jobs, count(*) filter (where j.state = 'held') as held,
+                    count(*) filter (where case when j.state = 'held' then (
+                        select o.why is not null from hookgate.holds o
+                         where (o.delivery, o.event, o.subscription, o.run) = (j.delivery, j.event, j.subscription, j.run)
+                           and o.decision is null) end) as uncertain,
                     count(*) filter (where v.is_retried) as retrying,
                     count(*) filter (where v.is_retried and j.failures > 1) as failing,
                     count(*) filter (where v.is_late) as late,
@@ -123,6 +129,7 @@ pub(crate) async fn queues(conn: &mut PgConnection, late: Duration) -> sqlx::Res
               group by j.subscription
          ), summed as (
              select u.handler, sum(jobs) as jobs, sum(held) as held, sum(retrying) as retrying, sum(failing) as failing,
+                    sum(uncertain) as uncertain,
                     sum(late) filter (where not u.paused) as late, min(due) filter (where not u.paused) as due
                from counted c, lateral (select handler, paused from hookgate.routes where id = c.subscription offset 0) u
               group by u.handler
@@ -131,6 +138,7 @@ pub(crate) async fn queues(conn: &mut PgConnection, late: Duration) -> sqlx::Res
                 h.id in (select handler from hookgate.subscriptions where parent is null and active) as is_subscribed,
                 case when h.unserved_since < now() - $3 then h.unserved_since end as unserved_since,
                 coalesce(s.jobs, 0)::bigint as jobs, coalesce(s.held, 0)::bigint as held,
+                coalesce(s.uncertain, 0)::bigint as uncertain,
                 coalesce(s.retrying, 0)::bigint as retrying, coalesce(s.failing, 0)::bigint as failing,
                 coalesce(s.late, 0)::bigint as late, extract(epoch from now() - s.due)::bigint as late_seconds
            from hookgate.handlers h left join summed s on s.handler = h.id

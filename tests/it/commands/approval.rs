@@ -105,6 +105,8 @@ async fn a_reload_holds_what_is_queued_and_releases_nothing() {
     let replay = format!("deliveries/{}/replay", paused["id"].as_str().unwrap());
     operate(&gateway, &replay, Some(json!({"force": true}))).await;
     eventually("a forced replay asks again", 1, async || count(&pool, "jobs where state = 'held'").await).await;
+    let (_, listed) = super::decisions::run(&gateway, &["held", "list"]).await;
+    assert!(listed.contains("a replay of a finished job"), "{listed}");
     *next.lock().unwrap() = plain;
     gateway.reload().await.unwrap();
     assert_eq!(refund(&gateway, "later", "[]").await["state"], "completed");
@@ -245,6 +247,11 @@ async fn each_hold_is_one_alert_with_a_link_however_many_gateways_run() {
         assert_eq!((&alert["about"], &detail["uncertain"]), (&json!("pay"), &json!(is_uncertain)));
         assert!(alert["text"].as_str().unwrap().ends_with(&url) && !alert.to_string().contains("70707070"), "{alert}");
     }
+    let summary = "2 jobs wait for approval in handler pay, of which 1 may have taken effect";
+    eventually("status tells them apart", true, async || {
+        operate(&gateway, "attention", None).await.to_string().contains(summary)
+    })
+    .await;
     eventually("the held alerts are passed over", 4, async || count(&pool, "holds where alerted_at is not null").await)
         .await;
     assert_eq!(count(&pool, "deliveries where event_type = 'approval.needed'").await, 2);

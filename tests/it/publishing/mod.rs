@@ -23,7 +23,8 @@ fn forward(destination: &Destination) -> String {
 }
 
 async fn connect(database: &TestDatabase) -> PgConnection {
-    PgConnection::connect_with(&database.options()).await.expect("connect")
+    // PgBouncer refuses `extra_float_digits`.
+    PgConnection::connect_with(&database.options().extra_float_digits(None)).await.expect("connect")
 }
 
 async fn run(conn: &mut PgConnection, sql: &str) {
