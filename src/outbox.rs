@@ -43,9 +43,11 @@ const BYTES_A_TURN: i64 = 4 << 20;
 /// Turns outbox messages into deliveries, until the future is dropped.
 pub(crate) async fn run(pool: PgPool, data_keys: Arc<DataKeys>, wake: Arc<Wake>, tracer: Option<Tracer>) {
     let relay = Relay { pool, data_keys, wake, tracer };
-    let mut table = None;
+    let (mut table, mut most) = (None, A_TURN);
     loop {
-        let turn = with_timeout(TIME_LIMIT, relay.turn(&mut table)).await;
+        let turn = with_timeout(TIME_LIMIT, relay.turn(&mut table, most)).await;
+        // On a slow machine, a full batch can exceed the database's time limits at every try.
+        most = if turn.is_ok() { A_TURN.min(most * 2) } else { 1 };
         outage::noted("outbox", &turn);
         let pause = match turn {
             Ok(Turn::More) => continue,
@@ -75,7 +77,7 @@ struct Relay {
 }
 
 impl Relay {
-    async fn turn(&self, table: &mut Option<RoutingTable>) -> sqlx::Result<Turn> {
+    async fn turn(&self, table: &mut Option<RoutingTable>, most: i64) -> sqlx::Result<Turn> {
         let look = polled(async { store::look(&mut *single(&self.pool).await?).await }).await?;
         if !look.has_messages {
             return Ok(if look.has_takers { Turn::Soon } else { Turn::Nothing });
@@ -84,7 +86,7 @@ impl Relay {
             Some(current) => current,
             None => self.routing_table().await?,
         };
-        let turn = self.record(&current).await?;
+        let turn = self.record(&current, most).await?;
         // Keep `current`, the copy of the registry, for the next batch. If `turn` is `None`, the registry has changed,
         // so drop the copy. The next batch then loads a new one.
         if turn.is_some() {
@@ -105,12 +107,12 @@ impl Relay {
 
     /// Transaction: inserts the deliveries and their jobs, and deletes the messages from the outbox. Returns `None` if
     /// the registry has changed.
-    async fn record(&self, table: &RoutingTable) -> sqlx::Result<Option<Turn>> {
+    async fn record(&self, table: &RoutingTable, most: i64) -> sqlx::Result<Option<Turn>> {
         let Some(source) = table.source(OUTBOX) else { return Ok(None) };
         let mut tx = begin(&self.pool).await?;
         session::plan_by_index(&mut tx).await?;
         let Some(now) = store::lead(&mut tx).await? else { return Ok(Some(Turn::Soon)) };
-        let messages = store::oldest(&mut tx, &self.data_keys, A_TURN, BYTES_A_TURN).await?;
+        let messages = store::oldest(&mut tx, &self.data_keys, most, BYTES_A_TURN).await?;
         let (clock, ids) = (DatabaseClock::new(now), messages.iter().map(|message| message.id).collect::<Vec<_>>());
         let mut arrivals = Vec::with_capacity(messages.len());
         for message in messages {

@@ -73,6 +73,22 @@ async fn a_waiting_message_is_erased_by_its_key_and_a_recorded_one_is_sealed() {
 }
 
 #[tokio::test]
+async fn a_batch_that_always_fails_is_recorded_in_smaller_ones() {
+    let database = database().await;
+    let (pool, mut destination) = (database.pool().await, Destination::answering(&[]).await);
+    let limit = "create function one_at_a_time() returns trigger language plpgsql
+                     as $$ begin assert (select count(*) from gone) < 2; return null; end $$;
+                 create trigger one_at_a_time after delete on hookgate.outbox referencing old table as gone
+                     execute function one_at_a_time()";
+    execute(&pool, limit).await;
+    publish(&pool, "one", "a", None).await;
+    publish(&pool, "two", "a", None).await;
+    let gateway = start(&database, &forward(&destination), Vec::new()).await;
+    assert_eq!([next_word(&mut destination).await, next_word(&mut destination).await], ["one", "two"]);
+    gateway.shutdown().await;
+}
+
+#[tokio::test]
 async fn the_previous_releases_relay_reads_the_message() {
     let database = database().await;
     let pool = database.pool().await;
