@@ -226,11 +226,10 @@ pub(super) async fn post(
     if let Some(form) = command.form.filter(|_| recorded.status != Status::Duplicate) {
         same_form::note(&commands.writer.pool, recorded.delivery, form).await;
     }
-    let answer = match call.parts.headers.contains_key("prefer") {
-        true => None,
-        false => respond::await_answer(&ingest.answers, call, &recorded).await,
+    let mut response = match recorded.responder.is_some() && !call.parts.headers.contains_key("prefer") {
+        true => responded(ingest, call, &recorded, &pointer).await,
+        false => accepted(&recorded),
     };
-    let mut response = answer.map_or_else(|| accepted(&recorded), |answer| reply::handler_response(&recorded, &answer));
     let wait = contract::preferred_wait(&call.parts.headers).min(call.source.respond_within);
     if !wait.is_zero()
         // Ignore a failure to read the command's state. The command is already recorded, and the caller can query its
@@ -249,6 +248,17 @@ pub(super) async fn post(
         headers.insert(contract::REPLAYED, HeaderValue::from_static("true"));
     }
     (response, recorded.status.as_str())
+}
+
+/// The response of the handler with `respond`. Its caller may read no state, so a failed command must not get a 2xx.
+async fn responded(ingest: &Ingest, call: &SourceRequest<'_>, recorded: &Recorded, pointer: &Pointer) -> Response {
+    if let Some(answer) = respond::await_answer(&ingest.answers, call, recorded).await {
+        return reply::handler_response(recorded, &answer);
+    }
+    match ingest.commands.poll_state(&call.source.name, pointer, Duration::ZERO).await {
+        Ok(Lookup::Known(status)) if status.state() == "failed" => refusals::failed(&status),
+        _ => accepted(recorded),
+    }
 }
 
 /// Answers with the state of a command and the results of its handlers.

@@ -4,6 +4,16 @@ use axum::response::{IntoResponse, Response};
 use hookgate_idempotency::contract::{Refusal, Retry};
 use http::{StatusCode, header};
 
+use super::state::CommandStatus;
+
+/// Says that a command has failed, and why. It has a status of its own, because a destination's 401, 409 or 422 would
+/// pass for ours: <https://www.rfc-editor.org/rfc/rfc4918#section-11.4>
+pub(super) fn failed(status: &CommandStatus) -> Response {
+    let why = status.works.iter().find_map(|work| work.error.as_deref()).unwrap_or("every handler has skipped it");
+    let detail = format!("the command had no effect, so correct it and use a new key: {why}");
+    Refusal::new(StatusCode::FAILED_DEPENDENCY, "failed", "The command has failed", detail, Retry::No).into_response()
+}
+
 /// Replaces the body of a refusal in plain text, and keeps its status and headers. A 404 stays as it is, because it must
 /// not differ from that of an unknown source.
 pub(crate) fn as_problem(response: Response) -> Response {

@@ -30,3 +30,25 @@ async fn the_caller_gets_the_destinations_response_unless_it_prefers_the_state()
     assert_eq!(bank.asked().len(), 1);
     gateway.shutdown().await;
 }
+
+#[tokio::test]
+async fn a_declined_card_is_an_error_and_an_unclear_answer_is_not_called_one() {
+    let bank = Scripted::start(async |asked| match asked.index {
+        0 => (http::StatusCode::PAYMENT_REQUIRED, axum::Json(json!({"error": "card_declined"}))),
+        _ => (http::StatusCode::CONFLICT, axum::Json(json!({}))),
+    })
+    .await;
+    let database = database().await;
+    let options = format!("to = 'http://{}/'\nidempotent = true\nrespond = true\npermanent = [402, 409]", bank.addr);
+    let gateway = Gateway::builder().settings(settings(&database, &forward(&options))).start().await.unwrap();
+    let charge =
+        async |key: &str| Ask::of(gateway.ingest_addr().unwrap(), ACME).post("/in/payments/charge", key, "{}").await;
+    for _ in 0..2 {
+        let answer = charge("k").await;
+        assert_eq!((answer.status, &answer.json["error"]["code"]), (424, &json!("failed")));
+        assert!(answer.text.contains("card_declined"), "{}", answer.text);
+        assert_eq!(location(&answer), "/in/payments/charge/k");
+    }
+    assert_eq!(charge("other").await.status, 202);
+    gateway.shutdown().await;
+}
