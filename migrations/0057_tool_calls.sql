@@ -7,4 +7,6 @@ set local lock_timeout = '2s';
 alter table hookgate.calls
   alter column source drop not null,             -- null: the call went to a proxy
   add column tool text,                          -- null: a plain request
-  add column proxy text;
+  add column proxy text,
+  add column status smallint,                    -- of the API behind the proxy
+  add column hold bigint;                        -- in proxy_holds

@@ -34,6 +34,16 @@ impl HoldWhen {
         read.unwrap_or(Self { written: Vec::new(), filter: None })
     }
 
+    /// The JSON pointers that it tests.
+    pub(crate) fn pointers(&self) -> impl Iterator<Item = &str> {
+        self.filter.iter().flat_map(Filter::pointers)
+    }
+
+    /// Whether it tests a form or a query.
+    pub(crate) fn reads_parameters(&self) -> bool {
+        self.filter.as_ref().is_some_and(Filter::reads_parameters)
+    }
+
     /// Whether this request has to wait for a person.
     pub(crate) fn applies(&self, event_type: Option<&str>, fields: &Fields<'_>) -> bool {
         self.filter.as_ref().and_then(|filter| filter.verdict(event_type, fields)) != Some(false)

@@ -54,7 +54,7 @@ impl Settings {
         for name in self.tools_rekeyed_by(next).filter(|_| runs(ProcessRole::Ingest)) {
             let sentence = format!(
                 "the calls of tool {name} get other keys, so the repeat of an earlier one can take effect again (keys \
-                 follow `key`, and the source and `operation` or the route's method and path)"
+                 follow `key`, and the source, token's name and `operation` or the route's method and path)"
             );
             found.push(Consequence { source: None, sentence, needs_yes: true });
         }

@@ -6,6 +6,9 @@
 use serde::Serialize;
 use serde_json::{Value, json};
 
+pub(super) const IN_BASE64: &str = "the result is not text, and is given in base64";
+pub(super) const NOT_KEPT: &str = "no result is kept, as happens if it is too large or incomplete";
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum State {
@@ -85,8 +88,8 @@ impl Outcome {
                  Nothing was done again. Do not try again with other arguments: that could do it twice."
             }
             State::KeyReused => &format!(
-                "Not done. An earlier call had the same {same} but other arguments, and may have taken effect. To get \
-                 its result, call with exactly the earlier arguments. Do not change {same} to get this call through: \
+                "Not done. An earlier call had the same {same} but other arguments. To see what became of it, call \
+                 with exactly the earlier arguments. Do not change {same} to get this call through: \
                  that could do it twice. If the earlier arguments were wrong, tell the user."
             ),
             State::Invalid => "Not done, because of the arguments. Correct them and call again.",
@@ -97,6 +100,7 @@ impl Outcome {
             }
         };
         match &self.detail {
+            Some(detail) if self.state == State::Completed => format!("{said}\nNote: {detail}"),
             Some(detail) => format!("{said}\nReason: {detail}"),
             None => said.to_owned(),
         }

@@ -4,6 +4,7 @@ use std::sync::Weak;
 
 use axum::Router;
 use axum::body::to_bytes;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{HeaderName, HeaderValue, Method, StatusCode};
@@ -13,11 +14,11 @@ use tower::ServiceExt;
 
 use super::caller::Caller;
 use super::key::{self, Place};
-use super::outcome::{Outcome, State};
+use super::outcome::{IN_BASE64, NOT_KEPT, Outcome, State};
 use super::server::Call;
 use super::{Tool, encoding};
 use crate::config::{ApiProxySettings, RouteSettings};
-use crate::proxy::{self, AskApproval, DerivedKey};
+use crate::proxy::{AskApproval, DerivedKey, Outcome as Proxied};
 use crate::receive::Ingest;
 use crate::receive::command::ProxiedCall;
 
@@ -45,6 +46,20 @@ impl Route {
     }
 }
 
+/// What `hookgate runs` shows of a call.
+pub(super) struct Logged {
+    key: Option<String>,
+    outcome: &'static str,
+    status: Option<StatusCode>,
+    hold: Option<i64>,
+}
+
+impl Logged {
+    pub(super) fn refused(why: &'static str) -> Self {
+        Self { key: None, outcome: why, status: None, hold: None }
+    }
+}
+
 /// A proxy, as one caller reaches it.
 #[derive(Clone)]
 pub(super) struct Proxy {
@@ -63,15 +78,18 @@ impl Proxy {
         let request = match self.request(call, route, key.as_deref()) {
             Ok(request) => request,
             Err(why) => {
-                self.log(call.tool, call.place, None, "arguments_invalid").await;
+                self.log(call.tool, call.place, Logged::refused("arguments_invalid")).await;
                 return Outcome::new(State::Invalid).because(why);
             }
         };
         let Ok(response) = self.router.clone().oneshot(request).await;
         let (parts, body) = response.into_parts();
-        let proxied = parts.extensions.get().copied().unwrap_or(proxy::Outcome::Uncertain);
+        let proxied = parts.extensions.get().copied().unwrap_or(Proxied::Uncertain);
         let outcome = read(proxied, parts.status, to_bytes(body, LARGEST).await.ok());
-        self.log(call.tool, call.place, key, proxied.as_str()).await;
+        let is_of_api = matches!(proxied, Proxied::Passed | Proxied::Sent | Proxied::Declined | Proxied::Replayed);
+        let hold = if let Proxied::Held(hold) = proxied { Some(hold) } else { None };
+        let logged = Logged { key, outcome: proxied.as_str(), status: is_of_api.then_some(parts.status), hold };
+        self.log(call.tool, call.place, logged).await;
         outcome
     }
 
@@ -103,20 +121,22 @@ impl Proxy {
         Ok(request)
     }
 
-    pub(super) async fn log(&self, tool: &Tool, place: &Place, key: Option<String>, outcome: &'static str) {
+    pub(super) async fn log(&self, tool: &Tool, place: &Place, Logged { key, outcome, status, hold }: Logged) {
         let Some(ingest) = self.ingest.upgrade() else { return };
         let (task, step) = (place.task.as_deref(), place.step.as_deref());
         let (proxy, route, tool) = (self.name.as_str(), tool.operation(), tool.name.as_str());
-        ProxiedCall { proxy, route, tool, task, step, key, outcome }.keep(&ingest).await;
+        ProxiedCall { proxy, route, tool, task, step, key, outcome, status, hold }.keep(&ingest).await;
     }
 }
 
 /// `body` is `None` if it was too large, or broke off.
-fn read(proxied: proxy::Outcome, status: StatusCode, body: Option<Bytes>) -> Outcome {
-    use proxy::Outcome as Proxied;
+fn read(proxied: Proxied, status: StatusCode, body: Option<Bytes>) -> Outcome {
     let answered = |state| {
         let detail = match (&body, state) {
-            (None, _) => Some(format!("the API answered {status}, with a body that is too large or incomplete")),
+            (None, _) => Some(format!("the API answered {status}, and {NOT_KEPT}")),
+            (Some(body), _) if str::from_utf8(body).is_err() => {
+                Some(format!("the API answered {status}, and {IN_BASE64}"))
+            }
             (_, State::Completed) => None,
             _ => Some(format!("the API answered {status}")),
         };
@@ -146,7 +166,9 @@ fn read(proxied: proxy::Outcome, status: StatusCode, body: Option<Bytes>) -> Out
         Proxied::Rejected => Outcome::new(State::Rejected),
         Proxied::Running => Outcome { is_repeated: true, ..Outcome::new(State::Pending) },
         Proxied::Uncertain => Outcome::new(State::Uncertain),
-        Proxied::OtherCaller => Outcome::new(State::Uncertain).because("the same call was made with other credentials"),
+        Proxied::OtherCaller => Outcome::new(State::Refused).because(
+            "an earlier call with other credentials had the same key, and may have taken effect. Only those get its result",
+        ),
         Proxied::Reused => Outcome::new(State::KeyReused),
         Proxied::Gone => Outcome { is_repeated: true, ..Outcome::new(State::Gone) },
         Proxied::Unavailable | Proxied::Unreachable | Proxied::Unanswered => Outcome::new(State::Unavailable),
@@ -157,11 +179,13 @@ fn read(proxied: proxy::Outcome, status: StatusCode, body: Option<Bytes>) -> Out
     }
 }
 
-/// JSON as it is, and any other text as a string.
+/// JSON as it is, and anything else as a string.
 fn as_json(body: &[u8]) -> Option<String> {
     match serde_json::from_slice::<&RawValue>(body) {
         Ok(json) => Some(json.get().to_owned()),
         Err(_) if body.is_empty() => None,
-        Err(_) => Some(Value::from(String::from_utf8_lossy(body)).to_string()),
+        Err(_) => Some(
+            Value::from(str::from_utf8(body).map_or_else(|_| BASE64_STANDARD.encode(body), str::to_owned)).to_string(),
+        ),
     }
 }

@@ -19,7 +19,7 @@ use super::caller::Caller;
 use super::command::Source;
 use super::key::{self, Place};
 use super::outcome::{Outcome, State};
-use super::route::Proxy;
+use super::route::{Logged, Proxy};
 use crate::fields::Fields;
 
 const INSTRUCTIONS: &str = "Each of these tools that changes something takes effect once, however often a call is \
@@ -112,8 +112,8 @@ impl Server {
 
     async fn refuse(&self, tool: &Tool, place: &Place, (word, state, why): Refusal) -> Outcome {
         match &self.target {
-            Target::Source(source) => source.log_refusal(tool, place, word).await,
-            Target::Proxy(proxy) => proxy.log(tool, place, None, word).await,
+            Target::Source(source) => source.log_refusal(tool, place, word, None).await,
+            Target::Proxy(proxy) => proxy.log(tool, place, Logged::refused(word)).await,
         }
         Outcome::new(state).because(why)
     }

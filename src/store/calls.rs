@@ -25,15 +25,19 @@ pub(crate) struct Called {
     pub(crate) key: Option<String>,
     pub(crate) outcome: &'static str,
     pub(crate) delivery: Option<Uuid>,
+    /// For a call that went to a proxy: the API's status, and the hold.
+    pub(crate) status: Option<i16>,
+    pub(crate) hold: Option<i64>,
 }
 
 /// Stores calls, skipping any that are already stored.
 pub(crate) async fn insert(conn: &mut PgConnection, calls: &[Called]) -> sqlx::Result<()> {
     let query = "\
          insert into hookgate.calls (id, called_at, task, step, source, tenant, operation, key, outcome, delivery,
-                                     tool, proxy)
+                                     tool, proxy, status, hold)
          select * from unnest($1::uuid[], $2::timestamptz[], $3::text[], $4::text[], $5::int[], $6::text[], $7::text[],
-                              $8::text[], $9::text[], $10::uuid[], $11::text[], $12::text[])
+                              $8::text[], $9::text[], $10::uuid[], $11::text[], $12::text[], $13::smallint[],
+                              $14::bigint[])
              on conflict do nothing";
     sql!(query)
         .bind_column(calls, |call| call.id)
@@ -48,6 +52,8 @@ pub(crate) async fn insert(conn: &mut PgConnection, calls: &[Called]) -> sqlx::R
         .bind_column(calls, |call| call.delivery)
         .bind_column(calls, |call| call.tool.as_deref())
         .bind_column(calls, |call| call.proxy.as_deref())
+        .bind_column(calls, |call| call.status)
+        .bind_column(calls, |call| call.hold)
         .run(conn)
         .await
 }

@@ -32,15 +32,49 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
                 ));
             }
         }
-        if tool.hold_for.is_some() && tool.hold_when.is_none() {
-            found.error(format!("`tool.{name}.hold_for` has no effect without `hold_when`: add that, or remove it"));
-        }
+        holding(tool, found);
+        refusals(config, tool, found);
         let unenforced: Vec<String> = rules.unenforced().into_iter().map(|keyword| format!("{keyword:?}")).collect();
         if !unenforced.is_empty() {
             found.warning(format!(
                 "`tool.{name}.input_schema` has {}, which models are shown but hookgate does not enforce: check the \
                  spelling, or let the API check it",
                 unenforced.join(", ")
+            ));
+        }
+    }
+}
+
+fn holding(tool: &ToolSettings, found: &mut Findings) {
+    let name = &tool.name;
+    let Some(when) = &tool.hold_when else {
+        if tool.hold_for.is_some() {
+            found.error(format!("`tool.{name}.hold_for` has no effect without `hold_when`: add that, or remove it"));
+        }
+        return;
+    };
+    if when.reads_parameters() {
+        found.error(format!(
+            "`tool.{name}.hold_when` tests a form or a query, and arguments are JSON: write json = \"/NAME\""
+        ));
+    }
+    for pointer in when.pointers().filter(|pointer| tool.input_schema.rules.rules_out(pointer)) {
+        found.error(format!(
+            "`tool.{name}.hold_when` tests {pointer:?}, which `input_schema` does not allow: correct one of them"
+        ));
+    }
+}
+
+/// A forward retries every refusal by default, which suits webhooks but not a caller who waits for the answer.
+fn refusals(config: &Settings, tool: &ToolSettings, found: &mut Findings) {
+    let Some(source) = &tool.source else { return };
+    for forward in config.forwards.iter().filter(|it| it.is_http() && it.from.matches(source.as_str())) {
+        let takes_calls = forward.events.iter().any(|events| events.matches(tool.operation()));
+        if takes_calls && !(400..500).any(|status| forward.permanent.holds(status)) {
+            found.warning(format!(
+                "`forward.{}` takes the calls of `tool.{}` and has no `permanent`, so a refusal such as 402 is retried, \
+                 and the agent is told that the call is in progress: write permanent = \"4xx\"",
+                forward.name, tool.name
             ));
         }
     }
@@ -79,6 +113,12 @@ fn target(config: &Settings, tool: &ToolSettings, found: &mut Findings) {
                     misplaced(&options, "a route that only reads", found);
                 }
                 Some(_) => misplaced(&[("key", has_key && route.key.is_some())], &format!("`{section}.key`"), found),
+            }
+            if tool.form && route.hold_when.as_ref().is_some_and(|when| when.pointers().next().is_some()) {
+                found.warning(format!(
+                    "`tool.{name}` sends a form, and `{section}.hold_when` tests JSON, so it can't read the calls: write \
+                     form = \"NAME\" there"
+                ));
             }
             if route.path.as_str().ends_with('*') {
                 found.error(format!(

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::ToolSettings;
-use crate::config::{Name, Settings};
+use crate::config::{Name, Secret, Settings};
 
 /// All that goes into the keys of a tool's calls, besides the call itself.
 #[derive(PartialEq, Eq)]
@@ -21,6 +21,9 @@ impl Settings {
     pub(in crate::config) fn tools_rekeyed_by<'a>(&'a self, next: &'a Self) -> impl Iterator<Item = &'a Name> {
         let is_rekeyed = move |tool: &&ToolSettings| {
             let Some(was) = self.keying(tool) else { return false };
+            if tool.source.as_ref().is_some_and(|source| self.renames_a_caller(next, source)) {
+                return true;
+            }
             if let Some(same) = next.tools.iter().find(|it| it.name == tool.name) {
                 return next.keying(same).is_some_and(|now| now != was);
             }
@@ -29,6 +32,13 @@ impl Settings {
             !added.contains(&was) && added.iter().any(|now| (now.source, now.proxy) == (was.source, was.proxy))
         };
         self.tools.iter().filter(is_rekeyed).map(|tool| &tool.name)
+    }
+
+    fn renames_a_caller(&self, next: &Self, source: &Name) -> bool {
+        let Some((was, now)) = self.sources.get(source).zip(next.sources.get(source)) else { return false };
+        let is_renamed =
+            |old: &Secret| now.secrets.iter().any(|it| it.expose() == old.expose() && it.name() != old.name());
+        was.secrets.iter().any(is_renamed)
     }
 
     /// `None` if the tool only reads.

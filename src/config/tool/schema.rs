@@ -99,6 +99,18 @@ impl Schema {
         }
     }
 
+    /// Whether the schema rules out a member on the way of this JSON pointer.
+    pub(crate) fn rules_out(&self, pointer: &str) -> bool {
+        let mut schema = self;
+        for name in pointer.split('/').skip(1).map(|name| name.replace("~1", "/").replace("~0", "~")) {
+            match schema.properties.get(&name) {
+                Some(inner) => schema = inner,
+                None => return matches!(schema.additional_properties, Some(Additional::Allowed(false))),
+            }
+        }
+        false
+    }
+
     /// The keywords, at any depth, that clients are shown but that hookgate does not enforce.
     pub(crate) fn unenforced(&self) -> BTreeSet<&str> {
         let mut inner: Vec<&Self> = self.properties.values().chain(self.items.as_deref()).chain(&self.any_of).collect();

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use sqlx::FromRow;
 use uuid::Uuid;
 
+use crate::operations::approval::api::HeldState;
 use crate::operations::deliveries::api::DeliveryState;
 use crate::store::search::Stamp;
 
@@ -29,4 +30,13 @@ pub(super) struct Call {
     pub(super) delivery: Option<Uuid>,
     /// The delivery's state now. `None` if the call was refused, or the delivery is deleted.
     pub(super) state: Option<DeliveryState>,
+    /// The status with which the API answered a route's call.
+    pub(super) status: Option<i16>,
+    /// The delivery's latest hold, or the one that held a route's call.
+    pub(super) hold: Option<i64>,
+    /// That hold's state now.
+    pub(super) hold_state: Option<HeldState>,
+    /// Whether that hold is about an attempt that may have taken effect.
+    #[serde(default)]
+    pub(super) hold_uncertain: bool,
 }

@@ -38,16 +38,24 @@ impl Run for Args {
 }
 
 fn table(items: &[ApiResponse<Call>], with_tasks: bool) -> Table {
+    let any = |has: fn(&Call) -> bool| items.iter().any(|item| has(item));
     Columns::of(items)
         .column("CALLED", |item| time(item.called_at))
         .column_if(with_tasks, "TASK", |item| text(&item.task))
-        .column_if(items.iter().any(|item| item.tool.is_some()), "TOOL", |item| text(&item.tool))
+        .column_if(any(|item| item.tool.is_some()), "TOOL", |item| text(&item.tool))
+        // A tool's keys are hashes, whose start shows which calls are the same.
+        .column_if(any(|item| item.tool.is_some()), "KEY", |item| text(&item.key).chars().take(8).collect())
         .column("STEP", |item| text(&item.step))
         .column("CALLER", |item| text(&item.tenant))
         .column("OPERATION", |item| format!("{}/{}", text(&item.source), text(&item.operation)))
         .column("OUTCOME", |item| text(&item.outcome))
+        .column_if(any(|item| item.status.is_some()), "STATUS", |item| text(&item.status))
         .column("DELIVERY", |item| text(&item.delivery))
         .column("STATE", |item| text(&item.state))
+        .column_if(any(|item| item.hold.is_some()), "HOLD", |item| {
+            let doubt = if item.hold_uncertain { " (uncertain)" } else { "" };
+            format!("{} {}{doubt}", text(&item.hold), text(&item.hold_state)).trim().to_owned()
+        })
         .table()
 }
 

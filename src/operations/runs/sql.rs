@@ -23,10 +23,15 @@ fn shown(selection: &str, direction: &str) -> String {
     let state = state(None);
     format!(
         "select c.id, c.called_at, nullif(c.task, '') as task, c.step, c.tool, coalesce(s.name, c.proxy, '') as source,
-                c.tenant, c.operation, c.key, c.outcome, c.delivery, v.state
+                c.tenant, c.operation, c.key, c.outcome, c.delivery, v.state, c.status, coalesce(o.id, c.hold) as hold,
+                case when coalesce(o.id, p.id) is not null then coalesce(o.decision, p.decision, 'waiting') end as hold_state,
+                coalesce(o.why, p.why) is not null as hold_uncertain
            from (select * from hookgate.calls {selection}) c
            left join hookgate.sources s on s.id = c.source
            left join lateral (select {state} as state from hookgate.deliveries d where d.id = c.delivery) v on true
+           left join lateral (select id, decision, why from hookgate.holds where delivery = c.delivery
+                               order by decision is null desc, id desc limit 1) o on true
+           left join hookgate.proxy_holds p on p.id = c.hold
           order by c.id {direction}"
     )
 }

@@ -20,8 +20,10 @@ pub(crate) enum ForTool {
     Admit,
     /// A call of the tool with this name, or the question for its state.
     Call(String),
-    /// A GET of an operation's URL, which logs that a call of this tool was refused, and why.
-    Refused(String, &'static str),
+    /// The same call under another key. It was counted against the source's rate before.
+    Again(String),
+    /// A GET of an operation's URL, which logs that a call of this tool was refused: why, and under which key.
+    Refused(String, &'static str, Option<String>),
 }
 
 /// An extension of a response: the caller may send commands.
@@ -40,6 +42,8 @@ pub(crate) struct ProxiedCall<'a> {
     pub(crate) step: Option<&'a str>,
     pub(crate) key: Option<String>,
     pub(crate) outcome: &'static str,
+    pub(crate) status: Option<StatusCode>,
+    pub(crate) hold: Option<i64>,
 }
 
 impl ProxiedCall<'_> {
@@ -62,6 +66,8 @@ impl ProxiedCall<'_> {
             key: self.key,
             outcome: self.outcome,
             delivery: None,
+            status: self.status.and_then(|status| i16::try_from(status.as_u16()).ok()),
+            hold: self.hold,
         };
         ingest.commands.calls.keep(called).await;
     }
@@ -72,8 +78,12 @@ impl ForTool {
     pub(in crate::receive) fn called(parts: &Parts) -> Option<&str> {
         match parts.extensions.get::<Self>()? {
             Self::Admit => None,
-            Self::Call(tool) | Self::Refused(tool, _) => Some(tool.as_str()),
+            Self::Call(tool) | Self::Again(tool) | Self::Refused(tool, ..) => Some(tool.as_str()),
         }
+    }
+
+    pub(in crate::receive) fn was_counted(parts: &Parts) -> bool {
+        matches!(parts.extensions.get::<Self>(), Some(Self::Again(_)))
     }
 
     /// Answers a GET whose caller is `tenant`, unless it asks for a state.
@@ -82,12 +92,12 @@ impl ForTool {
             Self::Admit if behind(call.source, &call.kept_target).is_empty() => {
                 (Extension(Admitted { max_body: call.source.max_body }), StatusCode::NO_CONTENT).into_response()
             }
-            Self::Refused(_, why) => {
-                ingest.commands.keep(call, ingest.clock.stamp(), tenant, None, (*why, None)).await;
+            Self::Refused(_, why, key) => {
+                ingest.commands.keep(call, ingest.clock.stamp(), tenant, key.as_deref(), (*why, None)).await;
                 StatusCode::NO_CONTENT.into_response()
             }
             Self::Admit => reply::unknown_source(),
-            Self::Call(_) => return None,
+            Self::Call(_) | Self::Again(_) => return None,
         })
     }
 }

@@ -26,7 +26,7 @@ const configuration = (home, api) => `
 server = { ingest = "127.0.0.1:0", operator = "127.0.0.1:0" }
 database.data = "${join(home, 'data')}"
 source.payments = { provider = "api", secrets = [{ name = "support", env = "SUPPORT_TOKEN" }] }
-forward = [{ name = "refunds", from = "payments", to = "${api}/refunds", sign = "none", hold = true }]
+forward = [{ name = "refunds", from = "payments", to = "${api}/refunds", sign = "none", hold = true, permanent = "4xx" }]
 proxy.shop = { listen = "127.0.0.1:0", to = "${api}", route = [{ name = "refund", method = "POST", path = "/refunds" }] }
 ${tool('payments', 'source = "payments"')}
 ${tool('shop', 'proxy = "shop"\nroute = "refund"')}`;
@@ -89,41 +89,45 @@ async function story({ language, era, transport, server }, { binary, url, api, o
   };
   const states = (results) => results.map((result) => result.structuredContent.state);
   const logged = async (step) => (await operate('runs', task)).items.filter((call) => call.step === step).map((call) => call.outcome);
-  const [acted, waited, reused] = server === 'shop' ? ['sent', 'held', 'reused'] : ['accepted', 'accepted', 'key_reused'];
+  const [acted, reused] = server === 'shop' ? ['sent', 'reused'] : ['accepted', 'key_reused'];
+
+  const { url: through, cut, close } = await line(url);
+  const first = start([refund(broken, 100, 'first')], through);
+  // The bridge sends the call again by itself. An agent that speaks HTTP is killed before it can.
+  api.during(broken, async () => {
+    cut();
+    if (transport === 'HTTP') first.child.kill('SIGKILL');
+  });
+  await first.catch((error) => assert.equal(error.signal, 'SIGKILL', error.message)).finally(close);
+  const { version, tools, results: [again, asked, ...raced] } =
+    await settled([refund(broken, 100, 'again'), refund(large, 900, 'ask'), ...Array(100).fill(refund(rivals, 100, 'rival'))]);
+
+  await that('the agent finds the tool, in its era of the protocol', () =>
+    assert.deepEqual([tools, version >= '2026-07-28'], [[`refund_${server}`], era === 'new']));
 
   await that('after a broken stream and a restart, the agent gets the first result', async () => {
-    const { url: through, cut, close } = await line(url);
-    const first = start([refund(broken, 100, 'first')], through);
-    // The bridge sends the call again by itself. An agent that speaks HTTP is killed before it can.
-    api.during(broken, async () => {
-      cut();
-      if (transport === 'HTTP') first.child.kill('SIGKILL');
-    });
-    await first.catch((error) => assert.equal(error.signal, 'SIGKILL', error.message)).finally(close);
-    const [{ isError, content, structuredContent }] = (await settled([refund(broken, 100, 'again')])).results;
+    const { isError, content, structuredContent } = again;
     assert.deepEqual([isError, structuredContent.repeated, structuredContent.result.amount], [false, true, 100]);
     assert.match(content[0].text, /^Already done/);
     assert.equal(api.effects(broken), 1);
     assert.ok((await logged('first')).includes(acted), 'the call that acted is not listed');
   });
 
-  await that('100 rivals have one effect', async () => {
-    const { version, tools, results } = await settled(Array(100).fill(refund(rivals, 100, 'rival')));
-    assert.deepEqual([tools, version >= '2026-07-28'], [[`refund_${server}`], era === 'new']);
-    assert.deepEqual(states(results), Array(100).fill('completed'));
-    assert.equal(new Set(results.map((result) => result.structuredContent.result.id)).size, 1);
-    assert.ok(results.filter((result) => result.structuredContent.repeated).length >= 99);
+  await that('100 rivals have one effect', () => {
+    assert.deepEqual(states(raced), Array(100).fill('completed'));
+    assert.equal(new Set(raced.map((result) => result.structuredContent.result.id)).size, 1);
+    assert.ok(raced.filter((result) => result.structuredContent.repeated).length >= 99);
     assert.equal(api.effects(rivals), 1);
   });
 
   await that('a refund above the limit waits for approval, and happens once', async () => {
-    const [{ isError, structuredContent: { state, id } }] = (await settled([refund(large, 900, 'ask')])).results;
+    const { isError, structuredContent: { state, id } } = asked;
     assert.deepEqual([isError, state, api.effects(large)], [true, 'held', 0]);
     const hold = (await operate('held', 'list')).items.find((item) => item.delivery === id || String(item.id) === id);
     await operate('held', 'approve', String(hold.id), '--reason', 'agreed');
     const { results } = await settled([refund(large, 900, 'fetch'), refund(large, 900, 'fetch'), refund(large, 450, 'split')]);
     assert.deepEqual(states(results), ['completed', 'completed', 'key_reused']);
     assert.equal(api.effects(large), 1);
-    assert.ok((await logged('ask')).includes(waited) && (await logged('split')).includes(reused), 'a call is not listed');
+    assert.ok((await logged('split')).includes(reused), 'the refused call is not listed');
   });
 }

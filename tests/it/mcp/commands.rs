@@ -70,12 +70,42 @@ async fn rejected_failed_and_uncertain_calls_are_told_apart_and_not_sent_again()
     offer.decide("reject").await;
     offer.becomes("refund", large, "rejected").await;
     assert!(message(&offer.call("refund", large).await).contains("as the policy says"));
+    assert_eq!(offer.call("refund", r#"{"order": 1, "amount": 250}"#).await["state"], "key_reused");
     assert!(!offer.api.has_more());
     for (arguments, expected) in [(r#"{"order": 2, "amount": 500}"#, "failed"), (SMALL, "uncertain")] {
         offer.becomes("refund", arguments, expected).await;
         offer.api.next().await;
         assert_eq!(state(&offer.call("refund", arguments).await), (expected, true));
     }
+    assert_eq!(offer.call("refund", r#"{"order": 7, "amount": 99}"#).await["state"], "key_reused");
+    assert!(!offer.api.has_more());
+    let calls = offer.listed("runs").await;
+    let made = calls.iter().rev().filter(|call| call["outcome"] == "accepted");
+    let holds: Vec<Value> = made.map(|call| json!([call["hold_state"], call["hold_uncertain"]])).collect();
+    assert_eq!(json!(holds), json!([["rejected", false], [null, false], ["waiting", true]]));
+    offer.running.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_call_that_the_api_refused_can_be_corrected_and_rival_corrections_have_one_effect() {
+    let mut offer = Offer::start(PAYMENTS, &[402, 422]).await;
+    let refund = |amount: u32| json!({"order": 7, "amount": amount}).to_string();
+    for amount in [100, 50] {
+        offer.becomes("refund", &refund(amount), "failed").await;
+        assert_eq!(offer.api.next().await.body, format!(r#"{{"amount":{amount},"order":7}}"#));
+    }
+    let rivals = [10, 20, 30].map(refund);
+    let outcomes = futures_util::future::join_all(rivals.iter().map(|it| offer.call("refund", it))).await;
+    let winner = offer.api.next().await.body;
+    let winner = std::str::from_utf8(&winner).unwrap();
+    assert!(outcomes.iter().filter(|outcome| outcome["state"] == "completed").count() <= 1, "{outcomes:?}");
+    offer.becomes("refund", winner, "completed").await;
+    offer.becomes("refund", &refund(100), "failed").await;
+    offer.becomes("refund", &refund(40), "key_reused").await;
+
+    let refused = "delete from hookgate.deliveries where id in (select delivery from hookgate.dead)";
+    execute(&offer.database.pool().await, refused).await;
+    assert_eq!(state(&offer.call("refund", winner).await), ("completed", true));
     assert!(!offer.api.has_more());
     offer.running.shutdown().await;
 }
@@ -113,6 +143,7 @@ async fn a_reload_renames_a_tool_and_asks_before_it_changes_its_keys() {
     offer.call("refund", SMALL).await;
     let text = offer.text.lock().unwrap().clone();
     for (was, now) in [
+        ("name = \"acme\"", "name = \"acme-inc\""),
         ("name = \"refund\"", "name = \"repay\""),
         ("key = [\"order\"]", "key = [\"order\"]\noperation = \"repay\""),
         ("key = [\"order\"]", "key = [\"order\", \"amount\"]"),

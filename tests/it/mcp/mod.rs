@@ -33,6 +33,7 @@ from = "payments"
 to = "API"
 sign = "none"
 hold = true
+permanent = "4xx"
 
 [[tool]]
 name = "refund"

@@ -84,6 +84,9 @@ async fn each_answer_of_the_api_and_of_a_person_has_its_state() {
     assert_eq!(offer.call("refund", r#"{"id": 4}"#).await["state"], "held");
     offer.decide("reject").await;
     assert_eq!(offer.call("refund", r#"{"id": 4}"#).await["state"], "rejected");
+    assert_eq!(offer.call("refund", r#"{"id": 4, "amount": 5}"#).await["state"], "key_reused");
+    let calls = offer.listed("runs").await;
+    assert_eq!(json!([calls[2]["hold_state"], calls.last().unwrap()["status"]]), json!(["rejected", 402]));
     assert!(!offer.api.has_more());
     offer.running.shutdown().await;
 }
