@@ -1,6 +1,6 @@
 //! Finds the changes of a reload that turn senders away, open the operator API, or keep less than they seem to.
 
-use super::{ProcessRole, Secret, Settings, SourceSettings};
+use super::{Name, ProcessRole, Secret, Settings, SourceSettings};
 
 /// What a change does to those who call the gateway.
 #[derive(Debug, PartialEq, Eq)]
@@ -55,6 +55,17 @@ impl Settings {
             let sentence = format!(
                 "the calls of tool {name} get other keys, so the repeat of an earlier one can take effect again (keys \
                  follow `key`, and the source, token's name and `operation` or the route's method and path)"
+            );
+            found.push(Consequence { source: None, sentence, needs_yes: true });
+        }
+        let stays = |name: &Name| {
+            next.forwards.iter().any(|it| it.name == *name) || next.pulls.iter().any(|it| it.name == *name)
+        };
+        let is_replaced = next.handlers_of_tools().any(|name| self.handlers_of_tools().all(|old| old != name));
+        for name in self.handlers_of_tools().filter(|name| is_replaced && !stays(name)) {
+            let sentence = format!(
+                "handler {name} is replaced, but gets a job for each call of its tools until you run `hookgate handlers \
+                 retire {name}`, so do that at once: those calls stay in progress, and take effect again if it comes back"
             );
             found.push(Consequence { source: None, sentence, needs_yes: true });
         }

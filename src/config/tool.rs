@@ -66,6 +66,19 @@ impl ToolSettings {
 }
 
 impl Settings {
+    /// The forwards and pull handlers that get the calls of a tool.
+    pub(super) fn handlers_of_tools(&self) -> impl Iterator<Item = &Name> {
+        let forwards = self.forwards.iter().map(|it| (&it.name, &it.from, &it.events));
+        let handlers = forwards.chain(self.pulls.iter().map(|it| (&it.name, &it.from, &it.events)));
+        handlers.filter_map(|(name, from, events)| {
+            let takes = |tool: &ToolSettings| {
+                tool.source.as_ref().is_some_and(|source| from.matches(source.as_str()))
+                    && events.iter().any(|events| events.matches(tool.operation()))
+            };
+            self.tools.iter().any(takes).then_some(name)
+        })
+    }
+
     pub(crate) fn route_of(&self, tool: &ToolSettings) -> Option<(&ApiProxySettings, &RouteSettings)> {
         let proxy = self.proxies.get(tool.proxy.as_ref()?)?;
         Some((proxy, proxy.route.iter().find(|route| route.name.as_str() == tool.operation())?))

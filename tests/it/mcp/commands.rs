@@ -152,6 +152,9 @@ async fn a_reload_renames_a_tool_and_asks_before_it_changes_its_keys() {
         let refused = offer.running.reload_if_harmless().await.unwrap_err().to_string();
         assert!(refused.contains("the calls of tool refund get other keys"), "{now}: {refused}");
     }
+    *offer.text.lock().unwrap() = text.replace("name = \"refunds\"", "name = \"repayments\"");
+    let refused = offer.running.reload_if_harmless().await.unwrap_err().to_string();
+    assert!(refused.contains("`hookgate handlers retire refunds`"), "{refused}");
     *offer.text.lock().unwrap() = text.replace("name = \"refund\"", "name = \"repay\"\noperation = \"refund\"");
     assert_eq!(offer.running.reload_if_harmless().await.unwrap(), ["- tool refund", "+ tool repay"]);
     assert_eq!(state(&offer.call("repay", SMALL).await), ("completed", true));
