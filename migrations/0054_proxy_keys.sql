@@ -23,7 +23,7 @@ create table hookgate.proxy_keys (
   expires_at   timestamptz,
   downstream   uuid,
   hold_for     interval,                         -- how long a person has to decide. Null: for ever
-  twin         uuid                              -- hash of the request without its caller, if no other caller may send the same
+  twin         uuid                              -- hash of the request or of its derived key, if no other caller may send the same
 ) with (fillfactor = 90, autovacuum_vacuum_scale_factor = 0.02);
 
 create index proxy_keys_due on hookgate.proxy_keys (due_at) where due_at is not null;
@@ -187,8 +187,10 @@ begin
                       when decided.why is null then 'rejected'
                       else 'uncertain' end;
         downstream := known.downstream;
-      elsif decided.decision in ('rejected', 'expired') and decided.why is null then
-        -- Nothing was sent under this key, so a corrected request may use it.
+      elsif decided.why is null
+        and (decided.decision = 'expired' or (decided.decision = 'rejected' and (not _is_derived or _body is not null))) then
+        -- Nothing was sent under this key, so a corrected request may use it. A derived key names the very thing that a person has
+        -- rejected, so only a request that is held again may.
         delete from hookgate.proxy_keys k where k.id = _id;
       else
         state := 'reused';

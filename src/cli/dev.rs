@@ -32,6 +32,9 @@ pub(super) async fn run(invocation: &Invocation, builder: Builder, args: &Args) 
         let mut config = load()?;
         config.server.roles = ProcessRole::ALL.into();
         config.log.format = LogFormat::Text;
+        if config.log.level == "info" && !config.proxies.is_empty() {
+            config.log.level.push_str(",hookgate::proxy=debug");
+        }
         Ok(config)
     };
     let first = read()?;

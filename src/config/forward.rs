@@ -339,6 +339,9 @@ pub(crate) fn http_url(prefix: &str, setting: &str, text: &str) -> Result<Url, S
             url.scheme()
         ));
     }
+    if has_credentials(&url) && setting == "to" && prefix.starts_with("proxy.") {
+        return Err(format!("`{prefix}.to` has credentials in it: remove them, because each caller sends its own"));
+    }
     if has_credentials(&url) {
         return Err(format!(
             "`{prefix}.{setting}` has credentials in it, which end up in logs: put them in \

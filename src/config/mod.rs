@@ -85,7 +85,9 @@ pub(crate) use policy::{Conflict, GIVE_UP_AFTER, UNBOUNDED, bounds, listed};
 pub use policy::{HandlerPolicy, OnFailure, Order};
 pub(crate) use print::significant;
 pub(crate) use provider::endpoint_key;
-pub(crate) use proxy::{ApiProxySettings, Applied, Credentials, KeyField, RouteSettings, climbs, plain_path};
+pub(crate) use proxy::{
+    ApiProxySettings, Applied, Credentials, KeyField, RouteSettings, climbs, only_names_a_caller, plain_path,
+};
 pub use pull::Pull;
 pub(crate) use pull::PullSettings;
 pub use rate::Rate;

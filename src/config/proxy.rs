@@ -17,7 +17,7 @@ use super::reader::{Entry, Reader, Stop, Table, unless_refused};
 use super::rules::{above_zero, at_least_one, refuse_if};
 use super::value::{Shown, Size, Value};
 use super::{Connection, Name, is_of_a_hop};
-pub(crate) use credential::{Credential, Credentials};
+pub(crate) use credential::{Credential, Credentials, only_names_a_caller};
 pub(crate) use path::{climbs, plain_path};
 pub(crate) use route::{Applied, KeyField, RouteSettings};
 

@@ -9,7 +9,7 @@ use http::request::Parts;
 use percent_encoding::percent_decode_str;
 use sha2::{Digest, Sha256};
 
-use crate::config::{ApiProxySettings, Credentials};
+use crate::config::{ApiProxySettings, Credentials, only_names_a_caller};
 use crate::destination::credential_forms;
 
 /// A credential: its place (`h`eader, `c`ookie or `q`uery), its name and its value.
@@ -21,6 +21,8 @@ pub(super) struct Caller {
     pub(super) hash: String,
     /// The credentials, in each form in which a response may quote them.
     pub(super) forms: Arc<[Vec<u8>]>,
+    /// Those forms that are hidden from a person too, who must see amounts and accounts.
+    pub(super) secrets: Vec<Vec<u8>>,
     /// The query's parameters that are credentials, as they were sent.
     pub(super) parameters: Vec<String>,
     /// The credentials' names, as `credentials` would list them.
@@ -42,12 +44,13 @@ impl Caller {
 
     fn by(credentials: Credentials<'_>, parts: &Parts) -> Self {
         let mut found: Vec<Part<'_>> = Vec::new();
-        let mut forms = Vec::new();
+        let (mut forms, mut accounts) = (Vec::new(), Vec::new());
         for (name, value) in parts.headers.iter().filter(|(name, _)| credentials.has_header(name.as_str())) {
             if name != COOKIE {
                 found.push((b'h', name.as_str().as_bytes(), value.as_bytes()));
-                forms.extend(credential_forms(value));
-                forms.extend(key_as_user(value.as_bytes()));
+                let kind = if only_names_a_caller(name.as_str()) { &mut accounts } else { &mut forms };
+                kind.extend(credential_forms(value));
+                kind.extend(key_as_user(value.as_bytes()));
                 continue;
             }
             for cookie in value.as_bytes().split(|byte| *byte == b';').map(<[u8]>::trim_ascii) {
@@ -66,6 +69,8 @@ impl Caller {
         }
         // Repeated names keep their order, because servers take the first or the last.
         found.sort_by_key(|(place, name, _)| (*place, *name));
+        let secrets = forms.iter().filter(|form| !may_be_an_amount(form)).cloned().collect();
+        forms.append(&mut accounts);
         forms.sort();
         forms.dedup();
         let names = found.iter().map(listed_as).collect::<Vec<_>>().join(", ");
@@ -78,7 +83,14 @@ impl Caller {
             }
         }
         let parameters = parameters.into_iter().map(str::to_owned).collect();
-        Self { hash: hex::encode(hasher.finalize()), forms: forms.into(), parameters, names, is_guessed: false }
+        Self {
+            hash: hex::encode(hasher.finalize()),
+            forms: forms.into(),
+            secrets,
+            parameters,
+            names,
+            is_guessed: false,
+        }
     }
 }
 
@@ -100,6 +112,10 @@ pub(super) fn fingerprint(proxy: &ApiProxySettings, parts: &Parts, body: &[u8]) 
     bare.uri = format!("{}?{}", parts.uri.path(), query.join("&")).parse().unwrap_or_else(|_| parts.uri.clone());
     bare.headers.extend(parts.headers.get(CONTENT_TYPE).map(|kind| (CONTENT_TYPE, kind.clone())));
     Covers::default().of(&bare, body)
+}
+
+fn may_be_an_amount(value: &[u8]) -> bool {
+    value.len() < 16 && value.iter().all(|byte| byte.is_ascii_digit() || b".,-".contains(byte))
 }
 
 fn pairs(parts: &Parts) -> impl Iterator<Item = &str> {

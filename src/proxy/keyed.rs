@@ -113,7 +113,7 @@ fn prepare<'a>(
             .map_err(|problem| Box::new((Outcome::Invalid, problem.into_response())))?,
     };
     let asked = parts.extensions.get::<AskApproval>();
-    let Caller { hash, forms, parameters, names, is_guessed } = Caller::of(settings, parts);
+    let Caller { hash, forms, secrets, parameters, names, is_guessed } = Caller::of(settings, parts);
     let (has_lookup, has_put) = route.map_or((false, false), |route| (route.lookup.is_some(), route.put.is_some()));
     let preferred = preferred_wait(&parts.headers).min(applied.timeout);
     let names_wait = |value: &http::HeaderValue| value.as_bytes().windows(4).any(|it| it.eq_ignore_ascii_case(b"wait"));
@@ -127,6 +127,7 @@ fn prepare<'a>(
         method: message::meant_method(parts),
         target: parts.uri.path_and_query().map_or("/", |target| target.as_str()).to_owned(),
         credentials: forms,
+        secrets,
         credential_names: names,
         passes_key: applied.pass_key.is_some()
             || route.and_then(|it| it.put.as_ref()).is_some_and(|it| it.contains("{key}")),

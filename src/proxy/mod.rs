@@ -114,6 +114,7 @@ pub(crate) fn router(current: Arc<ArcSwap<Proxy>>, shared: Arc<Shared>) -> Route
         async move {
             let line = request.extensions().get::<Line>().cloned().unwrap_or_default();
             let origin = outcome::admitted_origin(request.headers(), &proxy.settings.key_header.0);
+            let method = request.method().clone();
             let (outcome, mut response) = proxy.answer(&shared, request).await;
             if let Some(origin) = origin {
                 outcome::show_error_to(origin, &mut response);
@@ -121,7 +122,12 @@ pub(crate) fn router(current: Arc<ArcSwap<Proxy>>, shared: Arc<Shared>) -> Route
             let name = proxy.name.to_string();
             metrics::counter!(telemetry::PROXY_REQUESTS, "proxy" => name, "outcome" => outcome.as_str()).increment(1);
             response.extensions_mut().insert(outcome);
-            stream::watched(response, line, &shared.stop)
+            if !method.is_safe() {
+                let (status, outcome) = (response.status().as_u16(), outcome.as_str());
+                tracing::debug!(proxy = proxy.name.as_str(), %method, status, outcome, "proxy.answered");
+            }
+            // A read can be made again. The events that answer a change come only once, so they get the grace.
+            stream::watched(response, line, method.is_safe().then_some(&shared.stop))
         }
     })
 }

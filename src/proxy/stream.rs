@@ -47,12 +47,12 @@ pub(super) async fn gathered(
     Some(Response::from_parts(parts, Body::from_stream(start.chain(body.into_data_stream()))))
 }
 
-/// Ends a silent body when its caller has left, and a stream of events when the gateway stops. Neither would ever end.
-pub(super) fn watched(response: Response, line: Line, stop: &CancellationToken) -> Response {
+/// Ends a silent body when its caller has left, and a stream of events at `stop`. Neither would ever end.
+pub(super) fn watched(response: Response, line: Line, stop: Option<&CancellationToken>) -> Response {
     if response.body().is_end_stream() {
         return response;
     }
-    let stop = is_event_stream(response.headers()).then(|| stop.clone());
+    let stop = stop.filter(|_| is_event_stream(response.headers())).cloned();
     response.map(|body| Body::new(Watched { body, line, stop, check: None }))
 }
 

@@ -28,9 +28,11 @@ pub(crate) struct Request {
     pub(crate) method: Method,
     /// The path and the query, as they were sent.
     pub(crate) target: String,
-    /// The caller's credentials, in each form in which the request or a response may quote them. They are cut out of
-    /// all that is stored, and a replay gets those of its own caller.
+    /// The caller's credentials, in each form in which a response may quote them. They are cut out of what is
+    /// stored, and a replay gets those of its own caller.
     pub(crate) credentials: Arc<[Vec<u8>]>,
+    /// Those that are cut out of the request that a person is shown.
+    pub(crate) secrets: Vec<Vec<u8>>,
     /// For the log.
     pub(crate) credential_names: String,
     /// Whether the API gets the downstream key.
@@ -70,7 +72,7 @@ impl Request {
     pub(super) fn claim(&self, keys: &DataKeys) -> Result<Claim, TooLarge> {
         let (id, content) = (self.id(), hex::encode(self.fingerprint));
         let attempt = Attempt { key: id, owner: Uuid::new_v4() };
-        let shown = |body: &Bytes| stored::seal(keys, id, &stored::masked(body, &self.credentials));
+        let shown = |body: &Bytes| stored::seal(keys, id, &stored::masked(body, &self.secrets));
         // Callers choose equal keys by chance. A derived key names the thing itself, whatever else the request says.
         let twin = key_id(if self.is_derived { "derived" } else { &content }, &self.proxy, &self.key);
         Ok(Claim {

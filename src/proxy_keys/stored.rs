@@ -27,7 +27,7 @@ pub(crate) struct Shown {
 
 impl Shown {
     pub(super) fn of(request: &Request) -> Self {
-        let clean = |text: &str| String::from_utf8_lossy(&masked(text.as_bytes(), &request.credentials)).into_owned();
+        let clean = |text: &str| String::from_utf8_lossy(&masked(text.as_bytes(), &request.secrets)).into_owned();
         let parameter = |pair: &str| match pair.split_once('=') {
             Some((name, _)) if is_sensitive(name) => format!("{name}={MASK}"),
             _ => pair.to_owned(),
@@ -64,7 +64,7 @@ pub(super) fn with_credentials(stored: Vec<u8>, id: Uuid, credentials: &[Vec<u8>
     longest_first(credentials).into_iter().rev().fold(stored, |bytes, n| replaced(bytes, &mark(id, n), &credentials[n]))
 }
 
-/// Hides credentials in what a person is shown. A caller chooses its own credentials and could thus hide part of an amount,
+/// Hides credentials in what a person is shown. A caller chooses its own credentials and could thus hide part of a request,
 /// so the gap is spelled out.
 pub(super) fn masked(bytes: &[u8], credentials: &[Vec<u8>]) -> Vec<u8> {
     let gap = |n: usize| format!("[{} bytes hidden: they are also in the caller's credentials]", credentials[n].len());

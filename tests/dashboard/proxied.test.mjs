@@ -57,6 +57,6 @@ test('an uncertain request is confirmed with the result that its caller gets', a
   await page.getByText('proxy.pay has 1 held request').waitFor();
   await page.getByRole('link', { name: 'Decide' }).click();
   await page.getByText('It may have taken effect: the API answered 500.').waitFor();
-  await decide('Confirm', { 'Result, as JSON': '{"id":12345678901234567891}', Reason: 'in the ledger' });
+  await decide('Confirm that it happened', { 'Result, as JSON': '{"id":12345678901234567891}', Reason: 'in the ledger' });
   assert.deepEqual(await call('/charges', '{}'), { status: 200, text: '{"id":12345678901234567891}' });
 });

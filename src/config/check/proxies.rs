@@ -43,6 +43,12 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
                  name the header with which callers log in"
             ));
         }
+        if proxy.route.iter().filter_map(|route| route.timeout).fold(proxy.timeout, Ord::max) > server.shutdown_grace {
+            found.note(format!(
+                "a `timeout` of `{table}` is longer than `server.shutdown_grace`, so a stop can leave slow requests \
+                 uncertain: raise the grace"
+            ));
+        }
         let mut names = BTreeSet::new();
         for (place, route) in proxy.route.iter().enumerate() {
             let key = format!("{table}.route.{}", route.name);

@@ -106,6 +106,12 @@ impl Credentials<'_> {
     }
 }
 
+/// Whether a header only names an account or a person, and so is no secret.
+pub(crate) fn only_names_a_caller(header: &str) -> bool {
+    const PROOFS: [&str; 3] = ["session", "jwt", "identity"];
+    suggests_a_caller(header) && !is_sensitive(header) && !PROOFS.iter().any(|part| header.contains(part))
+}
+
 fn suggests_a_caller(header: &str) -> bool {
     let name = header.replace('_', "-");
     let has = |parts: &[&str]| parts.iter().any(|part| name.contains(part));

@@ -12,6 +12,8 @@ impl ApiProxySettings {
         let own = [
             ("key_header", self.key_header != next.key_header),
             ("credentials", self.credentials != next.credentials && !guards_twins),
+            // Only the guard stops the repeat of a request whose credentials have changed, or were counted otherwise.
+            ("credentials_rotate", self.credentials_rotate && !next.credentials_rotate),
             ("pass_key", next.idempotent && self.pass_key != next.pass_key),
         ];
         options.extend(own.into_iter().filter(|(_, differs)| *differs).map(|(option, _)| option.to_owned()));

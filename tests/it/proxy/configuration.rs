@@ -42,6 +42,7 @@ fn what_would_not_keep_its_promise_is_refused_by_name() {
         (format!("{PROXY}key_ttl = '1h'"), "add `idempotent = true`"),
         (format!("{PROXY}listen_tls = true"), "`server.tls` is not set"),
         (format!("{PROXY}key_header = 'authorization'"), "no header that can hold a key"),
+        (PROXY.replace("http://", "http://ann:secret@"), "each caller sends its own"),
         (PROXY.replace("8090", "8080"), "use the same port"),
         (PROXY.replace("3000", "8090"), "hookgate's own `proxy.pay.listen`"),
     ] {
@@ -66,6 +67,7 @@ async fn a_reload_that_gives_requests_new_keys_needs_a_yes() {
     let rig = Rig::start(&format!("{ROUTE}key = ['path:id']")).await;
     let before = rig.file.lock().unwrap().clone();
     for (from, to, is_harmless) in [
+        ("[proxy.pay]", "[proxy.pay]\ncredentials_rotate = false", false),
         ("['path:id']", "['path:id', 'json:/item']", false),
         ("'/orders/{id}'", "'/v2/orders/{id}'", false),
         ("name = 'r'", "name = 's'", true),
@@ -73,7 +75,7 @@ async fn a_reload_that_gives_requests_new_keys_needs_a_yes() {
         *rig.file.lock().unwrap() = before.replace(from, to);
         let reloaded = rig.gateway.reload_if_harmless().await.map_err(|refused| refused.to_string());
         assert_eq!(reloaded.is_ok(), is_harmless, "{to}");
-        assert!(reloaded.err().is_none_or(|why| why.contains("`proxy.pay.route.r.key` changes how")));
+        assert!(reloaded.err().is_none_or(|why| why.contains("`proxy.pay.") && why.contains("` changes how")));
     }
 }
 

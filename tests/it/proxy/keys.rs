@@ -195,3 +195,21 @@ async fn a_body_that_is_compressed_anew_is_the_same_request() {
     assert_eq!(rig.unsent(charge(2, "[1]")).await.said(), (201, "paid"));
     rig.unsent(charge(1, "[2]")).await.assert_problem(422, "key-reused");
 }
+
+#[tokio::test]
+async fn a_person_sees_amounts_and_accounts_and_a_rejection_is_not_dodged_by_a_smaller_amount() {
+    let rig = Rig::start(
+        "[[proxy.pay.route]]\nname = 'pay'\npath = '/pay'\nkey = ['json:/to']\nhold_when = { json = '/amount', above = 500 }",
+    )
+    .await;
+    let pay = |amount: u32| {
+        let request = rig.post("/pay", &format!(r#"{{"amount":{amount},"to":"acct_12345","csrf":"a-secret-value"}}"#));
+        request.header("cookie", "cart=90000000; csrf=a-secret-value").header("stripe-account", "acct_12345")
+    };
+    rig.unsent(pay(90_000_000)).await.assert_problem(409, "held");
+    let shown = rig.decide("reject").await;
+    let body = shown["body"].as_str().unwrap();
+    assert!(body.starts_with(r#"{"amount":90000000,"to":"acct_12345","csrf":"[14 bytes hidden"#), "{body}");
+    rig.unsent(pay(500)).await.assert_problem(422, "key-reused");
+    rig.unsent(pay(900)).await.assert_problem(409, "held");
+}

@@ -11,6 +11,7 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
 use super::rig::{Rig, begin, soon};
+use crate::support::eventually::eventually;
 use crate::support::postgres::database;
 use crate::support::proxy::Proxy;
 
@@ -166,4 +167,21 @@ async fn a_page_can_read_the_proxys_errors_only_after_a_preflight() {
     assert_eq!(rig.unsent(charge().body("{}")).await.headers[ALLOWED], "https://shop.example");
     let plain = rig.request(Method::POST, "/charges").header("origin", "https://shop.example");
     assert!(!rig.unsent(plain).await.headers.contains_key(ALLOWED));
+}
+
+#[tokio::test]
+async fn a_stopping_gateway_lets_the_events_that_answer_a_change_end() {
+    let rig = Rig::start("").await;
+    let (address, response) = (rig.address(), tokio::spawn(rig.charge("k").send()));
+    let (events, body) = trickle();
+    rig.calls.next().await.respond(Response::builder().header("content-type", "text/event-stream").body(body).unwrap());
+    events.send("1").unwrap();
+    let response = soon("the head", response).await.unwrap().unwrap();
+    let ending = async {
+        eventually("the port is closed", true, async || TcpStream::connect(address).await.is_err()).await;
+        events.send("2").unwrap();
+        drop(events);
+        assert_eq!(response.text().await.unwrap(), "12");
+    };
+    soon("the end", async { tokio::join!(rig.gateway.shutdown(), ending) }).await;
 }

@@ -97,14 +97,6 @@ async fn requests_that_share_commits_each_get_their_own_response_also_behind_a_p
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_sent_without_the_standby_that_the_file_asks_for() {
-    let scene = Scene::new().await;
-    let front = Front::start(&format!("{}replicated = true\n", scene.file(&scene.database, ""))).await;
-    assert_eq!(front.send("/charges", "k", &json!({})).await.said(), "503 unavailable");
-    assert_eq!((scene.calls().len(), count(&scene.pool, "proxy_keys").await), (0, 0));
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_request_keeps_its_downstream_key_when_a_restore_has_lost_its_row() {
     let scene = Scene::new().await;
     let front = scene.gateway("").await;

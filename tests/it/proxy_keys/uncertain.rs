@@ -15,7 +15,7 @@ use crate::support::rows::count;
 async fn process(scene: &Scene, folder: &std::path::Path) -> (tokio::process::Child, String) {
     std::fs::write(folder.join("hookgate.toml"), scene.file(&scene.database, "")).unwrap();
     let mut serve = tokio::process::Command::new(env!("CARGO_BIN_EXE_hookgate"));
-    serve.current_dir(folder).args(["--json", "serve"]).stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true);
+    serve.current_dir(folder).args(["--json", "dev"]).stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true);
     let mut child = serve.spawn().unwrap();
     let (mut output, mut printed) = (BufReader::new(child.stdout.take().unwrap()), String::new());
     loop {

@@ -176,3 +176,23 @@ async fn duplicates_conflicts_commands_secrets_answers_and_the_drain_all_need_th
     eventually("the log is empty", json!(0), buffered).await;
     gateway.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_proxy_sends_nothing_under_a_key_that_only_the_primary_has() {
+    // The API refuses connections, so 502 shows that the proxy went on to send.
+    let api = tokio::net::TcpSocket::new_v4().unwrap();
+    api.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let pair = Pair::new().await;
+    let proxy = format!("[proxy.pay]\nlisten = '127.0.0.1:0'\nto = 'http://{}'", api.local_addr().unwrap());
+    let gateway = builder(&pair.toml(&proxy)).start().await.unwrap();
+    let url = format!("http://{}/charges", gateway.proxy_addr("pay").unwrap());
+    let charge = async || client().post(&url).header("idempotency-key", "k").send().await.unwrap().status().as_u16();
+    eventually("the request is sent", 502, async || charge().await).await;
+
+    pair.lose_standby_at("proxy_keys", false);
+    let canceller = cancelling(pair.database("postgres").pool().await);
+    assert_eq!(charge().await, 503);
+    drop(canceller);
+    pair.regain_standby(&gateway).await;
+    eventually("the key is free again", 502, async || charge().await).await;
+}
