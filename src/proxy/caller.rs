@@ -109,7 +109,9 @@ pub(super) fn fingerprint(proxy: &ApiProxySettings, parts: &Parts, body: &[u8]) 
     let query: Vec<&str> = pairs(parts).filter(|pair| !is_credential(proxy.credentials(), pair)).collect();
     let (mut bare, ()) = http::Request::new(()).into_parts();
     bare.method = super::message::meant_method(parts);
-    bare.uri = format!("{}?{}", parts.uri.path(), query.join("&")).parse().unwrap_or_else(|_| parts.uri.clone());
+    // Flask and FastAPI redirect to add or remove a last slash. The client follows under the same key, on each try.
+    let path = parts.uri.path().strip_suffix('/').filter(|path| !path.is_empty()).unwrap_or(parts.uri.path());
+    bare.uri = format!("{path}?{}", query.join("&")).parse().unwrap_or_else(|_| parts.uri.clone());
     bare.headers.extend(parts.headers.get(CONTENT_TYPE).map(|kind| (CONTENT_TYPE, kind.clone())));
     Covers::default().of(&bare, body)
 }

@@ -213,3 +213,14 @@ async fn a_person_sees_amounts_and_accounts_and_a_rejection_is_not_dodged_by_a_s
     rig.unsent(pay(500)).await.assert_problem(422, "key-reused");
     rig.unsent(pay(900)).await.assert_problem(409, "held");
 }
+
+#[tokio::test]
+async fn a_request_that_was_redirected_for_a_slash_can_be_approved_and_repeated() {
+    let rig = Rig::start("[[proxy.pay.route]]\nname = 'order'\npath = '/orders'\nhold_when = 'always'").await;
+    let order = |path: &str| rig.post(path, "{}").header("idempotency-key", "k");
+    rig.unsent(order("/orders")).await.assert_problem(409, "held");
+    rig.decide("approve").await;
+    rig.sent(order("/orders"), 308, "").await;
+    rig.sent(order("/orders/"), 201, "made").await;
+    assert_eq!(rig.unsent(order("/orders")).await.said(), (201, "made"));
+}
