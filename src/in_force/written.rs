@@ -6,7 +6,9 @@ use std::time::Duration;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use crate::config::{OnConflict, ProcessRole, RetentionClass, Settings, show_duration, show_size, significant};
+use crate::config::{
+    OnConflict, ProcessRole, RetentionClass, Settings, SourceSettings, show_duration, show_size, significant,
+};
 use crate::receive::secret_usage::usage_id_of;
 use crate::store::configuration::{
     ARCHIVE, FOR_EVER, KEEP, LONG, Limits, RECEIPTS, REQUESTS, SHORT, SIZE, STANDARD, StoredSource,
@@ -77,7 +79,7 @@ impl FileSettings {
             source_digests: config
                 .sources
                 .iter()
-                .map(|(name, source)| (name.to_string(), digest(significant(source))))
+                .map(|(name, source)| (name.to_string(), digest(with_tools(config, source))))
                 .collect(),
             handler_digests: forwards.chain(pulls).collect(),
         }
@@ -119,6 +121,16 @@ impl FileSettings {
         }
         lower
     }
+}
+
+/// A source's tools count among its settings. Without tools, its digest is that of earlier releases.
+fn with_tools(config: &Settings, source: &SourceSettings) -> Value {
+    let tools = config.tools.iter().filter(|tool| tool.source.as_ref() == Some(&source.name));
+    let (mut shown, tools) = (significant(source), tools.map(significant).collect::<Vec<_>>());
+    if !tools.is_empty() {
+        shown["tool"] = tools.into();
+    }
+    shown
 }
 
 /// A digest of a source's or handler's settings as `hookgate check` shows them, so without the values of secrets.

@@ -134,6 +134,8 @@ impl InputSchema {
         if let Some(keywords) = json.as_object_mut() {
             // A model must not reach options of the API that nobody meant to offer.
             keywords.entry("additionalProperties").or_insert(false.into());
+            // Strict clients refuse a schema without this.
+            keywords.entry("properties").or_insert(Map::new().into());
         }
         let rules: Schema = serde_path_to_error::deserialize(&json)
             .map_err(|error| format!("is wrong at `{}`: {}", error.path(), error.inner()))?;

@@ -11,6 +11,7 @@ import { Api, line } from './api.mjs';
 
 const run = promisify(execFile);
 const token = 'token-of-the-support-agent';
+const LIMIT = 'hold_when = { json = "/amount", above = 500 }';
 const here = (name) => fileURLToPath(new URL(name, import.meta.url));
 const AGENTS = { Python: [here('../.venv/bin/python'), here('agent.py')], TypeScript: [process.execPath, here('agent.mjs')] };
 
@@ -26,10 +27,17 @@ const configuration = (home, api) => `
 server = { ingest = "127.0.0.1:0", operator = "127.0.0.1:0" }
 database.data = "${join(home, 'data')}"
 source.payments = { provider = "api", secrets = [{ name = "support", env = "SUPPORT_TOKEN" }] }
-forward = [{ name = "refunds", from = "payments", to = "${api}/refunds", sign = "none", hold = true, permanent = "4xx" }]
 proxy.shop = { listen = "127.0.0.1:0", to = "${api}", route = [{ name = "refund", method = "POST", path = "/refunds" }] }
+[[forward]]
+name = "refunds"
+from = "payments"
+to = "${api}/refunds"
+sign = "none"
+permanent = "4xx"
+hold = true
+${LIMIT}
 ${tool('payments', 'source = "payments"')}
-${tool('shop', 'proxy = "shop"\nroute = "refund"')}`;
+${tool('shop', `proxy = "shop"\nroute = "refund"\n${LIMIT}`)}`;
 
 const tool = (server, target) => `
 [[tool]]
@@ -37,7 +45,6 @@ name = "refund_${server}"
 description = "Refunds an order."
 ${target}
 key = ["order"]
-hold_when = { json = "/amount", above = 500 }
 input_schema.type = "object"
 input_schema.required = ["order", "amount"]
 input_schema.properties = { order.type = "string", amount.type = "integer" }`;

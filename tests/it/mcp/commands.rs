@@ -1,8 +1,14 @@
 //! Tools of an `api` source.
 
+use std::collections::BTreeMap;
+
+use hookgate::Gateway;
+use hookgate::config::{Mode, Settings};
 use serde_json::{Value, json};
 
 use super::{ACME, GLOBEX, Offer, PAYMENTS, message, request, state};
+use crate::support::eventually::eventually;
+use crate::support::gateway::client;
 use crate::support::work::execute;
 
 const SMALL: &str = r#"{"order": 7, "amount": 100}"#;
@@ -160,5 +166,20 @@ async fn a_reload_renames_a_tool_and_asks_before_it_changes_its_keys() {
     assert_eq!(state(&offer.call("repay", SMALL).await), ("completed", true));
     let former = request(&offer.url, ACME, "tools/call", r#"{"name": "refund"}"#).send().await.unwrap();
     assert_eq!(former.json::<Value>().await.unwrap()["error"]["code"], -32602);
+    offer.running.shutdown().await;
+}
+
+#[tokio::test]
+async fn status_names_a_gateway_whose_tools_differ() {
+    let offer = Offer::start(PAYMENTS, &[]).await;
+    let stricter = offer.text.lock().unwrap().replace("above = 500", "above = 50");
+    let stricter = Settings::from_toml(&stricter, &BTreeMap::new(), Mode::Dev).unwrap();
+    let other = Gateway::builder().settings(stricter).start().await.unwrap();
+    let url = format!("http://{}/api/v1/status", offer.running.operator_addr().unwrap());
+    eventually("the finding", true, async || {
+        client().get(&url).send().await.unwrap().text().await.unwrap().contains("source payments has other settings")
+    })
+    .await;
+    other.shutdown().await;
     offer.running.shutdown().await;
 }
