@@ -91,6 +91,12 @@ pub(super) async fn restore(invocation: &Invocation, builder: Builder, args: &Re
     screen.line("  - Have providers resend their events. Unfinished jobs run again, under the same downstream keys.");
     screen.line("  - Repeat later erasures, legal holds and pauses. Retention applies as soon as a gateway starts.");
     screen.line("  - Repeat later changes of endpoints. Deleted ones work again, and newer ones need new URLs.");
+    screen
+        .line("  - Tell approvers: what waited in the backup waits again, though it may have been carried out since.");
+    screen.line(
+        "  - Later keys of commands, tools and proxies are unknown, so their callers' repeats take effect again.",
+    );
+    screen.line("  - Repeat the grants of applications that call hookgate.publish.");
     screen.value(&json!({
         "file": file, "data": folder, "postgres": done.major, "taken_at": done.taken_at, "set_aside": set_aside,
     }));
