@@ -1,5 +1,7 @@
 // An agent on the official TypeScript clients. It makes the calls of its argument at once, and prints their results.
 // The old era is version 1 of the SDK, and the new one is version 2.
+import { setTimeout } from 'node:timers/promises';
+
 const plan = JSON.parse(process.argv[2]);
 const load = (old, current) => import(plan.era === 'old' ? `@modelcontextprotocol/sdk/client/${old}.js` : current);
 const { Client } = await load('index', '@modelcontextprotocol/client');
@@ -14,9 +16,18 @@ async function transport() {
   return new StreamableHTTPClientTransport(new URL(plan.url), { requestInit: { headers } });
 }
 
+// As the tools advise, it repeats a call that has no result yet.
+async function settled(call) {
+  for (;;) {
+    const result = await client.callTool(call);
+    if (!['pending', 'unavailable'].includes(result.structuredContent.state)) return result;
+    await setTimeout(100);
+  }
+}
+
 const client = new Client({ name: 'agent', version: '1' }, plan.era === 'old' ? {} : { versionNegotiation: { mode: 'auto' } });
 await client.connect(await transport());
 const tools = (await client.listTools()).tools.map((tool) => tool.name);
-const results = await Promise.all(plan.calls.map((call) => client.callTool(call)));
+const results = await Promise.all(plan.calls.map(settled));
 console.log(JSON.stringify({ version: client.getNegotiatedProtocolVersion?.(), tools, results }));
 await client.close();

@@ -10,6 +10,15 @@ from mcp import Client, StdioServerParameters
 from mcp.client.streamable_http import streamable_http_client
 
 
+async def settled(client: Client, call: dict[str, Any]) -> dict[str, Any]:
+    """As the tools advise, repeats a call that has no result yet."""
+    while True:
+        result = await client.call_tool(call["name"], call["arguments"], meta=call.get("_meta"))
+        if result.structured_content["state"] not in ("pending", "unavailable"):
+            return result.model_dump(by_alias=True, mode="json")
+        await asyncio.sleep(0.1)
+
+
 async def main(plan: dict[str, Any]) -> None:
     async with httpx2.AsyncClient(headers={"Authorization": f"Bearer {plan['token']}"}, timeout=60) as http:
         server = (
@@ -19,8 +28,7 @@ async def main(plan: dict[str, Any]) -> None:
         )
         async with Client(server, mode="legacy" if plan["era"] == "old" else "auto") as client:
             tools = [tool.name for tool in (await client.list_tools()).tools]
-            calls = [client.call_tool(it["name"], it["arguments"], meta=it.get("_meta")) for it in plan["calls"]]
-            results = [it.model_dump(by_alias=True, mode="json") for it in await asyncio.gather(*calls)]
+            results = await asyncio.gather(*(settled(client, call) for call in plan["calls"]))
             print(json.dumps({"version": client.protocol_version, "tools": tools, "results": results}))
 
 

@@ -81,19 +81,10 @@ async function story({ language, era, transport, server }, { binary, url, api, o
   const start = (calls, to = url) => {
     const plan = { era, token, calls, url: to, bridge: transport === 'stdio' && binary, args: ['mcp', to] };
     const [program, file] = AGENTS[language];
-    return run(program, [file, JSON.stringify(plan)], { timeout: 120_000 });
+    return run(program, [file, JSON.stringify(plan)], { timeout: 300_000 });
   };
   // Each time, the agent is a new process that knows nothing of earlier calls.
   const agent = async (calls) => JSON.parse((await start(calls)).stdout);
-  // Makes the calls at once. As the tools advise, it repeats those that have no result yet, which only a busy machine causes.
-  const settled = async (calls, tries = 20) => {
-    const { results, ...rest } = await agent(calls);
-    const open = [...results.keys()].filter((n) => ['pending', 'unavailable'].includes(results[n].structuredContent.state));
-    if (open.length === 0 || tries === 0) return { results, ...rest };
-    const later = await settled(open.map((n) => calls[n]), tries - 1);
-    open.forEach((n, place) => (results[n] = later.results[place]));
-    return { results, ...rest };
-  };
   const states = (results) => results.map((result) => result.structuredContent.state);
   const logged = async (step) => (await operate('runs', task)).items.filter((call) => call.step === step).map((call) => call.outcome);
   const [acted, reused] = server === 'shop' ? ['sent', 'reused'] : ['accepted', 'key_reused'];
@@ -107,7 +98,7 @@ async function story({ language, era, transport, server }, { binary, url, api, o
   });
   await first.catch((error) => assert.equal(error.signal, 'SIGKILL', error.message)).finally(close);
   const { version, tools, results: [again, asked, ...raced] } =
-    await settled([refund(broken, 100, 'again'), refund(large, 900, 'ask'), ...Array(100).fill(refund(rivals, 100, 'rival'))]);
+    await agent([refund(broken, 100, 'again'), refund(large, 900, 'ask'), ...Array(100).fill(refund(rivals, 100, 'rival'))]);
 
   await that('the agent finds the tool, in its era of the protocol', () =>
     assert.deepEqual([tools, version >= '2026-07-28'], [[`refund_${server}`], era === 'new']));
@@ -132,7 +123,7 @@ async function story({ language, era, transport, server }, { binary, url, api, o
     assert.deepEqual([isError, state, api.effects(large)], [true, 'held', 0]);
     const hold = (await operate('held', 'list')).items.find((item) => item.delivery === id || String(item.id) === id);
     await operate('held', 'approve', String(hold.id), '--reason', 'agreed');
-    const { results } = await settled([refund(large, 900, 'fetch'), refund(large, 900, 'fetch'), refund(large, 450, 'split')]);
+    const { results } = await agent([refund(large, 900, 'fetch'), refund(large, 900, 'fetch'), refund(large, 450, 'split')]);
     assert.deepEqual(states(results), ['completed', 'completed', 'key_reused']);
     assert.equal(api.effects(large), 1);
     assert.ok((await logged('split')).includes(reused), 'the refused call is not listed');

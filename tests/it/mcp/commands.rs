@@ -175,7 +175,7 @@ async fn status_names_a_gateway_whose_tools_differ() {
     let stricter = offer.text.lock().unwrap().replace("above = 500", "above = 50");
     let stricter = Settings::from_toml(&stricter, &BTreeMap::new(), Mode::Dev).unwrap();
     let other = Gateway::builder().settings(stricter).start().await.unwrap();
-    let url = format!("http://{}/api/v1/status", offer.running.operator_addr().unwrap());
+    let url = format!("http://{}/api/v1/attention", offer.running.operator_addr().unwrap());
     eventually("the finding", true, async || {
         client().get(&url).send().await.unwrap().text().await.unwrap().contains("source payments has other settings")
     })
