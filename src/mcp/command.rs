@@ -19,7 +19,7 @@ use super::key::Place;
 use super::outcome::{IN_BASE64, NOT_KEPT, Outcome, State};
 use super::server::Call;
 use crate::config::ToolSettings;
-use crate::receive::command::{Admitted, AskApproval, ForTool};
+use crate::receive::command::{Admitted, AskApproval, ForTool, NoState};
 use crate::receive::reply;
 
 /// The source's `respond_within` shortens this. The official TypeScript client gives up after a minute:
@@ -95,10 +95,10 @@ impl Source {
         let mut outcome = read(parts.status, &to_bytes(body, usize::MAX).await.unwrap_or_default());
         outcome.is_repeated = parts.headers.contains_key(REPLAYED);
         outcome.id = parts.headers.get("hookgate-delivery-id").and_then(|id| id.to_str().ok()).map(str::to_owned);
-        // A POST gets 202 also if the command's payload has expired. Only its status URL tells that.
-        let may_be_gone = outcome.state == State::Pending && outcome.is_repeated;
-        if may_be_gone && self.state(call, key).await.status() == StatusCode::GONE {
-            outcome.state = State::Gone;
+        match parts.extensions.get() {
+            Some(NoState::Gone) => outcome.state = State::Gone,
+            Some(NoState::Unread) if outcome.is_repeated => outcome.state = State::Unavailable,
+            _ => {}
         }
         outcome
     }

@@ -32,6 +32,14 @@ pub(crate) struct Admitted {
     pub(crate) max_body: usize,
 }
 
+/// An extension of a 202: why it is not known that the command is pending.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum NoState {
+    /// Its payload has expired.
+    Gone,
+    Unread,
+}
+
 /// A call of a tool that went to a proxy. It is logged with those that went to sources.
 #[derive(Debug)]
 pub(crate) struct ProxiedCall<'a> {

@@ -45,9 +45,9 @@ use crate::store::calls::Called;
 use crate::store::search::Stamp;
 use crate::store::{commands, receipts, storable, workers};
 use call_log::Calls;
-pub(crate) use for_tool::ForTool;
 #[cfg(feature = "mcp")]
 pub(crate) use for_tool::{Admitted, ProxiedCall};
+pub(crate) use for_tool::{ForTool, NoState};
 pub(crate) use pointer::Pointer;
 use state::{CommandStatus, Lookup};
 
@@ -236,13 +236,14 @@ pub(super) async fn post(
         false => accepted(&recorded),
     };
     let wait = contract::preferred_wait(&call.parts.headers).min(call.source.respond_within);
-    if !wait.is_zero()
-        // Ignore a failure to read the command's state. The command is already recorded, and the caller can query its
-        // state later.
-        && let Ok(Lookup::Known(status)) = commands.poll_state(&call.source.name, &pointer, wait).await
-        && status.is_settled()
-    {
-        response = shown(&status, &pointer);
+    if !wait.is_zero() || ForTool::called(call.parts).is_some() {
+        match commands.poll_state(&call.source.name, &pointer, wait).await {
+            Ok(Lookup::Known(status)) if status.is_settled() => response = shown(&status, &pointer),
+            Ok(Lookup::Known(_)) => {}
+            Ok(Lookup::Gone) => _ = response.extensions_mut().insert(NoState::Gone),
+            // The command is already recorded, and the caller can query its state later.
+            Ok(Lookup::Unknown) | Err(_) => _ = response.extensions_mut().insert(NoState::Unread),
+        }
     }
     let location = format!("{}{}/{}", call.source.prefix(), call.parts.uri.path(), pointer.segment());
     let headers = response.headers_mut();

@@ -1,4 +1,4 @@
-// An agent on the official TypeScript clients. It makes the calls of its argument at once, and prints their results.
+// An agent on the official TypeScript clients. It makes the `rivals` of its argument at once, then its `calls`, and prints the results.
 // The old era is version 1 of the SDK, and the new one is version 2.
 import { setTimeout } from 'node:timers/promises';
 
@@ -21,13 +21,14 @@ async function settled(call) {
   for (;;) {
     const result = await client.callTool(call);
     if (!['pending', 'unavailable'].includes(result.structuredContent.state)) return result;
-    await setTimeout(100);
+    await setTimeout(500);
   }
 }
 
 const client = new Client({ name: 'agent', version: '1' }, plan.era === 'old' ? {} : { versionNegotiation: { mode: 'auto' } });
 await client.connect(await transport());
 const tools = (await client.listTools()).tools.map((tool) => tool.name);
+const raced = await Promise.all(plan.rivals.map((call) => client.callTool(call)));
 const results = await Promise.all(plan.calls.map(settled));
-console.log(JSON.stringify({ version: client.getNegotiatedProtocolVersion?.(), tools, results }));
+console.log(JSON.stringify({ version: client.getNegotiatedProtocolVersion?.(), tools, raced, results }));
 await client.close();

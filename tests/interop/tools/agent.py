@@ -1,4 +1,4 @@
-"""An agent on the official Python client. It makes the calls of its argument at once, and prints their results."""
+"""An agent on the official Python client. It does what agent.mjs does."""
 
 import asyncio
 import json
@@ -10,13 +10,15 @@ from mcp import Client, StdioServerParameters
 from mcp.client.streamable_http import streamable_http_client
 
 
+async def once(client: Client, call: dict[str, Any]) -> dict[str, Any]:
+    result = await client.call_tool(call["name"], call["arguments"], meta=call.get("_meta"))
+    return result.model_dump(by_alias=True, mode="json")
+
+
 async def settled(client: Client, call: dict[str, Any]) -> dict[str, Any]:
-    """As the tools advise, repeats a call that has no result yet."""
-    while True:
-        result = await client.call_tool(call["name"], call["arguments"], meta=call.get("_meta"))
-        if result.structured_content["state"] not in ("pending", "unavailable"):
-            return result.model_dump(by_alias=True, mode="json")
-        await asyncio.sleep(0.1)
+    while (result := await once(client, call))["structuredContent"]["state"] in ("pending", "unavailable"):
+        await asyncio.sleep(0.5)
+    return result
 
 
 async def main(plan: dict[str, Any]) -> None:
@@ -28,8 +30,9 @@ async def main(plan: dict[str, Any]) -> None:
         )
         async with Client(server, mode="legacy" if plan["era"] == "old" else "auto") as client:
             tools = [tool.name for tool in (await client.list_tools()).tools]
+            raced = await asyncio.gather(*(once(client, call) for call in plan["rivals"]))
             results = await asyncio.gather(*(settled(client, call) for call in plan["calls"]))
-            print(json.dumps({"version": client.protocol_version, "tools": tools, "results": results}))
+            print(json.dumps({"version": client.protocol_version, "tools": tools, "raced": raced, "results": results}))
 
 
 asyncio.run(main(json.loads(sys.argv[1])))

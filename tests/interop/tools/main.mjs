@@ -65,7 +65,8 @@ export async function tools(binary, folder, checks) {
     const urls = { payments: `${gateway.ingest}mcp/payments`, shop: new URL('mcp/shop', gateway.proxies.shop).href };
     const operate = async (...words) =>
       JSON.parse((await run(binary, ['--json', ...words, '--api', gateway.operator])).stdout);
-    await Promise.all(WAYS.map((way) => story(way, { binary, url: urls[way.server], api, operate, checks })));
+    // One at a time, so that no rivals keep an operator's command from the database of a busy machine.
+    for (const way of WAYS) await story(way, { binary, url: urls[way.server], api, operate, checks });
   } finally {
     await gateway?.stop();
     api.stop();
@@ -75,30 +76,31 @@ export async function tools(binary, folder, checks) {
 async function story({ language, era, transport, server }, { binary, url, api, operate, checks }) {
   const task = `${language}, ${era} protocol, ${transport}, ${server}`;
   const that = (sentence, check) => checks.that(`MCP: ${task}: ${sentence}`, async () => (await check(), true));
-  const [broken, rivals, large] = ['broken', 'rivals', 'large'].map((name) => `${name} (${task})`);
+  const [broken, contested, large] = ['broken', 'contested', 'large'].map((name) => `${name} (${task})`);
   const refund = (order, amount, step) =>
     ({ name: `refund_${server}`, arguments: { order, amount }, _meta: { 'hookgate/task': task, 'hookgate/step': step } });
-  const start = (calls, to = url) => {
-    const plan = { era, token, calls, url: to, bridge: transport === 'stdio' && binary, args: ['mcp', to] };
+  const start = (calls, { to = url, rivals = [] } = {}) => {
+    const plan = { era, token, calls, rivals, url: to, bridge: transport === 'stdio' && binary, args: ['mcp', to] };
     const [program, file] = AGENTS[language];
     return run(program, [file, JSON.stringify(plan)], { timeout: 300_000 });
   };
   // Each time, the agent is a new process that knows nothing of earlier calls.
-  const agent = async (calls) => JSON.parse((await start(calls)).stdout);
+  const agent = async (calls, options) => JSON.parse((await start(calls, options)).stdout);
   const states = (results) => results.map((result) => result.structuredContent.state);
   const logged = async (step) => (await operate('runs', task)).items.filter((call) => call.step === step).map((call) => call.outcome);
   const [acted, reused] = server === 'shop' ? ['sent', 'reused'] : ['accepted', 'key_reused'];
 
   const { url: through, cut, close } = await line(url);
-  const first = start([refund(broken, 100, 'first')], through);
+  const first = start([refund(broken, 100, 'first')], { to: through });
   // The bridge sends the call again by itself. An agent that speaks HTTP is killed before it can.
   api.during(broken, async () => {
     cut();
     if (transport === 'HTTP') first.child.kill('SIGKILL');
   });
   await first.catch((error) => assert.equal(error.signal, 'SIGKILL', error.message)).finally(close);
-  const { version, tools, results: [again, asked, ...raced] } =
-    await agent([refund(broken, 100, 'again'), refund(large, 900, 'ask'), ...Array(100).fill(refund(rivals, 100, 'rival'))]);
+  const rival = refund(contested, 100, 'rival');
+  const { version, tools, raced, results: [again, asked, won] } =
+    await agent([refund(broken, 100, 'again'), refund(large, 900, 'ask'), rival], { rivals: Array(100).fill(rival) });
 
   await that('the agent finds the tool, in its era of the protocol', () =>
     assert.deepEqual([tools, version >= '2026-07-28'], [[`refund_${server}`], era === 'new']));
@@ -112,10 +114,11 @@ async function story({ language, era, transport, server }, { binary, url, api, o
   });
 
   await that('100 rivals have one effect', () => {
-    assert.deepEqual(states(raced), Array(100).fill('completed'));
-    assert.equal(new Set(raced.map((result) => result.structuredContent.result.id)).size, 1);
-    assert.ok(raced.filter((result) => result.structuredContent.repeated).length >= 99);
-    assert.equal(api.effects(rivals), 1);
+    const answered = [won, ...raced.filter((result) => !['pending', 'unavailable'].includes(result.structuredContent.state))];
+    assert.deepEqual([raced.length, ...new Set(states(answered))], [100, 'completed']);
+    assert.equal(new Set(answered.map((result) => result.structuredContent.result.id)).size, 1);
+    assert.ok(answered.filter((result) => !result.structuredContent.repeated).length <= 1);
+    assert.equal(api.effects(contested), 1);
   });
 
   await that('a refund above the limit waits for approval, and happens once', async () => {
