@@ -16,14 +16,15 @@ use crate::config::is_of_a_hop;
 use crate::hops;
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+const HOPS: HeaderName = HeaderName::from_static(hops::HEADER);
 
 /// Makes a request's headers those that the API gets. Returns how many gateways it has passed before.
 pub(super) fn prepare(parts: &mut Parts, passes_host: bool) -> u32 {
     let host = passes_host.then(|| host(parts)).flatten();
     let headers = &mut parts.headers;
-    let passed = hops::so_far(headers.get_all(hops::HEADER).iter().map(|value| (hops::HEADER, value.as_bytes())));
+    let passed = hops::so_far(headers.get_all(HOPS).iter().map(|value| (hops::HEADER, value.as_bytes())));
     remove_those_of_the_hop(headers);
-    headers.insert(hops::HEADER, HeaderValue::from(passed.saturating_add(1)));
+    headers.insert(HOPS, HeaderValue::from(passed.saturating_add(1)));
     headers.extend(host.map(|host| (HOST, host)));
     // An API may count the addresses in this header to find its client, so one from a load balancer stays as it is.
     if !headers.contains_key(FORWARDED_FOR)
@@ -50,8 +51,12 @@ fn host(parts: &Parts) -> Option<HeaderValue> {
 
 /// The request's method, and those that many frameworks would take instead.
 pub(super) fn methods(parts: &Parts) -> impl Iterator<Item = Method> + '_ {
-    const OVERRIDES: [&str; 3] = ["x-http-method-override", "x-http-method", "x-method-override"];
-    let named = OVERRIDES.into_iter().flat_map(|name| parts.headers.get_all(name));
+    static OVERRIDES: [HeaderName; 3] = [
+        HeaderName::from_static("x-http-method-override"),
+        HeaderName::from_static("x-http-method"),
+        HeaderName::from_static("x-method-override"),
+    ];
+    let named = OVERRIDES.iter().flat_map(|name| parts.headers.get_all(name));
     let named = named.filter_map(|value| Method::from_bytes(&value.as_bytes().to_ascii_uppercase()).ok());
     std::iter::once(parts.method.clone()).chain(named)
 }

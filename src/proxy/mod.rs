@@ -15,8 +15,9 @@ mod outcome;
 mod stream;
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
@@ -59,6 +60,8 @@ pub(crate) struct Proxy {
     upstream: Upstream,
     no_answer: Warning,
     other_caller: Warning,
+    /// The counter of the most frequent outcome, so that a read need not look it up.
+    passed: OnceLock<metrics::Counter>,
 }
 
 /// When a kind of log line was last written.
@@ -88,10 +91,10 @@ pub(crate) fn configured(config: &Settings, dialer: &Dialer) -> Result<BTreeMap<
     let each = config.proxies.iter().map(|(name, settings)| {
         let upstream = Upstream::new(settings, dialer).map_err(|why| format!("`proxy.{name}`: {why}"))?;
         let (settings, max_body) = (settings.clone(), config.server.max_body);
-        let (no_answer, other_caller) = Default::default();
+        let (no_answer, other_caller, passed) = Default::default();
         Ok((
             name.clone(),
-            Arc::new(Proxy { name: name.clone(), settings, max_body, upstream, no_answer, other_caller }),
+            Arc::new(Proxy { name: name.clone(), settings, max_body, upstream, no_answer, other_caller, passed }),
         ))
     });
     each.collect()
@@ -109,7 +112,7 @@ pub(crate) struct Shared {
 
 /// Takes every request. Each response has its [`Outcome`] as an extension.
 pub(crate) fn router(current: Arc<ArcSwap<Proxy>>, shared: Arc<Shared>) -> Router {
-    Router::new().fallback(move |request: Request| {
+    Router::new().fallback_service(tower::service_fn(move |request: Request| {
         let (proxy, shared) = (current.load_full(), Arc::clone(&shared));
         async move {
             let line = request.extensions().get::<Line>().cloned().unwrap_or_default();
@@ -119,17 +122,16 @@ pub(crate) fn router(current: Arc<ArcSwap<Proxy>>, shared: Arc<Shared>) -> Route
             if let Some(origin) = origin {
                 outcome::show_error_to(origin, &mut response);
             }
-            let name = proxy.name.to_string();
-            metrics::counter!(telemetry::PROXY_REQUESTS, "proxy" => name, "outcome" => outcome.as_str()).increment(1);
+            proxy.count(outcome);
             response.extensions_mut().insert(outcome);
             if !method.is_safe() {
                 let (status, outcome) = (response.status().as_u16(), outcome.as_str());
                 tracing::debug!(proxy = proxy.name.as_str(), %method, status, outcome, "proxy.answered");
             }
             // A read can be made again. The events that answer a change come only once, so they get the grace.
-            stream::watched(response, line, method.is_safe().then_some(&shared.stop))
+            Ok::<_, Infallible>(stream::watched(response, line, method.is_safe().then_some(&shared.stop)))
         }
-    })
+    }))
 }
 
 type Answer = (Outcome, Response);
@@ -169,6 +171,17 @@ impl Proxy {
             Err(Silence::Unreachable) => outcome::unreachable(),
             Err(_) if changes => outcome::no_answer(Outcome::Unanswered, false),
             Err(_) => outcome::read_unanswered(),
+        }
+    }
+
+    fn count(&self, outcome: Outcome) {
+        let counter = || {
+            let name = self.name.to_string();
+            metrics::counter!(telemetry::PROXY_REQUESTS, "proxy" => name, "outcome" => outcome.as_str())
+        };
+        match outcome {
+            Outcome::Passed => self.passed.get_or_init(counter).increment(1),
+            _ => counter().increment(1),
         }
     }
 

@@ -75,7 +75,8 @@ impl Connections {
         let progress = Arc::new(Progress::default());
         let close = self.stop.child_token();
         tokio::select! {
-            // Polled in this order, so that an answer that is ready is sent before the connection is closed.
+            // Polled in this order, so that an answer that is ready is sent before the connection is closed, and so
+            // that each change of the phase is seen.
             biased;
             () = self.answer(stream, peer, &progress, &close) => {}
             reason = self.timeout_or_eviction(&progress, &slot, &close) => cut_off(reason),
@@ -120,20 +121,20 @@ impl Connections {
         slot: &ConnectionSlot,
         close: &CancellationToken,
     ) -> &'static str {
-        let mut phases = progress.follow();
         loop {
-            let phase = *phases.borrow_and_update();
+            let (phase, changed) = progress.follow();
             let (time_limit, reason) = match phase {
                 Phase::Head => (self.settings.header_timeout, "slow_head"),
                 Phase::Idle => (self.settings.keep_alive, "idle"),
                 Phase::Busy(_) => {
-                    let _ = phases.changed().await;
+                    changed.await;
                     continue;
                 }
             };
             let _in_line = slot.wait();
             tokio::select! {
-                _ = phases.changed() => {}
+                biased;
+                () = changed => {}
                 () = slot.evicted() => return "crowded_out",
                 () = sleep(time_limit) => {
                     if phase == Phase::Head || close.is_cancelled() {

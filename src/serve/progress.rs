@@ -1,14 +1,15 @@
 //! Tracks a connection's state by observing its reads, writes and requests. The state determines which timeout applies.
 
+use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use futures_util::task::AtomicWaker;
 use http::{Request, Version};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
-use tokio::sync::watch;
 
 use super::frames::Frames;
 use super::framing::Framing;
@@ -30,7 +31,11 @@ pub(super) enum Phase {
 /// Tracks whether a connection is reading headers, serving requests or idle.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
-    phase: watch::Sender<Phase>,
+    phase: Mutex<Phase>,
+    /// Whether the phase has begun anew since [`Progress::follow`] returned it.
+    has_changed: AtomicBool,
+    /// The connection's task, for requests of HTTP/2, which end in tasks of their own.
+    follower: AtomicWaker,
     framing: Mutex<Framing>,
     frames: Mutex<Frames>,
     /// Whether a request's body was not read to its end.
@@ -43,23 +48,42 @@ pub(super) struct Begun {
     progress: Arc<Progress>,
     /// The result of inspecting the raw HTTP/1 headers. Empty on HTTP/2, where the body's length is never ambiguous.
     pub(super) head: Framing,
+    is_http2: bool,
 }
 
 impl Progress {
-    pub(super) fn follow(&self) -> watch::Receiver<Phase> {
-        self.phase.subscribe()
+    /// Returns the phase, and a future that completes when it changes.
+    ///
+    /// Poll that future in the connection's task, after the connection. The task's own changes wake nobody, because that
+    /// would double the polls for each request.
+    pub(super) fn follow(&self) -> (Phase, impl Future<Output = ()>) {
+        self.has_changed.store(false, Ordering::SeqCst);
+        let changed = poll_fn(|cx| {
+            self.follower.register(cx.waker());
+            if self.has_changed.load(Ordering::SeqCst) { Poll::Ready(()) } else { Poll::Pending }
+        });
+        (*locked(&self.phase), changed)
+    }
+
+    /// Begins the phase that `next` returns, if any.
+    fn change(&self, next: impl FnOnce(Phase) -> Option<Phase>) {
+        let mut phase = locked(&self.phase);
+        if let Some(next) = next(*phase) {
+            *phase = next;
+            self.has_changed.store(true, Ordering::SeqCst);
+        }
     }
 
     /// Updates the connection's state with bytes that were read from the client.
     pub(super) fn heard(&self, bytes: &[u8]) {
-        let phase = *self.phase.borrow();
+        let phase = *locked(&self.phase);
         if matches!(phase, Phase::Busy(_)) {
             return;
         }
         let mut framing = locked(&self.framing);
         framing.read(bytes);
         if phase == Phase::Idle && !framing.is_http2() {
-            self.phase.send_replace(Phase::Head);
+            self.change(|_| Some(Phase::Head));
         }
     }
 
@@ -68,25 +92,23 @@ impl Progress {
     pub(super) fn said(&self, bytes: &[u8]) {
         let is_http2 = locked(&self.framing).is_http2();
         if !is_http2 || locked(&self.frames).follow(bytes) {
-            self.phase.send_if_modified(|phase| *phase == Phase::Idle);
+            self.change(|phase| (phase == Phase::Idle).then_some(phase));
         }
     }
 
     /// Whether the client may still be sending a request that was already answered or could not be read.
     pub(super) fn leaves_unread(&self) -> bool {
-        self.unread.load(Ordering::Relaxed) || *self.phase.borrow() == Phase::Head
+        self.unread.load(Ordering::Relaxed) || *locked(&self.phase) == Phase::Head
     }
 
     pub(super) fn begin(self: &Arc<Self>, request: &Request<Incoming>) -> Begun {
-        self.phase.send_modify(|phase| {
-            *phase = Phase::Busy(if let Phase::Busy(others) = phase { *others + 1 } else { 1 });
-        });
-        let mut head = Framing::default();
-        if request.version() < Version::HTTP_2 {
+        self.change(|phase| Some(Phase::Busy(if let Phase::Busy(others) = phase { others + 1 } else { 1 })));
+        let (mut head, is_http2) = (Framing::default(), request.version() >= Version::HTTP_2);
+        if !is_http2 {
             std::mem::swap(&mut head, &mut *locked(&self.framing));
             self.unread.store(!request.body().is_end_stream(), Ordering::Relaxed);
         }
-        Begun { progress: Arc::clone(self), head }
+        Begun { progress: Arc::clone(self), head, is_http2 }
     }
 }
 
@@ -104,12 +126,13 @@ impl Begun {
 
 impl Drop for Begun {
     fn drop(&mut self) {
-        self.progress.phase.send_modify(|phase| {
-            *phase = match phase {
-                Phase::Busy(requests) if *requests > 1 => Phase::Busy(*requests - 1),
-                _ => Phase::Idle,
-            };
+        self.progress.change(|phase| match phase {
+            Phase::Busy(requests) if requests > 1 => Some(Phase::Busy(requests - 1)),
+            _ => Some(Phase::Idle),
         });
+        if self.is_http2 {
+            self.progress.follower.wake();
+        }
     }
 }
 

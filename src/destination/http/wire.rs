@@ -10,6 +10,7 @@
 //! forward on the thread, so this wrapper makes it yield.
 
 use std::io;
+use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
@@ -124,7 +125,9 @@ impl AsyncRead for Wire {
             self.turn = TURN;
         }
         let room = self.turn.min(buffer.remaining());
-        let mut part = ReadBuf::new(buffer.initialize_unfilled_to(room));
+        // To copy what was read costs less than to zero the room for it at every poll.
+        let mut space = [MaybeUninit::uninit(); TURN];
+        let mut part = ReadBuf::uninit(&mut space[..room]);
         let Poll::Ready(read) = Pin::new(&mut self.io).poll_read(cx, &mut part) else {
             self.turn = TURN;
             return Poll::Pending;
@@ -133,7 +136,7 @@ impl AsyncRead for Wire {
         self.heard.add(part.filled());
         self.ended |= read.is_err() || count == 0;
         self.turn -= count;
-        buffer.advance(count);
+        buffer.put_slice(part.filled());
         Poll::Ready(read)
     }
 }
