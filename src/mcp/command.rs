@@ -25,7 +25,6 @@ use crate::receive::reply;
 /// The source's `respond_within` shortens this. The official TypeScript client gives up after a minute:
 /// <https://github.com/modelcontextprotocol/typescript-sdk> (`DEFAULT_REQUEST_TIMEOUT_MSEC`).
 const WAIT: &str = "wait=50";
-const MOST_CORRECTIONS: u32 = 9;
 
 /// An `api` source, as one caller reaches it.
 #[derive(Clone)]
@@ -48,50 +47,16 @@ impl Source {
         admitted.ok_or_else(|| Box::new(response))
     }
 
-    pub(super) async fn log_refusal(&self, tool: &ToolSettings, place: &Place, why: &'static str, key: Option<String>) {
+    pub(super) async fn log_refusal(&self, tool: &ToolSettings, place: &Place, why: &'static str) {
         let request = self.caller.request(Method::GET, &format!("{}/{}", self.path, tool.operation()), place);
-        self.route(request, ForTool::Refused(tool.name.to_string(), why, key)).await;
+        self.route(request, ForTool::Refused(tool.name.to_string(), why)).await;
     }
 
-    /// A command's key stays used, also if its handlers refuse it. A call with other arguments is then its correction,
-    /// and has the next of the keys `KEY`, `KEY-1`, `KEY-2` and so on. Only the last of them can be open or completed,
-    /// so rival corrections meet under one key.
+    /// A command's key stays used, also if its handlers refuse it. An operator may replay that command, so a corrected
+    /// one beside it could be a second effect.
     pub(super) async fn send(&self, call: &Call<'_>) -> Outcome {
-        let (tool, first) = (call.tool.name.to_string(), call.key.clone().unwrap_or_default());
-        let mut outcome = self.post(call, &first, ForTool::Call(tool.clone())).await;
-        let mut key = first.clone();
-        for next in (1..=MOST_CORRECTIONS).map(|number| format!("{first}-{number}")) {
-            if outcome.state != State::KeyReused {
-                return outcome;
-            }
-            match self.is_corrected(call, &key, &next).await {
-                Some(true) => outcome = self.post(call, &next, ForTool::Again(tool.clone())).await,
-                Some(false) => break,
-                None => return Outcome::new(State::Unavailable),
-            }
-            key = next;
-        }
-        if outcome.state == State::KeyReused {
-            self.log_refusal(call.tool, call.place, "key_reused", Some(key)).await;
-        }
-        outcome
-    }
-
-    /// Whether the command under `key` may have a correction, or has one under `next`. `None` if that can't be read.
-    async fn is_corrected(&self, call: &Call<'_>, key: &str, next: &str) -> Option<bool> {
-        let (parts, body) = self.state(call, key).await.into_parts();
-        let status = serde_json::from_slice::<Status>(&to_bytes(body, usize::MAX).await.ok()?);
-        if status.is_ok_and(|status| status.is_refused()) {
-            return Some(true);
-        }
-        // The refused command may have expired since, or an operator may have replayed it.
-        let of_next = self.state(call, next).await.status();
-        let is_read = !parts.status.is_server_error() && !of_next.is_server_error();
-        is_read.then_some(matches!(of_next, StatusCode::OK | StatusCode::GONE))
-    }
-
-    async fn post(&self, call: &Call<'_>, key: &str, purpose: ForTool) -> Outcome {
-        let (parts, body) = self.route(self.command(call, key), purpose).await.into_parts();
+        let (parts, body) =
+            self.route(self.command(call), ForTool::Call(call.tool.name.to_string())).await.into_parts();
         let mut outcome = read(parts.status, &to_bytes(body, usize::MAX).await.unwrap_or_default());
         outcome.is_repeated = parts.headers.contains_key(REPLAYED);
         outcome.id = parts.headers.get("hookgate-delivery-id").and_then(|id| id.to_str().ok()).map(str::to_owned);
@@ -103,24 +68,18 @@ impl Source {
         outcome
     }
 
-    fn command(&self, call: &Call<'_>, key: &str) -> Option<Request> {
+    fn command(&self, call: &Call<'_>) -> Option<Request> {
         let target = format!("{}/{}", self.path, call.tool.operation());
         let mut request = self.caller.request(Method::POST, &target, call.place)?;
         let headers = request.headers_mut();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        headers.insert("idempotency-key", HeaderValue::from_str(key).ok()?);
+        headers.insert("idempotency-key", HeaderValue::from_str(call.key.as_deref()?).ok()?);
         headers.insert("prefer", HeaderValue::from_static(WAIT));
         if call.needs_approval(&self.caller) {
             request.extensions_mut().insert(AskApproval { hold_for: call.tool.hold_for });
         }
         *request.body_mut() = call.arguments.to_json().into();
         Some(request)
-    }
-
-    async fn state(&self, call: &Call<'_>, key: &str) -> Response {
-        let target = format!("{}/{}/{key}", self.path, call.tool.operation());
-        let request = self.caller.request(Method::GET, &target, call.place);
-        self.route(request, ForTool::Call(call.tool.name.to_string())).await
     }
 
     async fn route(&self, request: Option<Request>, purpose: ForTool) -> Response {
@@ -135,13 +94,6 @@ impl Source {
 struct Status {
     state: String,
     results: Vec<HandlerResult>,
-}
-
-impl Status {
-    /// Whether every handler has refused the command. A person's rejection must not be got around, and does not count.
-    fn is_refused(&self) -> bool {
-        self.state == "failed" && self.results.iter().all(|result| result.reason.as_deref() == Some("permanent"))
-    }
 }
 
 #[derive(Deserialize)]

@@ -112,7 +112,7 @@ impl Server {
 
     async fn refuse(&self, tool: &Tool, place: &Place, (word, state, why): Refusal) -> Outcome {
         match &self.target {
-            Target::Source(source) => source.log_refusal(tool, place, word, None).await,
+            Target::Source(source) => source.log_refusal(tool, place, word).await,
             Target::Proxy(proxy) => proxy.log(tool, place, Logged::refused(word)).await,
         }
         Outcome::new(state).because(why)

@@ -28,8 +28,7 @@ impl Ingest {
             return self.refuse(call, reply::loop_detected(), "circle", body.len());
         }
         source.heard_ms.store(self.clock.now().timestamp_millis(), Ordering::Relaxed);
-        let pace = source.deliveries.as_ref().filter(|_| !command::ForTool::was_counted(call.parts));
-        if let Some(Err(wait)) = pace.map(|pace| pace.take(Instant::now())) {
+        if let Some(Err(wait)) = source.deliveries.as_ref().map(|pace| pace.take(Instant::now())) {
             // Released from the quarantine, a tool's call would run without the approval that the tool asks for.
             if command::ForTool::called(call.parts).is_none() {
                 self.quarantine_request(call, &body, "rate");

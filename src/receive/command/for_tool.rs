@@ -18,12 +18,10 @@ use crate::store::storable;
 pub(crate) enum ForTool {
     /// A GET of the source's URL, which asks only whether the caller may use it. The answer then has [`Admitted`].
     Admit,
-    /// A call of the tool with this name, or the question for its state.
+    /// A call of the tool with this name.
     Call(String),
-    /// The same call under another key. It was counted against the source's rate before.
-    Again(String),
-    /// A GET of an operation's URL, which logs that a call of this tool was refused: why, and under which key.
-    Refused(String, &'static str, Option<String>),
+    /// A GET of an operation's URL, which logs that a call of this tool was refused, and why.
+    Refused(String, &'static str),
 }
 
 /// An extension of a response: the caller may send commands.
@@ -86,12 +84,8 @@ impl ForTool {
     pub(in crate::receive) fn called(parts: &Parts) -> Option<&str> {
         match parts.extensions.get::<Self>()? {
             Self::Admit => None,
-            Self::Call(tool) | Self::Again(tool) | Self::Refused(tool, ..) => Some(tool.as_str()),
+            Self::Call(tool) | Self::Refused(tool, _) => Some(tool.as_str()),
         }
-    }
-
-    pub(in crate::receive) fn was_counted(parts: &Parts) -> bool {
-        matches!(parts.extensions.get::<Self>(), Some(Self::Again(_)))
     }
 
     /// Answers a GET whose caller is `tenant`, unless it asks for a state.
@@ -100,12 +94,12 @@ impl ForTool {
             Self::Admit if behind(call.source, &call.kept_target).is_empty() => {
                 (Extension(Admitted { max_body: call.source.max_body }), StatusCode::NO_CONTENT).into_response()
             }
-            Self::Refused(_, why, key) => {
-                ingest.commands.keep(call, ingest.clock.stamp(), tenant, key.as_deref(), (*why, None)).await;
+            Self::Refused(_, why) => {
+                ingest.commands.keep(call, ingest.clock.stamp(), tenant, None, (*why, None)).await;
                 StatusCode::NO_CONTENT.into_response()
             }
             Self::Admit => reply::unknown_source(),
-            Self::Call(_) | Self::Again(_) => return None,
+            Self::Call(_) => return None,
         })
     }
 }

@@ -220,10 +220,7 @@ pub(super) async fn post(
     let Ok(recorded) = recorded else { return (Problem::Unavailable.into_response(), "not_durable") };
     if recorded.status == Status::Conflict {
         let word = word(&Problem::KeyReused);
-        // A tool logs this itself, unless its call goes on as a correction.
-        if ForTool::called(call.parts).is_none() {
-            commands.keep(call, stamp, tenant, Some(&pointer.key), (word, None)).await;
-        }
+        commands.keep(call, stamp, tenant, Some(&pointer.key), (word, None)).await;
         return ingest.refuse(call, Problem::KeyReused.into_response(), word, size);
     }
     let outcome = if recorded.status == Status::Duplicate { "duplicate" } else { "accepted" };

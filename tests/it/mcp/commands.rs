@@ -93,25 +93,11 @@ async fn rejected_failed_and_uncertain_calls_are_told_apart_and_not_sent_again()
 }
 
 #[tokio::test]
-async fn a_call_that_the_api_refused_can_be_corrected_and_rival_corrections_have_one_effect() {
-    let mut offer = Offer::start(PAYMENTS, &[402, 422]).await;
-    let refund = |amount: u32| json!({"order": 7, "amount": amount}).to_string();
-    for amount in [100, 50] {
-        offer.becomes("refund", &refund(amount), "failed").await;
-        assert_eq!(offer.api.next().await.body, format!(r#"{{"amount":{amount},"order":7}}"#));
-    }
-    let rivals = [10, 20, 30].map(refund);
-    let outcomes = futures_util::future::join_all(rivals.iter().map(|it| offer.call("refund", it))).await;
-    let winner = offer.api.next().await.body;
-    let winner = std::str::from_utf8(&winner).unwrap();
-    assert!(outcomes.iter().filter(|outcome| outcome["state"] == "completed").count() <= 1, "{outcomes:?}");
-    offer.becomes("refund", winner, "completed").await;
-    offer.becomes("refund", &refund(100), "failed").await;
-    offer.becomes("refund", &refund(40), "key_reused").await;
-
-    let refused = "delete from hookgate.deliveries where id in (select delivery from hookgate.dead)";
-    execute(&offer.database.pool().await, refused).await;
-    assert_eq!(state(&offer.call("refund", winner).await), ("completed", true));
+async fn a_refused_command_keeps_its_key_because_an_operator_may_replay_it() {
+    let mut offer = Offer::start(PAYMENTS, &[402]).await;
+    offer.becomes("refund", r#"{"order": 7, "amount": 100}"#, "failed").await;
+    offer.api.next().await;
+    assert_eq!(offer.call("refund", r#"{"order": 7, "amount": 50}"#).await["state"], "key_reused");
     assert!(!offer.api.has_more());
     offer.running.shutdown().await;
 }
