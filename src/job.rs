@@ -291,6 +291,13 @@ pub(crate) fn decide(outcome: &Outcome, history: History, policy: &Policy, jitte
     }
 }
 
+/// Decides what happens to a job whose batch failed, perhaps because of another job. It keeps its place in its lane and
+/// is not given up: its next attempt runs alone, and [`decide`] judges that.
+pub(crate) fn decide_shared(outcome: &Outcome, policy: &Policy, jitter: f64) -> Transition {
+    let asked = if let Outcome::Failed { retry_after: Some(asked) } = outcome { *asked } else { Duration::ZERO };
+    Transition::Retry { wait: scheduled(1, policy, jitter).max(asked.min(policy.backoff_cap)) }
+}
+
 /// The outcome of an attempt whose result did not commit: a failure, unless the attempt may have had effects and the
 /// handler needs approval to repeat them.
 pub(crate) fn after_failed_commit(outcome: &Outcome, needs_approval: bool) -> Outcome {

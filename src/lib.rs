@@ -104,6 +104,7 @@ pub use condition::{About, Condition, Scalar};
 pub use error::Error;
 pub use gateway::{Builder, Endpoint, EndpointError, EndpointFilter, EndpointSpec, Endpoints, Gateway, Running};
 pub use handler::{
-    Compensation, Context, DefinitionError, Delivery, Dependency, DependencyCall, Fail, FromDelivery, Handler,
-    HandlerError, HandlerFn, Named, On, OnFailure, Order, Publish, Raw, Step, compensation, on,
+    Batch, BatchContext, BatchEvent, BatchFn, Compensation, Context, DefinitionError, Delivery, Dependency,
+    DependencyCall, Fail, FromDelivery, Handler, HandlerError, HandlerFn, Named, On, OnFailure, Order, Publish, Raw,
+    Step, compensation, on,
 };

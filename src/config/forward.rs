@@ -3,6 +3,7 @@
 mod address;
 mod auth_header;
 mod aws;
+pub(super) mod batch;
 pub(super) mod oauth2;
 mod permanent;
 pub(super) mod program;
@@ -73,6 +74,10 @@ settings! {
         /// What `transform` may use for one event. Beyond a limit, the job fails.
         #[option(default = {}, example = { time = "1s", memory = "128MB", output = "25MB" }, inherited)]
         transform_limits: script::ScriptLimits,
+        /// For HTTP: sends many events in one request, even if the table is empty. `concurrency` and `timeout` then
+        /// apply to requests, and all other options to events.
+        #[option(only = ["http"], apart = BATCH_EXAMPLE)]
+        batch: Option<batch::BatchSettings>,
         /// For HTTP: gets a token by OAuth2 client credentials, and sends it in the header `authorization`.
         #[option(only = ["http"], apart = OAUTH2_EXAMPLE)]
         oauth2: Option<oauth2::OAuth2Settings>,
@@ -159,6 +164,8 @@ const EXITS_EXAMPLE: &str = "[[forward]]\nname = \"import\"\nfrom = \"@outbox\"\
 const TABLE_EXAMPLE: &str = "[[forward]]\nname = \"rows\"\nfrom = \"@outbox\"\nto = \"postgres://db.internal/app\"";
 const OAUTH2_EXAMPLE: &str =
     "[[forward]]\nname = \"crm\"\nfrom = \"stripe\"\nto = \"https://crm.example.com/hooks\"\nsign = \"none\"";
+const BATCH_EXAMPLE: &str =
+    "[[forward]]\nname = \"warehouse\"\nfrom = \"stripe\"\nto = \"https://data.example.com/events\"\nsign = \"none\"";
 const AWS_EXAMPLE: &str =
     "[[forward]]\nname = \"orders\"\nfrom = \"stripe\"\nto = \"https://orders.example.com/hooks\"\nsign = \"none\"";
 const EXCHANGE_EXAMPLE: &str = "[[forward]]\nname = \"exchange\"\nfrom = \"@outbox\"\nto = \"amqp://mq.internal\"";

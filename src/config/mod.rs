@@ -63,6 +63,7 @@ pub(crate) use encoding::{is_utf16, read_utf8};
 pub use error::ConfigError;
 
 pub use duration::{parse as parse_duration, show as show_duration};
+pub(crate) use forward::batch::{BatchFormat, BatchSettings, batch_events, batch_wait};
 pub(crate) use forward::oauth2::{ClientAuth, OAuth2Settings};
 #[cfg(feature = "command")]
 pub(crate) use forward::program::Program;

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use super::Worker;
+use super::attempt::OpenBatches;
 use super::claim_request::Schedule;
 use super::slots::Slots;
 use super::stall::Stages;
@@ -19,11 +20,17 @@ use crate::registry::RoutingTable;
 use crate::store::unserved::TOLERATED;
 use crate::store::workers::Introduction;
 
+/// How many jobs of a handler are prepared for batches at once. It bounds the scripts and queries that this may take.
+const PREPARING: usize = 16;
+
 /// A handler that this worker runs.
 #[derive(Debug)]
 pub(super) struct ActiveHandler {
     pub(super) handler: Handler,
     pub(super) slots: Slots,
+    /// If the handler takes batches, those get its slots. A job then needs one of these until it joins a batch.
+    pub(super) preparing: Option<Slots>,
+    pub(super) batches: OpenBatches,
     pub(super) stages: Stages,
     pub(super) schedule: Mutex<Schedule>,
     /// Several requests from pull workers may be waiting for jobs. Only the request that holds this lock keeps
@@ -40,8 +47,11 @@ pub(super) struct ActiveHandler {
 impl ActiveHandler {
     /// Creates a handler's state. If a reload changed the handler's settings, `before` is its previous state.
     pub(super) fn new(handler: Handler, shares: [u32; 3], before: Option<&Self>) -> Self {
+        let events = handler.batching.as_ref().map(|batching| batching.limits.events);
         Self {
-            slots: Slots::new(handler.concurrency, before.map(|before| &before.slots)),
+            slots: Slots::new(handler.concurrency, before.map(|before| &before.slots)).shared_by(events.unwrap_or(1)),
+            preparing: events.map(|_| Slots::new(PREPARING, None)),
+            batches: OpenBatches::default(),
             handler,
             stages: Stages::default(),
             schedule: Mutex::new(Schedule::new(shares)),
@@ -91,6 +101,8 @@ impl ActiveHandler {
 #[derive(Debug, Default)]
 pub(super) struct HandlerList {
     pub(super) all: Vec<Arc<ActiveHandler>>,
+    /// Whether one of them takes batches.
+    pub(super) has_batches: bool,
     release: i64,
     config_hash: String,
 }
@@ -125,6 +137,7 @@ impl Worker {
         let before = self.handlers.load_full();
         let mut former: HashMap<&str, _> = before.all.iter().map(|active| (&*active.handler.name, active)).collect();
         let mut replaced = Vec::new();
+        let has_batches = handlers.iter().any(|handler| handler.batching.is_some());
         let all = handlers.into_iter().map(|handler| {
             handler.breaker.iter().for_each(|name| self.breakers.watch(name));
             match former.remove(&*handler.name) {
@@ -135,7 +148,7 @@ impl Worker {
                 }
             }
         });
-        let list = Arc::new(HandlerList { all: all.collect(), release, config_hash });
+        let list = Arc::new(HandlerList { all: all.collect(), has_batches, release, config_hash });
         self.handlers.store(list);
         for old in replaced.into_iter().chain(former.into_values()) {
             old.is_replaced.store(true, Ordering::Release);

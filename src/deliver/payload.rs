@@ -59,6 +59,10 @@ impl Memory {
 /// the memory budget `TOGETHER`, so more claims mean a lower limit. `new_claims` is the number of claims that the
 /// caller is about to add.
 pub(super) fn largest(worker: &Worker, new_claims: usize) -> i32 {
+    if worker.handlers.load().has_batches {
+        // A batch needs all of its payloads at once, so reading them one by one would save nothing.
+        return SMALL as i32;
+    }
     (TOGETHER / (worker.running.len() + new_claims).max(1)).min(SMALL) as i32
 }
 

@@ -6,7 +6,7 @@
 //! An endpoint never gets all slots. Otherwise its slow jobs would keep other customers waiting until one of them ends.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -49,6 +49,10 @@ pub(super) struct Slots {
     runs: AtomicU64,
     /// A moving average of the handler's run time, in nanoseconds.
     run_time: AtomicU64,
+    /// The most jobs that share a slot, which is more than one for a handler that takes batches.
+    most_per_slot: usize,
+    /// A moving average of how many do.
+    per_slot: AtomicUsize,
 }
 
 impl Slots {
@@ -64,7 +68,40 @@ impl Slots {
             tokio::spawn(async { surplus.await.map(OwnedSemaphorePermit::forget) });
         }
         let (claims, endpoints) = (Arc::default(), Mutex::default());
-        Self { concurrency, permits, claims, endpoints, runs: AtomicU64::new(0), run_time: AtomicU64::new(0) }
+        let (runs, run_time) = (AtomicU64::new(0), AtomicU64::new(0));
+        Self {
+            concurrency,
+            permits,
+            claims,
+            endpoints,
+            runs,
+            run_time,
+            most_per_slot: 1,
+            per_slot: AtomicUsize::new(1),
+        }
+    }
+
+    /// Lets each slot take a batch of up to `jobs` jobs.
+    pub(super) fn shared_by(self, jobs: usize) -> Self {
+        Self { most_per_slot: jobs, per_slot: AtomicUsize::new(jobs), ..self }
+    }
+
+    /// Notes how many jobs a batch had, or `None` if it could have taken more. If batches stay small, because jobs are
+    /// large or run alone, fewer jobs are claimed. They would only wait for a slot and be requeued.
+    pub(super) fn note_batch(&self, jobs: Option<usize>) {
+        let (before, jobs) = (self.per_slot.load(Ordering::Relaxed), jobs.unwrap_or(self.most_per_slot).max(1));
+        let step = before.abs_diff(jobs).div_ceil(4);
+        self.per_slot.store(if jobs > before { before + step } else { before - step }, Ordering::Relaxed);
+    }
+
+    /// The number of claims that keep this many slots busy. One batch can always fill.
+    fn claims_for(&self, slots: usize) -> usize {
+        slots.saturating_mul(self.per_slot.load(Ordering::Relaxed)).max(self.most_per_slot)
+    }
+
+    /// How many claims exist.
+    pub(super) fn claimed(&self) -> usize {
+        Arc::strong_count(&self.claims) - 1
     }
 
     /// Waits for a slot. Returns `None` if the timeout `within` expires or the worker stops first.
@@ -116,7 +153,7 @@ impl Slots {
             let room = free.saturating_mul(HELD_PER_FREE).saturating_sub(held) / (HELD_PER_FREE + 1);
             return room.max(usize::from(held == 0));
         }
-        let room = (self.most_for_one() + ahead / 2).saturating_sub(held);
+        let room = (self.claims_for(self.most_for_one()) + ahead / 2).saturating_sub(held);
         if room <= ahead / 4 { 0 } else { room }
     }
 
@@ -137,14 +174,14 @@ impl Slots {
             return 0;
         }
         let per_slot = AHEAD_FOR.as_nanos() as u64 / self.run_time.load(Ordering::Relaxed).max(1);
-        (per_slot as usize).saturating_mul(self.concurrency).min(MOST_AHEAD / handlers.max(1))
+        (per_slot as usize).saturating_mul(self.claims_for(self.concurrency)).min(MOST_AHEAD / handlers.max(1))
     }
 
     /// How many more claims the handler can accept, if it prefetches `ahead` claims. Returns zero until more than half
     /// of the prefetch capacity is free. The worker thus claims in large batches, and claiming a batch costs little
     /// more than claiming a single job.
     pub(super) fn free(&self, ahead: usize) -> usize {
-        let free = self.concurrency.saturating_add(ahead).saturating_sub(Arc::strong_count(&self.claims) - 1);
+        let free = self.claims_for(self.concurrency).saturating_add(ahead).saturating_sub(self.claimed());
         if free <= ahead / 2 { 0 } else { free }
     }
 }

@@ -8,6 +8,7 @@ use futures_util::future::BoxFuture;
 use tokio::time::{Instant, timeout, timeout_at};
 use uuid::Uuid;
 
+use super::batch::{Item, Packer};
 pub(crate) use super::compose::OwnSchemes;
 use super::compose::{Cause, Composer, Occasion, Outgoing, Unmade};
 use super::pace::Paces;
@@ -15,7 +16,7 @@ use super::recorded::{self, Definition};
 use super::{BoxError, Destination, Dialer, Failure, Kind, Message, Refusal, Retry, retry_safety};
 use crate::breaker::names;
 use crate::config::{self, ForwardSettings, Pattern};
-use crate::handler::{Context, Handler, HandlerError, HandlerKind, Named, Run, on};
+use crate::handler::{Batch, Batching, Context, Handler, HandlerError, HandlerKind, Named, Part, Run, RunMany, on};
 use crate::lock::locked;
 use crate::store::scripts::{ScriptRow, Transformed};
 use crate::transform::Start;
@@ -41,7 +42,15 @@ pub(crate) fn configured(
     let mut forwarder = Forwarder::new(forward, dialer)?;
     forwarder.composer.schemes = schemes.clone();
     let per_event = forwarder.composer.is_per_event();
-    let handler = Handler { breaker, per_event, ..named.complete(HandlerKind::Forward, Arc::new(forwarder)) };
+    let forwarder = Arc::new(forwarder);
+    let batching = match (&forward.batch, Packer::of(&forwarder.settings)?) {
+        (Some(batch), Some(packer)) => {
+            let runner = Arc::new(InBatches { forwarder: Arc::clone(&forwarder), packer });
+            Some(Batching { limits: Batch::from(batch), runner })
+        }
+        _ => None,
+    };
+    let handler = Handler { breaker, per_event, batching, ..named.complete(HandlerKind::Forward, forwarder) };
     Ok(handler.holding(forward.hold_when.as_ref(), forward.repeats.hold_for))
 }
 
@@ -81,15 +90,28 @@ impl Forwarder {
     }
 
     async fn attempt(&self, cx: &mut Context) -> Result<(), HandlerError> {
+        let end = self.end(cx);
+        match self.make(cx, end).await? {
+            Some(outgoing) => self.send(cx, outgoing, end).await,
+            None => Ok(()),
+        }
+    }
+
+    /// The deadline for [`Self::until`].
+    fn end(&self, cx: &Context) -> Option<Instant> {
+        self.script.as_ref().map(|_| Instant::now() + cx.left() + self.overtime())
+    }
+
+    /// Makes the event's message, unless the destination has the event already.
+    async fn make(&self, cx: &mut Context, end: Option<Instant>) -> Result<Option<Outgoing>, HandlerError> {
         cx.transformed = self.script.clone().map(|script| Transformed { script, sent: None });
-        let end = self.script.as_ref().map(|_| Instant::now() + cx.left() + self.overtime());
         let asking = async {
             self.wait_for_approval(cx).await?;
             self.wait_for_pause(cx)?;
             self.was_done(cx).await
         };
         if self.until(end, asking).await?? {
-            return Ok(());
+            return Ok(None);
         }
         let (outgoing, digest) = match self.compose(cx).await {
             Ok(Some(composed)) => composed,
@@ -99,6 +121,10 @@ impl Forwarder {
         if let Some(transformed) = &mut cx.transformed {
             transformed.sent = digest;
         }
+        Ok(Some(outgoing))
+    }
+
+    async fn send(&self, cx: &mut Context, outgoing: Outgoing, end: Option<Instant>) -> Result<(), HandlerError> {
         let sending = self.destination.send(self.message(cx, outgoing));
         let sent = if self.holds_repeats(cx) {
             let late = |_| Err(Failure::TimedOut("no answer came in time".to_owned()));
@@ -279,5 +305,36 @@ impl Run for Forwarder {
     fn time_for_script(&self) -> Duration {
         // The attempt then still has the time to say why it sent nothing.
         if self.script.is_some() { 2 * FOR_A_VERDICT } else { Duration::ZERO }
+    }
+}
+
+/// A forward with `batch` at work.
+struct InBatches {
+    forwarder: Arc<Forwarder>,
+    packer: Packer,
+}
+
+impl RunMany for InBatches {
+    fn prepare<'a>(&'a self, cx: &'a mut Context) -> BoxFuture<'a, Result<Option<Part>, HandlerError>> {
+        Box::pin(async move {
+            let end = self.forwarder.end(cx);
+            let Some(outgoing) = self.forwarder.make(cx, end).await? else { return Ok(None) };
+            let item = self.packer.item(cx.delivery(), cx.idempotency_key(), &outgoing);
+            match item {
+                // Two more bytes leave room for separators and brackets.
+                Ok(item) => Ok(Some(Part { bytes: item.json.len() + 2, value: Arc::new(item) })),
+                Err(why) => Err(unsent(Some(why.into()), cx).await),
+            }
+        })
+    }
+
+    fn run_many<'a>(&'a self, parts: &'a [Part], cx: &'a mut Context) -> BoxFuture<'a, Result<(), HandlerError>> {
+        Box::pin(async move {
+            let end = self.forwarder.end(cx);
+            self.forwarder.wait_for_pause(cx)?;
+            let request = self.packer.request(&Part::values::<Item>(parts)?, cx.delivery(), cx.traceparent());
+            let request = request.map_err(|why| self.forwarder.record(Failure::Unsendable(why), cx))?;
+            self.forwarder.send(cx, request, end).await
+        })
     }
 }

@@ -17,6 +17,8 @@ use crate::telemetry::traces::TRACEPARENT;
 /// servers reject the whole request if one header is too large.
 const LONGEST_VALUE: usize = 1024;
 
+pub(super) const USER_AGENT: HeaderValue = HeaderValue::from_static(concat!("hookgate/", env!("CARGO_PKG_VERSION")));
+
 /// The inputs for building the headers, other than the delivery.
 pub(super) struct Facts<'a> {
     /// The job's idempotency key, which is also sent as `webhook-id`.
@@ -48,7 +50,8 @@ pub(super) fn configured(forward: &ForwardSettings, with_auth: bool) -> HeaderMa
 /// every retry uses the same stored request.
 pub(super) fn outgoing(delivery: &Delivery, facts: Facts<'_>) -> Result<HeaderMap, SignError> {
     let is_command = delivery.provider.takes_commands();
-    let is_stored = !facts.forward.is_http();
+    // In a batch, the headers become part of the body.
+    let is_stored = !facts.forward.is_http() || facts.forward.batch.is_some();
     let mut out = end_to_end(&delivery.headers, |name| {
         is_ours(name.as_str()) && !facts.signer.is_of_provider(name)
             || is_command && is_for_the_gateway(name)
@@ -96,7 +99,7 @@ pub(super) fn outgoing(delivery: &Delivery, facts: Facts<'_>) -> Result<HeaderMa
     if delivery.body.is_empty() {
         out.insert(header::CONTENT_LENGTH, HeaderValue::from_static("0"));
     }
-    out.entry(header::USER_AGENT).or_insert(HeaderValue::from_static(concat!("hookgate/", env!("CARGO_PKG_VERSION"))));
+    out.entry(header::USER_AGENT).or_insert(USER_AGENT);
     Ok(out)
 }
 
@@ -163,7 +166,7 @@ fn is_of_trace(name: &HeaderName) -> bool {
 
 /// Encodes text from a payload as a header value. Everything except visible ASCII is percent-encoded, which prevents
 /// header injection. Returns `None` if the value would be too long.
-fn header_value(text: &str) -> Option<HeaderValue> {
+pub(super) fn header_value(text: &str) -> Option<HeaderValue> {
     let encoded = percent_encoded(text, |byte| byte.is_ascii_graphic() && *byte != b'%');
     if encoded.len() > LONGEST_VALUE { None } else { HeaderValue::from_str(&encoded).ok() }
 }

@@ -8,7 +8,8 @@
 //!
 //! - Without a script, the body and the end-to-end headers arrive unchanged. With tracing, the trace headers are replaced.
 //! - Only an HTTP endpoint gets the sender's credentials. The other kinds store what they get.
-//! - An attempt sends the event at most once. Every retry is a new attempt of the job, with the same key.
+//! - An attempt sends the event at most once. Every retry is a new attempt of the job, with the same key. Only a `batch`
+//!   whose content was refused is sent again at once, in halves.
 //! - An event is done only when the destination has confirmed it.
 
 #![cfg_attr(
@@ -23,6 +24,7 @@
     allow(dead_code, reason = "some of what the kinds share is used only by those that are not built")
 )]
 
+mod batch;
 mod command;
 pub(crate) mod compose;
 mod dialer;

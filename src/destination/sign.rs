@@ -29,6 +29,11 @@ impl Signer {
         Ok(Self { forward: Arc::clone(forward), key })
     }
 
+    /// A signer for the events of a batch, of which only the request is signed.
+    pub(super) fn without_key(self) -> Self {
+        Self { key: None, ..self }
+    }
+
     /// Whether a received `webhook-*` header must be kept because the provider's signature scheme uses it. That prefix
     /// is normally reserved for hookgate.
     pub(super) fn is_of_provider(&self, name: &HeaderName) -> bool {

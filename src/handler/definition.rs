@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Context, HandlerError, Run};
+use super::{Batching, Call, Context, HandlerError, Run};
 use crate::condition::{Condition, HoldWhen};
 use crate::config::{HandlerPolicy, OnFailure, Order, Rate};
 use crate::job::Policy;
@@ -65,6 +65,8 @@ pub struct Handler {
     pub(crate) hold_when: Option<HoldWhen>,
     /// Whether this forward sends each event of a batch by itself.
     pub(crate) per_event: bool,
+    /// Set if the handler takes many events at once. Workers then call this in place of `runner`.
+    pub(crate) batching: Option<Batching>,
     pub(crate) runner: Arc<dyn Run>,
 }
 
@@ -76,13 +78,19 @@ impl Handler {
 
     /// Runs the handler once. If the job still needs approval, skips the handler and returns an error that makes the
     /// job wait for that approval.
-    pub(crate) async fn run(&self, cx: &mut Context) -> Result<(), HandlerError> {
+    pub(crate) async fn run(&self, call: Call<'_>, cx: &mut Context) -> Result<(), HandlerError> {
+        // The events of a batch were approved one by one, before they were prepared.
+        let needs_approval = !matches!(call, Call::Many(..)) && self.needs_approval(cx.delivery());
         // Box the future of `cx.is_approved()`. Otherwise it would enlarge this function's future for every job,
         // although few jobs need approval.
-        if self.needs_approval(cx.delivery()) && !Box::pin(cx.is_approved()).await? {
+        if needs_approval && !Box::pin(cx.is_approved()).await? {
             return Err(HandlerError::unapproved());
         }
-        self.runner.run(cx).await
+        match call {
+            Call::One => self.runner.run(cx).await,
+            Call::Prepare(batching, part) => batching.runner.prepare(cx).await.map(|prepared| *part = prepared),
+            Call::Many(batching, parts) => batching.runner.run_many(parts, cx).await,
+        }
     }
 
     /// This handler's rate limit and burst size. They apply to job starts across all processes.

@@ -8,6 +8,7 @@
 //! transaction commit together with the job's completion, or not at all.
 
 mod approval;
+mod batch;
 mod compensation;
 mod context;
 mod definition;
@@ -29,6 +30,8 @@ mod step;
 mod validation;
 
 pub use crate::config::{OnFailure, Order};
+pub use batch::{Batch, BatchContext, BatchEvent, BatchFn};
+pub(crate) use batch::{Batching, Call, Part, RunMany};
 pub use compensation::{Compensation, compensation};
 pub use context::Context;
 pub(crate) use context::{ContextParts, Interruption, Printed, downstream_key};

@@ -264,6 +264,7 @@ impl Named {
             approval: self.approval,
             hold_when: None,
             per_event: false,
+            batching: None,
             runner,
         };
         handler.placement = handler.routing().placement();

@@ -34,6 +34,13 @@ impl Handler {
         if self.policy.hold_for.is_some_and(|limit| limit.is_zero()) {
             return Err(E::Zero { handler: name(), option: "hold_for" });
         }
+        if let Some(batching) = &self.batching {
+            batching.limits.check().map_err(|(option, why)| E::Place { handler: name(), option, why })?;
+            if self.responds {
+                let why = "can't be combined with batches, because each sender waits for its own answer: use `run`";
+                return Err(E::Place { handler: name(), option: "`respond`", why: why.to_owned() });
+            }
+        }
         self.check_policy()
     }
 
@@ -171,7 +178,7 @@ pub enum DefinitionError {
     /// The reorder window is longer than allowed.
     #[error("handler `{0}`: the reorder window is longer than 5 s, and every key would wait that long: shorten it")]
     Window(String),
-    /// An option that says where to find the ordering key or version in a request is invalid.
+    /// An option is invalid: one that says where to find the ordering key or version in a request, or one for batches.
     #[error("handler `{handler}`: {option} {why}")]
     Place {
         /// The handler's name.

@@ -89,6 +89,19 @@ pub(crate) async fn narrow(conn: &mut PgConnection, job: JobKey, token: Token) -
     Ok(sql!(query, job, token.worker, token.n).affected(conn).await? == 1)
 }
 
+/// Whether all of these jobs are still marked as running, and neither their handler nor one of their lanes is paused.
+pub(crate) async fn all_may_run(conn: &mut PgConnection, jobs: &[JobKey]) -> sqlx::Result<bool> {
+    let query = "\
+         select bool_and((select j.state = 'running'
+                                 and not (select r.paused from hookgate.routes r where r.id = j.subscription)
+                                 and (select l.pausing from hookgate.lanes l where l.lane = j.lane) is not true
+                            from hookgate.jobs j
+                           where (j.delivery, j.event, j.subscription, j.run)
+                                 = (k.delivery, k.event, k.subscription, k.run)) is true) is true
+           from unnest($1::uuid[], $2::int[], $3::int[], $4::int[]) as k(delivery, event, subscription, run)";
+    sql!(query).bind_jobs(jobs).value(conn).await
+}
+
 /// Claims and starts jobs that [`super::pick::pick`] locked in this transaction. Returns each job with its payload, if
 /// the payload has at most `largest_payload` bytes and can be read.
 pub(crate) async fn take(

@@ -78,6 +78,19 @@ pub(crate) async fn lock_held(conn: &mut PgConnection, lane: &LaneKey, token: To
     Ok(sql!(query, lane.as_slice(), token.worker, token.n).optional_row(conn).await?.is_some())
 }
 
+/// Locks those of these lanes that `worker` has claimed, in sorted order and by their primary key, and waits for the
+/// locks if necessary. Returns each with the number of its claim.
+pub(crate) async fn lock_all(
+    conn: &mut PgConnection,
+    lanes: &[LaneKey],
+    worker: Uuid,
+) -> sqlx::Result<Vec<(LaneKey, i64)>> {
+    let query = "\
+         select lane, claim from hookgate.lanes
+          where lane = any($1) and worker is not distinct from $2 order by lane for no key update";
+    sql!(query, lanes, worker).all(conn).await
+}
+
 /// Locks the lanes that `worker` has claimed, for crash recovery. Skips lanes that are already locked, so that a worker
 /// that is storing a result can finish.
 pub(crate) async fn lock_orphans(conn: &mut PgConnection, worker: Uuid, limit: i64) -> sqlx::Result<Vec<Orphan>> {

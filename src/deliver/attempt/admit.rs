@@ -16,7 +16,7 @@ use crate::store::deliveries::PayloadRow;
 use crate::store::jobs::Job;
 
 /// How long a claimed job waits for a concurrency slot before being requeued, so that another process can run the job.
-const SLOT_WAIT: Duration = Duration::from_secs(1);
+pub(super) const SLOT_WAIT: Duration = Duration::from_secs(1);
 
 /// Proof that a job may run now.
 pub(super) struct Admitted {
@@ -29,7 +29,11 @@ pub(super) struct Admitted {
 /// Waits for a slot and loads the payload. If the job can't start, requeues it and returns `None`.
 pub(super) async fn admit(worker: &Worker, claim: &Claim, job: &Job, row: Option<PayloadRow>) -> Option<Admitted> {
     let _starting = claim.active.stages.enter(Stage::Starting);
-    let wait = match claim.active.slots.acquire_for(claim.own_slots.as_deref(), SLOT_WAIT, &worker.stop).await {
+    let (slots, own) = match &claim.active.preparing {
+        Some(preparing) => (preparing, None),
+        None => (&claim.active.slots, claim.own_slots.as_deref()),
+    };
+    let wait = match slots.acquire_for(own, SLOT_WAIT, &worker.stop).await {
         Some(slot) if may_start(worker, claim) => match payload::open_or_load(worker, job, row).await {
             // Loading the payload can take any length of time, so check again that the job may still start.
             Ok((payload, memory)) if may_start(worker, claim) => return Some(Admitted { slot, payload, memory }),
@@ -50,7 +54,7 @@ pub(super) fn next_in_turn<'c>(worker: &Worker, claim: &'c Claim, turn_began: In
 
 /// Whether a job of this claim may start now. Since the claim was made, a reload may have replaced the handler, the
 /// breaker may have opened, or the claim may have been revoked while heartbeats failed.
-fn may_start(worker: &Worker, claim: &Claim) -> bool {
+pub(super) fn may_start(worker: &Worker, claim: &Claim) -> bool {
     let breaker = claim.active.handler.breaker.as_ref().filter(|_| !claim.is_probe);
     !claim.active.is_replaced.load(Ordering::Acquire)
         && breaker.is_none_or(|name| worker.breakers.availability(name) == Availability::Closed)
@@ -62,7 +66,7 @@ fn may_start(worker: &Worker, claim: &Claim) -> bool {
 
 /// Requeues a claimed job that did not start. If the job was the circuit breaker's probe, another probe may start
 /// immediately.
-async fn requeue(worker: &Worker, claim: &Claim, job: &Job, wait: Duration) {
+pub(super) async fn requeue(worker: &Worker, claim: &Claim, job: &Job, wait: Duration) {
     if let Some(name) = claim.active.handler.breaker.as_ref().filter(|_| claim.is_probe) {
         worker.breakers.report(name, claim.caller(), HealthReport::Unclear).await;
     }

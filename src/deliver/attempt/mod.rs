@@ -6,6 +6,7 @@
 //! Rarely needed futures are boxed to keep each claim's future small, because spawning a task copies that future.
 
 mod admit;
+mod batch;
 mod interrupt;
 mod observe;
 mod run;
@@ -25,6 +26,7 @@ use crate::store::job_updates::Applied;
 use crate::store::jobs::Job;
 use crate::store::lanes::Sequence;
 use admit::{admit, next_in_turn};
+pub(super) use batch::OpenBatches;
 pub(crate) use run::AttemptResult;
 use store_result::NotStored;
 
@@ -58,6 +60,9 @@ async fn perform(
     row: Option<PayloadRow>,
     turn_began: Instant,
 ) -> Option<Applied> {
+    if let Some(batching) = &claim.active.handler.batching {
+        return Box::pin(batch::perform(worker, claim, job, row, turn_began, batching)).await;
+    }
     let admitted = admit(worker, claim, job, row).await?;
     let attempt = Attempt { worker, claim, job, started_at: Utc::now() };
     let (result, _until_stored) = attempt.run(admitted).await;
@@ -72,6 +77,14 @@ async fn perform(
 }
 
 impl Attempt<'_> {
+    /// Ends an attempt that did not get as far as a batch.
+    async fn conclude(&self, result: AttemptResult, turn_began: Instant) -> Option<Applied> {
+        self.tell_breaker(&result).await;
+        let transition = self.decide(&result);
+        self.measure(&result, transition);
+        self.store_with_retries(result, transition, next_in_turn(self.worker, self.claim, turn_began)).await
+    }
+
     /// Ends an attempt that a pull worker ran. The result is stored first, because a report that comes late or twice
     /// must count for nothing, and only once, because the pull worker repeats a report that fails. Returns `false` if
     /// the claim was lost.

@@ -15,15 +15,19 @@ use super::admit::Admitted;
 use super::span::AttemptSpan;
 use super::store_result::NotStored;
 use crate::answers::Answer;
+use crate::deliver::payload::Payload;
 use crate::deliver::slots::Slot;
 use crate::deliver::stall::{InStage, Stage};
 use crate::deliver::{Worker, event};
-use crate::handler::{Context, ContextParts, Delivery, Handler, HandlerError, HandlerKind, Interruption, Journal};
+use crate::handler::{
+    Call, Context, ContextParts, Delivery, Handler, HandlerError, HandlerKind, Interruption, Journal,
+};
 use crate::job::Outcome;
 use crate::store::jobs::Job;
 use crate::store::outbox::Message;
 use crate::store::scripts::Transformed;
 use crate::store::{Token, handler_tx};
+use crate::telemetry::traces::SpanContext;
 
 /// The cap on a handler's timeout, so that adding it to the current time can't overflow.
 const LONGEST: Duration = Duration::from_secs(365 * 24 * 3600);
@@ -90,14 +94,17 @@ impl<'a> Attempt<'a> {
         worker.note_progress();
         let running = active.stages.enter(Stage::Running);
         let began = Instant::now();
-        let delivery = if active.handler.per_event && job.elements.is_some() {
-            Box::pin(self.split(admitted.payload)).await
-        } else {
-            event::for_handler(admitted.payload, job, &active.handler)
-        };
-        let delivery = delivery.map(|delivery| Arc::new(active.under_hold_in_force(delivery)));
+        let delivery = self.delivery(admitted.payload).await;
         let result = match delivery {
-            Ok(delivery) => self.call_handler(delivery).await,
+            Ok(delivery) => {
+                let span = worker.tracer.as_ref().map(|tracer| AttemptSpan::begin(tracer, &delivery));
+                let context = span.as_ref().map(|span| span.context);
+                let result = self.call_handler(Call::One, Arc::clone(&delivery), context).await;
+                if let Some(span) = span {
+                    span.end(&active.handler, &delivery, job, &result);
+                }
+                result
+            }
             Err(error) => error.into(),
         };
         active.slots.note_run(began.elapsed());
@@ -107,7 +114,23 @@ impl<'a> Attempt<'a> {
         (result, (slot, active.stages.enter(Stage::Storing)))
     }
 
-    async fn call_handler(&self, delivery: Arc<Delivery>) -> AttemptResult {
+    /// The handler's input, or the error with which the attempt ends before the handler is called.
+    pub(super) async fn delivery(&self, payload: Payload) -> Result<Arc<Delivery>, HandlerError> {
+        let active = &self.claim.active;
+        let delivery = if active.handler.per_event && self.job.elements.is_some() {
+            Box::pin(self.split(payload)).await
+        } else {
+            event::for_handler(payload, self.job, &active.handler)
+        };
+        delivery.map(|delivery| Arc::new(active.under_hold_in_force(delivery)))
+    }
+
+    pub(super) async fn call_handler(
+        &self,
+        call: Call<'_>,
+        delivery: Arc<Delivery>,
+        span: Option<SpanContext>,
+    ) -> AttemptResult {
         let Self { worker, claim, job, .. } = *self;
         let handler = &claim.active.handler;
         // The handler's log lines carry this span. Its level is `error`, so that no `log.level` filters it out.
@@ -115,12 +138,9 @@ impl<'a> Attempt<'a> {
             "attempt", source = %delivery.source, delivery = %delivery.id, handler = %handler.name,
             attempt = job.attempt, operation = delivery.given_operation()
         );
-        let span = worker.tracer.as_ref().map(|tracer| AttemptSpan::begin(tracer, &delivery));
         let timeout = handler.timeout.min(LONGEST);
         let mut cx = Context::new(worker.context_parts(handler, job, claim.token, delivery, timeout));
-        if let Some(span) = &span {
-            cx.span = Some(span.context);
-        }
+        cx.span = span;
         let overtime = handler.runner.overtime();
         let interruption = (!overtime.is_zero()).then(Arc::<Interruption>::default);
         cx.interruption.clone_from(&interruption);
@@ -130,8 +150,8 @@ impl<'a> Attempt<'a> {
         let guarded = async {
             let running = async {
                 match &interruption {
-                    Some(interruption) => Box::pin(self.watch(handler.run(&mut cx), interruption)).await,
-                    None => handler.run(&mut cx).await,
+                    Some(interruption) => Box::pin(self.watch(handler.run(call, &mut cx), interruption)).await,
+                    None => handler.run(call, &mut cx).await,
                 }
             };
             match tokio::time::timeout(timeout + overtime + handler.runner.time_for_script(), running).await {
@@ -151,9 +171,6 @@ impl<'a> Attempt<'a> {
             is_interrupted: interruption.is_some_and(|it| it.is_heeded()),
             ..AttemptResult::new(outcome, error)
         };
-        if let Some(span) = span {
-            span.end(handler, cx.delivery(), job, &result);
-        }
         if result.outcome == Outcome::Ok {
             result.answer = cx.answer.take();
             result.has_published = cx.has_published();

@@ -10,7 +10,7 @@ use std::time::Duration;
 use sqlx::{Postgres, Transaction};
 
 use super::{Attempt, AttemptResult};
-use crate::answers::AnswerKey;
+use crate::answers::{Answer, AnswerKey};
 use crate::database::{begin, query, with_timeout, without_rows};
 use crate::deliver::unclaim::{UnclaimReason, unclaim};
 use crate::deliver::{IDLE_AT_MOST, payload, savepoints};
@@ -104,11 +104,17 @@ impl Attempt<'_> {
         if publishes {
             worker.wake.notify_outbox();
         }
+        self.after_storing(applied).await
+    }
+
+    /// Reports a lost claim, and ends one whose lane was left unchanged. Returns `None` unless the result is stored.
+    pub(super) async fn after_storing(&self, applied: Option<Applied>) -> Option<Applied> {
+        let Self { worker, claim, job, .. } = *self;
         worker.note_progress();
         match applied {
             Some(Applied::Fenced) => {
                 metrics::counter!(telemetry::FENCED).increment(1);
-                let handler = &handler.name;
+                let handler = &claim.active.handler.name;
                 tracing::warn!(%handler, delivery = %job.delivery, "attempt.fenced: the claim was lost meanwhile");
                 None
             }
@@ -149,13 +155,7 @@ impl Attempt<'_> {
             }
         };
         if transition == Transition::Done && applied.is_stored() {
-            let JobKey { delivery, event, subscription, .. } = job.key();
-            let key = AnswerKey { delivery, event, subscription };
-            if worker.replication.is_required() {
-                worker.answers.have_read(key);
-            } else {
-                worker.answers.tell(key, result.answer.as_ref().filter(|_| has_answer).cloned().map(Arc::new));
-            }
+            self.tell_waiting(result.answer.as_ref().filter(|_| has_answer));
         }
         if update.lane == LaneTransition::Halts && applied.is_stored() {
             tracing::warn!(
@@ -164,6 +164,17 @@ impl Attempt<'_> {
             );
         }
         Ok(applied)
+    }
+
+    /// Tells the requests that wait for this job that it is done.
+    pub(super) fn tell_waiting(&self, answer: Option<&Answer>) {
+        let JobKey { delivery, event, subscription, .. } = self.job.key();
+        let key = AnswerKey { delivery, event, subscription };
+        if self.worker.replication.is_required() {
+            self.worker.answers.have_read(key);
+        } else {
+            self.worker.answers.tell(key, answer.cloned().map(Arc::new));
+        }
     }
 
     /// Stores the script that this attempt's record names. If Postgres refuses it, the job's result is still stored.
@@ -238,7 +249,7 @@ impl Attempt<'_> {
     }
 
     /// Builds the database update, without writing anything.
-    fn update(&self, result: &AttemptResult, transition: Transition, next: Option<&Job>) -> JobUpdate {
+    pub(super) fn update(&self, result: &AttemptResult, transition: Transition, next: Option<&Job>) -> JobUpdate {
         let Self { worker, claim, job, started_at } = *self;
         let sealed = |text: &str| worker.data_keys.seal_text(job.delivery, text);
         let start = |job: &Job| NextJob {

@@ -110,12 +110,17 @@ impl Composer {
     pub(super) fn new(settings: &Arc<ForwardSettings>) -> Result<Self, BoxError> {
         let kind = Kind::of(settings)?;
         let limits = Limits::from(&settings.transform_limits);
+        let (signer, headers) = match settings.batch {
+            // The request has the signature and the configured headers, not each of its events.
+            Some(_) => (Signer::of(settings)?.without_key(), HeaderMap::new()),
+            None => (Signer::of(settings)?, headers::configured(settings, kind.auth_is_header)),
+        };
         Ok(Self {
             settings: Arc::clone(settings),
             kind: Some(kind),
             script: settings.transform.as_ref().map(|source| Script::compile(source, limits)).transpose()?,
-            signer: Signer::of(settings)?,
-            headers: headers::configured(settings, kind.auth_is_header),
+            signer,
+            headers,
             names_fields: names_fields(settings),
             schemes: OwnSchemes::default(),
         })
@@ -126,6 +131,7 @@ impl Composer {
     pub(super) fn is_per_event(&self) -> bool {
         self.script.is_some()
             || self.names_fields
+            || self.settings.batch.is_some()
             || matches!(self.settings.to.scheme(), "command" | "postgres" | "postgresql")
     }
 

@@ -17,6 +17,7 @@ pub(super) const RULES: Rules = Rules {
 };
 
 fn check(prefix: &str, forward: &ForwardSettings) -> Result<(), String> {
+    crate::destination::batch::check(prefix, forward)?;
     places_of_key(prefix, &forward.to, forward.repeats.method, forward.repeats.lookup.as_ref())?;
     one_kind_of_credentials(prefix, forward)
 }

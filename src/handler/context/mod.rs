@@ -66,6 +66,7 @@ pub struct Context {
 }
 
 /// The values from which a worker builds an attempt's `Context`.
+#[derive(Clone)]
 pub(crate) struct ContextParts {
     /// The pool for the handler's transaction. If `None`, [`Context::tx`] returns an error.
     pub(crate) pool: Option<PgPool>,

@@ -1,0 +1,167 @@
+//! Runs a batch, and finds out which of its events a failure belongs to.
+//!
+//! - A failure without effect splits the batch, and each half is tried. Only the event that fails alone counts it.
+//! - After any other failure, each event is retried alone. None is dead, halts its lane or leaves it before that.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use chrono::Utc;
+
+use super::gathering::Forming;
+use super::{Member, Ran, Storing};
+use crate::database::{single, with_timeout, without_rows};
+use crate::deliver::attempt::admit::{SLOT_WAIT, may_start};
+use crate::deliver::attempt::store_result::NotStored;
+use crate::deliver::attempt::{Attempt, AttemptResult};
+use crate::deliver::stall::Stage;
+use crate::handler::{Batching, Call, HandlerKind, Part};
+use crate::job::Outcome;
+use crate::store::job_updates::Applied;
+use crate::store::{JobKey, jobs};
+use crate::telemetry::outage;
+
+/// Members that have no verdict yet, and the failure that they share if they can't be tried (again).
+type Untried = (Vec<Member>, Option<Ran>);
+
+impl Attempt<'_> {
+    /// Waits for the batch to fill and for a slot, runs it, and gives each member its verdict.
+    pub(super) async fn lead(&self, forming: Arc<Forming<Member>>, batching: &Batching) {
+        let Self { worker, claim, .. } = *self;
+        let (active, opened) = (&claim.active, Instant::now());
+        worker.stop.run_until_cancelled(forming.fill(|| active.slots.claimed())).await;
+        let has_waited = opened.elapsed() > SLOT_WAIT;
+        let slot = active.slots.acquire_for(claim.own_slots.as_deref(), SLOT_WAIT, &worker.stop).await;
+        let (members, is_full) = active.batches.close(&forming);
+        active.slots.note_batch((is_full || slot.is_none()).then_some(members.len()));
+        if slot.is_none() || (has_waited && !self.are_still_wanted(&members).await) {
+            return tell(members, None, || Storing::Own);
+        }
+        let (began, mut untried) = (Instant::now(), vec![(members, None::<Ran>)]);
+        while let Some((members, failure)) = untried.pop() {
+            // The search for a bad event holds a slot, so it ends with the handler's timeout.
+            let has_time =
+                failure.is_none() || (began.elapsed() < active.handler.timeout && !worker.stop.is_cancelled());
+            let is_covered = members.iter().all(|member| worker.heartbeats.cover(member.claimed_at));
+            if has_time && is_covered && may_start(worker, claim) {
+                untried.extend(self.try_batch(members, failure, batching).await);
+            } else {
+                tell(members, failure, || Storing::Shared);
+            }
+        }
+        active.slots.note_run(began.elapsed());
+    }
+
+    /// Whether no operator has paused or cancelled one of these jobs while it waited.
+    async fn are_still_wanted(&self, members: &[Member]) -> bool {
+        let keys: Vec<JobKey> = members.iter().map(|member| member.job.key()).collect();
+        let asking = async { jobs::all_may_run(&mut *single(&self.worker.pool).await?, &keys).await };
+        with_timeout(self.worker.timeout(), asking).await.unwrap_or(false)
+    }
+
+    /// Calls the handler once. Returns the members that get no verdict from this call, the next to be tried last.
+    async fn try_batch(&self, mut members: Vec<Member>, before: Option<Ran>, batching: &Batching) -> Vec<Untried> {
+        let (kind, count) = (self.claim.active.handler.kind, members.len());
+        let started_at = before.as_ref().map_or_else(Utc::now, |before| before.started_at);
+        let result = self.call_batch(&members, batching).await;
+        let AttemptResult { outcome, error, transaction, status, called, answer, has_published, .. } = result;
+        let called = before.and_then(|before| before.called).filter(|called| *called).or(called);
+        let mut ran = Ran { started_at, outcome, error, status, called, answer };
+        let mut may_split = may_split(kind, &ran);
+        if let Some(transaction) = transaction {
+            let committed = self.commit_batch(&mut members, &ran, transaction).await;
+            if has_published {
+                self.worker.wake.notify_outbox();
+            }
+            match committed {
+                Ok(applied) => return settle(members, applied, ran),
+                Err(error @ NotStored::Escaped) => {
+                    (ran.outcome, ran.error) = (Outcome::Escaped, Some(error.to_string()))
+                }
+                Err(NotStored::Database(error)) => {
+                    outage::failed("settle", &error);
+                    // Without an answer it may have committed. Storing the failure then changes nothing.
+                    may_split = error.as_database_error().is_some();
+                    let why = if count == 1 { error.to_string() } else { without_rows(&error) };
+                    ran.outcome = Outcome::Failed { retry_after: None };
+                    ran.error = Some(format!("the job's transaction did not commit: {why}"));
+                }
+            }
+        }
+        if count == 1 || ran.outcome == Outcome::Ok {
+            tell(members, Some(ran), || Storing::Own);
+        } else if matches!(ran.outcome, Outcome::Deferred { .. } | Outcome::Escaped) {
+            tell(members, Some(for_all(kind, ran, count)), || Storing::Own);
+        } else if may_split {
+            let (second, failure) = (members.split_off(count / 2), Some(for_all(kind, ran, count)));
+            return vec![(second, failure.clone()), (members, failure)];
+        } else {
+            tell(members, Some(for_all(kind, ran, count)), || Storing::Shared);
+        }
+        Vec::new()
+    }
+
+    /// Calls the handler in the context of the first member, and tells the breaker once.
+    async fn call_batch(&self, members: &[Member], batching: &Batching) -> AttemptResult {
+        let Self { worker, claim, started_at, .. } = *self;
+        let (first, _running) = (&members[0], claim.active.stages.enter(Stage::Running));
+        let parts: Vec<Part> = members.iter().map(|member| member.part.clone()).collect();
+        let attempt = Attempt { worker, claim, job: &first.job, started_at };
+        worker.note_progress();
+        let result = attempt.call_handler(Call::Many(batching, &parts), Arc::clone(&first.delivery), first.span).await;
+        worker.note_progress();
+        attempt.tell_breaker(&result).await;
+        result
+    }
+}
+
+fn tell(members: Vec<Member>, ran: Option<Ran>, storing: impl Fn() -> Storing) {
+    for member in members {
+        let _stopped = member.reply.send(ran.clone().map(|ran| (ran, storing())));
+    }
+}
+
+/// Tells the members what the commit made of them. Returns those that were rolled back because of another.
+fn settle(members: Vec<Member>, applied: Vec<Option<Applied>>, ran: Ran) -> Vec<Untried> {
+    let mut rolled_back = Vec::new();
+    for (member, applied) in members.into_iter().zip(applied) {
+        match applied {
+            Some(applied) => drop(member.reply.send(Some((ran.clone(), Storing::Over(applied))))),
+            None => rolled_back.push(member),
+        }
+    }
+    if rolled_back.is_empty() {
+        return Vec::new();
+    }
+    let error = Some("its batch was rolled back, because another of its jobs was cancelled or taken over".to_owned());
+    vec![(rolled_back, Some(Ran { outcome: Outcome::Failed { retry_after: None }, error, ..ran }))]
+}
+
+/// Whether one event may have caused this failure, and trying again at once is safe and can find it. The statuses are
+/// those that blame the content: <https://www.rfc-editor.org/rfc/rfc9110#section-15.5>.
+fn may_split(kind: HandlerKind, ran: &Ran) -> bool {
+    if kind == HandlerKind::Forward {
+        return matches!(ran.status, Some(400 | 413 | 422));
+    }
+    !matches!(ran.outcome, Outcome::Timeout | Outcome::Failed { retry_after: Some(_) })
+}
+
+/// Words the end of a batch for each of its events. What the handler or the destination said is left out: it may quote
+/// one event, and would outlive that event's erasure in the history of the others.
+fn for_all(kind: HandlerKind, ran: Ran, count: usize) -> Ran {
+    let is_our_text = match kind {
+        HandlerKind::Forward => ran.status.is_none(),
+        _ => matches!(ran.outcome, Outcome::Timeout | Outcome::Deferred { .. }),
+    };
+    let why = match (ran.error, ran.status) {
+        (Some(error), _) if is_our_text => error,
+        (_, Some(status)) => format!("the destination answered {status}"),
+        _ if ran.outcome == Outcome::Escaped => NotStored::Escaped.to_string(),
+        _ => "the handler failed".to_owned(),
+    };
+    let outcome = match ran.outcome {
+        Outcome::Permanent | Outcome::Undecodable | Outcome::Snoozed { .. } => Outcome::Failed { retry_after: None },
+        outcome => outcome,
+    };
+    Ran { outcome, error: Some(format!("in a batch of {count}: {why}")), ..ran }
+}
