@@ -196,7 +196,11 @@ mod tests {
 
     use crate::Condition;
     use crate::handler::options::tests::{named, nothing};
-    use crate::handler::{OnFailure, Order, on};
+    use crate::handler::{Batch, BatchContext, BatchEvent, HandlerError, OnFailure, Order, Raw, on};
+
+    async fn many(_: &[BatchEvent<Raw>], _: &mut BatchContext) -> Result<(), HandlerError> {
+        Ok(())
+    }
 
     #[test]
     fn what_cannot_work_is_refused_with_a_sentence_that_names_the_handler() {
@@ -234,6 +238,11 @@ mod tests {
             named("credit").when(Condition::json("amount").equals(1)).run(nothing),
             named("credit").when(Condition::any([])).run(nothing),
             named("credit").order(Order::Lane).respond().run(nothing),
+            named("credit").respond().run_batch(Batch::new(), many),
+            named("credit").run_batch(Batch::new().events(0), many),
+            named("credit").run_batch(Batch::new().events(1001), many),
+            named("credit").run_batch(Batch::new().bytes(0), many),
+            named("credit").run_batch(Batch::new().wait(61 * second), many),
         ];
         for handler in refused {
             let error = handler.check().expect_err(&format!("{handler:?} must be refused"));

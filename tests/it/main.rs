@@ -41,6 +41,7 @@ mod legal_holds;
 mod limits;
 mod lock_order;
 mod maintenance;
+mod many_at_once;
 #[cfg(feature = "mcp")]
 mod mcp;
 mod migrations;

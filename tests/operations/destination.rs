@@ -105,7 +105,7 @@ impl Drop for Destination {
     }
 }
 
-fn serve(mut stream: &TcpStream, state: &Mutex<State>) -> Option<()> {
+fn serve(stream: &TcpStream, state: &Mutex<State>) -> Option<()> {
     let (mut reader, mut head) = (BufReader::new(stream), String::new());
     while !head.ends_with("\r\n\r\n") {
         reader.read_line(&mut head).ok().filter(|read| *read > 0)?;
@@ -127,6 +127,11 @@ fn serve(mut stream: &TcpStream, state: &Mutex<State>) -> Option<()> {
     let key = header("idempotency-key").unwrap_or_default().to_owned();
 
     let mut state = state.lock().unwrap();
+    if header("hookgate-batch").is_some() {
+        let fate = take_batch(&mut state, &handler, &body);
+        drop(state);
+        return answer(stream, fate);
+    }
     let planned = events.iter().find_map(|event| state.fates.remove(&(handler.clone(), *event)));
     let fate = planned.or(header("x-fate").map(Fate::named)).unwrap_or(Fate::Ok);
     match header("x-request-id").filter(|_| handler == "proxied") {
@@ -134,6 +139,28 @@ fn serve(mut stream: &TcpStream, state: &Mutex<State>) -> Option<()> {
         None => state.calls.push(Call { handler, key, events, text, fate }),
     }
     drop(state);
+    answer(stream, fate)
+}
+
+/// Records a call for each item. A bad event fails every request that has it, until it has come alone.
+fn take_batch(state: &mut State, handler: &str, body: &[u8]) -> Fate {
+    let items: Vec<serde_json::Value> = serde_json::from_slice(body).unwrap();
+    let call = |item: &serde_json::Value| {
+        let (key, text) = (item["key"].as_str().unwrap().to_owned(), item.to_string());
+        Call { handler: handler.to_owned(), key, events: events_in(&text), text, fate: Fate::Ok }
+    };
+    let calls: Vec<Call> = items.iter().map(call).collect();
+    let events: Vec<_> = calls.iter().flat_map(|call| &call.events).map(|event| (handler.to_owned(), *event)).collect();
+    let planned = events.iter().filter_map(|event| state.fates.get(event).copied()).find(|fate| *fate != Fate::Ok);
+    if let [alone] = &events[..] {
+        state.fates.remove(alone);
+    }
+    let fate = planned.unwrap_or(Fate::Ok);
+    state.calls.extend(calls.into_iter().map(|call| Call { fate, ..call }));
+    fate
+}
+
+fn answer(mut stream: &TcpStream, fate: Fate) -> Option<()> {
     let status = match fate {
         Fate::Ok => 200,
         Fate::Flaky => 503,

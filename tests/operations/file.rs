@@ -19,6 +19,8 @@ pub(crate) struct File {
     pub(crate) is_narrow: bool,
     /// The script of the handler `digest`: `good`, `picky` or `broken`.
     pub(crate) script: &'static str,
+    /// Whether the handlers `app`, `books`, `mirror` and `digest` take many events at once.
+    pub(crate) has_batches: bool,
     /// The shop's `repair.method`, or `off`. `None` in histories without a provider.
     pub(crate) method: Option<&'static str>,
     /// `retention.standard` in days. `None` leaves the whole section out.
@@ -34,6 +36,7 @@ impl Default for File {
             shop: "shop",
             is_narrow: false,
             script: "good",
+            has_batches: false,
             method: None,
             retention: Some(365),
             is_bare: false,
@@ -101,6 +104,7 @@ impl File {
             text += &bucket.map_or_else(|| "[intake]\nlog = 'local'\n".to_owned(), Bucket::options);
             text += &(self.shop_source(provider) + include_str!("hookgate.toml"))
                 .replace("SHOP", self.shop)
+                .replace("# BATCH", if self.has_batches { "batch = { events = 3, wait = '20ms' }" } else { "" })
                 .replace("APP_EVENTS", self.app_events())
                 .replace("FIRST_LINE", &self.first_line())
                 .replace("DESTINATION", &format!("http://{destination}"))

@@ -120,6 +120,12 @@ const WRITTEN: &[(&str, &str, &[&str])] = &[
         &["skipped by a script", "status was red", "rolled back", "programs run", "rows written"],
     ),
     (
+        "events keep their keys and their order when forwards begin and cease to send many at once",
+        "send cus_1 acct_1 rejected; batching; pause all; send; send cus_10 acct_10 rejected; send cus_2 acct_1 flaky; \
+         batch cus_1 cus_2 flaky; resume; replay 1 force; batching off; replay-dead",
+        &["batching changed", "effects"],
+    ),
+    (
         "an endpoint's events outlive its URL, its deletion and a restore",
         "customer; dump; customer feed-customers.b cus_2 rejected; endpoint; outage cus_1 crash; restore; pause all; \
          customer; endpoint feed-customers.a delete; resume; customer; duplicate 1; erase cus_1",

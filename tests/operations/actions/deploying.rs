@@ -105,6 +105,12 @@ pub(super) fn widen(world: &mut World) -> Checked {
     change(world, "raised", |file| file.is_narrow = false)
 }
 
+/// Lets some forwards send many events in one request, or one again.
+pub(super) fn batching(world: &mut World, values: Values) -> Checked {
+    world.note("batching changed");
+    change(world, values[1], |file| file.has_batches = values[0] == "on")
+}
+
 /// Gives the handler `digest` another script.
 pub(super) fn script(world: &mut World, values: Values) -> Checked {
     world.note("script changed");

@@ -57,6 +57,7 @@ pub(crate) static ACTIONS: &[Action] = &[
     action("listen", 1, &[], sending::listen),
     action("reload", 3, &[&["unchanged", "events", "broken"], &["raised", "equal"]], deploying::reload),
     action("script", 3, &[&["good", "picky", "broken"], &["raised", "equal"]], deploying::script),
+    action("batching", 3, &[&["on", "off"], &["raised", "equal"]], deploying::batching),
     action("retention", 2, &[&["7d", "30d", "365d"], &["raised", "equal"]], deploying::retention),
     action("confirm", 2, &[], deploying::confirm),
     action("rename", 2, &[&["raised", "equal"]], deploying::rename),

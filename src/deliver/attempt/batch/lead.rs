@@ -4,7 +4,7 @@
 //! - After any other failure, each event is retried alone. None is dead, halts its lane or leaves it before that.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use chrono::Utc;
 
@@ -21,6 +21,9 @@ use crate::store::job_updates::Applied;
 use crate::store::{JobKey, jobs};
 use crate::telemetry::outage;
 
+/// A batch that took longer than this to fill asks the database whether its jobs may still run.
+const UNCHECKED: Duration = Duration::from_millis(50);
+
 /// Members that have no verdict yet, and the failure that they share if they can't be tried (again).
 type Untried = (Vec<Member>, Option<Ran>);
 
@@ -30,7 +33,7 @@ impl Attempt<'_> {
         let Self { worker, claim, .. } = *self;
         let (active, opened) = (&claim.active, Instant::now());
         worker.stop.run_until_cancelled(forming.fill(|| active.slots.claimed())).await;
-        let has_waited = opened.elapsed() > SLOT_WAIT;
+        let has_waited = opened.elapsed() > UNCHECKED;
         let slot = active.slots.acquire_for(claim.own_slots.as_deref(), SLOT_WAIT, &worker.stop).await;
         let (members, is_full) = active.batches.close(&forming);
         active.slots.note_batch((is_full || slot.is_none()).then_some(members.len()));
