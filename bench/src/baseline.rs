@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use sqlx::{AssertSqlSafe, Executor, PgPool};
 
+use crate::Failed;
 use crate::load::percentile;
 use crate::postgres::Postgres;
-use crate::{Failed, documents};
 
 /// The result of a pgbench run.
 #[derive(Debug, Clone, Default)]
@@ -48,7 +48,7 @@ vacuum (full, analyze) bench.rows;
 /// Inserts one delivery. Its id is a UUIDv7, like the gateway's ids. The SQL builds the id, because pgbench can't
 /// generate UUIDs.
 const NEW: &str = r"
-\set n random(1, 200)
+\set n random(1, :templates)
 with new as materialized (
     select encode(set_bit(set_bit(overlay(uuid_send(gen_random_uuid())
              placing substring(int8send((extract(epoch from clock_timestamp()) * 1000)::bigint) from 3)
@@ -85,16 +85,20 @@ insert into hookgate.jobs (delivery, event, subscription, run, retention, class,
 select fresh, 0, subscription, 0, retention, 0, new.lane, next_seq - 1, version from new, lane;
 ";
 
-/// Creates the templates from the deliveries that the gateway has recorded so far.
-pub(crate) async fn prepare(pool: &PgPool) -> Result<(), Failed> {
+/// Creates the templates from the deliveries that the gateway has recorded so far, which have `count` bodies.
+pub(crate) async fn prepare(pool: &PgPool, count: usize) -> Result<(), Failed> {
     for statement in TEMPLATES.split_terminator(";\n") {
         pool.execute(AssertSqlSafe(statement)).await?;
     }
-    let rows: i64 = sqlx::query_scalar("select count(*) from bench.rows").fetch_one(pool).await?;
-    if rows != documents::COUNT as i64 {
-        return Err(format!("{rows} of {} documents were recorded in the warm-up", documents::COUNT).into());
+    let rows = templates(pool).await?;
+    if rows != count as i64 {
+        return Err(format!("{rows} of {count} documents were recorded in the warm-up").into());
     }
     Ok(())
+}
+
+async fn templates(pool: &PgPool) -> Result<i64, Failed> {
+    Ok(sqlx::query_scalar("select count(*) from bench.rows").fetch_one(pool).await?)
 }
 
 /// Parses the number that follows the label `name` in pgbench's report.
@@ -118,6 +122,7 @@ pub(crate) async fn commit(
 
     let mut command = postgres.client("pgbench")?;
     command.args(["-n", "-M", "prepared", "-c", &clients.to_string(), "-j", "2", "-T", &seconds.to_string()]);
+    command.args(["-D", &format!("templates={}", templates(&postgres.pool).await?)]);
     // Log only 10% of the latencies. That is enough for a percentile and barely slows pgbench down.
     command.args(["-l", "--sampling-rate", "0.1", "--log-prefix"]).arg(scratch.join("log"));
     command.arg("-f").arg(&script).arg("hookgate");

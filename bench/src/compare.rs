@@ -6,6 +6,7 @@ mod bucket_log;
 mod daemon;
 mod destinations;
 mod drains;
+mod end_to_end;
 mod failover;
 mod flow;
 mod handlers;
@@ -31,6 +32,9 @@ use std::time::Duration;
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
+use crate::disturbance::Watch;
+use crate::headlines::{self, HEADLINES};
+use crate::payloads::Payloads;
 use crate::postgres::Postgres;
 use crate::runner::TimeLimits;
 use crate::{Failed, processor};
@@ -67,6 +71,9 @@ pub(crate) struct Options {
     /// How long the scenario `backup` keeps a database snapshot open [default: 10; smoke: 2 seconds].
     #[arg(long)]
     minutes: Option<u64>,
+    /// How long the scenario `end-to-end` tries each rate.
+    #[arg(long, default_value_t = 15, value_parser = clap::value_parser!(u64).range(1..))]
+    trial_seconds: u64,
     /// Another hookgate binary, to compare with this build in the scenarios `drain-forward` and `idle`.
     #[arg(long)]
     baseline: Option<PathBuf>,
@@ -87,11 +94,25 @@ impl Options {
     pub(crate) fn of_many(self) -> Self {
         Self { scenarios: vec![Scenario::Many], ..self }
     }
+
+    /// The same options for the scenarios that give the headline figures, unless they name others.
+    pub(crate) fn of_headlines(mut self) -> Self {
+        if self.scenarios.is_empty() {
+            let gives_one = |scenario: &Scenario| {
+                let name = clap::ValueEnum::to_possible_value(scenario);
+                name.is_some_and(|name| HEADLINES.iter().any(|headline| headline.scenario == name.get_name()))
+            };
+            self.scenarios =
+                <Scenario as clap::ValueEnum>::value_variants().iter().copied().filter(gives_one).collect();
+        }
+        self
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Scenario {
     Ingest,
+    IngestReal,
     Drain,
     #[value(name = "drain-lanes-200")]
     DrainLanes200,
@@ -99,10 +120,12 @@ enum Scenario {
     DrainLanes20k,
     DrainBlocked,
     DrainTx,
+    DrainBatch,
     DrainForward,
     Transform,
     Destinations,
     Idle,
+    EndToEnd,
     Both,
     Latency,
     Handlers,
@@ -159,23 +182,31 @@ async fn compare(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
         [] => <Scenario as clap::ValueEnum>::value_variants(),
         named => named,
     };
+    let settings = json!({
+        "rounds": rounds, "jobs": stage.jobs, "places": stage.places, "smoke": stage.smoke, "load_average_before": load,
+    });
+    let report = |outcomes: &[Outcome]| json!({"machine": machine, "settings": settings, "scenarios": outcomes});
     let mut outcomes = Vec::new();
-    let mut finish = |outcome: Outcome| -> Result<(), Failed> {
-        print::text(&outcome);
-        outcomes.push(outcome);
-        if let Some(file) = &options.json {
-            let settings = json!({
-                "rounds": rounds, "jobs": stage.jobs, "places": stage.places, "smoke": stage.smoke,
-                "load_average_before": load,
-            });
-            // Write the report after each scenario, so that an interrupted run keeps its results.
-            let report = json!({"machine": machine, "settings": settings, "scenarios": outcomes});
-            std::fs::write(file, format!("{report:#}\n"))?;
-        }
-        Ok(())
-    };
     for scenario in scenarios {
+        let mut watch = Watch::start();
+        let mut finish = |together: Vec<Outcome>| -> Result<(), Failed> {
+            let disturbance = std::mem::replace(&mut watch, Watch::start()).end()?;
+            for outcome in together {
+                // A smoke run measures nothing, and may run beside anything.
+                let outcome = Outcome { disturbance: (!stage.smoke).then_some(disturbance), ..outcome };
+                print::text(&outcome);
+                outcomes.push(outcome);
+            }
+            // Write the report after each scenario, so that an interrupted run keeps its results.
+            if let Some(file) = &options.json {
+                std::fs::write(file, format!("{:#}\n", report(&outcomes)))?;
+            }
+            Ok(())
+        };
         scenario.run(&stage, rounds, options, &mut finish).await?;
+    }
+    if let Some(table) = headlines::table(&report(&outcomes)) {
+        println!("\n{table}");
     }
     if options.markdown {
         print::markdown(&machine, &outcomes);
@@ -185,8 +216,8 @@ async fn compare(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
     if failed.is_empty() { Ok(()) } else { Err(format!("checks failed in {}", failed.join(", ")).into()) }
 }
 
-/// Takes each outcome as soon as it is known.
-type Finish<'a> = &'a mut dyn FnMut(Outcome) -> Result<(), Failed>;
+/// Takes the outcomes that were measured together, as soon as they are known.
+type Finish<'a> = &'a mut dyn FnMut(Vec<Outcome>) -> Result<(), Failed>;
 
 impl Scenario {
     async fn run(self, stage: &Stage<'_>, rounds: usize, options: &Options, finish: Finish<'_>) -> Result<(), Failed> {
@@ -194,7 +225,8 @@ impl Scenario {
             Self::Destinations => return to_each_kind(stage, rounds, options, finish).await,
             Self::Transform => race(stage, rounds, "transform", drains::transform(stage)).await,
             Self::Idle => idle::run(stage, options.baseline.as_deref()).await,
-            Self::Ingest => intake::run(stage, rounds).await,
+            Self::Ingest => intake::run(stage, rounds, "ingest", Payloads::Generated).await,
+            Self::IngestReal => intake::run(stage, rounds, "ingest-real", Payloads::Real).await,
             Self::Drain => race(stage, rounds, "drain", drains::plain(stage)).await,
             Self::DrainLanes200 => race(stage, rounds, "drain-lanes-200", drains::lanes(stage, 200)).await,
             Self::DrainLanes20k => race(stage, rounds, "drain-lanes-20k", drains::lanes(stage, 20_000)).await,
@@ -206,11 +238,13 @@ impl Scenario {
                 race(stage, rounds, "drain-forward", drains::forward(stage, options.baseline.as_deref())).await
             }
             Self::DrainTx => race(stage, rounds, "drain-tx", drains::transaction(stage)).await,
+            Self::DrainBatch => race(stage, rounds, "drain-batch", drains::batches(stage)).await,
+            Self::EndToEnd => end_to_end::run(stage, rounds, Duration::from_secs(options.trial_seconds)).await,
             Self::Both => flow::both(stage, rounds).await,
-            Self::Latency => flow::latency(stage).await,
+            Self::Latency => flow::latency(stage, rounds).await,
             Self::Handlers => handlers::run(stage, rounds).await,
-            Self::Many => return many::run(stage, &options.many).await?.into_iter().try_for_each(finish),
-            Self::Proxy => return proxy::run(stage, rounds).await?.into_iter().try_for_each(finish),
+            Self::Many => return finish(many::run(stage, &options.many).await?),
+            Self::Proxy => return finish(proxy::run(stage, rounds).await?.into()),
             Self::Backup => {
                 let length = options.minutes.map(|minutes| Duration::from_secs(60 * minutes));
                 let usual = Duration::from_secs(if stage.smoke { 2 } else { 600 });
@@ -224,7 +258,7 @@ impl Scenario {
                 failover::run(&options.failover, &options.folder, stage.smoke, !options.scenarios.is_empty()).await
             }
         };
-        finish(outcome?)
+        finish(vec![outcome?])
     }
 }
 
@@ -237,7 +271,7 @@ async fn to_each_kind(stage: &Stage<'_>, rounds: usize, options: &Options, finis
     // Each kind drains the backlog twice a round, so it is shorter.
     let stage = Stage { jobs: options.jobs.unwrap_or(stage.jobs.min(20_000)), ..*stage };
     for kind in kinds {
-        finish(destinations::run(&stage, rounds, *kind).await?)?;
+        finish(vec![destinations::run(&stage, rounds, *kind).await?])?;
     }
     Ok(())
 }

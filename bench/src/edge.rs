@@ -10,6 +10,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use crate::disturbance::watched;
 use crate::gateway::{self, Measured};
 use crate::postgres::Postgres;
 use crate::{Failed, load, processor};
@@ -43,7 +44,7 @@ pub(crate) struct Options {
 /// Runs the scenario on a temporary Postgres server, then stops that server and removes its folder.
 pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
     let postgres = Postgres::start(&options.folder).await?;
-    let measured = measure(options, &postgres).await;
+    let measured = watched(measure(options, &postgres)).await;
     postgres.remove().await?;
     measured
 }

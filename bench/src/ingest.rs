@@ -7,7 +7,9 @@ use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::cost::{self, Cost};
+use crate::disturbance::watched;
 use crate::gateway::{self, Measured, Recorded};
+use crate::payloads::Payloads;
 use crate::postgres::Postgres;
 use crate::{Failed, baseline, load, processor, report};
 
@@ -26,6 +28,9 @@ pub(crate) struct Options {
     /// Creates ordered jobs in 200 lanes, one per ordering key, instead of unordered jobs.
     #[arg(long)]
     pub(crate) lanes: bool,
+    /// The request bodies. The real ones are installed with npm.
+    #[arg(long, value_enum, default_value = "generated")]
+    pub(crate) payloads: Payloads,
     /// The parent of the temporary data folder. Choose a folder on the disk that you want to measure.
     #[arg(long, default_value_os_t = std::env::temp_dir())]
     pub(crate) folder: PathBuf,
@@ -49,20 +54,11 @@ pub(crate) struct Used {
     pub(crate) gateway: Duration,
     /// The CPU time of the load generator or of pgbench.
     pub(crate) clients: Duration,
-    /// The CPU time of all processes on the machine, from before the first request until after the last.
-    pub(crate) machine: Duration,
 }
 
 impl Used {
     pub(crate) fn total(&self) -> Duration {
         self.postgres + self.gateway + self.clients
-    }
-
-    /// Returns the average number of CPUs that unrelated programs used during the run. Such load slows hookgate more
-    /// than pgbench. The reason is that the kernel shares CPU time equally among running threads. A pgbench run has
-    /// about a hundred times as many threads as a hookgate run, because Postgres starts a process per connection.
-    pub(crate) fn others(&self, elapsed: Duration) -> f64 {
-        self.machine.saturating_sub(self.total()).as_secs_f64() / elapsed.as_secs_f64()
     }
 }
 
@@ -81,7 +77,7 @@ pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
     let mut interrupted = signal(SignalKind::interrupt())?;
     let postgres = Postgres::start(&options.folder).await?;
     let measured = tokio::select! {
-        measured = measure(options, &postgres) => measured,
+        measured = watched(measure(options, &postgres)) => measured,
         _ = interrupted.recv() => Err("interrupted".into()),
     };
     postgres.remove().await?;
@@ -90,17 +86,17 @@ pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
 
 async fn measure(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
     report::head(options, postgres).await?;
-    prepare(postgres, options.lanes, 3).await?;
+    prepare_for(postgres, options.payloads, options.lanes, 3).await?;
     for &connections in &options.connections {
         let (mut ours, mut theirs) = (Vec::new(), Vec::new());
         for repeat in 0..options.repeats {
             // Alternate which system runs first, so that drift in the machine's speed favours neither.
             if repeat % 2 == 0 {
-                ours.push(ingest(postgres, connections, options.seconds).await?);
+                ours.push(ingest_of(postgres, options.payloads, "", connections, options.seconds).await?);
                 theirs.push(commit(postgres, connections, options.seconds, options.lanes).await?);
             } else {
                 theirs.push(commit(postgres, connections, options.seconds, options.lanes).await?);
-                ours.push(ingest(postgres, connections, options.seconds).await?);
+                ours.push(ingest_of(postgres, options.payloads, "", connections, options.seconds).await?);
             }
             report::pair(connections, repeat + 1, &ours[repeat], &theirs[repeat]);
         }
@@ -112,11 +108,24 @@ async fn measure(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
 /// Creates the schema and registers a handler. Then sends the sample payloads to a gateway, so that the pgbench
 /// baseline has real rows to copy.
 pub(crate) async fn prepare(postgres: &Postgres, lanes: bool, seconds: u64) -> Result<(), Failed> {
+    prepare_for(postgres, Payloads::Generated, lanes, seconds).await
+}
+
+/// Like [`prepare`], for these payloads.
+pub(crate) async fn prepare_for(
+    postgres: &Postgres,
+    payloads: Payloads,
+    lanes: bool,
+    seconds: u64,
+) -> Result<(), Failed> {
+    let count = payloads.all().await?.len();
     gateway::prepare(&postgres.url()?, if lanes { "lane" } else { "none" }).await?;
+    // An earlier scenario may have left other payloads.
+    cost::reset(&postgres.pool).await?;
     let gateway = Measured::start(&postgres.url()?).await?;
-    load::send(gateway.address, 8, seconds).await?;
+    load::send_to(gateway.address, load::HOOKGATE, payloads, 8, seconds).await?;
     gateway.stop().await?;
-    baseline::prepare(&postgres.pool).await
+    baseline::prepare(&postgres.pool, count).await
 }
 
 /// Runs the ingest benchmark once for hookgate.
@@ -131,14 +140,23 @@ pub(crate) async fn ingest_with(
     connections: usize,
     seconds: u64,
 ) -> Result<Leg, Failed> {
+    ingest_of(postgres, Payloads::Generated, more, connections, seconds).await
+}
+
+/// Like [`ingest_with`], for these payloads.
+pub(crate) async fn ingest_of(
+    postgres: &Postgres,
+    payloads: Payloads,
+    more: &str,
+    connections: usize,
+    seconds: u64,
+) -> Result<Leg, Failed> {
     cost::reset(&postgres.pool).await?;
     let gateway = Measured::start_with(&postgres.url()?, more).await?;
     let before = cost::counters(&postgres.pool).await?;
     let (postgres_before, gateway_before) = (postgres.used().await?, gateway.used());
-    let machine_before = processor::of_machine();
-    let sent = load::send(gateway.address, connections, seconds).await?;
-    let (gateway_used, machine) =
-        (gateway.used().saturating_sub(gateway_before), processor::of_machine().saturating_sub(machine_before));
+    let sent = load::send_to(gateway.address, load::HOOKGATE, payloads, connections, seconds).await?;
+    let gateway_used = gateway.used().saturating_sub(gateway_before);
     let recorded = gateway.stop().await?;
     let postgres_used = postgres.used().await?.saturating_sub(postgres_before);
     let cost = cost::since(&postgres.pool, before).await?;
@@ -154,7 +172,7 @@ pub(crate) async fn ingest_with(
         p50: sent.p50,
         p99: sent.p99,
         cost,
-        used: Used { postgres: postgres_used, gateway: gateway_used, clients: sent.used, machine },
+        used: Used { postgres: postgres_used, gateway: gateway_used, clients: sent.used },
         recorded,
     })
 }
@@ -165,9 +183,7 @@ pub(crate) async fn commit(postgres: &Postgres, connections: usize, seconds: u64
     let before = cost::counters(&postgres.pool).await?;
     let clients_used = || processor::of_ended_children(std::process::id());
     let (postgres_before, clients_before) = (postgres.used().await?, clients_used());
-    let machine_before = processor::of_machine();
     let committed = baseline::commit(postgres, connections, seconds, lanes).await?;
-    let machine = processor::of_machine().saturating_sub(machine_before);
     let (postgres_used, clients_used) =
         (postgres.used().await?.saturating_sub(postgres_before), clients_used() - clients_before);
     let cost = cost::since(&postgres.pool, before).await?;
@@ -181,7 +197,7 @@ pub(crate) async fn commit(postgres: &Postgres, connections: usize, seconds: u64
         p50: committed.p50,
         p99: committed.p99,
         cost,
-        used: Used { postgres: postgres_used, gateway: Duration::ZERO, clients: clients_used, machine },
+        used: Used { postgres: postgres_used, gateway: Duration::ZERO, clients: clients_used },
         recorded: Recorded::default(),
     })
 }

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use hyper::StatusCode;
 use tokio::task::JoinSet;
 
+use crate::disturbance::watched;
 use crate::edge::{CONNECTION, IN_FLIGHT, REST};
 use crate::gateway::{self, Measured};
 use crate::load::{self, Signed};
@@ -34,7 +35,7 @@ pub(crate) struct Options {
 /// Runs the scenario on a temporary Postgres server, then stops that server and removes its folder.
 pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
     let postgres = Postgres::start(&options.folder).await?;
-    let measured = measure(options, &postgres).await;
+    let measured = watched(measure(options, &postgres)).await;
     postgres.remove().await?;
     measured
 }

@@ -20,10 +20,11 @@ use hyper_util::rt::TokioIo;
 use tokio::process::Command;
 use tokio::task::JoinSet;
 
+use crate::payloads::{Payload, Payloads};
 use crate::{Failed, documents, processor};
 
 /// The URL path of hookgate's webhook endpoint.
-const HOOKGATE: &str = "/in/github";
+pub(crate) const HOOKGATE: &str = "/in/github";
 
 /// The arguments of the `load` process.
 #[derive(Debug, clap::Args)]
@@ -32,6 +33,8 @@ pub(crate) struct Options {
     to: SocketAddr,
     #[arg(long, default_value = HOOKGATE)]
     path: Uri,
+    #[arg(long, value_enum, default_value = "generated")]
+    payloads: Payloads,
     #[arg(long)]
     connections: usize,
     #[arg(long)]
@@ -55,13 +58,20 @@ pub(crate) struct Sent {
 
 /// Runs the load generator against the gateway at `to`, in a separate process.
 pub(crate) async fn send(to: SocketAddr, connections: usize, seconds: u64) -> Result<Sent, Failed> {
-    send_to(to, HOOKGATE, connections, seconds).await
+    send_to(to, HOOKGATE, Payloads::Generated, connections, seconds).await
 }
 
 /// Works like `send`, but posts to `path`. For gateways other than hookgate, any 2xx response counts as a success.
-pub(crate) async fn send_to(to: SocketAddr, path: &str, connections: usize, seconds: u64) -> Result<Sent, Failed> {
+pub(crate) async fn send_to(
+    to: SocketAddr,
+    path: &str,
+    payloads: Payloads,
+    connections: usize,
+    seconds: u64,
+) -> Result<Sent, Failed> {
     let mut command = Command::new(std::env::current_exe()?);
     command.args(["load", "--to", &to.to_string(), "--path", path, "--connections", &connections.to_string()]);
+    command.args(["--payloads", payloads.name()]);
     command.args(["--seconds", &seconds.to_string()]).stdin(Stdio::null()).stderr(Stdio::inherit()).kill_on_drop(true);
     let output = command.output().await?;
     if !output.status.success() {
@@ -79,7 +89,7 @@ pub(crate) async fn send_to(to: SocketAddr, path: &str, connections: usize, seco
 /// The entry point of the `load` subprocess. Sends requests for the given time, then prints the six fields of `Sent`,
 /// with times in microseconds.
 pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
-    let signed = Arc::new(Signed::of(documents::all())?);
+    let signed = Arc::new(Signed::of_payloads(options.payloads.all().await?)?);
     let mut connections = Vec::with_capacity(options.connections);
     for _ in 0..options.connections {
         connections.push(connect(options.to).await?);
@@ -124,7 +134,7 @@ async fn sender(
         let started = Instant::now();
         // On a slow machine, continue past the deadline until every sample payload has been sent once. The pgbench
         // baseline needs a stored row for each payload.
-        if started >= deadline && number >= documents::COUNT {
+        if started >= deadline && number >= signed.0.len() {
             return Ok((latencies, refused));
         }
         let answer = connection.send_request(request).await?;
@@ -194,22 +204,26 @@ pub(crate) struct Signed(Vec<(Bytes, HeaderMap)>);
 
 impl Signed {
     pub(crate) fn of(bodies: Vec<String>) -> Result<Self, Failed> {
+        Self::of_payloads(bodies.into_iter().map(Payload::of_issue).collect())
+    }
+
+    pub(crate) fn of_payloads(payloads: Vec<Payload>) -> Result<Self, Failed> {
         let provider = find("github").ok_or("no provider github")?;
         let secret = Secret::new(documents::SECRET)?;
         let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs() as i64;
-        let mut headers = Headers::new();
-        for (name, value) in [
-            ("user-agent", "GitHub-Hookshot/044aadd"),
-            ("accept", "*/*"),
-            ("content-type", "application/json"),
-            ("x-github-event", "issues"),
-            ("x-github-hook-id", "292430182"),
-            ("x-github-hook-installation-target-id", "79929171"),
-            ("x-github-hook-installation-target-type", "repository"),
-        ] {
-            headers.push(name, value);
-        }
-        let documents = bodies.into_iter().map(|body| {
+        let documents = payloads.into_iter().map(|Payload { event, body }| {
+            let mut headers = Headers::new();
+            for (name, value) in [
+                ("user-agent", "GitHub-Hookshot/044aadd"),
+                ("accept", "*/*"),
+                ("content-type", "application/json"),
+                ("x-github-event", event.as_str()),
+                ("x-github-hook-id", "292430182"),
+                ("x-github-hook-installation-target-id", "79929171"),
+                ("x-github-hook-installation-target-type", "repository"),
+            ] {
+                headers.push(name, value);
+            }
             let unsigned = Unsigned {
                 method: "POST",
                 url: "http://127.0.0.1/in/github",

@@ -6,14 +6,18 @@ mod baseline;
 mod cluster;
 mod compare;
 mod cost;
+mod disturbance;
 mod documents;
 mod edge;
 mod feed;
 mod gateway;
+mod headlines;
 mod ingest;
 mod large;
 mod load;
+mod payloads;
 mod peers;
+mod picture;
 mod postgres;
 mod processor;
 mod report;
@@ -45,6 +49,10 @@ struct Arguments {
 enum Scenario {
     /// Compares hookgate with similar systems at storing events, handling them, and doing both at once.
     Compare(compare::Options),
+    /// Runs the scenarios of `compare` that give the headline figures.
+    Headlines(compare::Options),
+    /// Prints an SVG of the headline rates in a result.
+    Picture(picture::Options),
     /// Compares hookgate's ingest rate with pgbench committing the same rows one request at a time.
     Ingest(ingest::Options),
     /// Measures memory use and latency while clients send large unauthenticated bodies or send very slowly.
@@ -85,6 +93,8 @@ async fn main() -> ExitCode {
         Scenario::Gateway(options) => gateway::run(&options).await,
         Scenario::Load(options) => load::run(&options).await,
         Scenario::Compare(options) => compare::run(&options).await,
+        Scenario::Headlines(options) => compare::run(&options.of_headlines()).await,
+        Scenario::Picture(options) => picture::run(&options),
         Scenario::Many(options) => compare::run(&options.of_many()).await,
         Scenario::Feed(options) => feed::run(&options).await.map(drop),
         Scenario::Serve(options) => serve::run(&options).await,

@@ -1,4 +1,4 @@
-//! Installs the competing systems with npm and cargo.
+//! Installs the competing systems and the real payloads, with npm and cargo.
 
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
@@ -10,9 +10,12 @@ use crate::Failed;
 use crate::documents;
 
 /// The npm packages, with their versions.
-const PACKAGES: [&str; 2] = ["graphile-worker@0.18.0", "pg-boss@12.40.0"];
+const PACKAGES: [&str; 5] =
+    ["graphile-worker@0.18.0", "pg-boss@12.40.0", "express@5.1.0", "@octokit/webhooks@14.1.3", "pg@8.16.3"];
+const EXAMPLES: &str = "@octokit/webhooks-examples@7.6.1";
 const QHOOK: &str = "0.6.1";
-const SCRIPTS: [(&str, &str); 3] = [
+const SCRIPTS: [(&str, &str); 4] = [
+    ("express.mjs", include_str!("../peers/express.mjs")),
     ("tally.mjs", include_str!("../peers/tally.mjs")),
     ("graphile.mjs", include_str!("../peers/graphile.mjs")),
     ("pgboss.mjs", include_str!("../peers/pgboss.mjs")),
@@ -41,15 +44,16 @@ impl Peers {
             std::fs::write(folder.join(name), script)?;
         }
         std::fs::write(folder.join("documents.json"), format!("[{}]", documents::all().join(",")))?;
-        let installed = folder.join("installed");
-        if std::fs::read_to_string(&installed).ok() != Some(PACKAGES.join(" ")) {
-            std::fs::write(folder.join("package.json"), "{\"private\":true}")?;
-            let mut npm = Command::new("npm");
-            npm.args(["install", "--no-audit", "--no-fund", "--ignore-scripts", "--loglevel=error"]).args(PACKAGES);
-            install(npm, &folder).await?;
-            std::fs::write(installed, PACKAGES.join(" "))?;
-        }
+        install_packages(&PACKAGES, &folder).await?;
         Ok(folder)
+    }
+
+    /// Installs GitHub's example payloads if they are missing, and returns the file that has them all.
+    pub(crate) async fn examples(&self) -> Result<PathBuf, Failed> {
+        let folder = self.0.join("examples");
+        std::fs::create_dir_all(&folder)?;
+        install_packages(&[EXAMPLES], &folder).await?;
+        Ok(folder.join("node_modules/@octokit/webhooks-examples/api.github.com/index.json"))
     }
 
     /// Builds qhook if it is missing, which takes minutes.
@@ -63,6 +67,18 @@ impl Peers {
         }
         Ok(program)
     }
+}
+
+async fn install_packages(packages: &[&str], folder: &Path) -> Result<(), Failed> {
+    let installed = folder.join("installed");
+    if std::fs::read_to_string(&installed).ok() != Some(packages.join(" ")) {
+        std::fs::write(folder.join("package.json"), "{\"private\":true}")?;
+        let mut npm = Command::new("npm");
+        npm.args(["install", "--no-audit", "--no-fund", "--ignore-scripts", "--loglevel=error"]).args(packages);
+        install(npm, folder).await?;
+        std::fs::write(installed, packages.join(" "))?;
+    }
+    Ok(())
 }
 
 async fn install(mut command: Command, folder: &Path) -> Result<(), Failed> {

@@ -1,30 +1,66 @@
 //! Reads CPU time and memory use from Linux's `/proc`.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The kernel's unit of processor time (`USER_HZ`), on every architecture that we build for.
 const TICK: Duration = Duration::from_millis(10);
 
+/// A process, and its processor time so far.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Process {
+    pub(crate) name: String,
+    pub(crate) parent: u32,
+    /// The time of all its threads.
+    pub(crate) own: Duration,
+    /// The time of its children that have ended and were waited for.
+    pub(crate) ended_children: Duration,
+}
+
+impl Process {
+    /// Reads `/proc/PID/stat`. The name in it may contain spaces and parentheses.
+    fn of(pid: u32) -> Option<Self> {
+        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+        let (name, rest) = stat.split_once('(')?.1.rsplit_once(')')?;
+        let fields: Vec<&str> = rest.split_ascii_whitespace().collect();
+        let parent = fields.get(1)?.parse().ok()?;
+        Some(Self { name: name.to_owned(), parent, own: ticks(&fields, 11, 2), ended_children: ticks(&fields, 13, 2) })
+    }
+}
+
+/// All processes by their ids.
+pub(crate) fn processes() -> BTreeMap<u32, Process> {
+    let entries = std::fs::read_dir("/proc").into_iter().flatten().filter_map(Result::ok);
+    let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
+    pids.filter_map(|pid| Some((pid, Process::of(pid)?))).collect()
+}
+
+/// A process's command line, with a NUL after each argument.
+pub(crate) fn arguments_of(pid: u32) -> String {
+    String::from_utf8_lossy(&std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default()).into_owned()
+}
+
 /// The processor time of a process with all its threads so far, or zero if the kernel does not report it.
 pub(crate) fn of_process(pid: u32) -> Duration {
-    own(&Stat::of(pid))
+    Process::of(pid).unwrap_or_default().own
 }
 
 /// The processor time of a process's children that have ended and were waited for.
 pub(crate) fn of_ended_children(pid: u32) -> Duration {
-    ticks(&Stat::of(pid).0, 13)
+    Process::of(pid).unwrap_or_default().ended_children
 }
 
 /// Returns the CPU time of a process and its children, both running and exited. Given Postgres' main process, this
 /// covers the whole server.
 pub(crate) fn of_family(pid: u32) -> Duration {
-    let parent = pid.to_string();
-    let processes = std::fs::read_dir("/proc").into_iter().flatten().filter_map(Result::ok);
-    let living = processes
-        .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
-        .map(Stat::of)
-        .filter(|stat| stat.0.get(1) == Some(&parent));
-    of_process(pid) + of_ended_children(pid) + living.map(|stat| own(&stat)).sum::<Duration>()
+    // A child that ends during the listing would be counted twice or not at all.
+    loop {
+        let ended = of_ended_children(pid);
+        let living: Duration = processes().values().filter(|it| it.parent == pid).map(|it| it.own).sum();
+        if of_ended_children(pid) == ended {
+            return of_process(pid) + ended + living;
+        }
+    }
 }
 
 /// Resident memory in bytes, or zero if the kernel does not report it.
@@ -51,29 +87,20 @@ pub(crate) fn threads_of(pid: u32) -> usize {
     std::fs::read_dir(format!("/proc/{pid}/task")).map_or(0, Iterator::count)
 }
 
-/// The processor time of the whole machine so far, without idle and I/O waiting time.
-pub(crate) fn of_machine() -> Duration {
+/// The processor time of the whole machine so far.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Machine {
+    /// The time in programs and in the kernel for them, without interrupts.
+    pub(crate) programs: Duration,
+    /// The time that the hypervisor withheld.
+    pub(crate) stolen: Duration,
+}
+
+pub(crate) fn of_machine() -> Machine {
     let stat = std::fs::read_to_string("/proc/stat").unwrap_or_default();
-    let first = stat.lines().next().unwrap_or_default();
-    let fields = first.split_ascii_whitespace().skip(1).take(7).enumerate();
-    // The fields are user, nice, system, idle, iowait, irq and softirq. Skip idle and iowait.
-    let busy = fields.filter(|(at, _)| !matches!(at, 3 | 4)).filter_map(|(_, field)| field.parse::<u32>().ok());
-    TICK * busy.sum::<u32>()
-}
-
-/// The fields of `/proc/PID/stat` after the program's name. The name itself may contain spaces and parentheses.
-struct Stat(Vec<String>);
-
-impl Stat {
-    fn of(pid: u32) -> Self {
-        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-        let after_name = stat.rsplit_once(')').map_or("", |(_, rest)| rest);
-        Self(after_name.split_ascii_whitespace().map(str::to_owned).collect())
-    }
-}
-
-fn own(stat: &Stat) -> Duration {
-    ticks(&stat.0, 11)
+    // The fields are cpu, user, nice, system, idle, iowait, irq, softirq and steal.
+    let fields: Vec<&str> = stat.lines().next().unwrap_or_default().split_ascii_whitespace().collect();
+    Machine { programs: ticks(&fields, 1, 3), stolen: ticks(&fields, 8, 1) }
 }
 
 /// The load average of the last minute, which shows whether other programs are running.
@@ -90,7 +117,8 @@ pub(crate) fn machine() -> String {
     format!("{count} × {}", model.trim_start_matches([' ', '\t', ':']))
 }
 
-/// Returns the sum of user CPU time (field `at`) and system CPU time (the next field).
-fn ticks(fields: &[String], at: usize) -> Duration {
-    TICK * fields.iter().skip(at).take(2).filter_map(|field| field.parse::<u32>().ok()).sum::<u32>()
+/// Returns the sum of `count` fields, of which the first is `at`.
+fn ticks(fields: &[&str], at: usize, count: usize) -> Duration {
+    let ticks: u64 = fields.iter().skip(at).take(count).filter_map(|field| field.parse::<u64>().ok()).sum();
+    TICK.mul_f64(ticks as f64)
 }

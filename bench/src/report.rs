@@ -6,9 +6,6 @@ use crate::ingest::{Leg, Options};
 use crate::postgres::Postgres;
 use crate::{Failed, processor};
 
-/// The maximum background load, in busy CPUs. If other programs use more than this, the measured rates are not valid.
-const QUIET: f64 = 0.1;
-
 /// Prints the report's header, which describes the machine, the disk, the Postgres server and the method.
 pub(crate) async fn head(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
     let version: String = sqlx::query_scalar("show server_version").fetch_one(&postgres.pool).await?;
@@ -16,7 +13,8 @@ pub(crate) async fn head(options: &Options, postgres: &Postgres) -> Result<(), F
     println!("machine     {}, load average {load:.2}", processor::machine());
     println!("Postgres    {version}, fsync on, synchronous_commit on; fdatasync {}", postgres.fdatasync().await?);
     println!(
-        "scenario    ingest, {}: hookgate and pgbench in turn, {} × {} s each, tables emptied and a checkpoint before every run",
+        "scenario    ingest of {} payloads, {}: hookgate and pgbench in turn, {} × {} s each, tables emptied and a checkpoint before every run",
+        options.payloads.name(),
         if options.lanes { "one lane per ordering key" } else { "unordered jobs" },
         options.repeats,
         options.seconds,
@@ -59,16 +57,8 @@ pub(crate) fn summary(connections: usize, ours: &[Leg], theirs: &[Leg]) {
     row("  Postgres", 0, &|leg| micros_each(leg.used.postgres, leg));
     row("  gateway", 0, &|leg| micros_each(leg.used.gateway, leg));
     row("  senders or pgbench", 0, &|leg| micros_each(leg.used.clients, leg));
-    row("CPUs taken by others", 2, &others);
     row("deliveries/batch", 1, &|leg| leg.recorded.batch);
     row("record ms", 1, &|leg| millis(leg.recorded.record));
-    if ours.iter().chain(theirs).any(|leg| others(leg) > QUIET) {
-        println!("NOT VALID   other programs used the CPUs: rates and ratio are invalid, CPU/delivery is unreliable");
-    }
-}
-
-fn others(leg: &Leg) -> f64 {
-    leg.used.others(leg.elapsed)
 }
 
 fn spread(mut values: Vec<f64>, digits: usize) -> String {

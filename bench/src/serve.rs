@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hookgate::config::{LoadOptions, Mode, Settings};
-use hookgate::{Context, Gateway, Handler, HandlerError, Order, Raw, on, telemetry};
+use hookgate::{Batch, BatchContext, BatchEvent, Context, Gateway, Handler, HandlerError, Order, Raw, on, telemetry};
 use serde_json::json;
 
 use crate::Failed;
@@ -37,6 +37,8 @@ pub(crate) enum Work {
     Nothing,
     /// Inserts one small row in the job's transaction.
     Insert,
+    /// Inserts those rows for many events, in one statement and one transaction.
+    InsertMany,
 }
 
 /// The entry point of the `serve` subprocess. Prints the listening addresses as JSON, then the handler's progress. On
@@ -70,6 +72,7 @@ fn handler(work: Work, options: &Options) -> Handler {
     match work {
         Work::Nothing => named.run(do_nothing),
         Work::Insert => named.run(insert),
+        Work::InsertMany => named.run_batch(Batch::new(), insert_many),
     }
 }
 
@@ -86,5 +89,18 @@ async fn insert(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
     cx.state::<Arc<Tally>>()?.starts(0, cx.delivery().headers());
     let id = cx.delivery().id();
     sqlx::query("insert into public.bench_done (id) values ($1)").bind(id).execute(cx.tx().await?).await?;
+    Ok(())
+}
+
+async fn insert_many(events: &[BatchEvent<Raw>], cx: &mut BatchContext) -> Result<(), HandlerError> {
+    let mut ids = Vec::with_capacity(events.len());
+    for event in events {
+        cx.state::<Arc<Tally>>()?.starts(0, event.delivery().headers());
+        ids.push(event.delivery().id());
+    }
+    sqlx::query("insert into public.bench_done (id) select unnest($1::uuid[])")
+        .bind(ids)
+        .execute(cx.tx().await?)
+        .await?;
     Ok(())
 }

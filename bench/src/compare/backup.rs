@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
-use super::flow::times;
+use super::flow::{p99, times};
 use super::hookgate::{Handlers, Hookgate, Program};
-use super::outcome::Outcome;
+use super::outcome::{Outcome, Spread};
 use super::race::check;
 use super::stage::Stage;
 use crate::feed::Feed;
@@ -58,15 +58,17 @@ pub(crate) async fn run(stage: &Stage<'_>, length: Duration) -> Result<Outcome, 
 
     let mut outcome = Outcome { name: "backup", ..Outcome::default() };
     check(&mut outcome, true, &drained);
-    let quarter = events / 4;
+    let (quarter, mut p99s) = (events / 4, Vec::new());
     for (name, from, to, cpu) in
         [("before", 0, quarter, marks[1] - marks[0]), ("last_third", 3 * quarter, events, marks[3] - marks[2])]
     {
         let of_handlers = (0..HANDLERS).flat_map(|handler| &drained.books.waited[handler * events..][from..to]);
         let mut waited: Vec<u32> = of_handlers.copied().collect();
         waited.sort_unstable();
+        p99s.push(p99(&waited));
         times(&mut outcome.ours, &format!("{name}_"), &waited);
         outcome.ours.figure(&format!("{name}_postgres_cpu_percent"), 100.0 * cpu.as_secs_f64() / part.as_secs_f64());
     }
+    outcome.quotients.insert("held_to_before_p99", Spread::of(vec![p99s[1] / p99s[0]]));
     Ok(outcome)
 }

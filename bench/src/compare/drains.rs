@@ -6,6 +6,7 @@ use super::hookgate::{Handlers, Hookgate, Program};
 use super::node::{GRAPHILE, PG_BOSS, Queue};
 use super::race::{Entrant, Runs};
 use super::stage::Stage;
+use super::transaction::Statements;
 use crate::tally::Expected;
 
 /// Configures hookgate with a no-op handler and unordered jobs.
@@ -50,12 +51,21 @@ pub(crate) fn blocked(stage: &Stage<'_>, blocked: usize) -> Vec<Entrant> {
 
 /// Returns the systems for the scenario in which each job makes one small insert in its own transaction.
 pub(crate) fn transaction(stage: &Stage<'_>) -> Vec<Entrant> {
-    let inserting =
-        Hookgate { handlers: Handlers::Rust { work: "insert", lanes: false }, ..Hookgate::idle_handler(stage.jobs, 0) };
-    vec![
-        Entrant { name: "hookgate", backlog: "inserts".to_owned(), runs: Runs::Hookgate(inserting) },
-        Entrant { name: "pgbench", backlog: "to_do".to_owned(), runs: Runs::Pgbench },
-    ]
+    vec![inserting(stage, "insert"), pgbench("pgbench", Statements::One), pgbench("pgbench-4", Statements::Four)]
+}
+
+/// The same insert, by a handler that takes many events in one transaction.
+pub(crate) fn batches(stage: &Stage<'_>) -> Vec<Entrant> {
+    vec![inserting(stage, "insert-many"), pgbench("pgbench", Statements::One)]
+}
+
+fn inserting(stage: &Stage<'_>, work: &'static str) -> Entrant {
+    let runs = Hookgate { handlers: Handlers::Rust { work, lanes: false }, ..Hookgate::idle_handler(stage.jobs, 0) };
+    Entrant { name: "hookgate", backlog: format!("for_{}", work.replace('-', "_")), runs: Runs::Hookgate(runs) }
+}
+
+fn pgbench(name: &'static str, statements: Statements) -> Entrant {
+    Entrant { name, backlog: "to_do".to_owned(), runs: Runs::Pgbench(statements) }
 }
 
 /// Hookgate with one HTTP forward, and `events` for it.

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::hookgate::{Drained, Hookgate, UNFINISHED};
-use super::outcome::{Outcome, Side};
+use super::outcome::{Outcome, Side, Spread};
 use super::race::check;
 use super::stage::Stage;
 use crate::Failed;
@@ -28,6 +28,8 @@ struct Flowed {
     drained: Drained,
     /// The number of jobs that were unfinished when the last event was acknowledged.
     piled: i64,
+    /// The time from sending each event to its acknowledgement, in microseconds and in ascending order.
+    acked: Vec<u32>,
 }
 
 /// Measures the ingest rate of a gateway that runs no jobs, and returns a `Stream` that sends events at half that rate.
@@ -52,15 +54,16 @@ async fn flow(stage: &Stage<'_>, stream: Stream) -> Result<Flowed, Failed> {
     // that stay idle for too long.
     let all = Feed::of(events);
     let feed = Feed { rate: stream.rate, connections: (stream.rate as usize).clamp(1, all.connections), ..all };
-    feed.send(running.address.ok_or("the gateway has no ingest listener")?).await?;
+    let mut acked = feed.timed(running.address.ok_or("the gateway has no ingest listener")?).await?;
     let piled = sqlx::query_scalar(UNFINISHED).fetch_one(&pool).await?;
     let progress = running.progress(stage).await?;
     let mut drained = gateway.drained(stage, &pool, progress).await?;
     drained.books = running.books().await?;
     drained.books.waited.sort_unstable();
+    acked.sort_unstable();
     pool.close().await;
     stage.remove("flow").await?;
-    Ok(Flowed { drained, piled })
+    Ok(Flowed { drained, piled, acked })
 }
 
 /// The `both` scenario: the gateway receives events at half of its maximum ingest rate while it also runs their jobs.
@@ -88,17 +91,35 @@ pub(crate) async fn both(stage: &Stage<'_>, rounds: usize) -> Result<Outcome, Fa
 }
 
 /// The `latency` scenario: measures the time from sending an event to the start of its handler. It runs at five events
-/// a second, and then at half of the maximum ingest rate.
-pub(crate) async fn latency(stage: &Stage<'_>) -> Result<Outcome, Failed> {
+/// a second, and then at half of the maximum ingest rate, beside the time to the acknowledgement.
+pub(crate) async fn latency(stage: &Stage<'_>, rounds: usize) -> Result<Outcome, Failed> {
     let seconds = if stage.smoke { 1 } else { 30 };
     let idle = Stream { rate: 5.0, length: Duration::from_secs(seconds) };
     let mut outcome = Outcome { name: "latency", ..Outcome::default() };
-    for (name, stream) in [("idle_", idle), ("half_load_", half_load(stage).await?)] {
+    let flowed = flow(stage, idle).await?;
+    check(&mut outcome, false, &flowed.drained);
+    times(&mut outcome.ours, "idle_", &flowed.drained.books.waited);
+
+    let stream = half_load(stage).await?;
+    let (mut waited, mut acked, mut quotients) = (Vec::new(), Vec::new(), Vec::new());
+    for _ in 0..rounds {
         let flowed = flow(stage, stream).await?;
         check(&mut outcome, false, &flowed.drained);
-        times(&mut outcome.ours, name, &flowed.drained.books.waited);
+        quotients.push(p99(&flowed.drained.books.waited) / p99(&flowed.acked));
+        waited.extend(flowed.drained.books.waited);
+        acked.extend(flowed.acked);
     }
+    for (name, mut micros) in [("half_load_", waited), ("half_load_ack_", acked)] {
+        micros.sort_unstable();
+        times(&mut outcome.ours, name, &micros);
+    }
+    outcome.ours.figure("half_load_per_s", stream.rate);
+    outcome.quotients.insert("handler_to_ack_p99", Spread::of(quotients));
     Ok(outcome)
+}
+
+pub(crate) fn p99(sorted: &[u32]) -> f64 {
+    f64::from(percentile(sorted, 99))
 }
 
 /// Adds the median and the 99th percentile to `side`. `sorted` holds latencies in microseconds, in ascending order.

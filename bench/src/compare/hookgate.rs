@@ -177,7 +177,7 @@ impl Hookgate {
     }
 
     fn inserts(&self) -> bool {
-        matches!(self.handlers, Handlers::Rust { work: "insert", .. })
+        matches!(self.handlers, Handlers::Rust { work: "insert" | "insert-many", .. })
     }
 
     /// Starts a gateway with these roles, and a destination for its forwards.

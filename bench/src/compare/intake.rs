@@ -1,26 +1,41 @@
-//! `ingest`: measures how many deliveries are committed per second. Compares hookgate with qhook, and with pgbench
-//! committing the same rows one request at a time.
+//! `ingest` and `ingest-real` measure how many deliveries are committed per second. They compare hookgate with qhook,
+//! and with pgbench committing the same rows one request at a time.
 
-use super::outcome::{Outcome, Side};
+use super::outcome::{Outcome, Side, Spread};
 use super::qhook;
 use super::stage::Stage;
-use crate::{Failed, ingest};
+use crate::Failed;
+use crate::ingest::{self, Leg};
+use crate::payloads::Payloads;
 
 const UNIT: &str = "deliveries/s";
 
-pub(crate) async fn run(stage: &Stage<'_>, rounds: usize) -> Result<Outcome, Failed> {
+pub(crate) async fn run(
+    stage: &Stage<'_>,
+    rounds: usize,
+    name: &'static str,
+    payloads: Payloads,
+) -> Result<Outcome, Failed> {
+    let mut outcome = Outcome { name, ..Outcome::default() };
+    if stage.smoke && payloads == Payloads::Real {
+        return Ok(Outcome { ours: Side::skipped("its payloads would have to be installed".to_owned()), ..outcome });
+    }
+    let bodies = match payloads.all().await {
+        Ok(bodies) => bodies,
+        Err(error) => return Ok(Outcome { ours: Side::skipped(error.to_string()), ..outcome }),
+    };
     let (connections, seconds) = if stage.smoke { (16, 1) } else { (128, 6) };
     let postgres = stage.postgres;
-    ingest::prepare(postgres, false, if stage.smoke { 1 } else { 3 }).await?;
+    ingest::prepare_for(postgres, payloads, false, if stage.smoke { 1 } else { 3 }).await?;
     let (mut ours, mut theirs, mut qhooks) = (Vec::new(), Vec::new(), Ok(Vec::new()));
     for round in 0..rounds {
         // Reverse the order in every other round, so that drift in the machine's speed does not favour one system.
         let order = if round % 2 == 0 { [0, 1, 2] } else { [2, 1, 0] };
         for side in order {
             match (side, &mut qhooks) {
-                (0, _) => ours.push(ingest::ingest(postgres, connections, seconds).await?.rate()),
+                (0, _) => ours.push(ingest::ingest_of(postgres, payloads, "", connections, seconds).await?),
                 (1, _) => theirs.push(ingest::commit(postgres, connections, seconds, false).await?.rate()),
-                (_, Ok(rates)) if !stage.smoke => match qhook::take_in(stage, connections, seconds).await {
+                (_, Ok(rates)) if !stage.smoke => match qhook::take_in(stage, payloads, connections, seconds).await {
                     Ok(rate) => rates.push(rate),
                     Err(error) => qhooks = Err(error.to_string()),
                 },
@@ -28,12 +43,23 @@ pub(crate) async fn run(stage: &Stage<'_>, rounds: usize) -> Result<Outcome, Fai
             }
         }
     }
-    let mut outcome = Outcome { name: "ingest", ours: Side::rates(UNIT, ours), ..Outcome::default() };
+    outcome.ours = Side::rates(UNIT, ours.iter().map(Leg::rate).collect());
+    let over_rounds = |of: fn(&Leg) -> f64| Spread::of(ours.iter().map(of).collect());
+    let gateway = over_rounds(|leg| leg.used.gateway.as_secs_f64() * 1e6 / leg.cost.deliveries as f64);
+    let server = over_rounds(|leg| leg.used.postgres.as_secs_f64() * 1e6 / leg.cost.deliveries as f64);
+    outcome.ours.figure("gateway_cpu_us", gateway.median);
+    outcome.ours.figure("postgres_cpu_us", server.median);
+    outcome
+        .ours
+        .figure("body_bytes", bodies.iter().map(|it| it.body.len()).sum::<usize>() as f64 / bodies.len() as f64);
+    outcome
+        .quotients
+        .insert("gateway_to_postgres_cpu", over_rounds(|leg| leg.used.gateway.div_duration_f64(leg.used.postgres)));
     outcome.beside("pgbench", Side::rates(UNIT, theirs));
     if !stage.smoke {
         outcome.beside("qhook", qhooks.map_or_else(Side::skipped, |rates| Side::rates(UNIT, rates)));
     }
-    // Pass `true`, because `ingest::ingest` would already have returned an error if the following check had failed.
+    // Pass `true`, because `ingest_of` would already have returned an error if the following check had failed.
     outcome.check("exactly the acknowledged requests are stored", true, "");
     Ok(outcome)
 }

@@ -1,18 +1,20 @@
 //! Runs the Node.js job queues that hookgate is compared with.
 
+use std::net::SocketAddr;
+
 use tokio::process::Command;
 
 use super::hookgate::Drained;
 use super::stage::{Stage, emptied};
-use crate::Failed;
 use crate::peers::Peers;
 use crate::runner::Runner;
+use crate::{Failed, documents};
 
 /// A Node.js job queue to benchmark, with the SQL query that counts its unfinished jobs.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Queue {
     script: &'static str,
-    unfinished: &'static str,
+    pub(crate) unfinished: &'static str,
     /// The number of named queues, each of which runs one job at a time. 0 means no named queues.
     pub(crate) queues: usize,
 }
@@ -65,17 +67,31 @@ impl Queue {
     }
 
     async fn command(&self, what: &str, stage: &Stage<'_>, database: &str) -> Result<Command, Failed> {
-        let folder = Peers::folder()?.node().await?;
-        let (socket, port) = stage.postgres.socket()?;
-        let mut command = Command::new("node");
-        command.arg(self.script).arg(what).current_dir(&folder).kill_on_drop(true);
-        command
-            .env("PGHOST", socket)
-            .env("PGPORT", port.to_string())
-            .env("PGUSER", "hookgate")
-            .env("PGDATABASE", database);
-        command.env("BENCH_JOBS", stage.jobs.to_string()).env("BENCH_PLACES", stage.places.to_string());
-        command.env("BENCH_QUEUES", self.queues.to_string()).env("BENCH_DOCUMENTS", folder.join("documents.json"));
+        let mut command = node(self.script, stage, database).await?;
+        command.arg(what).env("BENCH_JOBS", stage.jobs.to_string());
+        command.env("BENCH_QUEUES", self.queues.to_string()).env("BENCH_DOCUMENTS", "documents.json");
         Ok(command)
     }
+}
+
+/// Starts Express and graphile-worker on a new database. They forward to the address `to`.
+pub(crate) async fn start_express(stage: &Stage<'_>, database: &str, to: &str) -> Result<(Runner, SocketAddr), Failed> {
+    stage.create(database).await?;
+    let mut command = node("express.mjs", stage, database).await?;
+    command
+        .env("NODE_ENV", "production")
+        .env("BENCH_SECRET", documents::SECRET)
+        .env("BENCH_TO", format!("http://{to}/0"));
+    let mut runner = Runner::start(command, stage.folder())?;
+    let address = runner.line().await?.parse()?;
+    Ok((runner, address))
+}
+
+async fn node(script: &str, stage: &Stage<'_>, database: &str) -> Result<Command, Failed> {
+    let folder = Peers::folder()?.node().await?;
+    let (socket, port) = stage.postgres.socket()?;
+    let mut command = Command::new("node");
+    command.arg(script).current_dir(&folder).kill_on_drop(true).env("BENCH_PLACES", stage.places.to_string());
+    command.env("PGHOST", socket).env("PGPORT", port.to_string()).env("PGUSER", "hookgate").env("PGDATABASE", database);
+    Ok(command)
 }

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
+use crate::disturbance::Disturbance;
+
 /// Median, minimum and maximum of several rounds.
 #[derive(Debug, Clone, Copy, Default, Serialize)]
 pub(crate) struct Spread {
@@ -74,7 +76,13 @@ pub(crate) struct Outcome {
     pub(crate) peers: BTreeMap<&'static str, Side>,
     /// The ratio of hookgate's result to each competing system's result, summarised over all rounds.
     pub(crate) ratios: BTreeMap<&'static str, Spread>,
+    /// Ratios between two of hookgate's own figures.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) quotients: BTreeMap<&'static str, Spread>,
     pub(crate) checks: Vec<Check>,
+    /// `None` in a smoke run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) disturbance: Option<Disturbance>,
 }
 
 impl Outcome {

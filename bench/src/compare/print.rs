@@ -9,6 +9,12 @@ pub(crate) fn text(outcome: &Outcome) {
         let ratio = outcome.ratios.get(name).map(|ratio| format!("   ratio {}", spread(ratio, 2)));
         println!("{:<17}{name:<12}{}{}", "", side(peer), ratio.unwrap_or_default());
     }
+    for (name, quotient) in &outcome.quotients {
+        println!("{:<29}{}   ratio {}", "", name.replace('_', " "), spread(quotient, 2));
+    }
+    if let Some(disturbance) = &outcome.disturbance {
+        println!("{:<17}{disturbance}", "");
+    }
     for check in outcome.checks.iter().filter(|check| !check.ok) {
         println!("{:<17}FAILED      {}: {}", "", check.name, check.found);
     }
@@ -19,7 +25,8 @@ pub(crate) fn markdown(machine: &str, outcomes: &[Outcome]) {
     println!("\n{machine}\n\n| scenario | hookgate | compared with | ratio |\n| --- | ---: | ---: | ---: |");
     for outcome in outcomes {
         let failed = if outcome.checks.iter().all(|check| check.ok) { "" } else { " (a check failed)" };
-        let mut first = format!("`{}`{failed} | {}", outcome.name, side(&outcome.ours));
+        let disturbed = if outcome.disturbance.is_some_and(|it| !it.valid) { " (NOT VALID)" } else { "" };
+        let mut first = format!("`{}`{failed}{disturbed} | {}", outcome.name, side(&outcome.ours));
         if outcome.peers.is_empty() {
             println!("| {first} | | |");
         }

@@ -12,15 +12,16 @@ use tokio::time::sleep;
 use super::hookgate::{Drained, sink};
 use super::stage::{Stage, emptied};
 use crate::feed::Feed;
+use crate::payloads::Payloads;
 use crate::peers::Peers;
 use crate::runner::Runner;
 use crate::tally::Expected;
 use crate::{Failed, documents, load};
 
 /// The URL path of qhook's webhook endpoint.
-const PATH: &str = "/webhooks/github";
+pub(super) const PATH: &str = "/webhooks/github";
 const LONGEST_FILL: Duration = Duration::from_secs(180);
-const UNFINISHED: &str = "select count(*) from jobs where status <> 'completed'";
+pub(super) const UNFINISHED: &str = "select count(*) from jobs where status <> 'completed'";
 
 /// SQL that resets qhook's jobs, as if they had never been attempted. qhook has no receive-only mode, so it already
 /// runs jobs while the backlog is being created.
@@ -41,6 +42,26 @@ enum Takes<'a> {
 
 /// Starts qhook with a database, and waits until it listens.
 async fn start(stage: &Stage<'_>, database: &str, takes: Takes<'_>) -> Result<(Runner, SocketAddr), Failed> {
+    start_with_pool(stage, database, takes, stage.places.max(10)).await
+}
+
+/// Starts qhook on a new database, with so many connections to it that these senders can't make it deadlock.
+pub(super) async fn start_forwarding(
+    stage: &Stage<'_>,
+    database: &str,
+    to: &str,
+    senders: usize,
+) -> Result<(Runner, SocketAddr), Failed> {
+    stage.create(database).await?;
+    start_with_pool(stage, database, Takes::Posted(to), senders + stage.places + 2).await
+}
+
+async fn start_with_pool(
+    stage: &Stage<'_>,
+    database: &str,
+    takes: Takes<'_>,
+    pool: usize,
+) -> Result<(Runner, SocketAddr), Failed> {
     let program = Peers::folder()?.qhook().await?;
     // qhook can't choose a free port by itself, so find one by binding port 0, and release it for qhook.
     let address = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
@@ -55,7 +76,7 @@ async fn start(stage: &Stage<'_>, database: &str, takes: Takes<'_>) -> Result<(R
          worker:\n  max_concurrency: {places}\n  batch_size: {places}\n\
          sources:\n  github:\n    type: webhook\n    verify: github\n    secret: \"{}\"\n{takes}",
         stage.postgres.url_of(database)?,
-        places.max(10),
+        pool,
         address.port(),
         documents::SECRET,
     );
@@ -75,10 +96,15 @@ async fn start(stage: &Stage<'_>, database: &str, takes: Takes<'_>) -> Result<(R
 }
 
 /// Measures how many events qhook commits per second. The events are counted in the database.
-pub(crate) async fn take_in(stage: &Stage<'_>, connections: usize, seconds: u64) -> Result<f64, Failed> {
+pub(crate) async fn take_in(
+    stage: &Stage<'_>,
+    payloads: Payloads,
+    connections: usize,
+    seconds: u64,
+) -> Result<f64, Failed> {
     stage.create("leg").await?;
     let (qhook, address) = start(stage, "leg", Takes::Kept).await?;
-    let sent = load::send_to(address, PATH, connections, seconds).await?;
+    let sent = load::send_to(address, PATH, payloads, connections, seconds).await?;
     qhook.stop().await?;
     let pool = stage.connect("leg").await?;
     let stored: i64 = sqlx::query_scalar("select count(*) from events").fetch_one(&pool).await?;

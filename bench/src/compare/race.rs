@@ -13,7 +13,7 @@ pub(crate) enum Runs {
     Hookgate(Hookgate),
     Node(Queue),
     /// pgbench, with one job per transaction.
-    Pgbench,
+    Pgbench(transaction::Statements),
     Qhook,
 }
 
@@ -33,7 +33,7 @@ impl Entrant {
         let filled = match &self.runs {
             Runs::Hookgate(hookgate) => hookgate.fill(stage, &self.backlog).await,
             Runs::Node(queue) => queue.fill(stage, &self.backlog).await,
-            Runs::Pgbench => transaction::fill(stage, &self.backlog).await,
+            Runs::Pgbench(_) => transaction::fill(stage, &self.backlog).await,
             Runs::Qhook => qhook::fill(stage, &self.backlog).await,
         };
         if filled.is_err() {
@@ -46,7 +46,7 @@ impl Entrant {
         match &self.runs {
             Runs::Hookgate(hookgate) => hookgate.drain(stage, &self.backlog).await,
             Runs::Node(queue) => queue.drain(stage, &self.backlog).await,
-            Runs::Pgbench => transaction::drain(stage, &self.backlog).await,
+            Runs::Pgbench(statements) => transaction::drain(stage, &self.backlog, *statements).await,
             Runs::Qhook => qhook::drain(stage, &self.backlog).await,
         }
     }

@@ -13,6 +13,7 @@ use super::hookgate::{Handlers, Hookgate};
 use super::outcome::{Outcome, Spread};
 use super::replay::Operator;
 use super::stage::Stage;
+use crate::disturbance::Watch;
 use crate::postgres::Postgres;
 use crate::runner::TimeLimits;
 use crate::{Failed, load, processor};
@@ -59,10 +60,12 @@ async fn each_size(options: &Options, postgres: &Postgres) -> Result<(), Failed>
     for &deliveries in &options.deliveries {
         println!("\n{deliveries} deliveries over 30 days, bodies of {} bytes", options.body_bytes);
         let history = History { each_day: deliveries / 30, days: 30, body_bytes: options.body_bytes };
+        let watch = Watch::start();
         let outcome = measure(&stage, history, options.rounds).await?;
         for (name, figure) in &outcome.ours.figures {
             println!("  {name:<36}{figure:>10.1}");
         }
+        println!("{}", watch.end()?);
         if let Some(check) = outcome.checks.iter().find(|check| !check.ok) {
             return Err(format!("{}: {}", check.name, check.found).into());
         }

@@ -1,4 +1,4 @@
-//! The baseline for the `drain-tx` scenario. In each transaction, pgbench deletes one job row and makes the same insert
+//! The baselines of `drain-tx` and `drain-batch`. In each transaction, pgbench deletes one job row and makes the same insert
 //! as hookgate's benchmark handler.
 
 use super::hookgate::Drained;
@@ -18,6 +18,22 @@ with gone as (delete from public.bench_to_do where id = :id returning event)
 insert into public.bench_done (id) select event from gone;
 ";
 
+/// The same job as a program with a transaction would run it: begin, the handler's insert, the job's end, and commit.
+const FOUR: &str = r"\set n :n + 1
+\set id :n * :clients + :client_id
+begin;
+insert into public.bench_done (id) values (gen_random_uuid());
+delete from public.bench_to_do where id = :id;
+commit;
+";
+
+/// The number of statements, and so of round trips, for a job.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Statements {
+    One,
+    Four,
+}
+
 pub(crate) async fn fill(stage: &Stage<'_>, database: &str) -> Result<(), Failed> {
     stage.create(database).await?;
     let pool = stage.connect(database).await?;
@@ -30,10 +46,14 @@ pub(crate) async fn fill(stage: &Stage<'_>, database: &str) -> Result<(), Failed
     stage.settle(database).await
 }
 
-pub(crate) async fn drain(stage: &Stage<'_>, backlog: &str) -> Result<Drained, Failed> {
+pub(crate) async fn drain(stage: &Stage<'_>, backlog: &str, statements: Statements) -> Result<Drained, Failed> {
     stage.copy(backlog, "leg").await?;
     let script = stage.folder().join("one_job.sql");
-    std::fs::write(&script, ONE)?;
+    let text = match statements {
+        Statements::One => ONE,
+        Statements::Four => FOUR,
+    };
+    std::fs::write(&script, text)?;
     let each = stage.jobs / stage.places;
     let mut command = stage.postgres.client("pgbench")?;
     command.args(["-n", "-M", "prepared", "-j", "2", "-D", "n=-1", "-D", &format!("clients={}", stage.places)]);

@@ -1,0 +1,128 @@
+//! The headline figures: where each is in the JSON of `compare`, and what it should be.
+
+use serde_json::Value;
+
+/// One figure. `place` is a JSON pointer into the outcome of `scenario`.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Headline {
+    pub(crate) work: &'static str,
+    /// What the figure is a multiple of, or its unit.
+    pub(crate) beside: &'static str,
+    pub(crate) scenario: &'static str,
+    place: &'static str,
+    mark: Mark,
+}
+
+/// The worst figure that is good enough.
+#[derive(Debug, Clone, Copy)]
+enum Mark {
+    AtLeast(f64),
+    AtMost(f64),
+    /// More is better, and any figure will do.
+    Open,
+}
+
+const fn row(
+    work: &'static str,
+    beside: &'static str,
+    scenario: &'static str,
+    place: &'static str,
+    mark: Mark,
+) -> Headline {
+    Headline { work, beside, scenario, place, mark }
+}
+
+#[rustfmt::skip]
+pub(crate) const HEADLINES: [Headline; 12] = [
+    row("Receive, deduplicate, forward", "× Express with graphile-worker", "end-to-end", "/ratios/express", Mark::AtLeast(3.0)),
+    row("Receive, deduplicate, forward", "× qhook", "end-to-end", "/ratios/qhook", Mark::Open),
+    row("Receive 2 kB", "× pgbench", "ingest", "/ratios/pgbench", Mark::AtLeast(2.0)),
+    row("Receive real payloads", "× pgbench", "ingest-real", "/ratios/pgbench", Mark::Open),
+    row("Processor time a delivery", "× Postgres'", "ingest", "/quotients/gateway_to_postgres_cpu", Mark::AtMost(0.6)),
+    row("A handler that does nothing", "× graphile-worker", "drain", "/ratios/graphile", Mark::AtLeast(1.5)),
+    row("200 lanes", "× unordered", "drain-lanes-200", "/ratios/unordered", Mark::AtLeast(0.75)),
+    row("One insert a transaction", "× pgbench, four statements", "drain-tx", "/ratios/pgbench-4", Mark::AtLeast(0.8)),
+    row("Many inserts a transaction", "× pgbench, one statement", "drain-batch", "/ratios/pgbench", Mark::AtLeast(2.0)),
+    row("p99 to the handler at half load", "× the acknowledgement's", "latency", "/quotients/handler_to_ack_p99", Mark::AtMost(2.0)),
+    row("p99 with a snapshot held", "× before", "backup", "/quotients/held_to_before_p99", Mark::AtMost(1.5)),
+    row("Idle", "transactions a second", "idle", "/ours/figures/transactions_per_s", Mark::AtMost(2.0)),
+];
+
+/// A headline's figure in one report.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Measured {
+    pub(crate) median: f64,
+    pub(crate) min: f64,
+    pub(crate) max: f64,
+    /// False for a smoke run, a disturbed scenario, and one with a failed check.
+    pub(crate) valid: bool,
+}
+
+impl Headline {
+    /// Whether this compares two rates, so that more is better.
+    pub(crate) fn is_rate(&self) -> bool {
+        !matches!(self.mark, Mark::AtMost(_))
+    }
+
+    fn outcome<'a>(&self, report: &'a Value) -> Option<&'a Value> {
+        report["scenarios"].as_array()?.iter().rfind(|outcome| outcome["name"] == self.scenario)
+    }
+
+    pub(crate) fn in_report(&self, report: &Value) -> Option<Measured> {
+        let outcome = self.outcome(report)?;
+        let figure = outcome.pointer(self.place)?;
+        let part = |name: &str| figure.get(name).unwrap_or(figure).as_f64();
+        let holds = outcome["checks"].as_array()?.iter().all(|check| check["ok"] == true);
+        let valid = holds && outcome["disturbance"]["valid"] == true;
+        Some(Measured { median: part("median")?, min: part("min")?, max: part("max")?, valid })
+    }
+
+    fn line(&self, report: &Value) -> String {
+        let Self { work, beside, .. } = self;
+        let Some(Measured { median, min, max, valid }) = self.in_report(report) else {
+            return format!("| {work} | not measured {beside} | | |");
+        };
+        let (mark, holds) = match self.mark {
+            Mark::AtLeast(least) => (format!("at least {least}"), Some(median >= least)),
+            Mark::AtMost(most) => (format!("at most {most}"), Some(median <= most)),
+            Mark::Open => (String::new(), None),
+        };
+        let verdict = match (valid, holds) {
+            (false, _) => "NOT VALID",
+            (true, Some(true)) => "holds",
+            (true, Some(false)) => "missed",
+            (true, None) => "",
+        };
+        format!("| {work} | {median:.2} ({min:.2}–{max:.2}) {beside} | {mark} | {verdict} |")
+    }
+}
+
+/// A Markdown table of the headlines whose scenarios ran, if any did.
+pub(crate) fn table(report: &Value) -> Option<String> {
+    let ran = HEADLINES.iter().filter(|headline| headline.outcome(report).is_some());
+    let lines: Vec<String> = ran.map(|headline| headline.line(report)).collect();
+    let head = "| work | median (min–max) | mark | |\n| --- | --- | --- | --- |";
+    (!lines.is_empty()).then(|| format!("{head}\n{}", lines.join("\n")))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::table;
+
+    #[test]
+    fn a_mark_holds_only_in_a_valid_run() {
+        let idle = |rate: f64, valid: bool, ok: bool| {
+            let outcome = json!({
+                "name": "idle", "ours": {"figures": {"transactions_per_s": rate}},
+                "checks": [{"ok": ok}], "disturbance": {"valid": valid},
+            });
+            table(&json!({"scenarios": [outcome]})).unwrap()
+        };
+        assert!(idle(1.0, true, true).ends_with("holds |"));
+        assert!(idle(3.0, true, true).ends_with("missed |"));
+        assert!(idle(1.0, false, true).ends_with("NOT VALID |"));
+        assert!(idle(1.0, true, false).ends_with("NOT VALID |"));
+    }
+}
