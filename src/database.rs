@@ -25,7 +25,7 @@ pub(crate) use connections::{
     query, single, single_on,
 };
 pub(crate) use error_text::without_rows;
-pub(crate) use migrations::{migrate, pending, refuse_other_schema, refuse_unwritable};
+pub(crate) use migrations::{migrate, pending, pending_on, refuse_other_schema, refuse_unwritable};
 pub(crate) use replication::{Replication, Unreplicated};
 pub(crate) use route::Route;
 #[cfg(feature = "table")]
@@ -60,6 +60,8 @@ pub(crate) struct Pools {
     pub(crate) operator: PgPool,
     /// For the keys of proxied requests. Without a proxy, it never connects.
     pub(crate) proxy: PgPool,
+    /// The one connection of `lookout.rs`.
+    pub(crate) lookout: PgPool,
     /// The tasks that carry the pools' connections, if a relay does.
     pub(crate) sessions: TaskTracker,
     pub(crate) replication: Replication,
@@ -94,6 +96,7 @@ impl Pools {
             handlers: lent.connect_lazy_with(to(&connections::LENT)),
             operator: kept(settings.operator_connections, 3).connect_lazy_with(to(&connections::OPERATOR)),
             proxy: kept(PROXY, 2).connect_lazy_with(to(&connections::INGEST)),
+            lookout: kept(1, 3).connect_lazy_with(to(&connections::LOOKOUT)),
             sessions: route.sessions(),
             replication: Replication::new(settings.replicated),
         }
@@ -103,7 +106,7 @@ impl Pools {
     /// database stopped responding or a handler blocks its thread. Such a connection closes when the process exits.
     pub(crate) async fn close(&self, within: Duration) {
         let closed = async {
-            let pools = [&self.ingest, &self.engine, &self.handlers, &self.operator, &self.proxy];
+            let pools = [&self.ingest, &self.engine, &self.handlers, &self.operator, &self.proxy, &self.lookout];
             futures_util::future::join_all(pools.map(PgPool::close)).await
         };
         if tokio::time::timeout(within, closed).await.is_err() {

@@ -61,6 +61,7 @@ mod hops;
 mod in_force;
 mod job;
 mod lock;
+mod lookout;
 mod maintenance;
 #[cfg(feature = "mcp")]
 mod mcp;

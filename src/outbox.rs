@@ -17,6 +17,7 @@ use uuid::Uuid;
 
 use crate::config::OUTBOX;
 use crate::database::{begin, polled, single, with_timeout};
+use crate::lookout::{Lookout, Sign};
 use crate::receive::arrival::{Arrival, receipt_key};
 use crate::receive::database_clock::DatabaseClock;
 use crate::receive::recorder::Recorded;
@@ -54,8 +55,21 @@ pub(crate) async fn run(pool: PgPool, data_keys: Arc<DataKeys>, wake: Arc<Wake>,
             Ok(Turn::Soon) => QUICK_POLL,
             Ok(Turn::Nothing) | Err(_) => POLL,
         };
-        // Wake early if a handler in this process publishes a message.
-        let _ = tokio::time::timeout(pause, relay.wake.published()).await;
+        tokio::select! {
+            () = until_messages(&relay.wake.lookout, pause), if turn.is_ok() => {}
+            () = tokio::time::sleep(pause), if turn.is_err() => {}
+            // Wake early if a handler in this process publishes a message.
+            () = relay.wake.published() => {}
+        }
+    }
+}
+
+/// Waits until there may be messages. `pause` is the time until the first look.
+async fn until_messages(lookout: &Lookout, mut pause: Duration) {
+    while let Some(seen) = lookout.look(&[Sign::Messages, Sign::Takers], pause).await
+        && !seen.sight.shows(Sign::Messages)
+    {
+        pause = if seen.sight.shows(Sign::Takers) { QUICK_POLL } else { POLL };
     }
 }
 

@@ -12,12 +12,13 @@ use std::collections::HashSet;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use sqlx::PgPool;
 use sqlx::postgres::{PgListener, PgPoolOptions};
+use sqlx::{Acquire as _, Connection as _, PgPool};
 use tokio::sync::Notify;
 
 use crate::database::{Pools, with_timeout};
 use crate::lock::locked;
+use crate::lookout::Lookout;
 use crate::store::pick::Queue;
 use crate::store::session;
 use crate::telemetry::outage;
@@ -48,6 +49,8 @@ pub(crate) struct Wake {
     outward_hints: Mutex<HashSet<Queue>>,
     /// Lets this process recognise its own notifications.
     sender: OnceLock<String>,
+    /// Finds the work that nobody has signalled.
+    pub(crate) lookout: Lookout,
 }
 
 impl Wake {
@@ -158,13 +161,20 @@ async fn receive_notifications(pools: &Pools, wake: &Wake) -> sqlx::Result<()> {
     let mut listener = with_timeout(TIME_LIMIT, listener(&own)).await?;
     // Work may have been announced while this process was not listening.
     wake.notify_local();
+    let mut has_heard = false;
     loop {
         match tokio::time::timeout(SILENCE, listener.recv()).await {
             Ok(notification) => {
                 wake.hear(notification?.payload());
                 wake.notify_local();
             }
-            Err(_) => with_timeout(TIME_LIMIT, check_listener(&pools.operator, &mut listener)).await?,
+            // A ping finds a dead socket, and is no transaction. It does not show that the server is still the primary, but
+            // the lookout is blind for a while after each change of that.
+            Err(_) if has_heard && !wake.lookout.is_blind() => with_timeout(TIME_LIMIT, ping(&mut listener)).await?,
+            Err(_) => {
+                with_timeout(TIME_LIMIT, check_listener(&pools.operator, &mut listener)).await?;
+                has_heard = true;
+            }
         }
     }
 }
@@ -173,6 +183,10 @@ async fn listener(own: &PgPool) -> sqlx::Result<PgListener> {
     let mut listener = PgListener::connect_with(own).await?;
     listener.listen(CHANNEL).await?;
     Ok(listener)
+}
+
+async fn ping(listener: &mut PgListener) -> sqlx::Result<()> {
+    listener.acquire().await?.ping().await
 }
 
 /// Tests the listener by sending a notification and waiting to receive it, because a dead socket may report no error.

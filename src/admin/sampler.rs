@@ -71,16 +71,22 @@ impl Series {
 
 impl Sampler {
     async fn sample(&mut self, operator: &Operator) -> sqlx::Result<()> {
-        let mut reading = operator.read().await?;
-        let mut found = read_gauges(&mut reading, operator.lease).await?;
-        let oldest = session::oldest_snapshot(&mut reading).await?;
+        let mut read = None;
+        let gauges = async {
+            let mut reading = operator.read().await?;
+            let found = read_gauges(&mut reading, operator.lease).await?;
+            read = Some((found, session::oldest_snapshot(&mut reading).await?));
+            Ok::<_, sqlx::Error>(reading)
+        };
+        let findings = status::routes::findings_after(operator, gauges).await?;
+        // Without a standby, there may be findings although no connection was free.
+        let (mut found, oldest) = read.ok_or(sqlx::Error::PoolTimedOut)?;
         let age = oldest.as_ref().map_or(0.0, |oldest| oldest.seconds);
         found.push((Series { metric: telemetry::OLDEST_SNAPSHOT_SECONDS, labels: Vec::new() }, age));
         if let Some(Oldest { holder, seconds }) = self.snapshot_to_warn_about(oldest) {
             tracing::warn!(%holder, seconds, "snapshot.held: dead rows pile up until its transaction ends");
         }
-        drop(reading);
-        for finding in status::routes::findings(operator).await? {
+        for finding in findings {
             let labels =
                 [("kind", finding.kind.as_str()), ("about", &finding.about), ("severity", finding.severity.as_str())];
             let labels = labels.map(|(name, label)| (name, label.to_owned())).into();

@@ -65,6 +65,14 @@ pub(super) const OPERATOR: SessionLimits = SessionLimits {
     planning: &[("plan_cache_mode", "force_custom_plan"), ("jit", "off")],
 };
 
+/// A look holds locks on many tables while it waits for one. It gives up before Postgres' default `deadlock_timeout`, so
+/// that it never makes a migration fail. <https://www.postgresql.org/docs/current/runtime-config-locks.html>
+pub(super) const LOOKOUT: SessionLimits = SessionLimits {
+    name: "hookgate lookout",
+    settings: &[("lock_timeout", "500ms"), ("statement_timeout", "3s"), ("idle_in_transaction_session_timeout", "2s")],
+    planning: &ONCE_BY_INDEX,
+};
+
 /// Begins a transaction at the level of [`ISOLATION`].
 const BEGIN: &str = "begin isolation level read committed";
 
@@ -114,7 +122,7 @@ impl SessionLimits {
     fn of_lent(pool: &PgPool) -> Option<&'static Self> {
         let options = pool.connect_options();
         let name = options.get_application_name()?.strip_suffix(POOLED)?;
-        [&INGEST, &ENGINE, &LENT, &OPERATOR].into_iter().find(|limits| limits.name == name)
+        [&INGEST, &ENGINE, &LENT, &OPERATOR, &LOOKOUT].into_iter().find(|limits| limits.name == name)
     }
 
     fn begin(&self, begin: &str) -> String {
@@ -170,6 +178,16 @@ impl KeptConnection {
             none => none.insert(acquire(&self.pool).await?),
         };
         single_on(&self.pool, conn).await
+    }
+
+    /// Like [`Self::single`], but the statements share a transaction even without a pooler. If this future is dropped
+    /// before it completes, the caller must close the connection: see [`begin_as`].
+    pub(crate) async fn transaction(&mut self) -> sqlx::Result<Single<'_>> {
+        let conn = match &mut self.conn {
+            Some(conn) => conn,
+            none => none.insert(acquire(&self.pool).await?),
+        };
+        begin_on(&self.pool, conn).await.map(Single::Within)
     }
 
     /// Closes the connection if `answer` is an error that leaves the connection unusable.

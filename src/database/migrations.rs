@@ -103,7 +103,11 @@ pub(crate) async fn refuse_other_schema(pool: &PgPool) -> Result<(), Error> {
 
 /// The number of migrations that the database lacks.
 pub(crate) async fn pending(pool: &PgPool) -> sqlx::Result<usize> {
-    let mut conn = single(pool).await?;
-    let applied = schema::applied(&mut conn).await?;
+    pending_on(&mut *single(pool).await?).await
+}
+
+/// Like [`pending`], on a given connection.
+pub(crate) async fn pending_on(conn: &mut sqlx::PgConnection) -> sqlx::Result<usize> {
+    let applied = schema::applied(conn).await?;
     Ok(MIGRATIONS.iter().filter(|migration| !applied.contains(&migration.version)).count())
 }

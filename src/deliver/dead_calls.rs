@@ -15,6 +15,7 @@ use super::{Worker, event, payload};
 use crate::database::{begin, polled, query, with_timeout};
 use crate::handler::{Context, ContextParts, Finding, Handler, HandlerError, HandlerKind, check_call};
 use crate::job::Outcome;
+use crate::lookout::Sign;
 use crate::store::deliveries::PayloadRow;
 use crate::store::open_calls::{self as store, Abandoned};
 use crate::store::{Token, compensations, durable_steps};
@@ -42,11 +43,13 @@ pub(crate) async fn follow(worker: Arc<Worker>, pool: PgPool) {
         let mut in_rust = worker.handlers.load().all.clone();
         in_rust.retain(|active| active.handler.kind == HandlerKind::Rust);
         let handlers: Vec<&Handler> = in_rust.iter().map(|active| &active.handler).collect();
-        if !has_more {
-            tokio::time::sleep(if handlers.is_empty() { SLOW_POLL } else { POLL }).await;
-        }
+        let pause = if handlers.is_empty() { SLOW_POLL } else { POLL };
+        let has_none = !has_more && worker.wake.lookout.finds_none(&[Sign::OpenCalls], pause).await;
         if worker.stop.is_cancelled() {
             return;
+        }
+        if has_none {
+            continue;
         }
         let names: Vec<String> = handlers.iter().map(|handler| handler.name.to_string()).collect();
         let taking = query(&pool, async |conn| store::take(conn, &names, (LEASE, OVERDUE), AT_ONCE as i64).await);

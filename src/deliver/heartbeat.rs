@@ -1,6 +1,7 @@
 //! Sends this worker's heartbeats, and notes when they fail.
 //!
-//! A worker must not appear dead just because its database connections are busy. So heartbeats use the operator pool,
+//! A worker must not appear dead just because its database connections are busy. So heartbeats go along with the
+//! lookout. While that is blind, they use the operator pool,
 //! which handlers never use. If API requests and maintenance occupy that whole pool, heartbeats use the engine's pool.
 
 use std::sync::Mutex;
@@ -8,13 +9,14 @@ use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
 use futures_util::future::select_ok;
-use sqlx::PgPool;
+use sqlx::{PgPool, Row as _};
 use tokio::sync::Notify;
 
 use super::Worker;
 use super::unclaim::sweep;
 use crate::database::{Single, single, with_timeout};
 use crate::lock::locked;
+use crate::lookout::NEXT_LOOK;
 use crate::store::workers;
 use crate::telemetry::outage;
 
@@ -87,6 +89,13 @@ pub(crate) async fn beat(worker: &Worker, pool: &PgPool) {
         interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             interval.tick().await;
+            if let Some(has_claims) = send_along(worker).await {
+                outage::went_well("heartbeat");
+                if has_claims {
+                    sent.notify_one();
+                }
+                continue;
+            }
             let result = send(worker, pool).await;
             outage::noted("heartbeat", &result);
             if result.is_ok() {
@@ -106,6 +115,16 @@ pub(crate) async fn beat(worker: &Worker, pool: &PgPool) {
 async fn connection(worker: &Worker, operator: &PgPool) -> sqlx::Result<Single<'static>> {
     let engine = tokio::time::sleep(FALL_BACK_AFTER).then(|()| single(&worker.pool));
     select_ok([single(operator).boxed(), engine.boxed()]).await.map(|(conn, _)| conn)
+}
+
+/// Sends a heartbeat with the lookout's next look, and returns whether the worker has any claim. Returns `None` if
+/// [`send`] has to do it.
+async fn send_along(worker: &Worker) -> Option<bool> {
+    let (sent, within) = (Instant::now(), NEXT_LOOK.min(worker.settings.heartbeat / 4));
+    let beating = workers::beating(worker.id, &worker.handler_names());
+    let has_claims: bool = worker.wake.lookout.along(beating, within).await?.first()?.try_get(0).ok()?;
+    worker.heartbeats.mark(sent);
+    Some(has_claims)
 }
 
 /// Sends one heartbeat. The heartbeat counts from the time of sending, so that a slow response can't make the worker

@@ -10,6 +10,7 @@ use super::claim_request::ClaimRequest;
 use super::unclaim::unclaim_stopped;
 use super::{Worker, attempt, claiming, sooner};
 use crate::database::{single, with_timeout};
+use crate::lookout::Sign;
 use crate::registry::{self, RoutingTable};
 use crate::store::jobs::Job;
 use crate::telemetry::{self, outage};
@@ -68,8 +69,12 @@ impl Worker {
     /// Sleeps until the worker is notified of new jobs, or until `again_in` or the poll interval has elapsed.
     async fn wait_for_work(&self, again_in: Option<Duration>) {
         let (poll, began) = (self.settings.poll, Instant::now());
-        let sleep =
-            tokio::time::sleep(again_in.map_or(poll, |soon| soon.clamp(SHORTEST_SLEEP, poll.max(SHORTEST_SLEEP))));
+        let sleep = async {
+            match again_in {
+                Some(soon) => tokio::time::sleep(soon.clamp(SHORTEST_SLEEP, poll.max(SHORTEST_SLEEP))).await,
+                None => self.until_poll().await,
+            }
+        };
         tokio::pin!(sleep);
         loop {
             tokio::select! {
@@ -87,6 +92,16 @@ impl Worker {
             if began.elapsed() >= WHILE_FULL || list.all.iter().any(|active| active.free_slots(list.all.len()) > 0) {
                 return;
             }
+        }
+    }
+
+    /// Waits for `worker.poll`, and then for as long as the database has no job at all.
+    async fn until_poll(&self) {
+        let (poll, lookout) = (self.settings.poll, &self.wake.lookout);
+        // A busy worker is woken before it asks, so the lookout does not read the indexes that its work fills.
+        tokio::time::sleep(poll / 2).await;
+        if lookout.finds_none(&[Sign::Jobs], poll / 2).await {
+            lookout.wait(&[Sign::Jobs], poll).await;
         }
     }
 

@@ -37,6 +37,11 @@ impl Contact {
         Self { began_cut_off, ..Self::default() }
     }
 
+    /// Records that the database responded at the time `now`, and had nothing to recover.
+    pub(crate) fn note(&mut self, now: DateTime<Utc>, lease: Duration) {
+        self.may_blame(now, lease);
+    }
+
     /// Whether pull workers' expired leases may be revoked. After this process starts, there is a grace period of
     /// `lease`, because pull workers could not report results while no gateway was running.
     fn may_end_leases(&mut self, now: DateTime<Utc>, lease: Duration) -> bool {

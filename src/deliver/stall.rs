@@ -13,6 +13,7 @@ use super::Worker;
 use crate::breaker::Availability;
 use crate::database::{single, with_timeout};
 use crate::lock::locked;
+use crate::lookout::Sign;
 use crate::store::unserved;
 use crate::telemetry;
 
@@ -97,7 +98,12 @@ pub(crate) async fn watch(worker: Arc<Worker>, pool: PgPool) {
     let mut last_progress = (worker.progress.load(Ordering::Relaxed), Instant::now());
     let mut logged_at: Option<Instant> = None;
     loop {
-        tokio::time::sleep(lease / 4).await;
+        let has_no_jobs = if last_progress.1.elapsed() < lease * LEASES {
+            tokio::time::sleep(lease / 4).await;
+            false
+        } else {
+            worker.wake.lookout.finds_none(&[Sign::Jobs], lease / 4).await
+        };
         let moves = worker.progress.load(Ordering::Relaxed);
         if moves != last_progress.0 {
             last_progress = (moves, Instant::now());
@@ -106,9 +112,9 @@ pub(crate) async fn watch(worker: Arc<Worker>, pool: PgPool) {
         let why = match worker.crashed.get() {
             Some(why) => Some(format!("the worker crashed ({why}): restart this process")),
             None if still < lease * LEASES => None,
-            None => {
-                waits(&worker, &pool, lease * LEASES).await.filter(|_| worker.progress.load(Ordering::Relaxed) == moves)
-            }
+            None => waits(&worker, &pool, lease * LEASES, has_no_jobs)
+                .await
+                .filter(|_| worker.progress.load(Ordering::Relaxed) == moves),
         };
         metrics::gauge!(telemetry::STANDSTILL_SECONDS).set(why.as_ref().map_or(0.0, |_| still.as_secs_f64()));
         match why {
@@ -135,7 +141,7 @@ pub(crate) async fn watch(worker: Arc<Worker>, pool: PgPool) {
 
 /// Explains why jobs have been overdue for at least `long`. Returns `None` if no such job exists, or if the wait is
 /// expected, for example because of a rate limit.
-async fn waits(worker: &Worker, pool: &PgPool, long: Duration) -> Option<String> {
+async fn waits(worker: &Worker, pool: &PgPool, long: Duration, has_no_jobs: bool) -> Option<String> {
     let list = worker.handlers.load_full();
     let stuck = list.all.iter().filter(|active| {
         let breaker = active.handler.breaker.as_ref();
@@ -150,7 +156,7 @@ async fn waits(worker: &Worker, pool: &PgPool, long: Duration) -> Option<String>
     let names: Vec<&str> = stuck.iter().map(|(active, _)| &*active.handler.name).collect();
     let due = async { unserved::overdue(&mut *single(pool).await?, &names, long).await };
     // Database errors are reported elsewhere.
-    let due = with_timeout(worker.timeout(), due).await.ok()?;
+    let due = if has_no_jobs { Vec::new() } else { with_timeout(worker.timeout(), due).await.ok()? };
     // `due` lists only the handlers with overdue jobs that no worker has claimed. A handler is also stalled if one of
     // its claimed jobs is still waiting to store its result.
     let late = stuck

@@ -88,16 +88,16 @@ pub(super) async fn start(
     ingest_state.receiving = Receiving::of(&ingest);
     ingest_state.receiving.logs.own.clone_from(&ingest_state.intake);
     ingest_state.receiving.logs.leftover = super::intake_logs::empty_leftover(process, running, &ingest.writer).await;
-    let pool = &process.pools.ingest;
+    let (pool, lookout) = (&process.pools.ingest, &process.wake.lookout);
     running.background(respond::poll_answers(
         Arc::clone(&process.answers),
         Arc::clone(&process.data_keys),
         pool.clone(),
         process.pools.replication.clone(),
     ));
-    running.background(database_clock::sync_forever(Arc::clone(&ingest.clock), pool.clone()));
+    running.background(database_clock::sync_forever(Arc::clone(&ingest.clock), pool.clone(), lookout.clone()));
     running.background(pairing_handshake::refresh_forever(Arc::clone(&ingest.pairing)));
-    running.background(directory::follow_forever(Arc::clone(&ingest.directory)));
+    running.background(directory::follow_forever(Arc::clone(&ingest.directory), lookout.clone()));
     let (uses, operators) = (Arc::clone(&ingest.uses), process.pools.operator.clone());
     running.background(secret_usage::store_forever(Arc::clone(&uses), operators.clone()));
     let (grace, startup) = (process.config.server.shutdown_grace, process.startup.clone());

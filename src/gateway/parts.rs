@@ -95,7 +95,10 @@ pub(super) async fn start(
     if let Some(watch) = watch {
         running.background(watch);
     }
-    running.background(Arc::clone(&own).follow());
+    let wake = Arc::<Wake>::default();
+    let lookout = wake.lookout.clone();
+    running.background(lookout.clone().run(pools.lookout.clone(), config.worker.lease));
+    running.background(Arc::clone(&own).follow(lookout.clone()));
     // `recorder.queue` also limits how many requests may wait for a handler's response. That limit has no setting of
     // its own.
     let answers = Arc::new(Answers::new(config.recorder.queue, running.stop_ingest.clone()));
@@ -109,7 +112,6 @@ pub(super) async fn start(
         running.at_once(sending);
         tracer
     });
-    let wake = Arc::default();
     let process = Arc::new(ProcessState {
         #[cfg(feature = "mcp")]
         tools: Arc::new(crate::mcp::Tools::new(&config)),
@@ -161,10 +163,14 @@ pub(super) async fn start(
     let config = Mutex::new(Arc::clone(&process.config));
     let reload = Arc::new(Reload { program, config, process: Arc::clone(&process), worker });
     running.reload = Some(Arc::clone(&reload));
-    running.background(maintenance::incidents::watch(process.pools.operator.clone(), ingest_state.receiving.clone()));
+    running.background(maintenance::incidents::watch(
+        process.pools.operator.clone(),
+        ingest_state.receiving.clone(),
+        lookout.clone(),
+    ));
     let (pool, receiving) = (process.pools.operator.clone(), ingest_state.receiving.clone());
-    running.background(maintenance::approval_alerts::watch(pool, receiving, reload.dashboard_url()));
-    let repairing = Arc::clone(&process.repair).run(ingest_state.receiving.clone());
+    running.background(maintenance::approval_alerts::watch(pool, receiving, lookout.clone(), reload.dashboard_url()));
+    let repairing = Arc::clone(&process.repair).run(ingest_state.receiving.clone(), lookout.clone());
     let repairing = running.stop_ingest.clone().run_until_cancelled_owned(repairing);
     running.background(repairing.map(drop));
     let operator = match runs(ProcessRole::Operator) {
@@ -190,9 +196,15 @@ pub(super) async fn start(
         pool.clone(),
         Arc::clone(data_keys),
         erasure::Buckets::new(process.archive.clone(), inspector),
+        lookout.clone(),
     ));
     if let Some(archive) = &process.archive {
-        running.background(crate::operations::archive::run(pool.clone(), Arc::clone(data_keys), archive.clone()));
+        running.background(crate::operations::archive::run(
+            pool.clone(),
+            Arc::clone(data_keys),
+            archive.clone(),
+            lookout.clone(),
+        ));
     }
     running.background(outbox::run(pool.clone(), Arc::clone(data_keys), Arc::clone(wake), tracer.clone()));
     if config.database.listen {
@@ -207,8 +219,8 @@ pub(super) async fn start(
     let archive = process.archive.clone();
     running.background(maintenance::run(
         pool.clone(),
-        lease,
-        rescues,
+        lookout,
+        (lease, rescues),
         Arc::clone(data_keys),
         retention_changed,
         archive,

@@ -3,10 +3,10 @@
 
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use sqlx::PgPool;
+use sqlx::{PgPool, Row as _};
 use tokio::sync::{Mutex, MutexGuard, Notify};
 use uuid::Uuid;
 
@@ -15,6 +15,7 @@ use super::report::{self, About, Notice};
 use super::{FileSettings, announcement};
 use crate::config::{ProcessRole, Retention};
 use crate::database::{polled, query, single, with_timeout};
+use crate::lookout::Lookout;
 use crate::receive::intake::Logs;
 use crate::store::configuration::Limits;
 use crate::store::processes::{self, ProcessRow};
@@ -162,28 +163,28 @@ impl OwnProcess {
     }
 
     /// Follows the configuration in force until the future is dropped.
-    pub(crate) async fn follow(self: Arc<Self>) {
-        let mut beaten = Instant::now();
-        loop {
-            tokio::time::sleep(POLL).await;
-            let mut state = self.lock().await;
-            outage::noted("configuration", &with_timeout(TIME_LIMIT, self.poll(&mut state, &mut beaten)).await);
-        }
+    pub(crate) async fn follow(self: Arc<Self>, lookout: Lookout) {
+        let following = async {
+            loop {
+                let generation = lookout.look(&[], POLL).await.map(|seen| seen.sight.generation);
+                let mut state = self.lock().await;
+                if generation.is_none() || generation != state.compared {
+                    outage::noted("configuration", &with_timeout(TIME_LIMIT, self.poll(&mut state)).await);
+                }
+            }
+        };
+        let beating = async {
+            let mut tick = tokio::time::interval_at(tokio::time::Instant::now() + BEAT, BEAT);
+            tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+            loop {
+                tick.tick().await;
+                outage::noted("configuration", &self.beat(&lookout).await);
+            }
+        };
+        tokio::join!(following, beating);
     }
 
-    async fn poll(&self, state: &mut FileState, beaten: &mut Instant) -> sqlx::Result<()> {
-        if beaten.elapsed() >= BEAT {
-            let holds_requests = self.holds_requests();
-            let beat = query(&self.pool, async |conn| processes::beat(conn, self.id, holds_requests).await);
-            if !polled(beat).await? {
-                state.compared = None;
-            }
-            *beaten = Instant::now();
-            self.compare_logs(state).await?;
-            if state.asks_for_less {
-                announcement::apply_due(&self.pool).await?;
-            }
-        }
+    async fn poll(&self, state: &mut FileState) -> sqlx::Result<()> {
         let generation = polled(async { registry::generation(&mut *single(&self.pool).await?).await }).await?;
         if state.compared != Some(generation) {
             self.judge(state).await?;
@@ -191,12 +192,30 @@ impl OwnProcess {
         Ok(())
     }
 
+    async fn beat(&self, lookout: &Lookout) -> sqlx::Result<()> {
+        let beat = lookout.along_or_on(&self.pool, || processes::beating(self.id, self.holds_requests()));
+        let (rows, compared) = tokio::join!(beat, self.compare_logs(lookout));
+        let has_row = !rows?.is_empty();
+        let mut state = self.lock().await;
+        if !has_row {
+            state.compared = None;
+        }
+        if state.asks_for_less {
+            with_timeout(TIME_LIMIT, announcement::apply_due(&self.pool)).await?;
+        }
+        compared
+    }
+
     /// Warns once when this process's intake log can't keep order with that of another process.
-    async fn compare_logs(&self, state: &mut FileState) -> sqlx::Result<()> {
+    async fn compare_logs(&self, lookout: &Lookout) -> sqlx::Result<()> {
+        let state = self.lock().await;
         if state.file.intake_log == "off" || !state.file.runs(ProcessRole::Ingest) {
             return Ok(());
         }
-        let found = polled(async { processes::without_common_order(&mut *single(&self.pool).await?).await }).await?;
+        drop(state);
+        let rows = lookout.along_or_on(&self.pool, processes::counting_without_common_order).await?;
+        let found: Option<i64> = rows.first().map(|row| row.try_get(0)).transpose()?;
+        let mut state = self.lock().await;
         if let Some(gateways) = found.filter(|_| !state.is_unshared) {
             let (summary, advice) = report::unshared_logs(gateways);
             tracing::warn!("intake.not_shared: {summary}. {advice}");

@@ -13,6 +13,7 @@ use sqlx::PgPool;
 use super::incidents;
 use crate::config::builtin_source::{APPROVAL_NEEDED, SOURCE};
 use crate::database::{begin, polled, single, with_timeout};
+use crate::lookout::{Lookout, Sign};
 use crate::receive::release::Receiving;
 use crate::store::approval_alerts::{self as store, Unalerted};
 use crate::store::incidents::{Problem, are_wanted};
@@ -27,10 +28,11 @@ const AT_ONCE: i64 = 50;
 pub(crate) async fn watch(
     pool: PgPool,
     receiving: Receiving,
+    lookout: Lookout,
     dashboard: impl Fn() -> BoxFuture<'static, Option<String>> + Send + Sync,
 ) {
     loop {
-        tokio::time::sleep(POLL).await;
+        lookout.wait(&[Sign::UnalertedHolds], POLL).await;
         if !receiving.is_on() {
             continue;
         }

@@ -6,6 +6,7 @@ use chrono::{DateTime, Utc};
 use sqlx::PgPool;
 
 use crate::database::{partition_creation, query, single};
+use crate::lookout::Seen;
 use crate::store::{clock_corrections, partitions as days};
 
 /// Clock jumps up to this size are ignored, because they delay jobs only briefly.
@@ -38,6 +39,15 @@ impl Followed {
         } else {
             Set::Not
         }
+    }
+
+    /// Takes the lookout's reading, if it shows that the clock has simply gone on. Otherwise [`follow`] has to check.
+    pub(super) fn goes_on(&mut self, seen: &Seen) -> bool {
+        let goes_on = self.set(seen.sight.now, seen.began) == Set::Not;
+        if goes_on {
+            self.0 = Some((seen.sight.now, seen.began));
+        }
+        goes_on
     }
 }
 

@@ -58,10 +58,13 @@ impl ExpiredRows {
 
     /// Deletes step results, processed business keys, compensations and approvals once their deliveries can no longer
     /// be replayed.
-    pub(super) async fn guards(&mut self, pool: &PgPool, horizon: Duration) -> sqlx::Result<()> {
+    pub(super) async fn guards(&mut self, pool: &PgPool, horizon: Duration, empty: &[String]) -> sqlx::Result<()> {
         let Some(end) = first_kept(pool, horizon).await? else { return Ok(()) };
         query(pool, async |conn| restored::advance_horizon(conn, end).await).await?;
         for (table, sweep) in GUARDS.into_iter().zip(&mut self.guards) {
+            if empty.iter().any(|name| name == table) {
+                continue;
+            }
             sweep.by_index(pool, |conn, rows| Box::pin(expired::purge(conn, table, end, rows))).await?;
         }
         Ok(())

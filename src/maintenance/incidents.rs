@@ -13,6 +13,7 @@ use sqlx::PgPool;
 use crate::attention::{self, Finding};
 use crate::config::builtin_source;
 use crate::database::{begin, query, single, with_timeout};
+use crate::lookout::{Lookout, Sign};
 use crate::receive::release::Receiving;
 use crate::store::incidents::{self as store, Incident, Problem};
 use crate::telemetry::outage;
@@ -23,12 +24,12 @@ const TIME_LIMIT: Duration = Duration::from_secs(30);
 
 /// Checks for problems until the future is dropped. If this process receives webhooks, it also records the problems as
 /// deliveries. Also examines this process's database timeouts, which may be a problem too.
-pub(crate) async fn watch(pool: PgPool, receiving: Receiving) {
+pub(crate) async fn watch(pool: PgPool, receiving: Receiving, lookout: Lookout) {
     let report = async {
-        let mut tick = tokio::time::interval(POLL);
         loop {
-            tick.tick().await;
+            let began = std::time::Instant::now();
             outage::noted("incidents", &with_timeout(TIME_LIMIT, detect_and_report(&pool, &receiving)).await);
+            super::until_next(&lookout, &[Sign::Alerts], began, POLL).await;
         }
     };
     tokio::join!(report, outage::examine(pool.clone()));

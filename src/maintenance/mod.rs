@@ -18,15 +18,15 @@ mod search;
 mod sweep;
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use sqlx::PgPool;
 use tokio::sync::Notify;
-use tokio::time::interval;
 
 use crate::archive::Archive;
 use crate::database::{Pools, single, with_timeout};
 use crate::deliver::rescue::{self, Contact};
+use crate::lookout::{Lookout, Sign};
 use crate::sealing::DataKeys;
 use crate::startup::Startup;
 use crate::store::unserved;
@@ -44,8 +44,8 @@ const TIME_LIMIT: Duration = Duration::from_secs(60);
 /// delay it.
 pub(crate) async fn run(
     pool: PgPool,
-    lease: Duration,
-    rescues: u32,
+    lookout: Lookout,
+    (lease, rescues): (Duration, u32),
     data_keys: Arc<DataKeys>,
     retention_changed: Arc<Notify>,
     archive: Option<Archive>,
@@ -53,32 +53,37 @@ pub(crate) async fn run(
 ) {
     let (pool, archiving_due) = (&pool, Notify::new());
     let rescuing = async {
-        let mut tick = interval(lease / 4);
         let mut contact = Contact::new(startup.has_waited());
         loop {
-            tick.tick().await;
+            let began = Instant::now();
             noted("rescue", rescue::rescue(pool, lease, rescues, &mut contact)).await;
+            let mut pause = (lease / 4).saturating_sub(began.elapsed());
+            while let Some(seen) = lookout.look(&[Sign::Rescue], pause).await
+                && !seen.sight.shows(Sign::Rescue)
+            {
+                contact.note(seen.sight.now, lease);
+                pause = lease / 4;
+            }
         }
     };
     // As often as crash recovery, because a jump of the clock can stall jobs until their due times are corrected.
     let following_clock = async {
-        let mut tick = interval(lease / 4);
         let mut followed = clock::Followed::default();
         loop {
-            tick.tick().await;
             noted("clock_set", clock::follow(pool, &mut followed)).await;
+            while lookout.look(&[], lease / 4).await.is_some_and(|seen| followed.goes_on(&seen)) {}
         }
     };
     tokio::join!(
         rescuing,
         // As often as crash recovery, because a worker whose lease expires may have been the last to run a handler.
-        every(lease / 4, "handlers", || report_unserved(pool, lease)),
+        every(lease / 4, (&lookout, &[Sign::Unserved]), "handlers", || report_unserved(pool, lease)),
         following_clock,
         search::run_forever(pool),
         round::run_forever(pool, &data_keys, &retention_changed, (archive.is_some(), &archiving_due)),
         archiving::run_forever(pool, archive.as_ref(), &data_keys, lease, &archiving_due),
         archiving::unadopted::watch(pool, archive.as_ref()),
-        every(EXPIRE, "held", || crate::operations::approval::expire(pool)),
+        every(EXPIRE, (&lookout, &[Sign::ExpiredHolds]), "held", || crate::operations::approval::expire(pool)),
     );
 }
 
@@ -91,14 +96,26 @@ pub(crate) async fn watch_standbys(pools: Pools) {
     }
 }
 
-async fn every<T, Work>(period: Duration, task: &'static str, work: impl Fn() -> Work)
-where
+/// Runs a task at once, and then once in each `period` in which one of its signs shows.
+async fn every<T, Work>(
+    period: Duration,
+    (lookout, signs): (&Lookout, &'static [Sign]),
+    task: &'static str,
+    work: impl Fn() -> Work,
+) where
     Work: Future<Output = sqlx::Result<T>>,
 {
-    let mut tick = interval(period);
     loop {
-        tick.tick().await;
+        let began = Instant::now();
         noted(task, work()).await;
+        until_next(lookout, signs, began, period).await;
+    }
+}
+
+/// Waits for the end of the `period` that `began` with a task's last run, and then for as long as no sign shows.
+async fn until_next(lookout: &Lookout, signs: &'static [Sign], began: Instant, period: Duration) {
+    if lookout.finds_none(signs, period.saturating_sub(began.elapsed())).await {
+        lookout.wait(signs, period).await;
     }
 }
 

@@ -17,11 +17,13 @@ use crate::sealing::DataKeys;
 use crate::sqlstate::ErrorClass;
 use crate::store::failing_steps::{self, FailingStep};
 use crate::store::{breakers, compensations, configuration, erasures, lanes, refusals, request_keys, scripts};
-use crate::store::{proxy_holds, proxy_keys};
+use crate::store::{pages, proxy_holds, proxy_keys};
 use crate::telemetry::{self, outage};
 
 /// The interval between runs of the slower maintenance tasks.
 const SLOW: Duration = Duration::from_secs(60);
+/// Every so many rounds also purge empty tables, which finds a missing privilege before it matters.
+const THOROUGH: u64 = 15;
 /// How long an unused circuit breaker's row is kept after its open period has ended. This exceeds the longest default
 /// retry delay (`backoff_cap`), so the row still exists when a waiting job is retried.
 const UNUSED_BREAKER: Duration = Duration::from_secs(2 * 3600);
@@ -35,12 +37,21 @@ const JOBS_A_BATCH: i64 = 1000;
 pub(super) struct Round {
     passed: Vec<&'static str>,
     failed: Vec<FailingStep>,
+    /// The tables that were empty when the round began.
+    empty: Vec<String>,
 }
 
 impl Round {
     /// Runs a task with a timeout, and logs the result. An outage of the database says nothing about the task.
     async fn run<T>(&mut self, task: &'static str, work: impl Future<Output = sqlx::Result<T>>) {
         self.note(task, &with_timeout(TIME_LIMIT, work).await);
+    }
+
+    /// Like [`Self::run`], for a task that has nothing to do if `tables` are empty.
+    async fn run_on<T>(&mut self, tables: &[&str], task: &'static str, work: impl Future<Output = sqlx::Result<T>>) {
+        if !tables.iter().all(|table| self.empty.iter().any(|name| name == table)) {
+            self.run(task, work).await;
+        }
     }
 
     pub(super) fn note<T>(&mut self, task: &'static str, outcome: &sqlx::Result<T>) {
@@ -81,19 +92,31 @@ pub(super) async fn run_forever(
     let mut held = held_days::HeldDays::new(data_keys);
     // The first run covers the changes until now.
     retention_changed.notified().now_or_never();
+    let mut rounds = 0_u64;
     loop {
         tokio::select! {
             _ = tick.tick() => {}
-            () = retention_changed.notified() => {}
+            () = retention_changed.notified() => rounds = 0,
         }
         let mut round = Round::default();
+        if !rounds.is_multiple_of(THOROUGH) {
+            let empty = async { pages::empty_tables(&mut *single(pool).await?).await };
+            round.empty = with_timeout(TIME_LIMIT, empty).await.unwrap_or_default();
+        }
+        let empty = round.empty.clone();
         // A failed task does not stop the others.
         round.run("partitions", partition_creation::ensure(pool)).await;
         round.run("lanes", async { rows.lanes(pool, in_force(pool).await?.receipts).await }).await;
-        round.run("breakers", query(pool, async |conn| breakers::forget_unused(conn, UNUSED_BREAKER).await)).await;
+        round
+            .run_on(
+                &["breakers"],
+                "breakers",
+                query(pool, async |conn| breakers::forget_unused(conn, UNUSED_BREAKER).await),
+            )
+            .await;
         round.run("audit", correct_lane_counters(pool)).await;
         round.run("retired", crate::operations::handlers::retire::sweep(pool)).await;
-        round.run("compensations", publish_compensations(pool)).await;
+        round.run_on(&["compensations"], "compensations", publish_compensations(pool)).await;
         let limits = async { configuration::limits(&mut *single(pool).await?).await };
         match with_timeout(TIME_LIMIT, limits).await {
             Ok(limits) if has_archive || limits.archives() => archiving_due.notify_one(),
@@ -103,19 +126,35 @@ pub(super) async fn run_forever(
             }
             unread => round.note("days", &unread),
         }
-        round.run("refusals", async { purge_refusals(pool, &in_force(pool).await?).await }).await;
-        round.run("calls", async { rows.calls(pool, in_force(pool).await?.receipts).await }).await;
-        round.run("erasures", async { keep_erasures(pool, in_force(pool).await?.receipts).await }).await;
-        round.run("request_keys", async { purge_request_keys(pool, in_force(pool).await?.receipts).await }).await;
-        round.run("proxy_keys", async { purge_proxy_keys(pool, &in_force(pool).await?).await }).await;
-        round.run("guards", async { rows.guards(pool, links_kept(pool).await?).await }).await;
-        round.run("receipts", async { rows.receipts(pool, links_kept(pool).await?).await }).await;
-        round.run("expired_receipts", rows.expired_receipts(pool)).await;
-        round.run("erased_events", rows.erased_events(pool)).await;
-        round.run("replays", async { rows.replays(pool, in_force(pool).await?.receipts.max(ANSWER_KEPT)).await }).await;
+        round.run_on(&["refusals"], "refusals", async { purge_refusals(pool, &in_force(pool).await?).await }).await;
+        round.run_on(&["calls"], "calls", async { rows.calls(pool, in_force(pool).await?.receipts).await }).await;
+        round
+            .run_on(&["erasures"], "erasures", async { keep_erasures(pool, in_force(pool).await?.receipts).await })
+            .await;
+        round
+            .run_on(&["request_keys"], "request_keys", async {
+                purge_request_keys(pool, in_force(pool).await?.receipts).await
+            })
+            .await;
+        round
+            .run_on(&["proxy_keys", "proxy_holds"], "proxy_keys", async {
+                purge_proxy_keys(pool, &in_force(pool).await?).await
+            })
+            .await;
+        round.run("guards", async { rows.guards(pool, links_kept(pool).await?, &empty).await }).await;
+        round.run_on(&["receipts"], "receipts", async { rows.receipts(pool, links_kept(pool).await?).await }).await;
+        round.run_on(&["expired_receipts"], "expired_receipts", rows.expired_receipts(pool)).await;
+        round.run_on(&["erased_events"], "erased_events", rows.erased_events(pool)).await;
+        round
+            .run_on(&["replays", "bulk_replays"], "replays", async {
+                rows.replays(pool, in_force(pool).await?.receipts.max(ANSWER_KEPT)).await
+            })
+            .await;
         round.run("former_secrets", async { rows.secret_uses(pool, in_force(pool).await?.receipts).await }).await;
         round.run("removed_sources", async { removed.run(pool, links_kept(pool).await?).await }).await;
-        round.run("scripts", query(pool, async |conn| scripts::forget_unused(conn).await)).await;
+        round.run_on(&["scripts"], "scripts", query(pool, async |conn| scripts::forget_unused(conn).await)).await;
+        // A task that has failed is tried again, whatever its table holds.
+        rounds = if round.failed.is_empty() { rounds + 1 } else { 0 };
         round.end(pool).await;
     }
 }

@@ -22,6 +22,7 @@ use super::numbered::{self, Numbered};
 use crate::api::openapi::{Accepted, Answers, Description};
 use crate::api::{ApiError, Json, Page};
 use crate::database::{begin, polled, single, with_timeout};
+use crate::lookout::{Lookout, Sign};
 use crate::states::states;
 use crate::store::audit::audit;
 use crate::store::statement::{DecodeRow, Statement};
@@ -69,10 +70,11 @@ pub(super) trait BulkOperation: Numbered + Serialize + DeserializeOwned + JsonSc
 
 /// Works on the running operations until the future is dropped. In each round, `advance` gets each row of the query
 /// `running`, even if it failed for another row. It returns whether this gateway is working on that operation. If so,
-/// the next round follows after `tick`.
+/// the next round follows after `tick`. While none is running, this waits for the lookout to see `signs`.
 pub(super) async fn run<B: BulkOperation, Row, Advance>(
     pool: &PgPool,
     running: &'static str,
+    (lookout, signs): (&Lookout, &'static [Sign]),
     tick: Duration,
     advance: impl Fn(Row) -> Advance,
 ) where
@@ -94,7 +96,11 @@ pub(super) async fn run<B: BulkOperation, Row, Advance>(
         })
         .await;
         outage::noted(B::PATH, &round);
-        tokio::time::sleep(if matches!(round, Ok(true)) { tick } else { IDLE }).await;
+        match round {
+            Ok(true) => tokio::time::sleep(tick).await,
+            Ok(false) => lookout.wait(signs, IDLE).await,
+            Err(_) => tokio::time::sleep(IDLE).await,
+        }
     }
 }
 

@@ -13,11 +13,14 @@ use uuid::{ContextV7, Timestamp, Uuid};
 
 use crate::database::{self, single};
 use crate::lock::locked;
+use crate::lookout::Lookout;
 use crate::store::partitions;
 use crate::telemetry::outage;
 
 /// How often the database's clock is read.
 const TICK: Duration = Duration::from_secs(5);
+/// Every so many readings use the pool itself, so that no firewall takes its connections for abandoned.
+const THROUGH_POOL: usize = 12;
 /// If this machine's clock was ahead by more than this, new ids do not go on from those that it gave.
 const FAR_AHEAD: TimeDelta = TimeDelta::minutes(1);
 
@@ -104,11 +107,13 @@ impl DatabaseClock {
 /// machine is suspended, so afterwards the estimate is behind. The timestamps in new signatures then seem to be in the
 /// future, and their requests are refused. A refused request is not recorded, so without this task the estimate would
 /// stay wrong.
-pub(crate) async fn sync_forever(clock: Arc<DatabaseClock>, pool: PgPool) {
-    let mut ticks = tokio::time::interval(TICK);
+pub(crate) async fn sync_forever(clock: Arc<DatabaseClock>, pool: PgPool, lookout: Lookout) {
     loop {
-        ticks.tick().await;
         outage::noted("clock", &database::with_timeout(TICK, clock.ask(&pool)).await);
+        for _ in 0..THROUGH_POOL {
+            let Some(seen) = lookout.look(&[], TICK).await else { break };
+            clock.correct(seen.sight.now, seen.began.elapsed());
+        }
     }
 }
 

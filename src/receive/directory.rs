@@ -84,6 +84,7 @@ impl Directory {
         let Some(template) = self.sources.template(declared_name(name)) else {
             return self.sources.get(name).ok_or(Absent::Unknown);
         };
+        self.follower.note_use();
         let now = self.writer.clock.now();
         locked(&self.entries).get_mut(name).ok_or(Absent::Unknown)?.source(name, &template, &self.keys, now)
     }

@@ -20,11 +20,14 @@ use super::turn;
 use crate::config::{ProcessRole, RepairSettings, Settings, SourceSettings, declared_name};
 use crate::database::{polled, query};
 use crate::lock::locked;
+use crate::lookout::{Lookout, Sign};
 use crate::outbound::Resolver;
 use crate::receive::release::Receiving;
 use crate::telemetry::outage;
 
 const POLL: Duration = Duration::from_millis(500);
+/// The longest pause while no source is due. A shorter `worker.poll` applies too.
+const AT_REST: Duration = Duration::from_secs(1);
 /// The most sources that one process works on at once.
 const TURNS: usize = 16;
 /// The longest time for which a crashed gateway keeps its sources. A shorter `worker.lease` applies too.
@@ -50,6 +53,7 @@ pub(crate) struct Scheduler {
     id: Uuid,
     pool: PgPool,
     lease: Duration,
+    at_rest: Duration,
     targets: ArcSwap<HashMap<String, Arc<Target>>>,
     urls: Arc<ArcSwap<Urls>>,
     /// Sources that have lost their `repair` here. A claim during the reload may have turned it on again.
@@ -105,7 +109,8 @@ impl Scheduler {
     pub(crate) fn new(pool: PgPool, settings: &Settings, resolver: &Resolver) -> Self {
         let (id, lease) = (Uuid::now_v7(), LEASE.min(settings.worker.lease));
         let (targets, urls, dropped, has_claimed) = Default::default();
-        let scheduler = Self { id, pool, lease, targets, urls, dropped, has_claimed };
+        let at_rest = settings.worker.poll.clamp(POLL, AT_REST);
+        let scheduler = Self { id, pool, lease, at_rest, targets, urls, dropped, has_claimed };
         scheduler.follow(settings, resolver, &BTreeSet::new());
         scheduler
     }
@@ -136,26 +141,30 @@ impl Scheduler {
     }
 
     /// Runs turns until the future is dropped, which ends them.
-    pub(crate) async fn run(self: Arc<Self>, receiving: Receiving) {
+    pub(crate) async fn run(self: Arc<Self>, receiving: Receiving, lookout: Lookout) {
         let tools =
             Arc::new(Tools { pool: self.pool.clone(), receiving, lease: self.lease, urls: Arc::clone(&self.urls) });
         let (mut turns, mut orphans_due) = (JoinSet::new(), Instant::now());
+        let mut has_none_due = false;
         loop {
             let dropped = std::mem::take(&mut *locked(&self.dropped));
             if !dropped.is_empty() {
                 let names: Vec<&str> = dropped.iter().map(String::as_str).collect();
                 outage::noted("repair", &query(&self.pool, async |conn| sources::withdraw(conn, &names).await).await);
             }
-            if orphans_due <= Instant::now() && !self.targets.load().is_empty() {
+            if !has_none_due && orphans_due <= Instant::now() && !self.targets.load().is_empty() {
                 let postponed = self.postpone_orphans().await;
                 outage::noted("repair", &postponed);
                 orphans_due = Instant::now() + if postponed.is_ok_and(|rows| rows > 0) { POLL } else { ORPHANS_EVERY };
             }
-            if turns.len() < TURNS && !self.targets.load().is_empty() {
+            if !has_none_due && turns.len() < TURNS && !self.targets.load().is_empty() {
                 outage::noted("repair", &self.begin_turns(&tools, &mut turns).await);
             }
+            has_none_due = false;
+            let rests = turns.is_empty() && !self.targets.load().is_empty() && !lookout.is_blind();
             tokio::select! {
-                () = tokio::time::sleep(POLL) => {}
+                none = lookout.finds_none(&[Sign::Repairs], self.at_rest), if rests => has_none_due = none,
+                () = tokio::time::sleep(POLL), if !rests => {}
                 Some(ended) = turns.join_next() => {
                     if let Err(error) = ended {
                         tracing::error!(%error, "repair.crashed: this is a bug in hookgate; the source gets another turn");

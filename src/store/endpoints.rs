@@ -66,13 +66,14 @@ pub(crate) struct LastChange {
     pub(crate) forgotten: i64,
 }
 
+/// SQL expression for [`LastChange::history`], on the table `endpoint_changes`.
+pub(super) const HISTORY: &str = "\
+     concat_ws(' ', extract(epoch from pg_postmaster_start_time()), tableoid,
+               (select oid from pg_database where datname = current_database()))";
+
 pub(crate) async fn last_change(conn: &mut PgConnection) -> sqlx::Result<LastChange> {
-    let query = "\
-         select concat_ws(' ', extract(epoch from pg_postmaster_start_time()), tableoid,
-                          (select oid from pg_database where datname = current_database())) as history,
-                version, forgotten
-           from hookgate.endpoint_changes";
-    sql!(query).one(conn).await
+    let query = format!("select {HISTORY} as history, version, forgotten from hookgate.endpoint_changes");
+    sql!(sqlx::AssertSqlSafe(query)).one(conn).await
 }
 
 /// Up to `limit` endpoints that changed after the version `after`, deleted ones too, in the order of their versions.

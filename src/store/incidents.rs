@@ -38,10 +38,15 @@ pub(crate) struct Heard {
 
 /// Whether any handler subscribes to this source.
 pub(crate) async fn are_wanted(conn: &mut PgConnection, source: &str) -> sqlx::Result<bool> {
-    let query = "\
-         select exists (select from hookgate.subscriptions u join hookgate.sources s on s.id = u.source
-                         where s.name = $1 and u.active)";
-    sql!(query, source).value(conn).await
+    sql!(sqlx::AssertSqlSafe(format!("select {}", has_subscriber("$1"))), source).value(conn).await
+}
+
+/// SQL condition: a handler subscribes to the source whose name is the SQL expression `name`.
+pub(super) fn has_subscriber(name: &str) -> String {
+    format!(
+        "exists (select from hookgate.subscriptions
+                  where source = (select id from hookgate.sources where name = {name}) and active)"
+    )
 }
 
 /// Records the current problems. If a problem is already recorded, only its `seen_at` is updated.

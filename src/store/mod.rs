@@ -77,6 +77,7 @@ pub(crate) mod search;
 pub(crate) mod secret_uses;
 pub(crate) mod session;
 pub(crate) mod set_aside;
+pub(crate) mod signs;
 pub(crate) mod sources;
 pub(crate) mod statement;
 pub(crate) mod tenant_tokens;

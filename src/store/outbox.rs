@@ -70,12 +70,15 @@ pub(crate) struct Look {
     pub(crate) has_takers: bool,
 }
 
+/// The SQL conditions of a [`Look`].
+pub(super) const HAS_MESSAGES: &str = "(select min(at) from hookgate.outbox) is not null";
+pub(super) fn has_takers() -> String {
+    super::incidents::has_subscriber(&format!("'{OUTBOX}'"))
+}
+
 pub(crate) async fn look(conn: &mut PgConnection) -> sqlx::Result<Look> {
-    let query = "\
-         select (select min(at) from hookgate.outbox) is not null as has_messages,
-                exists (select from hookgate.subscriptions
-                         where source = (select id from hookgate.sources where name = $1) and active) as has_takers";
-    sql!(query, OUTBOX).one(conn).await
+    let query = format!("select {HAS_MESSAGES} as has_messages, {} as has_takers", has_takers());
+    sql!(AssertSqlSafe(query)).one(conn).await
 }
 
 /// Takes a lock, so that only one gateway at a time turns messages into deliveries. Returns the database's time, or

@@ -7,7 +7,7 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::search::Stamp;
-use super::statement::sql;
+use super::statement::{Statement, sql};
 
 /// SQL condition: the process is running. A process reports every five seconds.
 pub(crate) const RUNNING: &str = "seen_at > clock_timestamp() - interval '20 seconds'";
@@ -87,10 +87,11 @@ pub(crate) async fn put(
     .await
 }
 
-/// Notes that a process still runs. Returns `false` if it has no row.
-pub(crate) async fn beat(conn: &mut PgConnection, id: Uuid, holds_requests: bool) -> sqlx::Result<bool> {
-    let query = "update hookgate.processes set seen_at = clock_timestamp(), holds_requests = $2 where id = $1";
-    Ok(sql!(query, id, holds_requests).affected(conn).await? == 1)
+/// Notes that a process still runs. Returns no row if the process has none.
+pub(crate) fn beating(id: Uuid, holds_requests: bool) -> Statement {
+    let query =
+        "update hookgate.processes set seen_at = clock_timestamp(), holds_requests = $2 where id = $1 returning true";
+    sql!(query, id, holds_requests)
 }
 
 pub(crate) async fn leave(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<()> {
@@ -116,12 +117,17 @@ pub(crate) async fn any_has_bucket_log(conn: &mut PgConnection) -> sqlx::Result<
 /// The number of running processes that receive webhooks, if their intake logs can't keep the order that a handler asks
 /// for. That takes the bucket log on all of them, or no log on any.
 pub(crate) async fn without_common_order(conn: &mut PgConnection) -> sqlx::Result<Option<i64>> {
+    counting_without_common_order().optional_value(conn).await
+}
+
+/// The statement of [`without_common_order`].
+pub(crate) fn counting_without_common_order() -> Statement {
     let query = format!(
         "select count(*) from hookgate.processes where {RUNNING} and 'ingest' = any(roles)
          having count(*) > 1 and (bool_or(intake_log = 'local') or count(distinct intake_log) > 1)
             and exists (select from hookgate.subscriptions where parent is null and ordering <> 'none' and active)"
     );
-    sql!(AssertSqlSafe(query)).optional_value(conn).await
+    sql!(AssertSqlSafe(query))
 }
 
 /// The sources that no running process receives, although some process receives webhooks. With `by_accident`, leaves

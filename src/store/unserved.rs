@@ -11,19 +11,22 @@ use super::statement::sql;
 /// after a crash.
 pub(crate) const TOLERATED: Duration = Duration::from_secs(60);
 
+/// SQL condition: the handler `h` has a live worker, or needs none. `$1` is the lease in milliseconds. This form is planned
+/// as a hash table, however many handlers a worker has.
+pub(super) const IS_SERVED: &str = "\
+     h.retired_at is not null
+     or h.name in (select unnest(w.handlers) from hookgate.workers w
+                    where coalesce(w.leased_until, w.heartbeat_at + $1 * interval '1 millisecond') >= clock_timestamp())";
+
 /// Records when each handler was first found without a live worker. Writes only the rows that change.
 pub(crate) async fn note(conn: &mut PgConnection, lease: Duration) -> sqlx::Result<()> {
-    let query = "\
-         update hookgate.handlers h
+    let query = format!(
+        "update hookgate.handlers h
             set unserved_since = case when w.served then null else clock_timestamp() end, unserved_told = false
-           from (select h.id, h.retired_at is not null
-                        -- This form is planned as a hash table, however many handlers a worker has.
-                        or h.name in (select unnest(w.handlers) from hookgate.workers w
-                                       where coalesce(w.leased_until, w.heartbeat_at + $1 * interval '1 millisecond')
-                                             >= clock_timestamp()) as served
-                   from hookgate.handlers h) w
-          where h.id = w.id and (h.unserved_since is null) <> w.served";
-    sql!(query, lease.as_millis() as f64).run(conn).await
+           from (select h.id, {IS_SERVED} as served from hookgate.handlers h) w
+          where h.id = w.id and (h.unserved_since is null) <> w.served"
+    );
+    sql!(AssertSqlSafe(query), lease.as_millis() as f64).run(conn).await
 }
 
 /// A handler with jobs that has had no worker for longer than [`TOLERATED`].

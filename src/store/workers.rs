@@ -7,7 +7,7 @@ use chrono::{DateTime, Utc};
 use sqlx::PgConnection;
 use uuid::Uuid;
 
-use super::statement::sql;
+use super::statement::{Statement, sql};
 use super::{ClaimTarget, JobKey, Token};
 
 /// The data with which a worker registers.
@@ -45,8 +45,16 @@ pub(crate) async fn all_heed_asking(conn: &mut PgConnection) -> sqlx::Result<boo
 /// Updates the worker's heartbeat and handler list. Returns `false` if the row was deleted, in which case the worker
 /// must register again.
 pub(crate) async fn beat(conn: &mut PgConnection, id: Uuid, handlers: &[String]) -> sqlx::Result<bool> {
-    let query = "update hookgate.workers set heartbeat_at = clock_timestamp(), handlers = $2 where id = $1";
-    Ok(sql!(query, id, handlers).affected(conn).await? == 1)
+    Ok(!beating(id, handlers).rows(conn).await?.is_empty())
+}
+
+/// The statement of [`beat`]. Its row, if there is one, says whether the worker has any claim.
+pub(crate) fn beating(id: Uuid, handlers: &[String]) -> Statement {
+    let query = "\
+         update hookgate.workers set heartbeat_at = clock_timestamp(), handlers = $2 where id = $1
+         returning exists (select from hookgate.lanes where worker = $1)
+                   or exists (select from hookgate.jobs where worker = $1)";
+    sql!(query, id, handlers)
 }
 
 /// Deletes the row of a worker that is shutting down. If the worker still has claims, the row is kept so that crash

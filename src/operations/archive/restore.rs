@@ -19,6 +19,7 @@ use crate::api::ApiError;
 use crate::archive::{Archive, ArchiveError, Object};
 use crate::config::OUTBOX;
 use crate::database::{begin, query, single};
+use crate::lookout::{Lookout, Sign};
 use crate::operations::batch::{self, BulkOperation, BulkState, Started};
 use crate::operations::numbered;
 use crate::sealing::DataKeys;
@@ -101,9 +102,12 @@ pub(super) async fn release(pool: &PgPool, id: i64, actor: &str) -> sqlx::Result
 }
 
 /// Works on the running restores until the future is dropped.
-pub(crate) async fn run(pool: PgPool, keys: Arc<DataKeys>, archive: Archive) {
+pub(crate) async fn run(pool: PgPool, keys: Arc<DataKeys>, archive: Archive, lookout: Lookout) {
     let restorer = &Restorer { pool: &pool, keys: &keys, archive: &archive, worker: Uuid::now_v7() };
-    batch::run::<Restore, _, _>(&pool, sql::RUNNING, TICK, |running| restorer.advance(running)).await;
+    batch::run::<Restore, _, _>(&pool, sql::RUNNING, (&lookout, &[Sign::Restores]), TICK, |running| {
+        restorer.advance(running)
+    })
+    .await;
 }
 
 struct Restorer<'a> {

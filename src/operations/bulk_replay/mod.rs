@@ -25,6 +25,7 @@ use super::replay::{ReplayError, replay_in_transaction, states_to_run};
 use super::{Command, Feature};
 use crate::api::ApiError;
 use crate::database::{begin, single};
+use crate::lookout::Sign;
 use crate::sealing::DataKeys;
 use crate::store::audit::audit;
 use crate::store::search::like;
@@ -145,7 +146,10 @@ async fn start(pool: &PgPool, new: &NewBulkReplay<'_>) -> sqlx::Result<Option<Bu
 
 /// Works on the running replays until the future is dropped.
 pub(crate) async fn run(pool: PgPool, keys: Arc<DataKeys>, wake: Arc<Wake>) {
-    batch::run::<BulkReplay, _, _>(&pool, sql::RUNNING, TICK, |running| advance(&pool, &keys, &wake, running)).await;
+    batch::run::<BulkReplay, _, _>(&pool, sql::RUNNING, (&wake.lookout, &[Sign::Replays]), TICK, |running| {
+        advance(&pool, &keys, &wake, running)
+    })
+    .await;
 }
 
 /// Replays as many further deliveries as the rate limit allows. Returns `false` if another gateway advanced the cursor

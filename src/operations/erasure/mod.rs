@@ -29,6 +29,7 @@ use super::{Command, Feature, legal_hold};
 use crate::api::ApiError;
 use crate::config::OUTBOX;
 use crate::database::{begin, query, single};
+use crate::lookout::{Lookout, Sign};
 use crate::receive::arrival::lane;
 use crate::receive::{erased_refusals, stored_keys};
 use crate::sealing::DataKeys;
@@ -86,10 +87,10 @@ async fn start(pool: &PgPool, scope: &Scope, new: &NewErasure<'_>) -> sqlx::Resu
 }
 
 /// Works on the running erasures until the future is dropped.
-pub(crate) async fn run(pool: PgPool, keys: Arc<DataKeys>, buckets: Buckets) {
+pub(crate) async fn run(pool: PgPool, keys: Arc<DataKeys>, buckets: Buckets, lookout: Lookout) {
     let (pool, keys, buckets) = (&pool, &*keys, &buckets);
     let advance = |running: RunningErasure| async move { advance(pool, keys, buckets, &running).await };
-    batch::run::<Erasure, _, _>(pool, sql::RUNNING, TICK, advance).await;
+    batch::run::<Erasure, _, _>(pool, sql::RUNNING, (&lookout, &[Sign::Erasures]), TICK, advance).await;
 }
 
 /// Erases the next batch of deliveries. If no deliveries remain, cleans the buckets, and then finishes the erasure.

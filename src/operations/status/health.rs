@@ -184,11 +184,13 @@ async fn run_checks(vitals: &Vitals) -> sqlx::Result<Vec<Check>> {
     if let Some(fault) = replicated.as_ref().err().and_then(Unreplicated::of) {
         return Ok(vec![failed("database", &fault.to_string())]);
     }
-    if !session::may_write(&mut *database::single(&vitals.pool).await?).await? {
+    // One transaction for all checks, which only read.
+    let mut conn = database::begin(&vitals.pool).await?;
+    if !session::may_write(&mut conn).await? {
         return Ok(vec![failed("database", "takes no writes: it is a standby, or was made read-only")]);
     }
     replicated?;
-    let pending = database::pending(&vitals.pool).await?;
+    let pending = database::pending_on(&mut conn).await?;
     checks.push(passed("database", "answers"));
     if pending > 0 {
         checks.push(failed("migrations", &format!("{pending} missing; run `hookgate migrate`")));
@@ -196,7 +198,6 @@ async fn run_checks(vitals: &Vitals) -> sqlx::Result<Vec<Check>> {
     }
     checks.push(passed("migrations", "current"));
 
-    let mut conn = database::single(&vitals.pool).await?;
     let today = partitions::now(&mut conn).await?.date_naive();
     checks.push(match partitions::missing(&mut conn, today, today).await?.is_empty() {
         true => passed("partitions", "today's exist"),

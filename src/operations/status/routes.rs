@@ -2,6 +2,7 @@
 
 use super::api::Attention;
 use super::health;
+use crate::api::reading::Reading;
 use crate::api::{Json, JsonResult, Operator, OperatorState, Routes};
 use crate::attention::{self, Finding};
 
@@ -19,10 +20,18 @@ pub(crate) async fn show(operator: OperatorState) -> JsonResult<Attention> {
 /// Returns all findings, and adds those that only the operator listener looks for. They are no alert events: a process
 /// that can't record requests could not record an event either.
 pub(crate) async fn findings(operator: &Operator) -> sqlx::Result<Vec<Finding>> {
+    findings_after(operator, operator.read()).await
+}
+
+/// Like [`findings`], but goes on in the snapshot that `reading` returns.
+pub(crate) async fn findings_after<'o>(
+    operator: &'o Operator,
+    reading: impl Future<Output = sqlx::Result<Reading<'o>>>,
+) -> sqlx::Result<Vec<Finding>> {
     let obstacles = health::obstacles_to_recording(operator).await?;
     let mut found: Vec<Finding> = obstacles.iter().map(|(name, why)| Finding::of_check(name, why)).collect();
     let stored = async {
-        let mut reading = operator.read().await?;
+        let mut reading = reading.await?;
         found.extend(attention::no_worker(&mut reading, operator.lease).await?);
         attention::find(&mut reading, &operator.receiving).await
     };

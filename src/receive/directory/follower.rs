@@ -3,12 +3,14 @@
 //! One task reads, however many requests wait, so unknown names can't load the database.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Directory;
+use crate::lookout::{Lookout, Sign};
 use crate::receive::database_timeouts::ingest_query;
 use crate::store::endpoints::{self, LastChange};
 use crate::store::pairing;
@@ -17,6 +19,8 @@ use crate::telemetry::outage;
 /// The pause between two readings, and the shortest one if a request waits.
 const PAUSE: Duration = Duration::from_millis(250);
 const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
+/// The pause between two looks while no endpoint gets requests. Even so, a change is served within a second.
+const AT_REST: Duration = Duration::from_millis(700);
 /// How long a request waits for a reading.
 const PATIENCE: Duration = Duration::from_secs(2);
 /// The most rows that one statement reads.
@@ -27,6 +31,14 @@ pub(super) struct Follower {
     cursor: Mutex<Cursor>,
     last: watch::Sender<Reading>,
     is_wanted: Notify,
+    /// Whether an endpoint was looked up since the last pause began.
+    is_used: AtomicBool,
+}
+
+impl Follower {
+    pub(super) fn note_use(&self) {
+        self.is_used.store(true, Ordering::Relaxed);
+    }
 }
 
 /// How the last reading ended.
@@ -93,6 +105,23 @@ impl Directory {
         read
     }
 
+    /// Waits until it is time for the next reading.
+    async fn rest(&self, lookout: &Lookout) {
+        let has_failed = matches!(*self.follower.last.borrow(), Reading::Failed);
+        let is_used = || self.follower.is_used.swap(false, Ordering::Relaxed);
+        if has_failed || lookout.is_blind() || is_used() || !self.sources.has_templates() {
+            return sleep(PAUSE).await;
+        }
+        while let Some(seen) = lookout.look(&[Sign::Endpoints], AT_REST).await {
+            let cursor = self.follower.cursor.lock().await;
+            let is_current =
+                cursor.is_through && seen.sight.endpoints() == cursor.history.as_deref().zip(Some(cursor.version));
+            if !is_current || is_used() || !self.sources.has_templates() {
+                return;
+            }
+        }
+    }
+
     async fn read_changes(&self, cursor: &mut Cursor) -> sqlx::Result<()> {
         let pool = &self.writer.pool;
         let LastChange { history, version, forgotten } =
@@ -121,10 +150,12 @@ impl Directory {
 }
 
 /// Keeps the directory up to date, until the future is dropped.
-pub(crate) async fn follow_forever(directory: Arc<Directory>) {
+pub(crate) async fn follow_forever(directory: Arc<Directory>, lookout: Lookout) {
     loop {
-        let _ = timeout(PAUSE, async { tokio::join!(sleep(SHORTEST_PAUSE), directory.follower.is_wanted.notified()) })
-            .await;
+        tokio::select! {
+            () = directory.rest(&lookout) => {}
+            _ = async { tokio::join!(sleep(SHORTEST_PAUSE), directory.follower.is_wanted.notified()) } => {}
+        }
         // `read` has logged the error.
         let _ = directory.read().await;
     }
