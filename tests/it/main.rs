@@ -33,6 +33,7 @@ mod find;
 mod forwards;
 mod handler;
 mod hosting;
+mod idle;
 mod in_force;
 mod incidents;
 mod layers;

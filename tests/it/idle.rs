@@ -1,0 +1,135 @@
+//! Counts what an idle gateway asks of Postgres. A slow machine makes these tests longer, and changes no count.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use hookgate::config::{Config, Mode, ProcessRole};
+use hookgate::on;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{UnixListener, UnixStream};
+use tokio::sync::Notify;
+
+use crate::support::gateway::{Signed, config, start_with};
+use crate::support::postgres::{TestDatabase, database, fresh_folder};
+use crate::support::puppet::puppet;
+
+/// This many looks span the period of the heartbeats and of crash recovery.
+const LOOKS: usize = 7;
+/// Only a failing test reaches this.
+const TIME_LIMIT: Duration = Duration::from_secs(180);
+
+/// A transaction that Postgres has ended.
+#[derive(Debug, Clone)]
+struct Transaction {
+    session: String,
+    statements: usize,
+    at: Instant,
+}
+
+#[derive(Debug, Default)]
+struct Record {
+    transactions: Mutex<Vec<Transaction>>,
+    grown: Notify,
+}
+
+/// A proxy that notes every transaction. Ends with the test.
+struct Counter {
+    folder: PathBuf,
+    record: Arc<Record>,
+}
+
+impl Counter {
+    fn before(database: &TestDatabase) -> (Self, TestDatabase) {
+        let options = database.options();
+        let file = format!(".s.PGSQL.{}", options.get_port());
+        let server: Arc<Path> = options.get_socket().expect("a Unix socket").join(&file).into();
+        let (folder, record) = (fresh_folder(), Arc::<Record>::default());
+        let (listener, noted) = (UnixListener::bind(folder.join(&file)).expect("listen"), Arc::clone(&record));
+        tokio::spawn(async move {
+            while let Ok((client, _)) = listener.accept().await {
+                tokio::spawn(carry(client, Arc::clone(&server), Arc::clone(&noted)));
+            }
+        });
+        let through = database.through(&folder);
+        (Self { folder, record }, through)
+    }
+
+    /// Waits for [`LOOKS`] transactions of the lookout with no other in between, and returns them.
+    async fn until_only_looks(&self) -> Vec<Transaction> {
+        let deadline = tokio::time::Instant::now() + TIME_LIMIT;
+        loop {
+            let last: Vec<_> =
+                self.record.transactions.lock().unwrap().iter().rev().take(LOOKS).rev().cloned().collect();
+            if last.len() == LOOKS && last.iter().all(|it| it.session.starts_with("hookgate lookout")) {
+                return last;
+            }
+            let grown = tokio::time::timeout_at(deadline, self.record.grown.notified()).await;
+            assert!(grown.is_ok(), "something else polls: {last:#?}");
+        }
+    }
+}
+
+impl Drop for Counter {
+    fn drop(&mut self) {
+        let _ = std::fs::remove_dir_all(&self.folder);
+    }
+}
+
+/// Reads the server's messages: <https://www.postgresql.org/docs/current/protocol-message-formats.html>
+async fn carry(client: UnixStream, server: Arc<Path>, record: Arc<Record>) -> std::io::Result<()> {
+    let (mut from_client, mut to_client) = client.into_split();
+    let (mut from_server, mut to_server) = UnixStream::connect(server).await?.into_split();
+    tokio::spawn(async move { tokio::io::copy(&mut from_client, &mut to_server).await });
+    let (mut session, mut statements) = (String::new(), 0);
+    loop {
+        let (kind, length) = (from_server.read_u8().await?, from_server.read_u32().await?);
+        let mut body = vec![0_u8; length as usize - 4];
+        from_server.read_exact(&mut body).await?;
+        match kind {
+            b'S' if body.starts_with(b"application_name\0") => {
+                session = String::from_utf8_lossy(&body[b"application_name\0".len()..]).into_owned();
+            }
+            // A statement is complete, has given the one row that was asked for, or has failed.
+            b'C' | b's' | b'E' => statements += 1,
+            b'Z' if body == b"I" && statements > 0 => {
+                let (session, statements) = (session.clone(), std::mem::take(&mut statements));
+                record.transactions.lock().unwrap().push(Transaction { session, statements, at: Instant::now() });
+                record.grown.notify_one();
+            }
+            _ => {}
+        }
+        to_client.write_all(&[&[kind][..], &length.to_be_bytes()[..], &body[..]].concat()).await?;
+    }
+}
+
+async fn rests_and_finds_work_that_nobody_announces(pooler: bool) {
+    let database = database().await;
+    let (counter, through) = Counter::before(&database);
+    let mut resting = config(&through, "");
+    resting.worker = Config::from_toml("", &Default::default(), Mode::Dev).unwrap().worker;
+    (resting.database.pooler, resting.database.listen) = (pooler, !pooler);
+    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("rested"));
+    let gateway = start_with(resting, vec![handler]).await;
+
+    let looks = counter.until_only_looks().await;
+    // Two looks fewer, because the worker's first one falls between the others, and the proxy may note one late.
+    let span = looks[LOOKS - 1].at - looks[0].at;
+    assert!(span >= Duration::from_secs(LOOKS as u64 - 3), "more than one look a second: {looks:#?}");
+    // The look and three errands, in a transaction that sets ten limits behind a pooler.
+    let most = if pooler { 17 } else { 6 };
+    assert!(looks.iter().all(|look| look.statements <= most), "{looks:#?}");
+
+    let mut silent = config(&database, "");
+    (silent.server.roles, silent.database.listen) = ([ProcessRole::Ingest].into(), false);
+    let receiving = start_with(silent, Vec::new()).await;
+    Signed::stripe_event("evt_1", "a.b", "in_1").send(receiving.ingest_addr().unwrap()).await;
+    calls.next().await.succeed();
+    receiving.shutdown().await;
+    gateway.shutdown().await;
+}
+
+#[tokio::test]
+async fn an_idle_gateway_makes_one_transaction_a_second_and_finds_work_that_nobody_announces() {
+    tokio::join!(rests_and_finds_work_that_nobody_announces(false), rests_and_finds_work_that_nobody_announces(true));
+}
