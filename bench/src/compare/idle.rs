@@ -9,9 +9,9 @@ use super::outcome::{Outcome, Side};
 use super::stage::{Stage, emptied};
 use crate::{Failed, processor};
 
-/// Tokio ends a spare thread after ten seconds.
-const SETTLING: Duration = Duration::from_secs(12);
-/// The time over which transactions are counted.
+/// Tokio has ended its spare threads by then, and the gateway has done the upkeep of its first minute.
+const SETTLING: Duration = Duration::from_secs(70);
+/// The time over which transactions are counted. Upkeep runs once a minute.
 const COUNTING: Duration = Duration::from_secs(60);
 const ROLES: &str = r#"["ingest", "worker"]"#;
 
