@@ -131,10 +131,12 @@ pub(crate) async fn let_time_pass(pool: &PgPool) {
     .await;
 }
 
-/// Counts the gateways' database sessions that are idle in a transaction.
+/// Counts the gateways' database sessions that are idle in a transaction. The lookout's is left out, because
+/// every heartbeat opens one there for a moment.
 pub(crate) async fn open_transactions(pool: &PgPool) -> i64 {
     let sql = "select count(*) from pg_stat_activity where datname = current_database()
-                  and application_name like 'hookgate %' and state like 'idle in transaction%'";
+                  and application_name like 'hookgate %' and application_name not like 'hookgate lookout%'
+                  and state like 'idle in transaction%'";
     number(pool, sql).await
 }
 
