@@ -6,6 +6,7 @@ use crate::coding::decoded;
 use crate::explain::rewrite;
 use crate::identity::{self, FormerKey, Identity};
 use crate::json::document::{Document, Keys};
+use crate::pointers::Pointers;
 use crate::view::{self, Plan, Values, View};
 use crate::{Events, Locate, Provider, Reject, Repeated, Request, fingerprint, json, scheme};
 
@@ -96,16 +97,7 @@ pub fn without_repeated_keys(document: &[u8]) -> Option<Vec<u8>> {
 /// The events of an authentic request: one, unless the provider sends batches.
 pub(crate) fn events(provider: &Provider, view: &View<'_>) -> Result<Vec<Event>, Reject> {
     let batch = batch(provider, view)?;
-    let signs: Vec<Locate> = provider.type_signs.iter().map(|sign| sign.at).collect();
-    let wanted = [
-        provider.delivery_id,
-        provider.dedup_scope,
-        provider.event_type,
-        provider.ordering_key,
-        provider.version,
-        &signs,
-    ];
-    let plan = Plan::new(view, batch.is_some(), &wanted);
+    let plan = Plan::new(view, Pointers::of_events(provider, batch.is_some()));
     match batch {
         Some((array, elements)) => {
             let elements = elements.into_iter().enumerate();
@@ -153,7 +145,7 @@ fn array_of(provider: &Provider, view: &View<'_>) -> Option<&'static str> {
 fn event<'v>(
     provider: &Provider,
     view: &View<'_>,
-    plan: &Plan<'v>,
+    plan: &Plan<'v, '_>,
     element: Option<Element<'v>>,
 ) -> Result<Event, Repeated> {
     let values = plan.values(element.map(|element| element.text));

@@ -5,10 +5,9 @@
 //! counter, white space and key order. Numbers are compared as written: `1.0` differs from `1`, and no digit is lost.
 //! If a key is repeated, its last value is used.
 
-use sha2::{Digest, Sha256};
-
 use crate::json;
 use crate::json::document::{Document, Keys, Token, unescaped};
+use crate::sha256::Sha256;
 
 /// Returns the SHA-256 of `text`, leaving out the `volatile` JSON members, which change between retries. The raw bytes
 /// are hashed if `volatile` is empty, or if the text is not JSON or exceeds four gigabytes.
@@ -16,12 +15,12 @@ use crate::json::document::{Document, Keys, Token, unescaped};
 /// Memory use is at most a few times the size of the text, even if it is deeply nested.
 pub(crate) fn of(text: &[u8], volatile: &[&str]) -> [u8; 32] {
     if volatile.is_empty() {
-        return Sha256::digest(text).into();
+        return Sha256::of(text);
     }
     let document = std::str::from_utf8(json::without_bom(text)).ok();
     match document.and_then(|text| Document::read(text, Keys::Sorted, volatile)) {
         Some(document) => hash(&document),
-        None => Sha256::digest(text).into(),
+        None => Sha256::of(text),
     }
 }
 
@@ -30,8 +29,9 @@ pub(crate) fn of(text: &[u8], volatile: &[&str]) -> [u8; 32] {
 fn hash(document: &Document<'_>) -> [u8; 32] {
     let mut hasher = Sha256::new();
     let mut absorb = |kind: u8, text: &[u8]| {
-        hasher.update([kind]);
-        hasher.update((text.len() as u64).to_be_bytes());
+        let mut prefix = [kind; 9];
+        prefix[1..].copy_from_slice(&(text.len() as u64).to_be_bytes());
+        hasher.update(&prefix);
         hasher.update(text);
     };
     document.walk(&mut |token| {
@@ -42,7 +42,7 @@ fn hash(document: &Document<'_>) -> [u8; 32] {
         }
         true
     });
-    hasher.finalize().into()
+    hasher.finish()
 }
 
 #[cfg(test)]
@@ -53,6 +53,15 @@ mod tests {
 
     fn same(one: &str, other: &str) -> bool {
         of(one.as_bytes(), ATTEMPT) == of(other.as_bytes(), ATTEMPT)
+    }
+
+    #[test]
+    fn fingerprints_never_change_because_they_are_stored() {
+        let body = br#"{"b":[1,"x"],"attempt":2,"a":null}"#;
+        assert_eq!(hex::encode(of(body, &[])), "e8f60c132fc34cb6ce18be3a180f6ede6d2228bbb14842d32f1131c5fcb3740e");
+        assert_eq!(hex::encode(of(body, ATTEMPT)), "67a2382cfd7bafa43f906cb6b1fced64ae0fb03602383d3de3836e4a1f92eaae");
+        let long = of(&[b'x'; 10_000], &[]);
+        assert_eq!(hex::encode(long), "e4ee97ec252749d2096447e849628d0d7734f51700416eefbb33574bf0b3ee75");
     }
 
     #[test]

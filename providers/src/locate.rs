@@ -9,6 +9,8 @@ pub use dedup::{Reason, refuse_as_dedup_key};
 pub use text::LocateError;
 pub(crate) use text::header as header_name;
 
+use crate::pointers::Spot;
+
 /// The location of a value: in a header, the JSON body, a form field, or the query.
 ///
 /// If a JSON key, form field or query parameter is repeated, the last one counts, as with `JSON.parse`. However, the
@@ -60,16 +62,15 @@ impl Locate {
     }
 
     /// Calls `visit` with each JSON pointer that this location contains.
-    pub(crate) fn pointers(&self, visit: &mut impl FnMut(Locate, &'static str)) {
+    pub(crate) fn spots(&self, visit: &mut impl FnMut(Spot)) {
         match *self {
-            Self::Json(pointer) | Self::Root(pointer) | Self::IfPresent(pointer, _) => visit(*self, pointer),
-            Self::Join(_, parts) | Self::Occasion(_, parts) => parts.iter().for_each(|part| part.pointers(visit)),
+            Self::Join(_, parts) | Self::Occasion(_, parts) => parts.iter().for_each(|part| part.spots(visit)),
             Self::If(condition, locate) => {
-                condition.pointers(visit);
-                locate.pointers(visit);
+                condition.spots(visit);
+                locate.spots(visit);
             }
-            Self::Digest(locate) => locate.pointers(visit),
-            _ => {}
+            Self::Digest(locate) => locate.spots(visit),
+            _ => Spot::of(self).into_iter().for_each(visit),
         }
     }
 }

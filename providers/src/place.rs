@@ -2,6 +2,7 @@
 
 use crate::coding::decoded;
 use crate::event::{Event, elements_of, events, first_version};
+use crate::pointers::Pointers;
 use crate::view::{Plan, View};
 use crate::{Locate, Provider, Request};
 
@@ -38,7 +39,8 @@ pub fn place(
     let plain = Request { body: &decoded(request), ..*request };
     let view = View::new(provider, &plain, "").for_events(provider);
     let locators: Vec<&[Locate]> = places.iter().flat_map(|place| [place.ordering_key, place.version]).collect();
-    let plan = Plan::new(&view, pointers.iter().any(Option::is_some), &locators);
+    let wanted = Pointers::new(pointers.iter().any(Option::is_some), &locators);
+    let plan = Plan::new(&view, &wanted);
     let elements = elements_of(&view, pointers);
     let placed = |element: Option<&str>| {
         let values = plan.values(element);

@@ -2,8 +2,10 @@
 
 use std::borrow::Cow;
 
-use sha2::{Digest, Sha256};
+use smallvec::SmallVec;
 
+use crate::pointers::{Pointers, Spot, Spots};
+use crate::sha256::Sha256;
 use crate::{Headers, Locate, Provider, Repeated, Request, form, json};
 
 /// A request, its JSON document, and the prefix of the provider's header names in it (one of `Provider::families`).
@@ -65,55 +67,37 @@ fn in_form<'r>(provider: &Provider, fields: Option<&'r [u8]>) -> Option<Cow<'r, 
     })
 }
 
-/// JSON pointers that are prepared once and then looked up in each event of a request. In a batch, values from the
-/// enclosing document are read once, not once per event. The cost is therefore linear in the size of the batch.
-pub(crate) struct Plan<'v> {
+/// Looks up JSON pointers in each event of a request. In a batch, values from the enclosing document are read once, not
+/// once per event. The cost is therefore linear in the size of the batch.
+pub(crate) struct Plan<'v, 'p> {
     view: &'v View<'v>,
-    outer: Vec<(Locate, Option<&'v str>)>,
-    inner: Vec<Locate>,
-    wanted: json::Wanted<'static>,
+    outer: Vec<(Spot, &'v str)>,
+    inner: &'p Spots,
 }
 
-impl<'v> Plan<'v> {
-    /// Prepares the JSON pointers in `locators`. In a batch, pointers are relative to each element, except those of
-    /// [`Locate::Root`].
-    pub(crate) fn new(view: &'v View<'v>, is_batch: bool, locators: &[&[Locate]]) -> Self {
-        let mut wanted: Vec<(Locate, &'static str)> = Vec::new();
-        for locate in locators.iter().copied().flatten() {
-            locate.pointers(&mut |locate, pointer| {
-                if !wanted.contains(&(locate, pointer)) {
-                    wanted.push((locate, pointer));
-                }
-            });
-        }
-        let in_element =
-            |(locate, _): &(Locate, &str)| is_batch && matches!(locate, Locate::Json(_) | Locate::IfPresent(..));
-        let (inner, outer): (Vec<_>, Vec<_>) = wanted.into_iter().partition(in_element);
-        let (outer, pointers): (Vec<_>, Vec<_>) = outer.into_iter().unzip();
-        let outer = outer.into_iter().zip(json::scan(&view.document, &pointers)).collect();
-        let (inner, pointers): (Vec<_>, Vec<_>) = inner.into_iter().unzip();
-        Self { view, outer, inner, wanted: json::Wanted::new(&pointers) }
+impl<'v, 'p> Plan<'v, 'p> {
+    pub(crate) fn new(view: &'v View<'v>, pointers: &'p Pointers) -> Self {
+        Self { view, outer: pointers.in_document.found(&view.document).collect(), inner: &pointers.in_element }
     }
 
     /// Reads the planned values from one batch element, and combines them with those already read from the enclosing
     /// document.
     pub(crate) fn values(&self, element: Option<&'v str>) -> Values<'v> {
-        let found = self.wanted.scan(element.unwrap_or_default().as_bytes());
-        let json = self.outer.iter().copied().chain(self.inner.iter().copied().zip(found)).collect();
-        Values { view: self.view, json }
+        let found = self.inner.found(element.unwrap_or_default().as_bytes());
+        Values { view: self.view, json: self.outer.iter().copied().chain(found).collect() }
     }
 }
 
 /// The values that were found at a set of JSON pointers, either in one event of a batch or in the whole document.
 pub(crate) struct Values<'v> {
     view: &'v View<'v>,
-    json: Vec<(Locate, Option<&'v str>)>,
+    json: Vec<(Spot, &'v str)>,
 }
 
 impl<'v> Values<'v> {
     /// Looks up the JSON pointers in `locators`. For a batch, `element` is the JSON text of the event to read.
     pub(crate) fn read(view: &'v View<'v>, element: Option<&'v str>, locators: &[&[Locate]]) -> Self {
-        Plan::new(view, element.is_some(), locators).values(element)
+        Plan::new(view, &Pointers::new(element.is_some(), locators)).values(element)
     }
 
     /// Tries the locations in order and returns the first value found.
@@ -128,12 +112,16 @@ impl<'v> Values<'v> {
 
     /// Whether the value at a location is a JSON number.
     pub(crate) fn is_number(&self, locate: &Locate) -> bool {
-        self.json(*locate).is_some_and(|json| json.starts_with(|c: char| c == '-' || c.is_ascii_digit()))
+        self.json(locate).is_some_and(|json| json.starts_with(|c: char| c == '-' || c.is_ascii_digit()))
     }
 
     /// The text at a location. Empty and blank texts count as absent, since many senders write `""` when they have no
     /// value.
     pub(crate) fn text(&self, locate: &Locate) -> Result<Option<String>, Repeated> {
+        Ok(self.borrowed(locate)?.map(Cow::into_owned))
+    }
+
+    fn borrowed(&self, locate: &Locate) -> Result<Option<Cow<'v, str>>, Repeated> {
         let request = self.view.request;
         let text = match *locate {
             Locate::Header(name) => utf8(request.headers.single(name)?),
@@ -142,42 +130,40 @@ impl<'v> Values<'v> {
                 Some(pairs) => one_pair(&pairs, key)?.map(|value| Cow::Owned(value.to_owned())),
                 None => None,
             },
-            Locate::Json(_) | Locate::Root(_) => self.json_text(*locate),
-            Locate::IfPresent(_, text) => self.json(*locate).filter(|json| *json != "null").map(|_| text.into()),
+            Locate::Json(_) | Locate::Root(_) => self.json(locate).and_then(json::scalar),
+            Locate::IfPresent(_, text) => self.json(locate).filter(|json| *json != "null").map(|_| text.into()),
             Locate::Form(name) => self.view.form.and_then(|fields| form::field(fields, name)),
             Locate::Query(name) => form::query(request.url, name),
             Locate::Lit(text) => Some(Cow::Borrowed(text)),
-            Locate::Join(separator, parts) => return self.join(separator, parts),
-            Locate::If(condition, locate) => return if condition.holds(self)? { self.text(locate) } else { Ok(None) },
+            Locate::Join(separator, parts) => return Ok(self.join(separator, parts)?.map(Cow::Owned)),
+            Locate::If(condition, locate) => {
+                return if condition.holds(self)? { self.borrowed(locate) } else { Ok(None) };
+            }
             Locate::Occasion(header, objects) => match (self.first(objects)?, self.text(&Locate::Header(header))?) {
                 (Some(object), Some(occasion)) => Some(format!("{object}/{occasion}").into()),
                 (_, occasion) => occasion.map(Cow::Owned),
             },
-            Locate::Digest(locate) => self.text(locate)?.map(|text| hex::encode(Sha256::digest(text)).into()),
+            Locate::Digest(locate) => {
+                self.borrowed(locate)?.map(|text| hex::encode(Sha256::of(text.as_bytes())).into())
+            }
         };
-        Ok(text.filter(|text| !text.trim().is_empty()).map(Cow::into_owned))
+        Ok(text.filter(|text| !text.trim().is_empty()))
     }
 
     fn join(&self, separator: &str, parts: &[Locate]) -> Result<Option<String>, Repeated> {
-        let mut joined = String::new();
-        for (index, part) in parts.iter().enumerate() {
-            let Some(text) = self.text(part)? else {
+        let mut texts = SmallVec::<[Cow<'_, str>; 4]>::new();
+        for part in parts {
+            let Some(text) = self.borrowed(part)? else {
                 return Ok(None);
             };
-            if index > 0 {
-                joined.push_str(separator);
-            }
-            joined.push_str(&text);
+            texts.push(text);
         }
-        Ok(Some(joined))
+        Ok(Some(texts.join(separator)))
     }
 
-    fn json_text(&self, locate: Locate) -> Option<Cow<'_, str>> {
-        self.json(locate).and_then(json::scalar)
-    }
-
-    fn json(&self, locate: Locate) -> Option<&'v str> {
-        self.json.iter().find(|(known, _)| *known == locate)?.1
+    fn json(&self, locate: &Locate) -> Option<&'v str> {
+        let spot = Spot::of(locate)?;
+        self.json.iter().find(|(known, _)| *known == spot).map(|(_, json)| *json)
     }
 }
 

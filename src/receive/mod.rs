@@ -42,6 +42,7 @@ pub(crate) mod refusal_log;
 mod refuse;
 pub(crate) mod release;
 pub(crate) mod reply;
+mod request_metrics;
 pub(crate) mod request_spans;
 pub(crate) mod respond;
 pub(crate) mod secret_usage;
@@ -68,8 +69,8 @@ use tracing::Instrument;
 
 use crate::answers::Answers;
 use crate::config::Network;
+use crate::hops;
 use crate::telemetry::traces::Tracer;
-use crate::{hops, telemetry};
 use address::Address;
 use database_clock::DatabaseClock;
 use directory::{Absent, Directory};
@@ -136,10 +137,8 @@ async fn receive(
     if parts.method == http::Method::HEAD {
         *response.body_mut() = Body::empty();
     }
-    // Use only configured source names as metric labels, so that senders can't create unlimited label values.
-    let label = declared.map_or_else(|| "unknown".to_owned(), |declared| declared.label.to_string());
-    metrics::counter!(telemetry::REQUESTS, "source" => label.clone(), "outcome" => outcome).increment(1);
-    metrics::histogram!(telemetry::ACK_SECONDS, "source" => label).record(started.elapsed());
+    let metrics = declared.as_ref().map_or(&*request_metrics::UNKNOWN, |declared| &declared.metrics);
+    metrics.note(outcome, started.elapsed());
     response
 }
 

@@ -14,6 +14,7 @@ use super::handshake;
 use super::origin::Origin;
 use super::rate_limit::{PEERS, PEERS_OF_ENDPOINT, Paced, PacedPeers};
 use super::reply::Acknowledgement;
+use super::request_metrics::RequestMetrics;
 use super::respond::wait_limit;
 use super::secrets::LiveSecrets;
 use crate::config::{self, Network, Rate, ReplayGuard};
@@ -25,6 +26,7 @@ use crate::store::repeats::Guard;
 pub(crate) struct Declared {
     /// The name in the file, which labels metrics.
     pub(crate) label: Arc<str>,
+    pub(super) metrics: RequestMetrics,
     pub(crate) provider: Provider,
     pub(crate) max_body: usize,
     /// The configured public base URL, without a trailing slash. Used to verify signatures that cover the URL.
@@ -173,6 +175,7 @@ impl Declared {
         };
         Self {
             label: source.name.as_str().into(),
+            metrics: RequestMetrics::new(source.name.as_str()),
             provider,
             max_body: source.max_body.unwrap_or(server.max_body),
             public_url: public_url.map(|url| url.trim_end_matches('/').to_owned()),

@@ -24,21 +24,20 @@ pub(super) struct Framing {
 }
 
 impl Framing {
-    pub(super) fn read(&mut self, bytes: &[u8]) {
-        for byte in bytes {
-            if self.ended {
-                return;
+    pub(super) fn read(&mut self, mut bytes: &[u8]) {
+        while !self.ended && !bytes.is_empty() {
+            let end = memchr::memchr(b'\n', bytes);
+            let text = bytes[..end.unwrap_or(bytes.len())].iter().filter(|byte| **byte != b'\r');
+            for (kept, byte) in self.line[self.filled..].iter_mut().zip(text) {
+                *kept = byte.to_ascii_lowercase();
+                self.filled += 1;
             }
-            self.size += 1;
-            match byte {
-                b'\n' => self.end_line(),
-                b'\r' => {}
-                _ if self.filled < LONGEST => {
-                    self.line[self.filled] = byte.to_ascii_lowercase();
-                    self.filled += 1;
-                }
-                _ => {}
+            if end.is_some() {
+                self.end_line();
             }
+            let taken = end.map_or(bytes.len(), |end| end + 1);
+            self.size += taken;
+            bytes = &bytes[taken..];
         }
     }
 
@@ -88,6 +87,7 @@ mod tests {
         whole.read(head.as_bytes());
         let mut split = Framing::default();
         head.as_bytes().iter().for_each(|byte| split.read(&[*byte]));
+        assert_eq!(format!("{whole:?}"), format!("{split:?}"), "{head}");
         let chunked = whole.encoding;
         assert_eq!(whole.is_in_doubt("POST", chunked), split.is_in_doubt("POST", chunked), "{head}");
         whole.is_in_doubt("POST", chunked)
@@ -110,6 +110,18 @@ mod tests {
         ];
         for head in one {
             assert!(!doubt(head), "{head}");
+        }
+    }
+
+    #[test]
+    fn the_size_is_that_of_the_head_wherever_the_bytes_are_split() {
+        let head = "\r\nPOST /in/a-long-name HTTP/1.1\r\nhost: x\r\n\r\n";
+        let request = format!("{head}a body\nof two lines");
+        for at in 0..=request.len() {
+            let mut framing = Framing::default();
+            framing.read(&request.as_bytes()[..at]);
+            framing.read(&request.as_bytes()[at..]);
+            assert_eq!(framing.size(), head.len(), "{at}");
         }
     }
 

@@ -4,6 +4,7 @@ use std::fmt;
 
 use super::Locate;
 use crate::Repeated;
+use crate::pointers::Spot;
 use crate::view::Values;
 
 /// A condition on the value at a location. It never holds if that value is missing.
@@ -30,10 +31,10 @@ impl Condition {
         }
     }
 
-    pub(super) fn pointers(&self, visit: &mut impl FnMut(Locate, &'static str)) {
-        self.subject().pointers(visit);
+    pub(super) fn spots(&self, visit: &mut impl FnMut(Spot)) {
+        self.subject().spots(visit);
         if let Self::Differs(_, other) = self {
-            other.pointers(visit);
+            other.spots(visit);
         }
     }
 

@@ -9,6 +9,8 @@ use sha2::{Digest, Sha256, Sha384, Sha512};
 use sha3::Keccak256;
 use smallvec::SmallVec;
 
+use crate::sha256;
+
 /// The bytes of a signature or hash. Up to 64 bytes are stored inline, so only public-key signatures need an
 /// allocation.
 pub(crate) type Bytes = SmallVec<[u8; 64]>;
@@ -42,7 +44,16 @@ impl Hash {
 
     /// The HMAC of one message. For several messages with one key, [`Keyed`] is faster.
     pub(crate) fn hmac(self, key: &[u8], message: &[Cow<'_, [u8]>]) -> Bytes {
-        Keyed::new(self, key).map(|keyed| keyed.mac(message)).unwrap_or_default()
+        let any = || Keyed::new(self, key).map(|keyed| keyed.mac(message));
+        self.long_hmac(key, message).or_else(any).unwrap_or_default()
+    }
+
+    /// The HMAC of a long message, if there is a faster way to it than [`Keyed`].
+    pub(crate) fn long_hmac(self, key: &[u8], message: &[Cow<'_, [u8]>]) -> Option<Bytes> {
+        match self {
+            Self::Sha256 => sha256::long_hmac(key, message).map(|mac| Bytes::from_slice(&mac)),
+            _ => None,
+        }
     }
 
     pub(crate) fn digest(self, message: &[Cow<'_, [u8]>]) -> Bytes {

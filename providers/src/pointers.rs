@@ -1,0 +1,124 @@
+//! Prepares the JSON pointers of a set of locations, so that one pass over a document finds all their values.
+
+use std::collections::BTreeMap;
+use std::sync::{PoisonError, RwLock};
+
+use crate::json::{Need, Wanted};
+use crate::{Locate, Provider};
+
+/// What a location reads from JSON.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Spot {
+    /// Whether the pointer starts at the whole document, even in a batch.
+    is_root: bool,
+    need: Need,
+    pointer: &'static str,
+}
+
+impl Spot {
+    /// `None` unless the location itself is a JSON pointer.
+    pub(crate) fn of(locate: &Locate) -> Option<Self> {
+        match *locate {
+            Locate::Json(pointer) => Some(Self { is_root: false, need: Need::Text, pointer }),
+            Locate::Root(pointer) => Some(Self { is_root: true, need: Need::Text, pointer }),
+            Locate::IfPresent(pointer, _) => Some(Self { is_root: false, need: Need::Presence, pointer }),
+            _ => None,
+        }
+    }
+}
+
+/// The spots that are read in one pass.
+pub(crate) struct Spots {
+    spots: Vec<Spot>,
+    wanted: Wanted<'static>,
+}
+
+impl Spots {
+    fn new(spots: Vec<Spot>) -> Self {
+        Self { wanted: Wanted::new(spots.iter().map(|spot| (spot.pointer, spot.need))), spots }
+    }
+
+    /// The spots that `document` has, with their JSON texts.
+    pub(crate) fn found<'d>(&self, document: &'d [u8]) -> impl Iterator<Item = (Spot, &'d str)> {
+        self.spots.iter().zip(self.wanted.scan(document)).filter_map(|(spot, json)| Some((*spot, json?)))
+    }
+}
+
+/// The JSON pointers of a set of locations.
+pub(crate) struct Pointers {
+    pub(crate) in_document: Spots,
+    /// Empty unless the request is a batch.
+    pub(crate) in_element: Spots,
+}
+
+impl Pointers {
+    /// Prepares the JSON pointers in `locators`. In a batch, pointers are relative to each element, except those of
+    /// [`Locate::Root`].
+    pub(crate) fn new(is_batch: bool, locators: &[&[Locate]]) -> Self {
+        let (mut outer, mut inner) = (Vec::new(), Vec::new());
+        for locate in locators.iter().copied().flatten() {
+            locate.spots(&mut |spot| {
+                let spots = if is_batch && !spot.is_root { &mut inner } else { &mut outer };
+                if !spots.contains(&spot) {
+                    spots.push(spot);
+                }
+            });
+        }
+        Self { in_document: Spots::new(outer), in_element: Spots::new(inner) }
+    }
+
+    /// The pointers with which a provider's events are read. They are prepared at their first use and never freed.
+    ///
+    /// A provider's lists are `'static` and immutable, so their addresses and lengths identify their contents. Lists
+    /// from a configuration are interned, so a reload adds nothing here.
+    pub(crate) fn of_events(provider: &Provider, is_batch: bool) -> &'static Self {
+        type Lists = ([(usize, usize); 5], (usize, usize), bool);
+        static PREPARED: RwLock<BTreeMap<Lists, &'static Pointers>> = RwLock::new(BTreeMap::new());
+
+        let Provider { delivery_id, dedup_scope, event_type, ordering_key, version, type_signs, .. } = *provider;
+        let lists = [delivery_id, dedup_scope, event_type, ordering_key, version];
+        let key = (lists.map(identity), identity(type_signs), is_batch);
+        let known = PREPARED.read().unwrap_or_else(PoisonError::into_inner).get(&key).copied();
+        known.unwrap_or_else(|| {
+            let signs: Vec<Locate> = type_signs.iter().map(|sign| sign.at).collect();
+            let pointers = Self::new(is_batch, &[&lists.concat(), &signs]);
+            let mut prepared = PREPARED.write().unwrap_or_else(PoisonError::into_inner);
+            let kept: &'static Self = prepared.entry(key).or_insert_with(|| Box::leak(Box::new(pointers)));
+            kept
+        })
+    }
+}
+
+fn identity<T>(list: &'static [T]) -> (usize, usize) {
+    (list.as_ptr().addr(), list.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::TypeSign;
+
+    #[test]
+    fn providers_share_pointers_only_if_they_share_every_list() {
+        static BOTH: [Locate; 2] = [Locate::Json("/a"), Locate::Json("/b")];
+        static SIGNS: [TypeSign; 1] = [TypeSign::text("/b", "", &[])];
+        let base = Provider { ordering_key: &BOTH[..1], ..Provider::DEFAULT };
+        let found = |provider: &Provider, is_batch| {
+            let spots = &Pointers::of_events(provider, is_batch).in_document;
+            spots.found(br#"{"a":1,"b":2}"#).map(|(_, json)| json).collect::<String>()
+        };
+        assert_eq!((found(&base, false), found(&base, true)), ("1".to_owned(), String::new()));
+        for other in [
+            Provider { ordering_key: &BOTH, ..base },
+            Provider { delivery_id: &BOTH, ..base },
+            Provider { dedup_scope: &BOTH, ..base },
+            Provider { event_type: &BOTH, ..base },
+            Provider { version: &BOTH, ..base },
+            Provider { type_signs: &SIGNS, ..base },
+        ] {
+            assert_eq!(found(&other, false), "12");
+        }
+        let renamed = Provider { name: "other", ..base };
+        assert!(std::ptr::eq(Pointers::of_events(&base, false), Pointers::of_events(&renamed, false)));
+    }
+}
