@@ -5,6 +5,7 @@
 mod client_timeouts;
 mod connections;
 mod error_text;
+mod handlers_pool;
 mod migrations;
 pub(crate) mod ownership;
 pub(crate) mod partition_creation;
@@ -25,6 +26,7 @@ pub(crate) use connections::{
     query, single, single_on,
 };
 pub(crate) use error_text::without_rows;
+pub(crate) use handlers_pool::{Ended, HandlersPool};
 pub(crate) use migrations::{migrate, pending, pending_on, refuse_other_schema, refuse_unwritable};
 pub(crate) use replication::{Replication, Unreplicated};
 pub(crate) use route::Route;

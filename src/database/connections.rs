@@ -16,7 +16,7 @@ use sqlx::postgres::{PgConnectOptions, PgConnection, PgPool};
 use sqlx::{AssertSqlSafe, ConnectOptions, Connection, Postgres, SqlSafeStr, Transaction};
 
 use super::client_timeouts::is_spent;
-use crate::store::session::{ONCE_BY_INDEX, setting};
+use crate::store::session::{self, ONCE_BY_INDEX, setting};
 
 /// The settings of a pool's sessions.
 #[derive(Debug)]
@@ -234,10 +234,19 @@ async fn begin_as(
     statements: Option<&str>,
 ) -> sqlx::Result<Transaction<'static, Postgres>> {
     let conn = acquire(pool).await?;
+    Transaction::begin(conn, Some(AssertSqlSafe(beginning(pool, begin, statements)).into_sql_str())).await
+}
+
+/// Like [`begin_with`], on a connection of this pool whose last transaction was committed without sqlx's knowledge.
+pub(super) async fn begin_again(pool: &PgPool, conn: &mut PgConnection, statements: &str) -> sqlx::Result<()> {
+    session::begin(conn, beginning(pool, BEGIN, Some(statements))).await
+}
+
+fn beginning(pool: &PgPool, begin: &str, statements: Option<&str>) -> String {
     let mut begin = SessionLimits::of_lent(pool).map_or_else(|| begin.to_owned(), |limits| limits.begin(begin));
     // The caller's statements come last, so that they can override the pool's limits.
     begin.extend(statements.into_iter().flat_map(|statements| ["; ", statements]));
-    Transaction::begin(conn, Some(AssertSqlSafe(begin).into_sql_str())).await
+    begin
 }
 
 /// Begins a transaction on a connection of this pool. If this future is dropped before it completes, the caller must

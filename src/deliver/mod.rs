@@ -53,7 +53,7 @@ use uuid::Uuid;
 
 use crate::answers::Answers;
 use crate::breaker::{self, Breakers};
-use crate::database::{Pools, Replication};
+use crate::database::{HandlersPool, Pools, Replication};
 use crate::handler::{Handler, SharedState};
 use crate::registry::RoutingTable;
 use crate::sealing::DataKeys;
@@ -128,6 +128,8 @@ pub(crate) struct Worker {
     pub(crate) pool: PgPool,
     /// The connection pool for handlers' transactions.
     lent: PgPool,
+    /// Begins and commits the transactions of `lent`.
+    handlers_pool: Arc<HandlersPool>,
     replication: Replication,
     pub(crate) settings: Settings,
     pub(crate) state: Arc<SharedState>,
@@ -176,6 +178,7 @@ impl Worker {
             heartbeats: heartbeat::Heartbeats::new(settings.lease),
             pool: pools.engine.clone(),
             lent: pools.handlers.clone(),
+            handlers_pool: Arc::new(HandlersPool::new(&pools.handlers)),
             replication: pools.replication.clone(),
             settings,
             state,

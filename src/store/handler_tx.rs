@@ -1,14 +1,16 @@
-//! Tags a handler's transaction with its claim token, and checks the tag later. Nothing here takes a lock. The job or
-//! lane is locked only by the final statement, which verifies the claim and stores the result. A slow handler therefore
-//! never blocks ingest or crash recovery.
+//! Tags a handler's transaction with its claim token, and checks the tag later. The job or lane is locked only by the
+//! final statement, which verifies the claim and stores the result. A slow handler therefore never blocks ingest or
+//! crash recovery.
 
 use std::time::Duration;
 
 use sqlx::{AssertSqlSafe, PgConnection, Row};
 
-use super::Token;
+use super::job_updates::{AttemptRow, JobUpdate};
 use super::session::ONCE_BY_INDEX;
 use super::statement::sql;
+use super::{JobKey, Token};
+use crate::sqlstate::ErrorClass;
 
 /// The idle-in-transaction timeout is the job's remaining time plus this margin, so that the job times out first.
 const IDLE_MARGIN: Duration = Duration::from_secs(5);
@@ -53,6 +55,46 @@ pub(crate) async fn take_back(conn: &mut PgConnection, token: Token, idle_at_mos
     let rows = sqlx::raw_sql(AssertSqlSafe(taken)).fetch_all(conn).await?;
     let claim: Option<String> = rows.last().ok_or(sqlx::Error::RowNotFound)?.try_get(0)?;
     Ok(claim == Some(token_text(token)))
+}
+
+/// Returns statements that check the tag and apply `update`, or else fail, so that a commit can follow them in the same
+/// message. Returns `None` unless the update is the bare success of a job outside lanes.
+pub(crate) fn finishing(update: &JobUpdate, lock_wait: Duration) -> Option<[String; 3]> {
+    let (JobKey { delivery, event, subscription, run }, _) = update.job.filter(|_| update.is_plain())?;
+    let Some(AttemptRow {
+        outcome: "ok",
+        started_at: Some(started_at),
+        status: None,
+        called: _,
+        error: None,
+        script: None,
+        sent: None,
+        output: None,
+    }) = &update.attempt
+    else {
+        return None;
+    };
+    // Every argument is made of numbers, UUIDs or a time, so none needs escaping.
+    let finish = format!(
+        "select hookgate.finish_job('{}', '{}', '{delivery}', {event}, {subscription}, {run}, '{}', {}, '{}')",
+        token_text(update.token),
+        milliseconds(lock_wait),
+        update.token.worker,
+        update.token.n,
+        started_at.to_rfc3339()
+    );
+    Some(["set local statement_timeout = 0".to_owned(), "savepoint finishing".to_owned(), finish])
+}
+
+/// Leaves the session ready for [`take_back`] after the statement `step` of [`finishing`] failed with `error`. Returns
+/// that error if the handler's writes are lost.
+pub(crate) async fn undo_finishing(conn: &mut PgConnection, step: usize, error: sqlx::Error) -> sqlx::Result<()> {
+    match step {
+        // There is no transaction, which `take_back` will find.
+        1 if ErrorClass::of(&error) == Some(ErrorClass::Transaction) => Ok(()),
+        2 => sqlx::raw_sql("rollback to savepoint finishing").execute(conn).await.map(drop),
+        _ => Err(error),
+    }
 }
 
 fn token_text(token: Token) -> String {

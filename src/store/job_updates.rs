@@ -60,7 +60,7 @@ impl JobUpdate {
     }
 
     /// Whether this update does nothing but complete a successful job that has no lane.
-    fn is_plain(&self) -> bool {
+    pub(super) fn is_plain(&self) -> bool {
         matches!((&self.target, &self.job), (ClaimTarget::Job(_), Some((_, Transition::Done))))
     }
 }

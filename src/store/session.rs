@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use sqlx::{FromRow, PgConnection, PgPool, Row};
+use futures_util::StreamExt;
+use sqlx::{AssertSqlSafe, Either, Executor, FromRow, PgConnection, PgPool, Row};
 
 use super::statement::sql;
 
@@ -64,7 +65,7 @@ pub(crate) async fn may_write(conn: &mut PgConnection) -> sqlx::Result<bool> {
 
 /// The value of a setting, as `show` writes it. Nothing is prepared, so this works behind any pooler.
 pub(crate) async fn setting(conn: &mut PgConnection, name: &'static str) -> sqlx::Result<String> {
-    sqlx::raw_sql(sqlx::AssertSqlSafe(format!("show {name}"))).fetch_one(conn).await?.try_get(0)
+    sqlx::raw_sql(AssertSqlSafe(format!("show {name}"))).fetch_one(conn).await?.try_get(0)
 }
 
 /// Whether a pool may hand out this connection. See [`IS_USABLE`].
@@ -72,14 +73,49 @@ pub(crate) async fn is_usable(conn: &mut PgConnection) -> sqlx::Result<bool> {
     sqlx::raw_sql(IS_USABLE).fetch_one(conn).await?.try_get(0)
 }
 
-/// Resets the session's settings, temporary tables and advisory locks, and returns the same as [`is_usable`].
-/// Avoids `discard all`, because that command would also drop the prepared statements.
+/// SQL that resets the session's settings, temporary tables and advisory locks. Avoids `discard all`, because that
+/// command would also drop the prepared statements. `reset all` does not reset the session's user and role.
+const FORGET: &str = "reset session authorization; reset role; reset all; discard temp; \
+                      select pg_advisory_unlock_all()";
+
+/// Resets the session with [`FORGET`], and returns the same as [`is_usable`].
 pub(crate) async fn forget(conn: &mut PgConnection) -> sqlx::Result<bool> {
-    // `reset all` does not reset the session's user and role.
-    const FORGET: &str = "reset session authorization; reset role; reset all; discard temp; \
-                          select pg_advisory_unlock_all()";
-    let mut rows = sqlx::raw_sql(sqlx::AssertSqlSafe(format!("{FORGET}; {IS_USABLE}"))).fetch_all(conn).await?;
+    let mut rows = sqlx::raw_sql(AssertSqlSafe(format!("{FORGET}; {IS_USABLE}"))).fetch_all(conn).await?;
     rows.pop().ok_or(sqlx::Error::RowNotFound)?.try_get(0)
+}
+
+/// Runs `statements`, which start with BEGIN, without sqlx's knowledge.
+pub(crate) async fn begin(conn: &mut PgConnection, statements: String) -> sqlx::Result<()> {
+    conn.execute(sqlx::raw_sql(AssertSqlSafe(statements))).await.map(drop)
+}
+
+/// What became of [`commit_after`].
+#[derive(Debug)]
+pub(crate) enum Commit {
+    /// The transaction is committed. For the flag, see [`is_usable`].
+    Done { is_usable: bool },
+    /// Postgres refused the statement with the index `step`. The commit has the index after the last.
+    Refused { step: usize, error: sqlx::Error },
+}
+
+/// Runs `steps`, which are one statement each, commits without sqlx's knowledge, resets the session if `forgets` is
+/// set, and checks it. All this is one message, of which Postgres skips the rest after an error.
+/// <https://www.postgresql.org/docs/current/protocol-flow.html#PROTOCOL-FLOW-MULTI-STATEMENT>
+pub(crate) async fn commit_after(conn: &mut PgConnection, steps: &[String], forgets: bool) -> sqlx::Result<Commit> {
+    let statements = steps.iter().map(String::as_str).chain(["commit"]).chain(forgets.then_some(FORGET));
+    let message = statements.chain([IS_USABLE]).collect::<Vec<_>>().join("; ");
+    let mut answers = conn.fetch_many(sqlx::raw_sql(AssertSqlSafe(message)));
+    let (mut step, mut last_row) = (0, None);
+    while let Some(answer) = answers.next().await {
+        match answer {
+            Ok(Either::Left(_)) => step += 1,
+            Ok(Either::Right(row)) => last_row = Some(row),
+            Err(_) if step > steps.len() => return Ok(Commit::Done { is_usable: false }),
+            Err(error @ sqlx::Error::Database(_)) => return Ok(Commit::Refused { step, error }),
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(Commit::Done { is_usable: last_row.is_some_and(|row| row.try_get(0).unwrap_or(false)) })
 }
 
 /// Ends sessions that hold row locks while their client has stopped reading a statement's result. Affects only sessions

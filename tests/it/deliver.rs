@@ -14,6 +14,7 @@ mod races;
 mod refusals;
 mod rescue;
 mod retries;
+mod round_trips;
 mod schedules;
 mod shutdown;
 mod silence;

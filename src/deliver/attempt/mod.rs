@@ -6,6 +6,7 @@
 //! Rarely needed futures are boxed to keep each claim's future small, because spawning a task copies that future.
 
 mod admit;
+mod at_once;
 mod batch;
 mod interrupt;
 mod observe;

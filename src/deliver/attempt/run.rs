@@ -141,6 +141,7 @@ impl<'a> Attempt<'a> {
         let timeout = handler.timeout.min(LONGEST);
         let mut cx = Context::new(worker.context_parts(handler, job, claim.token, delivery, timeout));
         cx.span = span;
+        cx.handlers_pool = Some(Arc::clone(&worker.handlers_pool));
         let overtime = handler.runner.overtime();
         let interruption = (!overtime.is_zero()).then(Arc::<Interruption>::default);
         cx.interruption.clone_from(&interruption);

@@ -204,6 +204,14 @@ impl Attempt<'_> {
         transaction: Option<Transaction<'static, Postgres>>,
     ) -> Result<(Applied, bool), NotStored> {
         let Self { worker, claim, job, .. } = *self;
+        let is_lent = transaction.is_some();
+        let transaction = match transaction {
+            Some(tx) if result.answer.is_none() && result.messages.is_empty() => {
+                let Some(tx) = self.commit_at_once(update, tx).await? else { return Ok((Applied::Unclaimed, false)) };
+                Some(tx)
+            }
+            other => other,
+        };
         let mut tx = match transaction {
             Some(mut tx) => handler_tx::take_back(&mut tx, claim.token, IDLE_AT_MOST)
                 .await?
@@ -244,7 +252,11 @@ impl Attempt<'_> {
             }
             _ => {}
         }
-        tx.commit().await?;
+        if is_lent {
+            worker.handlers_pool.commit(tx).await?;
+        } else {
+            tx.commit().await?;
+        }
         Ok((applied, has_answer))
     }
 

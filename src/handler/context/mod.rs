@@ -22,6 +22,7 @@ use super::message_ids::MessageIds;
 use super::{Delivery, HandlerError, SharedState};
 use crate::answers::Answer;
 use crate::breaker::Breakers;
+use crate::database::HandlersPool;
 use crate::store::scripts::Transformed;
 use crate::store::{JobKey, Token};
 use crate::telemetry::traces::SpanContext;
@@ -63,6 +64,8 @@ pub struct Context {
     pub(crate) answer: Option<Answer>,
     /// The attempt's span, if deliveries are traced.
     pub(crate) span: Option<SpanContext>,
+    /// In a worker, a faster way to the connections of `ContextParts::pool`.
+    pub(crate) handlers_pool: Option<Arc<HandlersPool>>,
 }
 
 /// The values from which a worker builds an attempt's `Context`.
@@ -110,6 +113,7 @@ impl Context {
             transformed: None,
             answer: None,
             span: None,
+            handlers_pool: None,
         }
     }
 

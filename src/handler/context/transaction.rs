@@ -44,7 +44,10 @@ impl Context {
             return Err(HandlerError::permanently("this handler runs without a database"));
         };
         let mark = handler_tx::mark(parts.token, self.left());
-        self.patiently(begin_with(pool, &mark)).await
+        match &self.handlers_pool {
+            Some(handlers) => self.in_time(handlers.begin_with(&mark)).await,
+            None => self.in_time(begin_with(pool, &mark)).await,
+        }
     }
 
     /// Runs `work`, which needs a pooled connection. If `work` times out, usually because no connection is free,
@@ -53,6 +56,11 @@ impl Context {
         &self,
         work: impl Future<Output = sqlx::Result<T>>,
     ) -> Result<T, HandlerError> {
+        let _demand = self.handlers_pool.as_ref().map(|handlers| handlers.demand());
+        self.in_time(work).await
+    }
+
+    async fn in_time<T>(&self, work: impl Future<Output = sqlx::Result<T>>) -> Result<T, HandlerError> {
         let Ok(done) = tokio::time::timeout(self.left().mul_f64(TX_SHARE), work).await else {
             outage::failed("transaction", &sqlx::Error::PoolTimedOut);
             let why = "no connection for `cx.tx()` or `cx.step()` became available in time: raise \

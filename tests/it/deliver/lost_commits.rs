@@ -9,7 +9,7 @@ use sqlx::{ConnectOptions, PgPool};
 
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start, start_with};
-use crate::support::lost_answer::{COMMIT_AFTER_DONE, DONE, FAILED, Line};
+use crate::support::lost_answer::{COMMIT, DONE, FAILED, Line};
 use crate::support::postgres::{TestDatabase, server_of_its_own};
 use crate::support::puppet::{Calls, puppet};
 use crate::support::work::{
@@ -26,7 +26,7 @@ struct Scene {
 /// Returns the bytes that identify a successful job's commit in the Postgres traffic. If the handler `writes`, the job
 /// ends with `COMMIT`. Otherwise a single statement stores the result.
 fn settles(writes: bool) -> &'static [u8] {
-    if writes { COMMIT_AFTER_DONE } else { DONE }
+    if writes { COMMIT } else { DONE }
 }
 
 /// Sets up two events with the same ordering key. The handler's concurrency is 1, so no job is claimed while another

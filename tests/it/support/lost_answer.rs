@@ -8,13 +8,10 @@ use tokio::net::{UnixListener, UnixStream};
 
 use super::postgres::{TestDatabase, fresh_folder};
 
-/// `COMMIT` as a simple query (<https://www.postgresql.org/docs/current/protocol-message-formats.html>).
-const COMMIT: &[u8] = b"Q\0\0\0\x0bCOMMIT\0";
+/// Bytes of the message that commits a handler's transaction and resets its session.
+pub(crate) const COMMIT: &[u8] = b"commit; reset";
 /// Bytes that identify the SQL statement for storing a successful job's result. They appear in its parameters.
 pub(crate) const DONE: &[u8] = b"\"outcome\":\"ok\"";
-/// A special pattern that matches [`COMMIT`] only on a connection that has sent [`DONE`]. This excludes commits by
-/// background tasks.
-pub(crate) const COMMIT_AFTER_DONE: &[u8] = b"COMMIT after DONE";
 pub(crate) const FAILED: &[u8] = b"\"outcome\":\"failed\"";
 
 /// The proxy drops the next message that contains the given bytes, or the response to that message.
@@ -83,14 +80,11 @@ impl Drop for Line {
 async fn carry(mut client: UnixStream, server: Arc<Path>, losing: Arc<Mutex<Option<Loses>>>) -> Option<()> {
     let mut server = UnixStream::connect(server).await.ok()?;
     let (mut asked, mut answered) = (vec![0; 64 * 1024], vec![0; 64 * 1024]);
-    let mut has_settled = false;
     loop {
         tokio::select! {
             read = client.read(&mut asked) => {
                 let asked = &asked[..read.ok().filter(|read| *read > 0)?];
                 let has = |sign: &[u8]| asked.windows(sign.len()).any(|part| part == sign);
-                has_settled |= has(DONE);
-                let has = |sign| if sign == COMMIT_AFTER_DONE { has_settled && has(COMMIT) } else { has(sign) };
                 let lost = losing.lock().unwrap().take_if(|loses| has(loses.sign()));
                 match lost {
                     Some(Loses::Message(_)) => return None,

@@ -36,7 +36,7 @@ impl Attempt<'_> {
             let held = if keys.is_empty() { Vec::new() } else { lanes::lock_all(&mut tx, &keys, worker.id).await? };
             let applied = savepoints::apply(&mut tx, &updates).await?;
             if applied.iter().all(Option::is_some) {
-                tx.commit().await?;
+                worker.handlers_pool.commit(tx).await?;
                 outage::went_well("settle");
                 return Ok(applied);
             }
