@@ -68,7 +68,6 @@ impl<T> Batches<T> {
 
     /// Lets the tasks that are ready run first, and adds their items to `batch`. The first of many items wakes the
     /// taker, and would otherwise be a batch of its own.
-    #[cfg(feature = "table")]
     pub(crate) async fn top_up(&mut self, batch: &mut Vec<T>) {
         loop {
             tokio::task::yield_now().await;
@@ -100,7 +99,6 @@ mod tests {
         assert_eq!(batches.next().await, None);
     }
 
-    #[cfg(feature = "table")]
     #[tokio::test]
     async fn a_batch_is_topped_up_with_the_items_of_ready_tasks_as_far_as_it_has_room() {
         let (batcher, mut batches) = queue(9, 3);

@@ -237,6 +237,14 @@ async fn begin_as(
     Transaction::begin(conn, Some(AssertSqlSafe(beginning(pool, begin, statements)).into_sql_str())).await
 }
 
+/// Like [`begin`], on a connection that was acquired from this pool.
+pub(super) async fn begin_acquired(
+    pool: &PgPool,
+    conn: PoolConnection<Postgres>,
+) -> sqlx::Result<Transaction<'static, Postgres>> {
+    Transaction::begin(conn, Some(AssertSqlSafe(beginning(pool, BEGIN, None)).into_sql_str())).await
+}
+
 /// Like [`begin_with`], on a connection of this pool whose last transaction was committed without sqlx's knowledge.
 pub(super) async fn begin_again(pool: &PgPool, conn: &mut PgConnection, statements: &str) -> sqlx::Result<()> {
     session::begin(conn, beginning(pool, BEGIN, Some(statements))).await

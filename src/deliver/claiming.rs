@@ -12,7 +12,7 @@ use super::claim_request::ClaimRequest;
 use super::permit::Permits;
 use super::unclaim::UnclaimReason;
 use super::{Worker, payload, sooner, suspects};
-use crate::database::begin;
+use crate::database::AtHand;
 use crate::job::LaneTransition;
 use crate::store::job_updates::{self, Applied, JobUpdate, NextJob, Rank};
 use crate::store::jobs::{self, Job};
@@ -36,8 +36,18 @@ pub(super) async fn claim(
     requests: &mut [ClaimRequest],
     lease: Option<&Lease>,
 ) -> sqlx::Result<(Vec<Claim>, Option<Duration>)> {
+    claim_on(AtHand::default(), worker, requests, lease).await
+}
+
+/// Like [`claim`], on the connection at hand if there is one.
+pub(super) async fn claim_on(
+    mut at_hand: AtHand,
+    worker: &Worker,
+    requests: &mut [ClaimRequest],
+    lease: Option<&Lease>,
+) -> sqlx::Result<(Vec<Claim>, Option<Duration>)> {
     // Without a standby, a failover would forget that the job has run.
-    worker.replication.require(&worker.pool).await?;
+    at_hand.during(worker.replication.require(&worker.pool)).await?;
     let (n, _in_use) = worker.own_claims.begin();
     let token = lease.map_or(Token { worker: worker.id, n }, |lease| lease.token);
     // A pull worker is a separate process. So its claim gets a permit of its own for a suspect, instead of this
@@ -46,7 +56,7 @@ pub(super) async fn claim(
     if suspect.is_some() {
         requests.iter_mut().for_each(|request| request.group.rescues_below = i32::MAX);
     }
-    let mut tx = begin(&worker.pool).await?;
+    let mut tx = at_hand.begin(&worker.pool).await?;
     let permits = Permits::lock(&mut tx, requests, token).await?;
     let began = Instant::now();
     let picked = pick::pick(&mut tx, &requests.iter().map(|request| &request.group).collect::<Vec<_>>()).await?;

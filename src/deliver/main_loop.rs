@@ -9,7 +9,7 @@ use super::claim::Claim;
 use super::claim_request::ClaimRequest;
 use super::unclaim::unclaim_stopped;
 use super::{Worker, attempt, claiming, sooner};
-use crate::database::{single, with_timeout};
+use crate::database::{AtHand, single, with_timeout};
 use crate::lookout::Sign;
 use crate::registry::{self, RoutingTable};
 use crate::store::jobs::Job;
@@ -118,10 +118,12 @@ impl Worker {
             // the next regular poll may be much later.
             return Ok((Vec::new(), Some(AFTER_FAILURE)));
         }
+        let mut at_hand = AtHand::default();
         let reading = async {
-            let table = with_timeout(self.timeout(), self.routing_table(table)).await?;
-            self.breakers.refresh().await;
-            let step_in = with_timeout(self.timeout(), self.survey(table.generation, Instant::now())).await?;
+            let table = with_timeout(self.timeout(), self.routing_table_on(&mut at_hand, table)).await?;
+            at_hand.during(self.breakers.refresh()).await;
+            let surveying = with_timeout(self.timeout(), self.survey(table.generation, Instant::now()));
+            let step_in = at_hand.during(surveying).await?;
             Ok::<_, sqlx::Error>((table, step_in))
         };
         // While the database is away, this is where a search waits. Unlike a claim, it can be given up at any point.
@@ -137,7 +139,8 @@ impl Worker {
         // shared resources, such as the only permit to run a job that is suspected of crashing workers.
         let first = round % requests.len();
         requests.rotate_left(first);
-        let (claims, again_in) = with_timeout(self.timeout(), claiming::claim(self, &mut requests, None)).await?;
+        let claiming = claiming::claim_on(at_hand, self, &mut requests, None);
+        let (claims, again_in) = with_timeout(self.timeout(), claiming).await?;
         if requests.iter().any(|request| request.probes.is_some() && request.blocked_for.is_some()) {
             self.breakers.expire();
         }
@@ -191,10 +194,21 @@ impl Worker {
         &self,
         table: &'a mut Option<RoutingTable>,
     ) -> sqlx::Result<&'a RoutingTable> {
-        let generation = crate::store::registry::generation(&mut *single(&self.pool).await?).await?;
+        self.routing_table_on(&mut AtHand::default(), table).await
+    }
+
+    /// Like [`Self::routing_table`], and leaves its connection at hand.
+    async fn routing_table_on<'a>(
+        &self,
+        at_hand: &mut AtHand,
+        table: &'a mut Option<RoutingTable>,
+    ) -> sqlx::Result<&'a RoutingTable> {
+        let mut conn = single(&self.pool).await?;
+        let generation = crate::store::registry::generation(&mut conn).await?;
+        at_hand.keep(conn);
         match table.take().filter(|table| table.generation == generation) {
             Some(current) => Ok(table.insert(current)),
-            None => Ok(table.insert(registry::load(&self.pool).await?)),
+            None => Ok(table.insert(at_hand.during(registry::load(&self.pool)).await?)),
         }
     }
 }

@@ -44,7 +44,17 @@ impl UpdateBatches {
 }
 
 async fn write_batches(mut kept: KeptConnection, timeout: Duration, mut batches: Batches<QueuedUpdate>) {
-    while let Some(batch) = batches.next().await {
+    let mut batch = Vec::new();
+    loop {
+        // The last batch's lanes have just been woken. If their jobs are short, their next updates share this batch, and
+        // the connection need not return to the pool in between.
+        batches.top_up(&mut batch).await;
+        if batch.is_empty() {
+            kept.rest(true);
+            let Some(first) = batches.next().await else { return };
+            batch = first;
+            batches.top_up(&mut batch).await;
+        }
         let updates: Vec<&JobUpdate> = batch.iter().map(|(update, _)| update).collect();
         let mut written = with_timeout(timeout, async {
             let mut single = kept.single().await?;
@@ -53,7 +63,7 @@ async fn write_batches(mut kept: KeptConnection, timeout: Duration, mut batches:
         })
         .await;
         kept.note(&written);
-        for (n, (_, reply)) in batch.into_iter().enumerate() {
+        for (n, (_, reply)) in batch.drain(..).enumerate() {
             let _ = reply.send(match &mut written {
                 Ok(applied) => Ok(applied[n].take()),
                 // Postgres rejected the batch. Each update is retried alone, so that one bad update does not fail the
@@ -62,6 +72,5 @@ async fn write_batches(mut kept: KeptConnection, timeout: Duration, mut batches:
                 Err(error) => Err(std::io::Error::other(error.to_string()).into()),
             });
         }
-        kept.rest(batches.waiting() == 0);
     }
 }
