@@ -154,9 +154,9 @@ async fn waits(worker: &Worker, pool: &PgPool, long: Duration, has_no_jobs: bool
     let stuck: Vec<_> =
         stuck.filter_map(|active| Some((active, active.stages.why_waiting(active.handler.concurrency)?))).collect();
     let names: Vec<&str> = stuck.iter().map(|(active, _)| &*active.handler.name).collect();
-    let due = async { unserved::overdue(&mut *single(pool).await?, &names, long).await };
+    let due = async || unserved::overdue(&mut *single(pool).await?, &names, long).await;
     // Database errors are reported elsewhere.
-    let due = if has_no_jobs { Vec::new() } else { with_timeout(worker.timeout(), due).await.ok()? };
+    let due = if has_no_jobs { Vec::new() } else { with_timeout(worker.timeout(), due()).await.ok()? };
     // `due` lists only the handlers with overdue jobs that no worker has claimed. A handler is also stalled if one of
     // its claimed jobs is still waiting to store its result.
     let late = stuck
