@@ -11,6 +11,7 @@ use std::time::Instant;
 use super::Worker;
 use super::attempt::OpenBatches;
 use super::claim_request::Schedule;
+use super::payload::AT_FULL_SIZE;
 use super::slots::Slots;
 use super::stall::Stages;
 use crate::condition::HoldWhen;
@@ -87,7 +88,8 @@ impl ActiveHandler {
     /// How many more claims this process may make for the handler, including prefetched claims, which wait for a free
     /// slot. The allowance for prefetching is divided by `handlers`, the worker's number of handlers.
     pub(super) fn free_slots(&self, handlers: usize) -> usize {
-        if self.is_pulled() { 0 } else { self.slots.free(self.ahead(handlers)) }
+        let most = if self.handler.batching.is_some() { AT_FULL_SIZE } else { usize::MAX };
+        if self.is_pulled() { 0 } else { self.slots.free(self.ahead(handlers)).min(most) }
     }
 
     /// How many claims to prefetch. A handler with a rate limit prefetches nothing: its jobs use up the rate when they
@@ -101,8 +103,6 @@ impl ActiveHandler {
 #[derive(Debug, Default)]
 pub(super) struct HandlerList {
     pub(super) all: Vec<Arc<ActiveHandler>>,
-    /// Whether one of them takes batches.
-    pub(super) has_batches: bool,
     release: i64,
     config_hash: String,
 }
@@ -137,7 +137,6 @@ impl Worker {
         let before = self.handlers.load_full();
         let mut former: HashMap<&str, _> = before.all.iter().map(|active| (&*active.handler.name, active)).collect();
         let mut replaced = Vec::new();
-        let has_batches = handlers.iter().any(|handler| handler.batching.is_some());
         let all = handlers.into_iter().map(|handler| {
             handler.breaker.iter().for_each(|name| self.breakers.watch(name));
             match former.remove(&*handler.name) {
@@ -148,7 +147,7 @@ impl Worker {
                 }
             }
         });
-        let list = Arc::new(HandlerList { all: all.collect(), has_batches, release, config_hash });
+        let list = Arc::new(HandlerList { all: all.collect(), release, config_hash });
         self.handlers.store(list);
         for old in replaced.into_iter().chain(former.into_values()) {
             old.is_replaced.store(true, Ordering::Release);

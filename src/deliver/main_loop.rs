@@ -7,7 +7,7 @@ use tokio::task::JoinHandle;
 
 use super::claim::Claim;
 use super::claim_request::ClaimRequest;
-use super::unclaim::unclaim_stopped;
+use super::unclaim::{sweep, unclaim_stopped};
 use super::{Worker, attempt, claiming, sooner};
 use crate::database::{AtHand, single, with_timeout};
 use crate::lookout::Sign;
@@ -63,6 +63,8 @@ impl Worker {
                     "worker.blocked: some handlers block their thread and can't be stopped; the process ends without them"
                 );
             }
+            // Ending a lane's claim requeues only the first job of a batch.
+            outage::noted("sweep", &with_timeout(self.timeout(), sweep(&self, &self.pool)).await);
         }
     }
 

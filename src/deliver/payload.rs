@@ -1,11 +1,12 @@
 //! Provides the payload of a started job. A small payload comes with the statement that started the job. A large one is
-//! read when its job runs, and only while there is memory for it.
+//! read when its job runs, and only while there is memory for it. Jobs that wait for a batch reserve memory for small
+//! payloads too, because there can be thousands of them.
 
 use std::borrow::Borrow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use super::Worker;
 use crate::database::{single, with_timeout};
@@ -18,9 +19,11 @@ use crate::store::receipts::origins;
 use crate::telemetry::outage;
 
 /// The largest payload that counts as small, in bytes.
-const SMALL: usize = 32 * 1024;
+pub(super) const SMALL: usize = 32 * 1024;
 /// The memory for the small payloads of all claims together, in bytes.
 const TOGETHER: usize = 16 * 1024 * 1024;
+/// How many claims can be made at once before some small payloads have to be read one by one.
+pub(super) const AT_FULL_SIZE: usize = TOGETHER / SMALL;
 
 /// The retry delay when a database problem prevented reading a job's payload.
 const UNREADABLE: Duration = Duration::from_secs(1);
@@ -35,35 +38,78 @@ pub(super) type Payload = Result<Stored, HandlerError>;
 /// A payload, and the memory that is reserved for it if it is large.
 type Loaded = (Payload, Option<OwnedSemaphorePermit>);
 
-/// Memory for the large payloads of running jobs, in kilobytes.
+/// Memory for the large payloads of running jobs and for the payloads in batches, in kilobytes.
 #[derive(Debug)]
 pub(super) struct Memory {
     all: u32,
     free: Arc<Semaphore>,
+    /// How many jobs wait for memory.
+    waiting: watch::Sender<usize>,
+    /// Each claim whose payload is in a batch holds a clone.
+    in_batches: Arc<()>,
+}
+
+/// Memory for payloads in a batch.
+#[derive(Debug)]
+pub(super) struct Reserved {
+    _permit: OwnedSemaphorePermit,
+    _claim: Option<Arc<()>>,
+}
+
+/// Counts a job as waiting for memory until it is dropped.
+struct Waiting<'a>(&'a watch::Sender<usize>);
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.0.send_modify(|jobs| *jobs -= 1);
+    }
 }
 
 impl Memory {
     pub(super) fn new(bytes: usize) -> Self {
         let all = u32::try_from(bytes / 1024).unwrap_or(u32::MAX).max(1);
-        Self { all, free: Arc::new(Semaphore::new(all as usize)) }
+        let (free, waiting) = (Arc::new(Semaphore::new(all as usize)), watch::Sender::new(0));
+        Self { all, free, waiting, in_batches: Arc::default() }
     }
 
     /// Waits for memory and reserves `bytes` of it. A request larger than the whole budget reserves the whole budget.
     async fn reserve(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         let reserved = u32::try_from(bytes / 1024 + 1).unwrap_or(u32::MAX).min(self.all);
+        if let Ok(permit) = Arc::clone(&self.free).try_acquire_many_owned(reserved) {
+            return Some(permit);
+        }
+        self.waiting.send_modify(|jobs| *jobs += 1);
+        let _waiting = Waiting(&self.waiting);
         Arc::clone(&self.free).acquire_many_owned(reserved).await.ok()
+    }
+
+    /// Reserves `bytes` for a claim's event in a batch, unless it has memory for a `large` payload already.
+    pub(super) async fn keep(&self, large: Option<OwnedSemaphorePermit>, bytes: usize) -> Option<Reserved> {
+        let _permit = if let Some(permit) = large { permit } else { self.reserve(bytes).await? };
+        Some(Reserved { _permit, _claim: Some(Arc::clone(&self.in_batches)) })
+    }
+
+    /// Reserves memory for up to `most` small payloads and a copy of each, and says for how many. It takes at most half
+    /// of what is free. It does not wait, because the caller holds memory.
+    pub(super) fn for_small_payloads(&self, most: usize) -> Option<(usize, Reserved)> {
+        let each = 2 * SMALL / 1024;
+        let count = most.min(self.free.available_permits() / 2 / each);
+        let _permit = Arc::clone(&self.free).try_acquire_many_owned(u32::try_from(count * each).ok()?).ok()?;
+        (count > 0).then_some((count, Reserved { _permit, _claim: None }))
+    }
+
+    /// Returns when a job waits for memory. A batch then must not keep its share while it waits for more events.
+    pub(super) async fn is_wanted(&self) {
+        let _never_closed = self.waiting.subscribe().wait_for(|jobs| *jobs > 0).await.is_ok();
     }
 }
 
 /// The size of the largest payload that the statement which starts a job may return. All of the worker's claims share
 /// the memory budget `TOGETHER`, so more claims mean a lower limit. `new_claims` is the number of claims that the
-/// caller is about to add.
+/// caller is about to add. Claims in a batch don't count, because they have reserved memory.
 pub(super) fn largest(worker: &Worker, new_claims: usize) -> i32 {
-    if worker.handlers.load().has_batches {
-        // A batch needs all of its payloads at once, so reading them one by one would save nothing.
-        return SMALL as i32;
-    }
-    (TOGETHER / (worker.running.len() + new_claims).max(1)).min(SMALL) as i32
+    let claims = worker.running.len().saturating_sub(Arc::strong_count(&worker.memory.in_batches) - 1);
+    (TOGETHER / (claims + new_claims).max(1)).min(SMALL) as i32
 }
 
 /// Decrypts the payload in `row`, which was read when the job was started. If there is no row or it can't be decrypted,

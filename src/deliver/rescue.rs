@@ -186,7 +186,8 @@ async fn revocations(tx: &mut PgConnection, worker: Uuid, rescues: u32) -> sqlx:
     });
     let mut updates: Vec<JobUpdate> = lanes.collect();
     for lost in jobs::lock_orphans(tx, worker, BATCH).await? {
-        if let Some(n) = lost.claim {
+        // A job in a stretch (`store/stretches.rs`) has a claim besides its lane's, and is requeued only once.
+        if let Some(n) = lost.claim.filter(|_| running.iter().all(|first| first.key != lost.key)) {
             updates.push(rescued(ClaimTarget::Job(lost.key), Token { worker, n }, Some(&lost), rescues, false));
         }
     }

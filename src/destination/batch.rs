@@ -25,6 +25,8 @@ use crate::telemetry::traces::TRACEPARENT;
 const OF_A_REQUEST: [&str; 6] =
     ["content-length", "idempotency-key", "webhook-id", "webhook-timestamp", "user-agent", "content-encoding"];
 
+const SENT_AGAIN: &str = "the events of a batch that fails are sent again to find the bad one";
+
 /// An event as it stands in a request.
 pub(super) struct Item {
     key: String,
@@ -45,6 +47,7 @@ pub(super) fn check(prefix: &str, forward: &ForwardSettings) -> Result<(), Strin
     let hides_keys = !batch.envelope && forward.transform.is_none();
     let conflicts = [
         (forward.respond, "respond", "each sender waits for an answer to its own request"),
+        (forward.policy.attempts == 1, "attempts", SENT_AGAIN),
         (forward.repeats.method == Method::Put, "method", "PUT replaces what one event has created"),
         (forward.repeats.lookup.is_some(), "lookup", "it asks about a request for one event"),
         (crate::fields::url::check(&forward.to) == Ok(true), "to", "a field in the URL is that of one event"),

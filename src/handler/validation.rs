@@ -40,6 +40,11 @@ impl Handler {
                 let why = "can't be combined with batches, because each sender waits for its own answer: use `run`";
                 return Err(E::Place { handler: name(), option: "`respond`", why: why.to_owned() });
             }
+            if self.policy.attempts == 1 {
+                let why = "can't be 1 with batches, because the events of a batch that fails are handled again to find \
+                           the bad one: raise it, or use `run`";
+                return Err(E::Place { handler: name(), option: "`attempts`", why: why.to_owned() });
+            }
         }
         self.check_policy()
     }

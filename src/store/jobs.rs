@@ -192,7 +192,7 @@ pub(crate) async fn lock_orphans(conn: &mut PgConnection, worker: Uuid, limit: i
     sql!(AssertSqlSafe(orphans), worker, limit).all(conn).await
 }
 
-/// The running jobs of these lanes, at most one each. The caller has locked the lanes.
+/// The first running job of each of these lanes. The caller has locked the lanes.
 pub(crate) async fn running_in(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<Vec<Lost>> {
     let running = format!(
         "select r.* from unnest($1::bytea[]) as l(lane)

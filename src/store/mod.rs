@@ -80,6 +80,7 @@ pub(crate) mod set_aside;
 pub(crate) mod signs;
 pub(crate) mod sources;
 pub(crate) mod statement;
+pub(crate) mod stretches;
 pub(crate) mod tenant_tokens;
 pub(crate) mod unserved;
 pub(crate) mod waiting;

@@ -42,6 +42,9 @@ pub(super) struct Attempt<'a> {
 /// Runs the claim's jobs in sequence until all are done or one fails. Stops early if the time slice `lane_turn`
 /// expires, the worker shuts down, an operator pauses the subscription, or the claim is lost.
 pub(super) async fn run_claim(worker: &Worker, claim: &mut Claim) {
+    if let Some(batching) = claim.active.handler.batching.clone() {
+        return Box::pin(batch::run_claim(worker, claim, &batching)).await;
+    }
     let turn_began = Instant::now();
     while let Some(job) = claim.jobs.pop_front() {
         let row = claim.payload.take();
@@ -61,9 +64,6 @@ async fn perform(
     row: Option<PayloadRow>,
     turn_began: Instant,
 ) -> Option<Applied> {
-    if let Some(batching) = &claim.active.handler.batching {
-        return Box::pin(batch::perform(worker, claim, job, row, turn_began, batching)).await;
-    }
     let admitted = admit(worker, claim, job, row).await?;
     let attempt = Attempt { worker, claim, job, started_at: Utc::now() };
     let (result, _until_stored) = attempt.run(admitted).await;

@@ -26,10 +26,10 @@ use crate::telemetry::{self, outage};
 
 /// How many times to try storing a result that the database refuses. The cause may be temporary, such as a locked table
 /// or a missing privilege.
-const REFUSALS: u32 = 6;
+pub(super) const REFUSALS: u32 = 6;
 /// The pause between two tries to store a result. It doubles each time.
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
-const LONGEST_PAUSE: Duration = Duration::from_millis(1600);
+pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(50);
+pub(super) const LONGEST_PAUSE: Duration = Duration::from_millis(1600);
 
 /// An error while storing a job's result.
 #[derive(Debug, thiserror::Error)]

@@ -53,12 +53,12 @@ impl Named {
     /// let handler = on("sendgrid", &["open"]).name("opens").run_batch(Batch::new().events(500), count);
     /// ```
     ///
-    /// A batch is never empty, and its events are of one source. An ordered handler gets at most one event of each
-    /// ordering key in it. [`Named::concurrency`] and [`Named::timeout`] apply to batches, and all else to events.
+    /// A batch is never empty, and its events are of one source. Events with one ordering key stand in their
+    /// order. [`Named::concurrency`] and [`Named::timeout`] apply to batches, and all else to events.
     ///
     /// If the function fails or panics, its writes are rolled back, and it is called with each half of the events, until
     /// the one that fails is alone. So it may get an event more than once in an attempt, with the same idempotency key.
-    /// After a timeout or `retry_after`, each event is retried alone. An event that can't be decoded or waits for
+    /// After a timeout or `retry_after`, each event is retried alone, so [`Named::attempts`] must be above 1. An event that can't be decoded or waits for
     /// approval joins no batch.
     pub fn run_batch<F, E, Via>(self, limits: Batch, function: F) -> Handler
     where

@@ -7,7 +7,7 @@ use crate::database::with_timeout;
 use crate::deliver::attempt::Attempt;
 use crate::deliver::attempt::store_result::NotStored;
 use crate::deliver::stall::Stage;
-use crate::deliver::{IDLE_AT_MOST, savepoints};
+use crate::deliver::{IDLE_AT_MOST, payload, savepoints};
 use crate::store::job_updates::{Applied, JobUpdate};
 use crate::store::{ClaimTarget, LaneKey, handler_tx, lanes};
 use crate::telemetry::outage;
@@ -26,6 +26,10 @@ impl Attempt<'_> {
         let _storing = claim.active.stages.enter(Stage::Storing);
         for row in members.iter_mut().filter_map(|member| member.done.attempt.as_mut()) {
             (row.started_at, row.called) = (Some(ran.started_at), ran.called);
+        }
+        let largest_payload = Some(payload::largest(worker, members.len()));
+        for next in members.iter_mut().filter_map(|member| member.done.next.as_mut()) {
+            next.largest_payload = largest_payload;
         }
         let updates: Vec<&JobUpdate> = members.iter().map(|member| &member.done).collect();
         let keys: Vec<LaneKey> = members.iter().filter_map(|member| member.job.lane).collect();

@@ -10,16 +10,17 @@ use chrono::Utc;
 
 use super::gathering::Forming;
 use super::{Member, Ran, Storing};
-use crate::database::{single, with_timeout, without_rows};
+use crate::database::{single, with_timeout};
 use crate::deliver::attempt::admit::{SLOT_WAIT, may_start};
 use crate::deliver::attempt::store_result::NotStored;
 use crate::deliver::attempt::{Attempt, AttemptResult};
 use crate::deliver::stall::Stage;
-use crate::handler::{Batching, Call, HandlerKind, Part};
+use crate::handler::{Batching, Call, Delivery, HandlerKind, Part};
 use crate::job::Outcome;
 use crate::store::job_updates::Applied;
+use crate::store::jobs::Job;
 use crate::store::{JobKey, jobs};
-use crate::telemetry::outage;
+use crate::telemetry::traces::SpanContext;
 
 /// A batch that took longer than this to fill asks the database whether its jobs may still run.
 const UNCHECKED: Duration = Duration::from_millis(50);
@@ -32,7 +33,11 @@ impl Attempt<'_> {
     pub(super) async fn lead(&self, forming: Arc<Forming<Member>>, batching: &Batching) {
         let Self { worker, claim, .. } = *self;
         let (active, opened) = (&claim.active, Instant::now());
-        worker.stop.run_until_cancelled(forming.fill(|| active.slots.claimed())).await;
+        tokio::select! {
+            () = forming.fill(|| active.slots.claimed()) => {}
+            () = worker.memory.is_wanted() => {}
+            () = worker.stop.cancelled() => {}
+        }
         let has_waited = opened.elapsed() > UNCHECKED;
         let slot = active.slots.acquire_for(claim.own_slots.as_deref(), SLOT_WAIT, &worker.stop).await;
         let (members, is_full) = active.batches.close(&forming);
@@ -42,17 +47,21 @@ impl Attempt<'_> {
         }
         let (began, mut untried) = (Instant::now(), vec![(members, None::<Ran>)]);
         while let Some((members, failure)) = untried.pop() {
-            // The search for a bad event holds a slot, so it ends with the handler's timeout.
-            let has_time =
-                failure.is_none() || (began.elapsed() < active.handler.timeout && !worker.stop.is_cancelled());
             let is_covered = members.iter().all(|member| worker.heartbeats.cover(member.claimed_at));
-            if has_time && is_covered && may_start(worker, claim) {
+            let may_call = if failure.is_some() { self.may_go_on(began) } else { may_start(worker, claim) };
+            if is_covered && may_call {
                 untried.extend(self.try_batch(members, failure, batching).await);
             } else {
                 tell(members, failure, || Storing::Shared);
             }
         }
         active.slots.note_run(began.elapsed());
+    }
+
+    /// Whether the search for a bad event may make another call. It holds a slot, so it ends with the handler's timeout.
+    pub(super) fn may_go_on(&self, began: Instant) -> bool {
+        let Self { worker, claim, .. } = *self;
+        began.elapsed() < claim.active.handler.timeout && !worker.stop.is_cancelled() && may_start(worker, claim)
     }
 
     /// Whether no operator has paused or cancelled one of these jobs while it waited.
@@ -66,10 +75,11 @@ impl Attempt<'_> {
     async fn try_batch(&self, mut members: Vec<Member>, before: Option<Ran>, batching: &Batching) -> Vec<Untried> {
         let (kind, count) = (self.claim.active.handler.kind, members.len());
         let started_at = before.as_ref().map_or_else(Utc::now, |before| before.started_at);
-        let result = self.call_batch(&members, batching).await;
-        let AttemptResult { outcome, error, transaction, status, called, answer, has_published, .. } = result;
-        let called = before.and_then(|before| before.called).filter(|called| *called).or(called);
-        let mut ran = Ran { started_at, outcome, error, status, called, answer };
+        let (first, parts) = (&members[0], members.iter().map(|member| member.part.clone()).collect::<Vec<_>>());
+        let mut result = self.call_batch(&first.job, &first.delivery, first.span, &parts, batching).await;
+        let (transaction, has_published) = (result.transaction.take(), result.has_published);
+        let mut ran = Ran::of(result, started_at);
+        ran.called = before.and_then(|before| before.called).filter(|called| *called).or(ran.called);
         let mut may_split = may_split(kind, &ran);
         if let Some(transaction) = transaction {
             let committed = self.commit_batch(&mut members, &ran, transaction).await;
@@ -78,17 +88,7 @@ impl Attempt<'_> {
             }
             match committed {
                 Ok(applied) => return settle(members, applied, ran),
-                Err(error @ NotStored::Escaped) => {
-                    (ran.outcome, ran.error) = (Outcome::Escaped, Some(error.to_string()))
-                }
-                Err(NotStored::Database(error)) => {
-                    outage::failed("settle", &error);
-                    // Without an answer it may have committed. Storing the failure then changes nothing.
-                    may_split = error.as_database_error().is_some();
-                    let why = if count == 1 { error.to_string() } else { without_rows(&error) };
-                    ran.outcome = Outcome::Failed { retry_after: None };
-                    ran.error = Some(format!("the job's transaction did not commit: {why}"));
-                }
+                Err(error) => may_split = ran.did_not_commit(error, count),
             }
         }
         if count == 1 || ran.outcome == Outcome::Ok {
@@ -104,14 +104,20 @@ impl Attempt<'_> {
         Vec::new()
     }
 
-    /// Calls the handler in the context of the first member, and tells the breaker once.
-    async fn call_batch(&self, members: &[Member], batching: &Batching) -> AttemptResult {
+    /// Calls the handler in the context of the first event, and tells the breaker once.
+    pub(super) async fn call_batch(
+        &self,
+        job: &Job,
+        delivery: &Arc<Delivery>,
+        span: Option<SpanContext>,
+        parts: &[Part],
+        batching: &Batching,
+    ) -> AttemptResult {
         let Self { worker, claim, started_at, .. } = *self;
-        let (first, _running) = (&members[0], claim.active.stages.enter(Stage::Running));
-        let parts: Vec<Part> = members.iter().map(|member| member.part.clone()).collect();
-        let attempt = Attempt { worker, claim, job: &first.job, started_at };
+        let _running = claim.active.stages.enter(Stage::Running);
+        let attempt = Attempt { worker, claim, job, started_at };
         worker.note_progress();
-        let result = attempt.call_handler(Call::Many(batching, &parts), Arc::clone(&first.delivery), first.span).await;
+        let result = attempt.call_handler(Call::Many(batching, parts), Arc::clone(delivery), span).await;
         worker.note_progress();
         attempt.tell_breaker(&result).await;
         result
@@ -142,7 +148,7 @@ fn settle(members: Vec<Member>, applied: Vec<Option<Applied>>, ran: Ran) -> Vec<
 
 /// Whether one event may have caused this failure, and trying again at once is safe and can find it. The statuses are
 /// those that blame the content: <https://www.rfc-editor.org/rfc/rfc9110#section-15.5>.
-fn may_split(kind: HandlerKind, ran: &Ran) -> bool {
+pub(super) fn may_split(kind: HandlerKind, ran: &Ran) -> bool {
     if kind == HandlerKind::Forward {
         return matches!(ran.status, Some(400 | 413 | 422));
     }
@@ -151,7 +157,7 @@ fn may_split(kind: HandlerKind, ran: &Ran) -> bool {
 
 /// Words the end of a batch for each of its events. What the handler or the destination said is left out: it may quote
 /// one event, and would outlive that event's erasure in the history of the others.
-fn for_all(kind: HandlerKind, ran: Ran, count: usize) -> Ran {
+pub(super) fn for_all(kind: HandlerKind, ran: Ran, count: usize) -> Ran {
     let is_our_text = match kind {
         HandlerKind::Forward => ran.status.is_none(),
         _ => matches!(ran.outcome, Outcome::Timeout | Outcome::Deferred { .. }),

@@ -1,11 +1,15 @@
 //! The attempt of a job whose handler takes many events at once: admit → prepare → join a batch → store.
 //!
 //! Claims, attempts and results are those of any job. Only the call of the handler is shared, and with it the handler's
-//! transaction. A lane has one running job, so a batch has at most one event of each ordering key.
+//! transaction. A batch has either the running jobs of many claims (`lead.rs`), or consecutive jobs of one lane
+//! (`stretch.rs`).
 
 mod commit;
 mod gathering;
 mod lead;
+mod ready;
+mod stretch;
+mod stretch_end;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,20 +18,25 @@ use chrono::{DateTime, Utc};
 use tokio::sync::oneshot;
 
 use super::admit::{Admitted, admit, next_in_turn, requeue};
-use super::span::AttemptSpan;
+use super::store_result::NotStored;
 use super::{Attempt, AttemptResult};
 use crate::answers::Answer;
+use crate::database::without_rows;
 use crate::deliver::Worker;
 use crate::deliver::claim::Claim;
+use crate::deliver::payload::Reserved;
 use crate::deliver::stall::Stage;
 use crate::deliver::unclaim::unclaim_stopped;
-use crate::handler::{Batching, Call, Delivery, HandlerKind, Part};
+use crate::handler::{Batching, Delivery, HandlerKind, Part};
 use crate::job::{self, Outcome, Transition};
 use crate::store::deliveries::PayloadRow;
 use crate::store::job_updates::{Applied, JobUpdate};
 use crate::store::jobs::Job;
+use crate::telemetry::outage;
 use crate::telemetry::traces::SpanContext;
 use gathering::Entry;
+use ready::{Ready, prepare};
+use stretch::Stretch;
 
 /// The open batches of one handler.
 pub(in crate::deliver) type OpenBatches = gathering::Gathering<Member>;
@@ -55,6 +64,30 @@ struct Ran {
     answer: Option<Answer>,
 }
 
+impl Ran {
+    fn of(
+        AttemptResult { outcome, error, status, called, answer, .. }: AttemptResult,
+        started_at: DateTime<Utc>,
+    ) -> Self {
+        Self { started_at, outcome, error, status, called, answer }
+    }
+
+    /// Turns the success of a call with `count` events into the failure of its commit. Returns whether one of the
+    /// events may be the cause.
+    fn did_not_commit(&mut self, error: NotStored, count: usize) -> bool {
+        let NotStored::Database(error) = error else {
+            (self.outcome, self.error) = (Outcome::Escaped, Some(NotStored::Escaped.to_string()));
+            return false;
+        };
+        outage::failed("settle", &error);
+        let why = if count == 1 { error.to_string() } else { without_rows(&error) };
+        self.outcome = Outcome::Failed { retry_after: None };
+        self.error = Some(format!("the job's transaction did not commit: {why}"));
+        // Without an answer it may have committed. Storing the failure then changes nothing.
+        error.as_database_error().is_some()
+    }
+}
+
 /// What a member still has to store.
 enum Storing {
     /// The outcome, as that of an attempt by itself.
@@ -68,63 +101,88 @@ enum Storing {
 /// What a leader tells a member. `None` if the handler was not called.
 type Verdict = Option<(Ran, Storing)>;
 
-/// Makes one attempt, like [`super::perform`].
-pub(super) async fn perform(
+/// Like [`super::run_claim`].
+pub(super) async fn run_claim(worker: &Worker, claim: &mut Claim, batching: &Batching) {
+    let (turn_began, mut reach) = (Instant::now(), usize::MAX);
+    while let Some(job) = claim.jobs.pop_front() {
+        let row = claim.payload.take();
+        let (applied, taken) = perform(worker, claim, &job, row, (turn_began, reach), batching).await;
+        let Some(Applied::Next(started, row)) = applied else { return };
+        // Where stretches end early, as with large events, most payloads would be read in vain.
+        reach = taken.map_or(reach, |taken| 2 * taken + 2);
+        claim.jobs.drain(..taken.unwrap_or(0));
+        claim.payload = Some(row);
+        if let Some(next) = claim.jobs.front_mut() {
+            next.started(started);
+        }
+    }
+}
+
+/// Makes one attempt. If it ran as a stretch, also returns how many of the claim's further jobs that had, up to `reach`.
+async fn perform(
     worker: &Worker,
     claim: &Claim,
     job: &Job,
     row: Option<PayloadRow>,
-    turn_began: Instant,
+    (turn_began, reach): (Instant, usize),
     batching: &Batching,
-) -> Option<Applied> {
-    let Admitted { slot, payload, memory } = admit(worker, claim, job, row).await?;
+) -> (Option<Applied>, Option<usize>) {
+    let Some(Admitted { slot, payload, memory }) = admit(worker, claim, job, row).await else { return (None, None) };
     let attempt = Attempt { worker, claim, job, started_at: Utc::now() };
     let delivery = match attempt.delivery(payload).await {
         Ok(delivery) => delivery,
         Err(error) => {
             drop((slot, memory));
-            return Box::pin(attempt.conclude(error.into(), turn_began)).await;
+            return (Box::pin(attempt.conclude(error.into(), turn_began)).await, None);
         }
     };
-    let span = worker.tracer.as_ref().map(|tracer| AttemptSpan::begin(tracer, &delivery));
-    let context = span.as_ref().map(|span| span.context);
-    let end_span = |result: &AttemptResult| {
-        if let Some(span) = span {
-            span.end(&claim.active.handler, &delivery, job, result);
-        }
-    };
-    let mut part = None;
-    let prepared = attempt.call_handler(Call::Prepare(batching, &mut part), Arc::clone(&delivery), context).await;
-    drop(slot);
+    let (mut ready, part) = prepare(worker.tracer.as_ref(), &attempt, delivery, batching).await;
     let Some(part) = part else {
-        drop(memory);
-        end_span(&prepared);
-        return Box::pin(attempt.conclude(prepared, turn_began)).await;
+        drop((slot, memory));
+        attempt.end_span(&mut ready);
+        return (Box::pin(attempt.conclude(ready.result, turn_began)).await, None);
     };
-    let entry = Entry {
-        subscription: job.subscription,
-        bytes: part.bytes,
-        deadline: tokio::time::Instant::now() + attempt.left_to_wait(batching.limits.wait),
-        runs_alone: attempt.runs_alone(&delivery),
-    };
-    let done = attempt.update(&prepared, Transition::Done, next_in_turn(worker, claim, turn_began));
+    let memory = worker.memory.keep(memory, ready.delivery.body.len() + part.bytes).await;
+    drop(slot);
+    let runs_alone = attempt.runs_alone(&ready.delivery);
+    let behind = if runs_alone { 0 } else { attempt.to_take_along(reach, batching) };
+    if let Some(lane) = job.lane.filter(|_| behind > 0) {
+        let stretch = Stretch { lane, jobs: vec![ready], parts: vec![part] };
+        let (applied, taken) = Box::pin(attempt.run_stretch(stretch, behind, turn_began, batching)).await;
+        return (applied, Some(taken));
+    }
+    let deadline = tokio::time::Instant::now() + attempt.left_to_wait(batching.limits.wait);
+    let entry = Entry { subscription: job.subscription, bytes: part.bytes, deadline, runs_alone };
+    let done = attempt.update(&ready.result, Transition::Done, next_in_turn(worker, claim, turn_began));
     let (reply, verdict) = oneshot::channel();
-    let (delivery, claimed_at) = (Arc::clone(&delivery), claim.made_at);
-    let member = Member { part, job: job.clone(), delivery, span: context, claimed_at, done, reply };
+    let (delivery, span, claimed_at) = (Arc::clone(&ready.delivery), ready.span(), claim.made_at);
+    let member = Member { part, job: job.clone(), delivery, span, claimed_at, done, reply };
     let forming = claim.active.batches.join(member, entry, &batching.limits);
     let leading = async {
         if let Some(forming) = forming {
             Box::pin(attempt.lead(forming, batching)).await;
         }
     };
-    let following = async {
-        let verdict = verdict.await;
-        drop(memory);
-        match verdict {
-            Ok(Some((Ran { started_at, outcome, error, status, called, answer }, storing))) => {
-                let result = AttemptResult { outcome, error, status, called, answer, ..prepared };
-                end_span(&result);
-                return Attempt { worker, claim, job, started_at }.store_member(result, storing, turn_began).await;
+    (tokio::join!(leading, attempt.follow(ready, verdict, memory, turn_began)).1, None)
+}
+
+impl Attempt<'_> {
+    /// Waits for the leader's verdict, and stores it.
+    async fn follow(
+        &self,
+        mut ready: Ready<'_>,
+        verdict: oneshot::Receiver<Verdict>,
+        memory: Option<Reserved>,
+        turn_began: Instant,
+    ) -> Option<Applied> {
+        let Self { worker, claim, job, .. } = *self;
+        match verdict.await {
+            Ok(Some((ran, storing))) => {
+                let attempt = Attempt { started_at: ran.started_at, ..*self };
+                ready.note(ran);
+                self.end_span(&mut ready);
+                drop((ready.delivery, memory));
+                return attempt.store_member(ready.result, storing, next_in_turn(worker, claim, turn_began)).await;
             }
             Ok(None) => Box::pin(requeue(worker, claim, job, Duration::ZERO)).await,
             // The leader was stopped, perhaps during the call.
@@ -133,11 +191,8 @@ pub(super) async fn perform(
             }
         }
         None
-    };
-    tokio::join!(leading, following).1
-}
+    }
 
-impl Attempt<'_> {
     /// Whether the job gets a batch of its own. A job that has failed or crashed a worker may do so again, and must not
     /// take others with it. A probe is one job. The destination's answer to a command is that command's result.
     fn runs_alone(&self, delivery: &Delivery) -> bool {
@@ -155,8 +210,8 @@ impl Attempt<'_> {
         wait.saturating_sub((Utc::now() - self.job.due).to_std().unwrap_or_default())
     }
 
-    async fn store_member(&self, result: AttemptResult, storing: Storing, turn_began: Instant) -> Option<Applied> {
-        let Self { worker, claim, .. } = *self;
+    async fn store_member(&self, result: AttemptResult, storing: Storing, next: Option<&Job>) -> Option<Applied> {
+        let Self { claim, .. } = *self;
         let _storing = claim.active.stages.enter(Stage::Storing);
         let transition = match storing {
             Storing::Shared => job::decide_shared(&result.outcome, &claim.active.handler.policy, rand::random()),
@@ -164,7 +219,6 @@ impl Attempt<'_> {
         };
         self.measure(&result, transition);
         let Storing::Over(applied) = storing else {
-            let next = next_in_turn(worker, claim, turn_began);
             return Box::pin(self.store_with_retries(result, transition, next)).await;
         };
         if applied.is_stored() {
