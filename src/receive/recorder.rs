@@ -112,7 +112,10 @@ async fn run(batches: Arc<Mutex<Batches<Pending>>>, writer: Arc<Writer>, batch_b
     loop {
         // Only the writer that holds the lock waits for new requests. The other writers are writing a batch or waiting
         // for the lock.
-        let Some(mut taken) = batches.lock().await.next().await else { return };
+        let mut queue = batches.lock().await;
+        let Some(mut taken) = queue.next().await else { return };
+        queue.top_up(&mut taken).await;
+        drop(queue);
         metrics::gauge!(telemetry::RECORDER_QUEUE).decrement(taken.len() as f64);
         loop {
             // Drop requests that have already timed out, so that no connection is acquired just for them.

@@ -14,6 +14,7 @@ use sqlx::types::Json;
 use sqlx::{PgConnection, Row};
 use uuid::Uuid;
 
+use self::statement::Needs;
 use super::batch_events::BatchEvents;
 use super::deliveries::Sender;
 use super::place::Place;
@@ -158,7 +159,12 @@ pub(crate) async fn record(conn: &mut PgConnection, generation: i64, batch: &Bat
 fn query(generation: i64, batch: &Batch<'_>, checks_repeats: bool) -> Statement {
     let Batch { deliveries, receipts, jobs, endpoints } = batch;
     let size = deliveries.iter().map(|d| d.headers.len() + d.body.len() + REST_OF_A_ROW).sum();
-    let text = statement::text(checks_repeats, !endpoints.is_empty());
+    let text = statement::text(Needs {
+        repeats: checks_repeats,
+        endpoints: !endpoints.is_empty(),
+        whole: jobs.iter().any(|job| job.elements.is_some()),
+        lanes: jobs.iter().any(|job| job.lane.is_some()),
+    });
     let places = places(batch);
     let mut query = Statement::with_capacity(text, ARGUMENTS, size)
         .bind(generation)

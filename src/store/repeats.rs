@@ -70,33 +70,46 @@ pub(super) struct Clauses {
 /// Rows of `contents` are locked in key order, after `receipts` and before any lane. If several events in a batch have
 /// the same content, the first is the original. If a concurrent transaction recorded the same content, the event counts
 /// as a repeat even though the original's row is not visible yet.
+///
+/// The planner expects a row or two in each CTE, and would compare every event with every other. A full join can't be a
+/// nested loop, and `offset 0` keeps the condition after it from making it a left join.
 pub(super) const CLAUSES: Clauses = Clauses {
-    again: "), first as (
-    insert into hookgate.contents (source, content, delivery)
-    select c.source, c.content, c.delivery
-      from unnest($2::int[], $4::uuid[], $5::int[], $6::bytea[], $43::bool[])
-           with ordinality as c(source, delivery, event, content, repeatable, ord)
+    again: "), checked as materialized (
+    select c.*
+      from (select unnest($2::int[]) as source, unnest($4::uuid[]) as delivery, unnest($5::int[]) as event,
+                   unnest($6::bytea[]) as content, unnest($43::bool[]) as repeatable, unnest($44::bool[]) as held,
+                   unnest($45::bool[]) as mistyped, generate_series(1, cardinality($2::int[])) as ord) c
       join receipt using (delivery, event)
-     where c.repeatable
-     order by c.source, c.content, c.ord
+), first as (
+    insert into hookgate.contents (source, content, delivery)
+    select source, content, delivery from checked
+     where repeatable
+     order by source, content, ord
         on conflict do nothing
     returning source, content, delivery
-), again as materialized (
-    select c.delivery, c.event, c.held or c.mistyped as held, c.mistyped, coalesce(f.delivery, k.delivery, c.delivery) as first
-      from unnest($2::int[], $4::uuid[], $5::int[], $6::bytea[], $43::bool[], $44::bool[], $45::bool[])
-           as c(source, delivery, event, content, repeatable, held, mistyped)
-      join receipt using (delivery, event)
-      left join first f on (f.source, f.content) = (c.source, c.content)
-      left join lateral (select k.delivery from hookgate.contents k
-                          where f.delivery is null and k.source = c.source and k.content = c.content offset 0) k on true
-     where (c.repeatable and coalesce(f.delivery, k.delivery) is distinct from c.delivery) or c.mistyped",
+), again as (
+    select delivery, event, held or mistyped as held, mistyped, coalesce(first, delivery) as first
+      from (select c.*, coalesce(f.delivery, (select k.delivery from hookgate.contents k
+                                               where k.source = c.source and k.content = c.content)) as first
+              from checked c full join first f using (source, content) offset 0) c
+     where (repeatable and first is distinct from delivery) or mistyped
+     order by delivery, event
+), repeated as materialized (
+    -- Arrays, because a subquery on `again` would scan and sort it anew for each delivery.
+    select array_agg(delivery) as deliveries, array_agg(event) as events, array_agg(first) as firsts,
+           array_agg(held) as held, array_agg(mistyped) as mistyped,
+           array_agg(delivery) filter (where not mistyped) as linked,
+           array_agg(first) filter (where not mistyped) as linked_to,
+           array_agg(delivery) filter (where held) as parked,
+           array_agg(first) filter (where held) as parked_for
+      from again",
     columns: ", repeats, conflict_with",
-    values: ", (select a.first from again a where a.delivery = d.id and not a.mistyped order by a.event limit 1),
-           (select a.first from again a where a.delivery = d.id and a.held order by a.event limit 1)",
-    not_held: "and not exists (select from again a where a.held and a.delivery = j.delivery and a.event = j.event)",
-    found: "coalesce((select array_agg(delivery order by delivery, event) from again), '{}') as again,
-       coalesce((select array_agg(event order by delivery, event) from again), '{}') as again_events,
-       coalesce((select array_agg(first order by delivery, event) from again), '{}') as again_firsts,
-       coalesce((select array_agg(mistyped order by delivery, event) from again), '{}') as again_mistyped,
-       coalesce((select array_agg(held order by delivery, event) from again), '{}') as again_held,",
+    values: ", (select linked_to from repeated)[array_position((select linked from repeated), d.id)],
+           (select parked_for from repeated)[array_position((select parked from repeated), d.id)]",
+    not_held: "and (j.delivery, j.event) not in (select delivery, event from again where held)",
+    found: "coalesce((select deliveries from repeated), '{}') as again,
+       coalesce((select events from repeated), '{}') as again_events,
+       coalesce((select firsts from repeated), '{}') as again_firsts,
+       coalesce((select mistyped from repeated), '{}') as again_mistyped,
+       coalesce((select held from repeated), '{}') as again_held,",
 };

@@ -1,4 +1,4 @@
-//! The statement that records a batch, with and without the checks for repeated content and of endpoints' ids.
+//! The statement that records a batch, put together from the parts that the batch needs.
 //!
 //! Because there is only one statement, a gateway can't stall between two writes while holding locks that other
 //! gateways need. A busy lane is locked only from near the end of the statement until the commit.
@@ -9,8 +9,12 @@
 //! overlapping batches wait for each other instead of deadlocking.
 //!
 //! The statement needs one round trip. Separate statements inside BEGIN … COMMIT needed six (docs/DESIGN.md).
+//!
+//! Arrays are unnested in select lists. In `from`, Postgres would first copy each of them into a tuple store. Either way,
+//! short arrays are padded with nulls.
+//! <https://www.postgresql.org/docs/current/xfunc-sql.html#XFUNC-SQL-FUNCTIONS-RETURNING-SET>
 
-use std::sync::LazyLock;
+use std::sync::OnceLock;
 
 use super::OTHER_IDS;
 use crate::store::deliveries::NOTE_LATE;
@@ -18,15 +22,25 @@ use crate::store::place::{self, FIRST};
 use crate::store::receipts::origins::NO_FORMER_WORKER;
 use crate::store::repeats::{self, Clauses};
 
-/// The statement with those checks that a batch needs.
-pub(super) fn text(checks_repeats: bool, has_endpoints: bool) -> &'static str {
-    static TEXTS: LazyLock<[[String; 2]; 2]> = LazyLock::new(|| {
-        [
-            [statement(Clauses::default(), "generation"), statement(Clauses::default(), &unless_other_ids(43))],
-            [statement(repeats::CLAUSES, "generation"), statement(repeats::CLAUSES, &unless_other_ids(46))],
-        ]
-    });
-    &TEXTS[usize::from(checks_repeats)][usize::from(has_endpoints)]
+/// The optional parts of the statement. Postgres sets up every part at each execution, even one that gets no rows.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Needs {
+    /// The check for repeated content.
+    pub(super) repeats: bool,
+    /// The check of endpoints' ids.
+    pub(super) endpoints: bool,
+    /// Jobs of handlers that process whole batches.
+    pub(super) whole: bool,
+    /// Jobs in lanes.
+    pub(super) lanes: bool,
+}
+
+/// The statement with these parts. It accepts the parameters of those that it lacks, because sqlx declares their types.
+pub(super) fn text(needs: Needs) -> &'static str {
+    static TEXTS: [OnceLock<String>; 16] = [const { OnceLock::new() }; 16];
+    let Needs { repeats, endpoints, whole, lanes } = needs;
+    let index = [repeats, endpoints, whole, lanes].into_iter().fold(0, |index, part| 2 * index + usize::from(part));
+    TEXTS[index].get_or_init(|| statement(needs))
 }
 
 /// The generation, unless an endpoint's ids are not those in the five parameters from `first`. Creating an endpoint does
@@ -44,10 +58,12 @@ fn unless_other_ids(first: usize) -> String {
     )
 }
 
-fn statement(Clauses { again, columns, values, not_held, found }: Clauses, generation: &str) -> String {
-    let end =
-        "l.next_seq - count(*) over (partition by j.lane) + row_number() over (partition by j.lane order by j.ord) - 1";
-    let (seq, out_of_order) = place::of_job(end);
+fn statement(needs: Needs) -> String {
+    let (clauses, next_parameter) = if needs.repeats { (repeats::CLAUSES, 46) } else { (Clauses::default(), 43) };
+    let Clauses { again, columns, values, not_held, found } = clauses;
+    let generation = if needs.endpoints { unless_other_ids(next_parameter) } else { "generation".to_owned() };
+    let whole = if needs.whole { WHOLE } else { "" };
+    let (lanes, last) = if needs.lanes { (in_lanes(), "ordered") } else { (String::new(), "unordered") };
     format!(
         "
 with registry_lock as materialized (
@@ -60,8 +76,9 @@ with registry_lock as materialized (
 ), receipt as (
     insert into hookgate.receipts (source, key, delivery, event, fingerprint, by_id)
     select i.source, i.key, i.delivery, i.event, i.fingerprint, i.by_id
-      from unnest($2::int[], $3::bytea[], $4::uuid[], $5::int[], $6::bytea[], $42::bool[])
-           with ordinality as i(source, key, delivery, event, fingerprint, by_id, ord)
+      from (select unnest($2::int[]), unnest($3::bytea[]), unnest($4::uuid[]), unnest($5::int[]), unnest($6::bytea[]),
+                   unnest($42::bool[]), generate_series(1, cardinality($2::int[])))
+           as i(source, key, delivery, event, fingerprint, by_id, ord)
      where (select generation from plan) = $1
      -- If several events in the batch have the same key, the first is recorded. The others count as duplicates.
      order by i.source, i.key, i.ord
@@ -88,10 +105,12 @@ with registry_lock as materialized (
            case when d.events > 1
                 then (select array_agg(r.event order by r.event) from receipt r where r.delivery = d.id) end
            {values}
-      from unnest($7::text[], $8::uuid[], $9::int[], $10::timestamptz[], $11::text[], $12::text[], $13::bytea[],
-                  $14::bytea[], $15::text[], $16::smallint[], $17::text[], $18::text[], $19::text[], $20::bigint[],
-                  $21::int[], $22::jsonb[], $23::bool[], $34::text[], $35::int[], $36::jsonb[], $37::bytea[],
-                  $38::jsonb[])
+      from (select unnest($7::text[]), unnest($8::uuid[]), unnest($9::int[]), unnest($10::timestamptz[]),
+                   unnest($11::text[]), unnest($12::text[]), unnest($13::bytea[]), unnest($14::bytea[]),
+                   unnest($15::text[]), unnest($16::smallint[]), unnest($17::text[]), unnest($18::text[]),
+                   unnest($19::text[]), unnest($20::bigint[]), unnest($21::int[]), unnest($22::jsonb[]),
+                   unnest($23::bool[]), unnest($34::text[]), unnest($35::int[]), unnest($36::jsonb[]),
+                   unnest($37::bytea[]), unnest($38::jsonb[]))
            as d(retention, id, source, received_at, method, target, headers, body, content_type, secret,
                 provider_id, event_type, ordering_key, version, events, batch, no_dedup, filtered, data_key, sender, origins,
                 handler_keys)
@@ -109,10 +128,12 @@ with registry_lock as materialized (
     {NOTE_LATE}
 ), wanted as (
     select j.*
-      from unnest($24::uuid[], $25::int[], $26::int[], $27::text[], $28::bytea[], $29::text[], $30::bigint[],
-                  $31::bool[], $32::int[], $33::bool[], $39::timestamptz[], $40::timestamptz[], $41::bool[])
-           with ordinality as j(delivery, event, subscription, retention, lane, label, version, whole, wait_ms, eager,
-                                received_at, answered_at, is_unsure, ord)
+      from (select unnest($24::uuid[]), unnest($25::int[]), unnest($26::int[]), unnest($27::text[]),
+                   unnest($28::bytea[]), unnest($29::text[]), unnest($30::bigint[]), unnest($31::bool[]),
+                   unnest($32::int[]), unnest($33::bool[]), unnest($39::timestamptz[]), unnest($40::timestamptz[]),
+                   unnest($41::bool[]), generate_series(1, cardinality($24::uuid[])))
+           as j(delivery, event, subscription, retention, lane, label, version, whole, wait_ms, eager,
+                received_at, answered_at, is_unsure, ord)
       join receipt using (delivery, event)
      where (select count(*) from delivery) >= 0
        {not_held}
@@ -120,6 +141,28 @@ with registry_lock as materialized (
     select delivery, event, subscription, retention, lane, label, version, null::int[] as elements, wait_ms, eager,
            received_at, answered_at, is_unsure, ord
       from wanted where not whole
+{whole}
+), unordered as (
+    insert into hookgate.jobs (delivery, event, subscription, run, retention, class, version, elements)
+    select delivery, event, subscription, 0, retention, 0, version, elements
+      from job where lane is null
+     order by delivery, event, subscription
+    returning 1
+{lanes}
+)
+select (select generation from plan) as generation,
+       coalesce((select array_agg(delivery) from receipt), '{{}}') as deliveries,
+       coalesce((select array_agg(event) from receipt), '{{}}') as events,
+       coalesce((select array_agg(id) from delivery), '{{}}') as stored,
+       (select count(*) from {last}) as jobs,
+       {found}
+       -- Read the clock last, after any waits for lane locks.
+       clock_timestamp() as at"
+    )
+}
+
+/// The rest of the CTE `job`.
+const WHOLE: &str = "
      union all
     -- A handler that processes whole batches gets one job, at the position of the first new event.
     select delivery, event, subscription, retention, lane, label, version, elements, wait_ms, eager,
@@ -127,13 +170,15 @@ with registry_lock as materialized (
       from (select w.*, array_agg(event) over (partition by delivery, subscription) as elements,
                    row_number() over (partition by delivery, subscription order by event) as place
               from wanted w where whole) w
-     where place = 1
-), unordered as (
-    insert into hookgate.jobs (delivery, event, subscription, run, retention, class, version, elements)
-    select delivery, event, subscription, 0, retention, 0, version, elements
-      from job where lane is null
-     order by delivery, event, subscription
-    returning 1
+     where place = 1";
+
+/// The CTEs `lane` and `ordered`.
+fn in_lanes() -> String {
+    let end =
+        "l.next_seq - count(*) over (partition by j.lane) + row_number() over (partition by j.lane order by j.ord) - 1";
+    let (seq, out_of_order) = place::of_job(end);
+    format!(
+        "
 ), lane as (
     insert into hookgate.lanes as l (lane, subscription, label, state, class, pending, next_seq, due, eager)
     -- Sequence numbers start at the current time in microseconds, so a purged and recreated lane never reuses a number.
@@ -164,15 +209,6 @@ with registry_lock as materialized (
     select j.delivery, j.event, j.subscription, 0, j.retention, 0, j.lane,
            {seq}, j.version, j.elements, {out_of_order}
       from job j join lane l using (lane)
-    returning 1
-)
-select (select generation from plan) as generation,
-       coalesce((select array_agg(delivery) from receipt), '{{}}') as deliveries,
-       coalesce((select array_agg(event) from receipt), '{{}}') as events,
-       coalesce((select array_agg(id) from delivery), '{{}}') as stored,
-       (select count(*) from ordered) as ordered,
-       {found}
-       -- Read the clock last, after any waits for lane locks.
-       clock_timestamp() as at"
+    returning 1"
     )
 }
