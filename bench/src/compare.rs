@@ -71,9 +71,6 @@ pub(crate) struct Options {
     /// How long the scenario `backup` keeps a database snapshot open [default: 10; smoke: 2 seconds].
     #[arg(long)]
     minutes: Option<u64>,
-    /// How long the scenario `end-to-end` tries each rate.
-    #[arg(long, default_value_t = 15, value_parser = clap::value_parser!(u64).range(1..))]
-    trial_seconds: u64,
     /// Another hookgate binary, to compare with this build in the scenarios `drain-forward` and `idle`.
     #[arg(long)]
     baseline: Option<PathBuf>,
@@ -98,14 +95,24 @@ impl Options {
     /// The same options for the scenarios that give the headline figures, unless they name others.
     pub(crate) fn of_headlines(mut self) -> Self {
         if self.scenarios.is_empty() {
-            let gives_one = |scenario: &Scenario| {
-                let name = clap::ValueEnum::to_possible_value(scenario);
-                name.is_some_and(|name| HEADLINES.iter().any(|headline| headline.scenario == name.get_name()))
-            };
+            let gives_one = |scenario: &Scenario| HEADLINES.iter().any(|headline| headline.scenario == scenario.name());
             self.scenarios =
                 <Scenario as clap::ValueEnum>::value_variants().iter().copied().filter(gives_one).collect();
         }
         self
+    }
+
+    fn chosen(&self) -> &[Scenario] {
+        match &self.scenarios[..] {
+            [] => <Scenario as clap::ValueEnum>::value_variants(),
+            named => named,
+        }
+    }
+
+    /// Whether `idle` runs in the part of `backup` that is not measured. With other lengths it might not fit.
+    fn idles_during_backup(&self) -> bool {
+        let has_both = self.chosen().contains(&Scenario::Idle) && self.chosen().contains(&Scenario::Backup);
+        has_both && self.minutes.is_none() && self.baseline.is_none()
     }
 }
 
@@ -178,16 +185,13 @@ async fn compare(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
     let machine = format!("{}; PostgreSQL {version}, {disk}", processor::machine());
     let load = processor::load_average();
     println!("{machine}; load average {load:.2}");
-    let scenarios = match &options.scenarios[..] {
-        [] => <Scenario as clap::ValueEnum>::value_variants(),
-        named => named,
-    };
     let settings = json!({
         "rounds": rounds, "jobs": stage.jobs, "places": stage.places, "smoke": stage.smoke, "load_average_before": load,
+        "node": node::version().await,
     });
     let report = |outcomes: &[Outcome]| json!({"machine": machine, "settings": settings, "scenarios": outcomes});
     let mut outcomes = Vec::new();
-    for scenario in scenarios {
+    for scenario in options.chosen() {
         let mut watch = Watch::start();
         let mut finish = |together: Vec<Outcome>| -> Result<(), Failed> {
             let disturbance = std::mem::replace(&mut watch, Watch::start()).end()?;
@@ -203,7 +207,9 @@ async fn compare(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
             }
             Ok(())
         };
-        scenario.run(&stage, rounds, options, &mut finish).await?;
+        if let Err(error) = scenario.run(&stage, rounds, options, &mut finish).await {
+            finish(vec![scenario.failed(&error)])?;
+        }
     }
     if let Some(table) = headlines::table(&report(&outcomes)) {
         println!("\n{table}");
@@ -220,10 +226,22 @@ async fn compare(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
 type Finish<'a> = &'a mut dyn FnMut(Vec<Outcome>) -> Result<(), Failed>;
 
 impl Scenario {
+    fn name(self) -> String {
+        clap::ValueEnum::to_possible_value(&self).map(|value| value.get_name().to_owned()).unwrap_or_default()
+    }
+
+    /// An error as a failed check, so that it does not cost the results of other scenarios.
+    fn failed(self, error: &Failed) -> Outcome {
+        let mut outcome = Outcome { name: self.name().leak(), ..Outcome::default() };
+        outcome.check("it runs to its end", false, error.to_string());
+        outcome
+    }
+
     async fn run(self, stage: &Stage<'_>, rounds: usize, options: &Options, finish: Finish<'_>) -> Result<(), Failed> {
         let outcome = match self {
             Self::Destinations => return to_each_kind(stage, rounds, options, finish).await,
             Self::Transform => race(stage, rounds, "transform", drains::transform(stage)).await,
+            Self::Idle if options.idles_during_backup() => return Ok(()),
             Self::Idle => idle::run(stage, options.baseline.as_deref()).await,
             Self::Ingest => intake::run(stage, rounds, "ingest", Payloads::Generated).await,
             Self::IngestReal => intake::run(stage, rounds, "ingest-real", Payloads::Real).await,
@@ -239,7 +257,7 @@ impl Scenario {
             }
             Self::DrainTx => race(stage, rounds, "drain-tx", drains::transaction(stage)).await,
             Self::DrainBatch => race(stage, rounds, "drain-batch", drains::batches(stage)).await,
-            Self::EndToEnd => end_to_end::run(stage, rounds, Duration::from_secs(options.trial_seconds)).await,
+            Self::EndToEnd => end_to_end::run(stage, rounds).await,
             Self::Both => flow::both(stage, rounds).await,
             Self::Latency => flow::latency(stage, rounds).await,
             Self::Handlers => handlers::run(stage, rounds).await,
@@ -248,6 +266,9 @@ impl Scenario {
             Self::Backup => {
                 let length = options.minutes.map(|minutes| Duration::from_secs(60 * minutes));
                 let usual = Duration::from_secs(if stage.smoke { 2 } else { 600 });
+                if options.idles_during_backup() {
+                    return finish(backup_and_idle(stage, usual).await.into());
+                }
                 backup::run(stage, length.unwrap_or(usual)).await
             }
             Self::Replay => replay::run(stage).await,
@@ -260,6 +281,17 @@ impl Scenario {
         };
         finish(vec![outcome?])
     }
+}
+
+/// Each has a database of its own, and `idle` reports no time.
+async fn backup_and_idle(stage: &Stage<'_>, length: Duration) -> [Outcome; 2] {
+    let idling = async {
+        tokio::time::sleep(backup::lull_begins(length)).await;
+        idle::run(stage, None).await
+    };
+    let (backup, idle) = tokio::join!(backup::run(stage, length), idling);
+    [(Scenario::Backup, backup), (Scenario::Idle, idle)]
+        .map(|(scenario, outcome)| outcome.unwrap_or_else(|error| scenario.failed(&error)))
 }
 
 async fn to_each_kind(stage: &Stage<'_>, rounds: usize, options: &Options, finish: Finish<'_>) -> Result<(), Failed> {

@@ -11,16 +11,15 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
+use hyper::Uri;
 use hyper::client::conn::http1::SendRequest;
 use hyper::header::HeaderValue;
-use hyper::{Request, Uri};
 use tokio::process::Command;
 use tokio::task::JoinSet;
 
-use crate::Failed;
 use crate::load::{Signed, connect};
-use crate::payloads::Payloads;
 use crate::tally::{BLOCKED, EVENT, KEY, SENT, micros};
+use crate::{Failed, documents};
 
 /// The events to send.
 #[derive(Debug, Clone, Copy, clap::Args)]
@@ -41,11 +40,6 @@ pub(crate) struct Feed {
     pub(crate) blocked: bool,
     #[arg(long, default_value_t = 100)]
     pub(crate) connections: usize,
-    #[arg(long, value_enum, default_value = "generated")]
-    pub(crate) payloads: Payloads,
-    /// Sends one in this many events a second time, with the same id. With 0, each is sent once.
-    #[arg(long, default_value_t = 0)]
-    pub(crate) twice: usize,
 }
 
 /// The arguments of the `feed` process.
@@ -62,16 +56,7 @@ pub(crate) struct Options {
 impl Feed {
     /// Creates a feed that sends this many events as fast as possible, without ordering keys.
     pub(crate) fn of(events: usize) -> Self {
-        Self {
-            events,
-            first: 0,
-            keys: 0,
-            rate: 0.0,
-            blocked: false,
-            connections: 100,
-            payloads: Payloads::Generated,
-            twice: 0,
-        }
+        Self { events, first: 0, keys: 0, rate: 0.0, blocked: false, connections: 100 }
     }
 
     /// Sends the events from a separate process, and returns when all are acknowledged.
@@ -82,12 +67,7 @@ impl Feed {
     /// Sends the events from this process. Returns each event's acknowledgement latency in microseconds, ordered by
     /// event number.
     pub(crate) async fn timed(self, to: SocketAddr) -> Result<Vec<u32>, Failed> {
-        self.timed_to(to, "/in/github").await
-    }
-
-    /// Works like [`Self::timed`], but posts to `path`.
-    pub(crate) async fn timed_to(self, to: SocketAddr, path: &str) -> Result<Vec<u32>, Failed> {
-        run(&Options { to, path: path.to_owned(), feed: self }).await
+        run(&Options { to, path: "/in/github".to_owned(), feed: self }).await
     }
 
     /// Sends the events from this process, spread evenly over these paths and not in their order.
@@ -104,7 +84,6 @@ impl Feed {
         command.args(["--first", &self.first.to_string()]);
         command.args(["--keys", &self.keys.to_string(), "--rate", &self.rate.to_string()]);
         command.args(["--connections", &self.connections.to_string()]);
-        command.args(["--payloads", self.payloads.name(), "--twice", &self.twice.to_string()]);
         if self.blocked {
             command.arg("--blocked");
         }
@@ -126,7 +105,7 @@ pub(crate) async fn run(options: &Options) -> Result<Vec<u32>, Failed> {
 
 /// Posts each event to the next of `paths`.
 async fn send_all(to: SocketAddr, feed: Feed, paths: Arc<[Uri]>) -> Result<Vec<u32>, Failed> {
-    let signed = Arc::new(Signed::of_payloads(feed.payloads.all().await?)?);
+    let signed = Arc::new(Signed::of(documents::all())?);
     let mut connections = Vec::with_capacity(feed.connections);
     for _ in 0..feed.connections {
         connections.push(connect(to).await?);
@@ -176,26 +155,15 @@ async fn sender(
         } else if feed.keys > 0 {
             headers.insert(KEY, (event % feed.keys).into());
         }
-        let again = (feed.twice > 0 && event % feed.twice == 0).then(|| request.clone());
-        post(&mut connection, request, event).await?;
-        times.push((event, micros().saturating_sub(sent) as u32));
-        if let Some(request) = again {
-            connection.ready().await?;
-            post(&mut connection, request, event).await?;
+        let answer = connection.send_request(request).await?;
+        let status = answer.status();
+        answer.into_body().collect().await?;
+        if !status.is_success() {
+            return Err(format!("event {event} was answered {status}").into());
         }
+        times.push((event, micros().saturating_sub(sent) as u32));
     }
     Ok(times)
-}
-
-async fn post(
-    connection: &mut SendRequest<Full<Bytes>>,
-    request: Request<Full<Bytes>>,
-    event: usize,
-) -> Result<(), Failed> {
-    let answer = connection.send_request(request).await?;
-    let status = answer.status();
-    answer.into_body().collect().await?;
-    if status.is_success() { Ok(()) } else { Err(format!("event {event} was answered {status}").into()) }
 }
 
 #[cfg(test)]

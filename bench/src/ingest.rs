@@ -119,9 +119,14 @@ pub(crate) async fn prepare_for(
     seconds: u64,
 ) -> Result<(), Failed> {
     let count = payloads.all().await?.len();
+    // An earlier scenario may have left other payloads, and jobs that the next step would run.
+    if sqlx::query_scalar::<_, bool>("select to_regclass('hookgate.jobs') is not null")
+        .fetch_one(&postgres.pool)
+        .await?
+    {
+        cost::reset(&postgres.pool).await?;
+    }
     gateway::prepare(&postgres.url()?, if lanes { "lane" } else { "none" }).await?;
-    // An earlier scenario may have left other payloads.
-    cost::reset(&postgres.pool).await?;
     let gateway = Measured::start(&postgres.url()?).await?;
     load::send_to(gateway.address, load::HOOKGATE, payloads, 8, seconds).await?;
     gateway.stop().await?;

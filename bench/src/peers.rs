@@ -11,7 +11,7 @@ use crate::documents;
 
 /// The npm packages, with their versions.
 const PACKAGES: [&str; 5] =
-    ["graphile-worker@0.18.0", "pg-boss@12.40.0", "express@5.1.0", "@octokit/webhooks@14.1.3", "pg@8.16.3"];
+    ["graphile-worker@0.18.0", "pg-boss@12.40.0", "express@5.3.0", "@octokit/webhooks@14.4.0", "pg@8.23.1"];
 const EXAMPLES: &str = "@octokit/webhooks-examples@7.6.1";
 const QHOOK: &str = "0.6.1";
 const SCRIPTS: [(&str, &str); 4] = [

@@ -9,7 +9,7 @@ use http_body_util::{BodyExt, Empty};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use hyper::{Request, Response, StatusCode};
+use hyper::{HeaderMap, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpListener;
 
@@ -22,29 +22,34 @@ pub(crate) async fn run(expected: &Expected) -> Result<(), Failed> {
     let tally = Arc::new(Tally::new(*expected));
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     println!("{}", listener.local_addr()?);
-    let serving = tokio::spawn(serve(listener, Arc::clone(&tally)));
+    let shared = Arc::clone(&tally);
+    let serving = tokio::spawn(serve(listener, move |handler, headers: &HeaderMap| shared.starts(handler, headers)));
     tally.report().await?;
     serving.abort();
     println!("{}", serde_json::to_string(&tally.books())?);
     Ok(())
 }
 
-async fn serve(listener: TcpListener, tally: Arc<Tally>) {
+/// Calls `count` with the handler's number and the headers of each request.
+pub(crate) async fn serve(listener: TcpListener, count: impl Fn(usize, &HeaderMap) + Clone + Send + 'static) {
     while let Ok((stream, _)) = listener.accept().await {
         let _ = stream.set_nodelay(true);
-        let tally = Arc::clone(&tally);
-        let service = service_fn(move |request| answer(request, Arc::clone(&tally)));
+        let count = count.clone();
+        let service = service_fn(move |request| answer(request, count.clone()));
         tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
     }
 }
 
-async fn answer(request: Request<Incoming>, tally: Arc<Tally>) -> Result<Response<Empty<Bytes>>, Infallible> {
+async fn answer(
+    request: Request<Incoming>,
+    count: impl Fn(usize, &HeaderMap),
+) -> Result<Response<Empty<Bytes>>, Infallible> {
     let handler = request.uri().path().trim_start_matches('/').parse().unwrap_or_default();
     let (head, body) = request.into_parts();
     // Reads the whole body before counting the request, as every server would.
     let read = body.collect().await.is_ok();
     if read {
-        tally.starts(handler, &head.headers);
+        count(handler, &head.headers);
     }
     let mut response = Response::new(Empty::new());
     *response.status_mut() = if read { StatusCode::NO_CONTENT } else { StatusCode::BAD_REQUEST };

@@ -17,6 +17,12 @@ use crate::{Failed, documents};
 const RATE: u32 = 20;
 const HANDLERS: usize = 2;
 
+/// The time from the start of [`run`] to a moment soon after its first measured part. Nothing is measured in the two
+/// thirds of `length` that follow that part.
+pub(crate) fn lull_begins(length: Duration) -> Duration {
+    length / 3 + length / 20
+}
+
 /// Measures the gateway in two phases: for `length / 3` without a database snapshot, then for `length` with a snapshot
 /// open.
 pub(crate) async fn run(stage: &Stage<'_>, length: Duration) -> Result<Outcome, Failed> {

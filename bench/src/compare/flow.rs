@@ -7,10 +7,10 @@ use super::hookgate::{Drained, Hookgate, UNFINISHED};
 use super::outcome::{Outcome, Side, Spread};
 use super::race::check;
 use super::stage::Stage;
-use crate::Failed;
 use crate::feed::Feed;
 use crate::ingest;
 use crate::load::percentile;
+use crate::{Failed, cost};
 
 /// Number of connections for measuring the highest ingest rate.
 const CONNECTIONS: usize = 128;
@@ -40,6 +40,8 @@ async fn half_load(stage: &Stage<'_>) -> Result<Stream, Failed> {
     }
     ingest::prepare(stage.postgres, false, 3).await?;
     let most = ingest::ingest(stage.postgres, CONNECTIONS, 6).await?.rate();
+    // Autovacuum would work on these rows during the measurement.
+    cost::reset(&stage.postgres.pool).await?;
     Ok(Stream { rate: most / 2.0, length: Duration::from_secs(20) })
 }
 

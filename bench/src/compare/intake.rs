@@ -4,9 +4,9 @@
 use super::outcome::{Outcome, Side, Spread};
 use super::qhook;
 use super::stage::Stage;
-use crate::Failed;
 use crate::ingest::{self, Leg};
 use crate::payloads::Payloads;
+use crate::{Failed, cost};
 
 const UNIT: &str = "deliveries/s";
 
@@ -43,6 +43,8 @@ pub(crate) async fn run(
             }
         }
     }
+    // Autovacuum would work on these rows during the next scenario.
+    cost::reset(&postgres.pool).await?;
     outcome.ours = Side::rates(UNIT, ours.iter().map(Leg::rate).collect());
     let over_rounds = |of: fn(&Leg) -> f64| Spread::of(ours.iter().map(of).collect());
     let gateway = over_rounds(|leg| leg.used.gateway.as_secs_f64() * 1e6 / leg.cost.deliveries as f64);

@@ -87,6 +87,12 @@ pub(crate) async fn start_express(stage: &Stage<'_>, database: &str, to: &str) -
     Ok((runner, address))
 }
 
+/// The version of Node.js, on which the peers' speed depends.
+pub(crate) async fn version() -> Option<String> {
+    let said = Command::new("node").arg("--version").output().await.ok()?.stdout;
+    Some(String::from_utf8(said).ok()?.trim().to_owned())
+}
+
 async fn node(script: &str, stage: &Stage<'_>, database: &str) -> Result<Command, Failed> {
     let folder = Peers::folder()?.node().await?;
     let (socket, port) = stage.postgres.socket()?;

@@ -45,7 +45,12 @@ async fn start(stage: &Stage<'_>, database: &str, takes: Takes<'_>) -> Result<(R
     start_with_pool(stage, database, takes, stage.places.max(10)).await
 }
 
-/// Starts qhook on a new database, with so many connections to it that these senders can't make it deadlock.
+/// So many connections to the database that these senders can't make qhook deadlock.
+fn pool_for(stage: &Stage<'_>, senders: usize) -> usize {
+    senders + stage.places + 2
+}
+
+/// Starts qhook on a new database, for this many senders.
 pub(super) async fn start_forwarding(
     stage: &Stage<'_>,
     database: &str,
@@ -53,7 +58,7 @@ pub(super) async fn start_forwarding(
     senders: usize,
 ) -> Result<(Runner, SocketAddr), Failed> {
     stage.create(database).await?;
-    start_with_pool(stage, database, Takes::Posted(to), senders + stage.places + 2).await
+    start_with_pool(stage, database, Takes::Posted(to), pool_for(stage, senders)).await
 }
 
 async fn start_with_pool(
@@ -103,8 +108,10 @@ pub(crate) async fn take_in(
     seconds: u64,
 ) -> Result<f64, Failed> {
     stage.create("leg").await?;
-    let (qhook, address) = start(stage, "leg", Takes::Kept).await?;
-    let sent = load::send_to(address, PATH, payloads, connections, seconds).await?;
+    let (qhook, address) = start_with_pool(stage, "leg", Takes::Kept, pool_for(stage, connections)).await?;
+    let sending = load::send_to(address, PATH, payloads, connections, seconds);
+    let limit = Duration::from_secs(seconds) + stage.peers.stalled;
+    let sent = tokio::time::timeout(limit, sending).await.map_err(|_| qhook.failed("stopped answering"))??;
     qhook.stop().await?;
     let pool = stage.connect("leg").await?;
     let stored: i64 = sqlx::query_scalar("select count(*) from events").fetch_one(&pool).await?;
@@ -119,7 +126,8 @@ pub(crate) async fn take_in(
 /// Creates the backlog by sending events to qhook.
 pub(crate) async fn fill(stage: &Stage<'_>, database: &str) -> Result<(), Failed> {
     stage.create(database).await?;
-    let (qhook, address) = start(stage, database, Takes::Posted("127.0.0.1:9")).await?;
+    let (sink, to) = sink(stage, &Expected { events: stage.jobs, keys: 0, handlers: 1, ordered: 0 }).await?;
+    let (qhook, address) = start(stage, database, Takes::Posted(&to)).await?;
     // Use few senders. qhook needs two pooled database connections to record an event. With many concurrent requests,
     // each request takes one connection and then waits for another, so qhook deadlocks.
     let feed = Feed { connections: 4, ..Feed::of(stage.jobs) };
@@ -127,6 +135,7 @@ pub(crate) async fn fill(stage: &Stage<'_>, database: &str) -> Result<(), Failed
         .await
         .map_err(|_| format!("qhook did not accept {} events within {LONGEST_FILL:?}", stage.jobs))??;
     qhook.stop().await?;
+    sink.stop().await?;
     let pool = stage.connect(database).await?;
     for statement in AFRESH {
         sqlx::query(statement).execute(&pool).await?;

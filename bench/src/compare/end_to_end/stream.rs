@@ -1,0 +1,171 @@
+//! Senders that go as fast as their events reach the destination, so that no backlog can build up.
+
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use http_body_util::{BodyExt, Full};
+use hyper::client::conn::http1::SendRequest;
+use hyper::{HeaderMap, Request, Uri};
+use tokio::net::TcpListener;
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use crate::load::{Signed, connect};
+use crate::tally::{EVENT, number};
+use crate::{Failed, sink};
+
+pub(super) const CONNECTIONS: usize = 64;
+/// The longest wait for an answer.
+const TIME_LIMIT: Duration = Duration::from_secs(20);
+
+/// How to send.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Plan {
+    /// The most events that may have been sent and not yet forwarded.
+    pub(super) window: usize,
+    /// One in this many events is sent twice. With 0, none is.
+    pub(super) twice: usize,
+    /// The time before the measurement, which fills the window and warms up compilers, pools and plans.
+    pub(super) warming: Duration,
+    pub(super) length: Duration,
+}
+
+/// What the senders and the destination share.
+#[derive(Debug)]
+struct Counts {
+    room: Semaphore,
+    next: AtomicUsize,
+    acked: AtomicU64,
+    arrived: AtomicU64,
+    /// The numbers of the events that arrived with one.
+    numbers: Mutex<Vec<u64>>,
+}
+
+/// A destination, and the events that are sent towards it.
+#[derive(Debug)]
+pub(super) struct Stream {
+    plan: Plan,
+    counts: Arc<Counts>,
+    pub(super) destination: SocketAddr,
+    _serving: JoinSet<()>,
+}
+
+impl Stream {
+    pub(super) async fn open(plan: Plan) -> Result<Self, Failed> {
+        let counts = Arc::new(Counts {
+            room: Semaphore::new(plan.window),
+            next: AtomicUsize::new(0),
+            acked: AtomicU64::new(0),
+            arrived: AtomicU64::new(0),
+            numbers: Mutex::default(),
+        });
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        let (destination, shared, mut serving) = (listener.local_addr()?, Arc::clone(&counts), JoinSet::new());
+        serving.spawn(sink::serve(listener, move |_, headers: &HeaderMap| {
+            if let Ok(mut numbers) = shared.numbers.lock() {
+                numbers.extend(number(headers, EVENT));
+            }
+            shared.arrived.fetch_add(1, Relaxed);
+            shared.room.add_permits(1);
+        }));
+        Ok(Self { plan, counts, destination, _serving: serving })
+    }
+
+    /// Sends to the system at `to`, and returns its events a second. Events may still be on their way afterwards.
+    pub(super) async fn send(&self, signed: &Arc<Signed>, to: SocketAddr, path: &'static str) -> Result<f64, Failed> {
+        let mut senders = JoinSet::new();
+        for _ in 0..CONNECTIONS {
+            senders.spawn(sender(to, path, Arc::clone(signed), Arc::clone(&self.counts), self.plan.twice));
+        }
+        let counted = || [&self.counts.acked, &self.counts.arrived].map(|count| count.load(Relaxed));
+        sleep(self.plan.warming).await;
+        let (before, began) = (counted(), Instant::now());
+        sleep(self.plan.length).await;
+        let (after, length) = (counted(), began.elapsed());
+        self.counts.room.close();
+        while let Some(sent) = senders.join_next().await {
+            sent??;
+        }
+        // The lesser count gains nothing from a window that fills or empties meanwhile.
+        Ok((after[0] - before[0]).min(after[1] - before[1]) as f64 / length.as_secs_f64())
+    }
+
+    /// Says what is wrong, unless each acknowledged event has arrived once.
+    pub(super) fn fault(&self, has_numbers: bool) -> Option<String> {
+        let (acked, arrived) = (self.counts.acked.load(Relaxed), self.counts.arrived.load(Relaxed));
+        let mut numbers = self.counts.numbers.lock().map(|numbers| numbers.clone()).unwrap_or_default();
+        numbers.sort_unstable();
+        if arrived != acked {
+            return Some(format!("forwarded {arrived} requests for {acked} events"));
+        }
+        (has_numbers && !numbers.into_iter().eq(0..acked)).then(|| "repeated one event and left out another".to_owned())
+    }
+}
+
+async fn sender(
+    to: SocketAddr,
+    path: &'static str,
+    signed: Arc<Signed>,
+    counts: Arc<Counts>,
+    twice: usize,
+) -> Result<(), Failed> {
+    let mut connection = connect(to).await?;
+    while let Ok(room) = counts.room.acquire().await {
+        room.forget();
+        let event = counts.next.fetch_add(1, Relaxed);
+        let mut request = signed.request(event)?;
+        *request.uri_mut() = Uri::from_static(path);
+        request.headers_mut().insert(EVENT, event.into());
+        let again = (twice > 0 && event.is_multiple_of(twice)).then(|| request.clone());
+        for request in std::iter::once(request).chain(again) {
+            let posting = timeout(TIME_LIMIT, post(&mut connection, to, request));
+            posting.await.map_err(|_| format!("event {event} got no answer in {TIME_LIMIT:?}"))??;
+        }
+        counts.acked.fetch_add(1, Relaxed);
+    }
+    Ok(())
+}
+
+async fn post(
+    connection: &mut SendRequest<Full<Bytes>>,
+    to: SocketAddr,
+    request: Request<Full<Bytes>>,
+) -> Result<(), Failed> {
+    // A server may close a connection that waited long for room.
+    if connection.ready().await.is_err() {
+        *connection = connect(to).await?;
+    }
+    let answer = connection.send_request(request).await?;
+    let status = answer.status();
+    answer.into_body().collect().await?;
+    if status.is_success() { Ok(()) } else { Err(format!("an event was answered {status}").into()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Sends straight to the destination, which is a system that does not deduplicate.
+    async fn fault_with(twice: usize) -> Option<String> {
+        let plan = Plan { window: 10, twice, warming: Duration::ZERO, length: Duration::ZERO };
+        let stream = Stream::open(plan).await.unwrap();
+        let signed = Arc::new(Signed::of(vec!["{}".to_owned()]).unwrap());
+        let sending = tokio::spawn(sender(stream.destination, "/0", signed, Arc::clone(&stream.counts), twice));
+        while stream.counts.acked.load(Relaxed) < 30 && !sending.is_finished() {
+            tokio::task::yield_now().await;
+        }
+        stream.counts.room.close();
+        sending.await.unwrap().unwrap();
+        stream.fault(true)
+    }
+
+    #[tokio::test]
+    async fn a_repeat_that_reaches_the_destination_is_a_fault() {
+        assert_eq!(fault_with(0).await, None);
+        assert!(fault_with(20).await.is_some());
+    }
+}
