@@ -23,7 +23,7 @@ async fn start(status: u16, lines: &str) -> (OneForward, Scripted) {
     (OneForward::start(&lines, &[("SECRET", STANDARD_SECRET), ("TOKEN", "ours")]).await, to)
 }
 
-fn items(asked: &Asked) -> Vec<Value> {
+pub(super) fn items(asked: &Asked) -> Vec<Value> {
     serde_json::from_slice(&asked.body).unwrap()
 }
 
@@ -56,7 +56,7 @@ async fn a_request_is_signed_as_a_whole_and_its_items_hold_no_credentials() {
 
 #[tokio::test]
 async fn a_refused_batch_is_split_until_the_bad_event_is_alone() {
-    let (forward, to) = start(422, "batch.events = 4\nsign = 'none'\nattempts = 1").await;
+    let (forward, to) = start(422, "batch.events = 4\nsign = 'none'\nretry = ['1h']").await;
     for name in ["a", "b-bad", "c", "d"] {
         forward.send(event(name)).await;
     }
@@ -68,7 +68,7 @@ async fn a_refused_batch_is_split_until_the_bad_event_is_alone() {
 
 #[tokio::test]
 async fn after_an_unclear_answer_each_event_is_retried_alone_under_its_key() {
-    let (forward, to) = start(500, "batch.events = 2\nsign = 'none'\nattempts = 1").await;
+    let (forward, to) = start(500, "batch.events = 2\nsign = 'none'\nretry = ['1h']").await;
     forward.send(event("a")).await;
     forward.send(event("b-bad")).await;
     has_history(&forward.pool, "a:failed b-bad:failed").await;
@@ -104,6 +104,7 @@ fn options_that_are_about_one_request_are_refused() {
     let to = "to = 'http://127.0.0.1:1/'";
     for (lines, part) in [
         (format!("{to}\nbatch = {{}}\nrespond = true"), "`forward.app.respond`"),
+        (format!("{to}\nbatch = {{}}\nattempts = 1"), "`forward.app.attempts`"),
         (format!("{to}\nbatch = {{}}\nlookup = 'http://127.0.0.1:1/{{key}}'"), "`forward.app.lookup`"),
         (format!("{to}\nbatch.envelope = false\nidempotent = true"), "`forward.app.idempotent`"),
         ("to = 'http://127.0.0.1:1/{key}'\nmethod = 'PUT'\nbatch = {}".to_owned(), "`forward.app.method`"),

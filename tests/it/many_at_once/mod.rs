@@ -1,7 +1,11 @@
-//! Tests handlers that take many events at once. Batches wait for a minute here, so only being full starts one.
+//! Tests handlers that take many events at once. Most batches wait for a minute here, so only being full starts one.
 
+mod faults;
 mod forwards;
 mod in_rust;
+mod one_key;
+mod scene;
+mod with_options;
 
 use sqlx::PgPool;
 
