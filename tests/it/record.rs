@@ -6,7 +6,7 @@ use sqlx::{AssertSqlSafe, PgPool};
 
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start, start_receiving};
-use crate::support::postgres::server_of_its_own;
+use crate::support::postgres::{database, server_of_its_own};
 use crate::support::witness::witness;
 
 const TUPLES: i64 = 4;
@@ -171,4 +171,14 @@ async fn one_delivery_for_one_handler_costs_at_most_four_tuples_and_six_index_en
         assert_eq!(written, expected, "{case}");
         assert!(wal_bytes < WAL_BYTES, "{case}: {wal_bytes} bytes of WAL");
     }
+}
+
+#[tokio::test]
+async fn every_partition_compresses_bodies_with_lz4_whatever_the_servers_default() {
+    let database = database().await;
+    start_receiving(&database, "").await.shutdown().await;
+    let query = "select distinct attcompression::text from pg_partition_tree('hookgate.deliveries')
+                   join pg_attribute on attrelid = relid and attname = 'body' where isleaf";
+    let methods: Vec<String> = sqlx::query_scalar(query).fetch_all(&database.pool().await).await.unwrap();
+    assert_eq!(methods, ["l"]);
 }

@@ -212,3 +212,25 @@ fn in_lanes() -> String {
     returning 1"
     )
 }
+
+#[cfg(test)]
+mod tests {
+    use sqlx::{AssertSqlSafe, Row};
+
+    use super::*;
+    use crate::deliver::model::postgres::database;
+
+    /// A plan that was made for a few events also runs for thousands.
+    #[tokio::test]
+    async fn the_generic_plan_does_not_compare_every_event_with_every_other() {
+        let database = database().await;
+        let explain = format!(
+            "set plan_cache_mode = force_generic_plan; prepare recording as {}; explain execute recording({})",
+            text(Needs { repeats: true, endpoints: true, whole: true, lanes: true }),
+            ["null"; 50].join(", ")
+        );
+        let rows = sqlx::raw_sql(AssertSqlSafe(explain)).fetch_all(&database.pool().await).await.unwrap();
+        let plan = rows.iter().map(|row| row.get::<&str, _>(0)).collect::<Vec<_>>().join("\n");
+        assert!(plan.contains("Hash Full Join") && !plan.contains("Join Filter"), "{plan}");
+    }
+}
