@@ -12,6 +12,7 @@ pub(crate) mod ownership;
 pub(crate) mod partition_creation;
 mod replication;
 mod route;
+mod unchecked;
 
 use std::time::Duration;
 
@@ -34,6 +35,7 @@ pub(crate) use replication::{Replication, Unreplicated};
 pub(crate) use route::Route;
 #[cfg(feature = "table")]
 pub(crate) use route::{Addresses, failure_of_relay};
+pub(crate) use unchecked::{LookConnection, sparing};
 
 /// A connection that was idle for longer than this is checked before use.
 const RESTED: Duration = Duration::from_secs(1);
@@ -64,8 +66,6 @@ pub(crate) struct Pools {
     pub(crate) operator: PgPool,
     /// For the keys of proxied requests. Without a proxy, it never connects.
     pub(crate) proxy: PgPool,
-    /// The one connection of `lookout.rs`.
-    pub(crate) lookout: PgPool,
     /// The tasks that carry the pools' connections, if a relay does.
     pub(crate) sessions: TaskTracker,
     pub(crate) replication: Replication,
@@ -100,7 +100,6 @@ impl Pools {
             handlers: lent.connect_lazy_with(to(&connections::LENT)),
             operator: kept(settings.operator_connections, 3).connect_lazy_with(to(&connections::OPERATOR)),
             proxy: kept(PROXY, 2).connect_lazy_with(to(&connections::INGEST)),
-            lookout: kept(1, 3).connect_lazy_with(to(&connections::LOOKOUT)),
             sessions: route.sessions(),
             replication: Replication::new(settings.replicated),
         }
@@ -110,7 +109,7 @@ impl Pools {
     /// database stopped responding or a handler blocks its thread. Such a connection closes when the process exits.
     pub(crate) async fn close(&self, within: Duration) {
         let closed = async {
-            let pools = [&self.ingest, &self.engine, &self.handlers, &self.operator, &self.proxy, &self.lookout];
+            let pools = [&self.ingest, &self.engine, &self.handlers, &self.operator, &self.proxy];
             futures_util::future::join_all(pools.map(PgPool::close)).await
         };
         if tokio::time::timeout(within, closed).await.is_err() {
@@ -141,7 +140,11 @@ fn pool(connections: u32, time_limit: Duration) -> PgPoolOptions {
         // pings would hang and exhaust the pool. The hook prevents that: its check has a timeout, and a connection that
         // fails the check is closed. The hook also closes connections to a server that became a standby, even if they
         // are never idle long enough for `before_acquire` to check them.
-        .after_release(|connection, _| Box::pin(async move { Ok(serves(connection, SILENT).await.unwrap_or(false)) }))
+        .after_release(|connection, _| {
+            Box::pin(
+                async move { Ok(unchecked::is_vouched_for() || serves(connection, SILENT).await.unwrap_or(false)) },
+            )
+        })
 }
 
 #[cfg(test)]

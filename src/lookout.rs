@@ -1,8 +1,8 @@
 //! Looks at the database for all background tasks at once, so that none of them polls while it has nothing to do.
 //!
 //! A task that would sleep and then poll asks the lookout instead, and says how long it can wait. One statement answers
-//! all who can't wait for the next one. Heartbeats go along in its transaction. The lookout keeps its connection, which
-//! spares it the checks that a pool makes at each use.
+//! all who can't wait for the next one. Heartbeats go along in its transaction. The lookout has no connection of its own: each
+//! look borrows one of the operator pool.
 //!
 //! Promise: no task learns of work later than by a poll of its own, plus [`SLOW`] once if a look hangs. A look reads the
 //! tables themselves, so it needs no notification, and no help from whoever wrote the rows. While looks fail or are slow,
@@ -17,11 +17,12 @@ use sqlx::postgres::PgRow;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{sleep, timeout};
 
-use crate::database::{KeptConnection, polled, single, without_rows};
+use crate::database::{LookConnection, polled, single, without_rows};
 use crate::lock::locked;
 use crate::store::signs::{self, Signs};
 pub(crate) use crate::store::signs::{Sight, Sign};
 use crate::store::statement::Statement;
+use crate::telemetry::outage;
 
 /// Every process asks for a look each second. So an errand that can wait this long needs no look of its own.
 pub(crate) const NEXT_LOOK: Duration = Duration::from_millis(1200);
@@ -34,6 +35,8 @@ const RETRY: Duration = Duration::from_secs(2);
 /// How long the lookout stays blind once the database is back. Meanwhile, the tasks' own polls rid the pools of their
 /// connections to a former primary, before a webhook meets one.
 const SETTLING: Duration = Duration::from_secs(20);
+/// A failed look is reported if another one failed within this time. A single one may have met a closed connection.
+const REPEATED: Duration = Duration::from_secs(60);
 
 /// A process's lookout. It is blind until [`Lookout::run`] has made its first look.
 #[derive(Debug, Clone, Default)]
@@ -144,17 +147,17 @@ impl Lookout {
         }
     }
 
-    /// Answers questions until the future is dropped. `pool` is for the lookout alone, and `lease` is `worker.lease`.
+    /// Answers questions until the future is dropped. `lease` is `worker.lease`.
     pub(crate) async fn run(self, pool: PgPool, lease: Duration) {
         let _blind_at_the_end = Blinding(&self);
-        let (mut connection, mut has_failed) = (KeptConnection::new(&pool), false);
+        let (mut has_failed, mut failed_at) = (false, None::<Instant>);
         loop {
             // A blind lookout is asked nothing, and looks only to find out whether it can.
             let was_blind = self.is_blind();
             let mut questions = if was_blind { Vec::new() } else { self.due_questions().await };
             let began = Instant::now();
             let found = {
-                let mut looking = pin!(polled(look(&mut connection, &mut questions, lease)));
+                let mut looking = pin!(polled(look(&pool, was_blind, &mut questions, lease)));
                 match timeout(SLOW, &mut looking).await {
                     Ok(found) => found,
                     Err(_) => {
@@ -163,12 +166,15 @@ impl Lookout {
                     }
                 }
             };
-            connection.note(&found);
-            // The pool ends a transaction that has failed.
-            connection.rest(found.is_err());
+            if found.is_ok() {
+                outage::went_well("lookout");
+            }
             match found {
                 Err(error) => {
                     tracing::debug!(error = without_rows(&error), "lookout.blind");
+                    if failed_at.replace(Instant::now()).is_some_and(|at| at.elapsed() < REPEATED) {
+                        outage::failed("lookout", &error);
+                    }
                     self.0.sees.send_replace(false);
                     has_failed = true;
                     sleep(RETRY).await;
@@ -222,16 +228,17 @@ impl Drop for Blinding<'_> {
 
 /// Looks once. Returns the rows of each question's errand too. Transaction: the look and all errands.
 async fn look(
-    connection: &mut KeptConnection,
+    pool: &PgPool,
+    was_blind: bool,
     questions: &mut [Question],
     lease: Duration,
 ) -> sqlx::Result<(Sight, Vec<Vec<PgRow>>)> {
     let asked = questions.iter().fold(Signs::default(), |asked, question| asked.with(question.signs));
-    let has_errands = questions.iter().any(|question| question.errand.is_some());
-    let mut session = if has_errands { connection.transaction().await? } else { connection.single().await? };
+    let mut connection = LookConnection::take(pool, was_blind).await?;
+    let mut session = connection.begin().await?;
     let sight = signs::look(&mut session, asked, lease).await?;
     if !sight.may_write {
-        // An I/O error closes the connection, so that the next one finds the new primary.
+        // The pool closes the connection, so that the next one finds the new primary.
         return Err(std::io::Error::other("the server takes no writes").into());
     }
     let mut rows = Vec::with_capacity(questions.len());
@@ -241,6 +248,7 @@ async fn look(
             None => Vec::new(),
         });
     }
-    session.done().await?;
+    session.commit().await?;
+    connection.vouch();
     Ok((sight, rows))
 }

@@ -16,6 +16,7 @@ use sqlx::postgres::{PgConnectOptions, PgConnection, PgPool};
 use sqlx::{AssertSqlSafe, ConnectOptions, Connection, Postgres, SqlSafeStr, Transaction};
 
 use super::client_timeouts::is_spent;
+use super::unchecked::{Spared, is_sparing};
 use crate::store::session::{self, ONCE_BY_INDEX, setting};
 
 /// The settings of a pool's sessions.
@@ -65,9 +66,11 @@ pub(super) const OPERATOR: SessionLimits = SessionLimits {
     planning: &[("plan_cache_mode", "force_custom_plan"), ("jit", "off")],
 };
 
+/// The settings of the lookout's transactions, which run in the operator pool's sessions.
+///
 /// A look holds locks on many tables while it waits for one. It gives up before Postgres' default `deadlock_timeout`, so
 /// that it never makes a migration fail. <https://www.postgresql.org/docs/current/runtime-config-locks.html>
-pub(super) const LOOKOUT: SessionLimits = SessionLimits {
+const LOOKOUT: SessionLimits = SessionLimits {
     name: "hookgate lookout",
     settings: &[("lock_timeout", "500ms"), ("statement_timeout", "3s"), ("idle_in_transaction_session_timeout", "2s")],
     planning: &ONCE_BY_INDEX,
@@ -122,13 +125,22 @@ impl SessionLimits {
     fn of_lent(pool: &PgPool) -> Option<&'static Self> {
         let options = pool.connect_options();
         let name = options.get_application_name()?.strip_suffix(POOLED)?;
-        [&INGEST, &ENGINE, &LENT, &OPERATOR, &LOOKOUT].into_iter().find(|limits| limits.name == name)
+        [&INGEST, &ENGINE, &LENT, &OPERATOR].into_iter().find(|limits| limits.name == name)
     }
 
     fn begin(&self, begin: &str) -> String {
-        let set = self.all().map(|(name, value)| format!("; set local {name} = '{value}'"));
-        format!("{begin}{}; deallocate all", set.collect::<String>())
+        format!("{begin}{}; deallocate all", self.set_locally())
     }
+
+    fn set_locally(&self) -> String {
+        self.all().map(|(name, value)| format!("; set local {name} = '{value}'")).collect()
+    }
+}
+
+/// The SQL that begins a look on a connection of this pool.
+pub(super) fn beginning_of_look(pool: &PgPool) -> String {
+    let begin = format!("{BEGIN}; set local application_name = '{}'", LOOKOUT.name);
+    if is_pooled(pool) { LOOKOUT.begin(&begin) } else { begin + &LOOKOUT.set_locally() }
 }
 
 /// Whether the pool connects through a pooler, so that a session's settings would reach other clients.
@@ -178,16 +190,6 @@ impl KeptConnection {
             none => none.insert(acquire(&self.pool).await?),
         };
         single_on(&self.pool, conn).await
-    }
-
-    /// Like [`Self::single`], but the statements share a transaction even without a pooler. If this future is dropped
-    /// before it completes, the caller must close the connection: see [`begin_as`].
-    pub(crate) async fn transaction(&mut self) -> sqlx::Result<Single<'_>> {
-        let conn = match &mut self.conn {
-            Some(conn) => conn,
-            none => none.insert(acquire(&self.pool).await?),
-        };
-        begin_on(&self.pool, conn).await.map(Single::Within)
     }
 
     /// Closes the connection if `answer` is an error that leaves the connection unusable.
@@ -271,6 +273,7 @@ pub(crate) async fn begin_on<'c>(pool: &PgPool, conn: &'c mut PgConnection) -> s
 pub(crate) async fn single(pool: &PgPool) -> sqlx::Result<Single<'static>> {
     match SessionLimits::of_lent(pool) {
         Some(_) => begin(pool).await.map(Single::Within),
+        None if is_sparing() => acquire(pool).await.map(Spared).map(Single::Spared),
         None => acquire(pool).await.map(Single::Own),
     }
 }
@@ -297,6 +300,7 @@ pub(crate) async fn single_on<'c>(pool: &PgPool, conn: &'c mut PgConnection) -> 
 #[derive(Debug)]
 pub(crate) enum Single<'c> {
     Own(PoolConnection<Postgres>),
+    Spared(Spared),
     Lent(&'c mut PgConnection),
     /// Used behind a connection pooler, where even a single statement must run in a transaction.
     Within(Transaction<'c, Postgres>),
@@ -306,7 +310,7 @@ impl Single<'_> {
     /// Commits writes. Not needed after reads.
     pub(crate) async fn done(self) -> sqlx::Result<()> {
         match self {
-            Self::Own(_) | Self::Lent(_) => Ok(()),
+            Self::Own(_) | Self::Spared(_) | Self::Lent(_) => Ok(()),
             Self::Within(transaction) => transaction.commit().await,
         }
     }
@@ -317,7 +321,7 @@ impl Deref for Single<'_> {
 
     fn deref(&self) -> &PgConnection {
         match self {
-            Self::Own(conn) => conn,
+            Self::Own(conn) | Self::Spared(Spared(conn)) => conn,
             Self::Lent(conn) => conn,
             Self::Within(transaction) => transaction,
         }
@@ -327,7 +331,7 @@ impl Deref for Single<'_> {
 impl DerefMut for Single<'_> {
     fn deref_mut(&mut self) -> &mut PgConnection {
         match self {
-            Self::Own(conn) => conn,
+            Self::Own(conn) | Self::Spared(Spared(conn)) => conn,
             Self::Lent(conn) => conn,
             Self::Within(transaction) => transaction,
         }

@@ -9,7 +9,7 @@ use chrono::{DateTime, Utc};
 use sqlx::PgConnection;
 
 use super::active_handler::ActiveHandler;
-use super::low_water::LowWater;
+use super::low_water::{FRONT, LowWater};
 use super::rotation::{Rotation, Turn};
 use super::share::Shares;
 use super::{Worker, sooner, suspects};
@@ -36,7 +36,7 @@ pub(super) struct Schedule {
     shares: Shares,
     /// Takes the place of `shares` if the survey serves the handler.
     pub(super) rotation: Rotation,
-    low_water: LowWater,
+    pub(super) low_water: LowWater,
     /// Until this time, the handler's rate limit or breaker prevents jobs from starting.
     blocked_until: Option<Instant>,
     /// Whether the next query first fills up to half of the slots with fresh jobs: those that became due in the last
@@ -118,7 +118,7 @@ impl Schedule {
             let (of_fresh, at_most) = if self.favours_fresh && queue.class == 0 { split(limit) } else { (0, limit) };
             fresh.extend((of_fresh > 0).then_some(Scan { queue, at_most: of_fresh, from: None }));
             // A queue without a low-water mark is scanned from its front.
-            let from = self.low_water.of(queue, now).or(Some(DateTime::UNIX_EPOCH));
+            let from = self.low_water.of(queue, now).or(Some(FRONT));
             oldest.extend((at_most > 0).then_some(Scan { queue, at_most, from }));
         }
         fresh.append(&mut oldest);
@@ -231,14 +231,14 @@ impl ClaimRequest {
             (*jobs, *first) = (*jobs + 1, row.due.min(*first));
         }
         schedule.low_water.make_room(supplied.len(), self.made_at);
-        for scan in self.group.scans.iter().filter(|scan| scan.from.is_some()) {
+        for (scan, from) in self.group.scans.iter().filter_map(|scan| Some((scan, scan.from?))) {
             if left <= 0 {
                 break;
             }
             let (jobs, first) = supplied.get(&scan.queue).map_or((0, None), |&(jobs, first)| (jobs, Some(first)));
             left -= jobs;
             read.push((scan.queue, jobs, jobs >= scan.at_most || left == 0));
-            front_in = front_in.max(schedule.low_water.learn(scan.queue, first, self.made_at, took));
+            front_in = front_in.max(schedule.low_water.learn(scan.queue, (from, first), self.made_at, took));
         }
         let is_cut = (left <= 0 && !mine.is_empty()) || read.iter().any(|(_, _, may_have_more)| *may_have_more);
         match &self.turn {

@@ -113,6 +113,9 @@ pub(super) async fn claim_on(
         // handlers.
         (again_in, front_in) = (sooner(again_in, next.again_in), front_in.max(next.front_in));
     }
+    if front_in.is_some() {
+        worker.front_skipped.notify_one();
+    }
     Ok((claims.into_iter().map(|(_, claim)| claim).collect(), sooner(again_in, front_in)))
 }
 

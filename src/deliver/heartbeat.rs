@@ -1,8 +1,8 @@
 //! Sends this worker's heartbeats, and notes when they fail.
 //!
-//! A worker must not appear dead just because its database connections are busy. So heartbeats go along with the
-//! lookout. While that is blind, they use the operator pool, which handlers never use. If API requests and maintenance
-//! occupy that whole pool, heartbeats use the engine's pool.
+//! A worker must not appear dead just because its database connections are busy. So heartbeats use the operator pool,
+//! which handlers never use: along with a look, unless the lookout is blind. If API requests and maintenance occupy that
+//! whole pool, heartbeats use the engine's pool.
 
 use std::sync::Mutex;
 use std::time::{Duration, Instant};

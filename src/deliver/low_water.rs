@@ -8,7 +8,7 @@
 //! But a search from the mark can miss work. A job may appear before the mark because crash recovery requeued it, its
 //! transaction committed late, or its lane was briefly locked. So the mark is used only while scans from the front are
 //! slow. Even then, the pause between two scans from the front is at most ten seconds. With half a million dead
-//! entries, the pause is a few seconds.
+//! entries, the pause is a few seconds. While searches keep skipping the front, `scout.rs` makes these scans for them.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -16,6 +16,9 @@ use std::time::{Duration, Instant};
 use chrono::{DateTime, Utc};
 
 use crate::store::pick::Queue;
+
+/// The due time at which a scan from the front begins.
+pub(super) const FRONT: DateTime<Utc> = DateTime::UNIX_EPOCH;
 
 /// If a scan from the front of a queue takes no longer than this, the next scan also starts at the front.
 const QUICK: Duration = Duration::from_millis(2);
@@ -31,6 +34,14 @@ pub(super) fn rest(took: Duration) -> Duration {
     if took <= QUICK { Duration::ZERO } else { (took * REST).min(LONGEST_REST) }
 }
 
+/// How late the scout may be before the searches begin at the front again.
+const SCOUT_LATE: Duration = Duration::from_secs(2);
+
+/// Like [`rest`], but leaves the searches time to take over within [`LONGEST_REST`].
+pub(super) fn rest_of_scout(took: Duration) -> Duration {
+    rest(took).min(LONGEST_REST - SCOUT_LATE)
+}
+
 /// The low-water mark of each queue: the position at which this worker's next scan can start.
 #[derive(Debug, Default)]
 pub(super) struct LowWater(HashMap<Queue, Mark>);
@@ -39,30 +50,57 @@ pub(super) struct LowWater(HashMap<Queue, Mark>);
 struct Mark {
     first: DateTime<Utc>,
     front_at: Instant,
+    /// The due time of work that the scout found before `first`, until a search has begun there.
+    behind: Option<DateTime<Utc>>,
+    /// Whether a search has skipped the front since the scout last began to read it.
+    is_skipped: bool,
 }
 
 impl LowWater {
     /// The due time at which a scan of this queue may start. `None`: the scan must start at the front.
     pub(super) fn of(&self, queue: Queue, now: Instant) -> Option<DateTime<Utc>> {
-        self.0.get(&queue).filter(|mark| now < mark.front_at).map(|mark| mark.first)
+        self.0
+            .get(&queue)
+            .filter(|mark| now < mark.front_at)
+            .map(|mark| mark.behind.map_or(mark.first, |due| due.min(mark.first)))
     }
 
-    /// Updates a queue's mark after a scan that began at `now`. `first` is the due time of the earliest entry found. If
-    /// the scan skipped the front of the queue, returns the time until the next scan from the front.
+    /// Updates a queue's mark after a scan that was planned at `now`, and began at the due time `from`. `first` is the
+    /// due time of the earliest entry found. If the scan skipped the front of the queue, returns the time until the
+    /// next scan from the front.
     pub(super) fn learn(
         &mut self,
         queue: Queue,
-        first: Option<DateTime<Utc>>,
+        (from, first): (DateTime<Utc>, Option<DateTime<Utc>>),
         now: Instant,
         took: Duration,
     ) -> Option<Duration> {
         let known = self.0.get(&queue).copied();
-        let planned = known.map(|mark| mark.front_at).filter(|front_at| now < *front_at);
+        // The scout may have changed the mark during the scan.
+        let is_skipped = from > FRONT;
+        let planned = known.map(|mark| mark.front_at.max(now)).filter(|_| is_skipped);
+        let behind = known.and_then(|mark| mark.behind).filter(|due| *due < from);
         let pause = if took <= QUICK { Duration::ZERO } else { took + rest(took) };
         if let Some(first) = first.or(known.map(|mark| mark.first)) {
-            self.0.insert(queue, Mark { first, front_at: planned.unwrap_or(now + pause) });
+            self.0.insert(queue, Mark { first, front_at: planned.unwrap_or(now + pause), behind, is_skipped });
         }
         planned.map(|front_at| front_at - now)
+    }
+
+    /// The queues whose front the scout has to read, each with its mark.
+    pub(super) fn take_skipped(&mut self) -> Vec<(Queue, DateTime<Utc>)> {
+        let skipped =
+            |(queue, mark): (&Queue, &mut Mark)| std::mem::take(&mut mark.is_skipped).then_some((*queue, mark.first));
+        self.0.iter_mut().filter_map(skipped).collect()
+    }
+
+    /// Notes the earliest due time that the scout has `found` before a queue's mark. It looks again after `pause`. With
+    /// no pause, the front is quick to read, and the mark expires.
+    pub(super) fn scouted(&mut self, queue: Queue, found: Option<DateTime<Utc>>, now: Instant, pause: Duration) {
+        if let Some(mark) = self.0.get_mut(&queue) {
+            mark.behind = mark.behind.into_iter().chain(found).min();
+            mark.front_at = if pause.is_zero() { now } else { now + pause + SCOUT_LATE };
+        }
     }
 
     /// Forgets the marks that have not been used for a while, if the map would otherwise have to grow.
@@ -85,13 +123,44 @@ mod tests {
         DateTime::from_timestamp(second, 0)
     }
 
+    fn search(marks: &mut LowWater, first: Option<DateTime<Utc>>, now: Instant, took: Duration) -> Option<Duration> {
+        marks.learn(QUEUE, (marks.of(QUEUE, now).unwrap_or(FRONT), first), now, took)
+    }
+
+    #[test]
+    fn the_scout_keeps_searches_from_the_front_only_while_it_reports_a_slow_one() {
+        let (mut marks, start) = (LowWater::default(), Instant::now());
+        search(&mut marks, at(100), start, TOOK);
+        assert_eq!(marks.take_skipped(), []);
+        search(&mut marks, at(105), start + TOOK, TOOK);
+        assert_eq!(marks.take_skipped(), [(QUEUE, at(105).unwrap())]);
+        assert_eq!(marks.take_skipped(), []);
+        marks.scouted(QUEUE, None, start, rest_of_scout(Duration::from_secs(9)));
+        assert_eq!(marks.of(QUEUE, start + LONGEST_REST - TOOK), at(105));
+        assert_eq!(marks.of(QUEUE, start + LONGEST_REST), None);
+        marks.scouted(QUEUE, None, start + TOOK, rest_of_scout(QUICK));
+        assert_eq!(marks.of(QUEUE, start + TOOK), None);
+    }
+
+    #[test]
+    fn a_search_that_was_under_way_does_not_undo_what_the_scout_found() {
+        let (mut marks, start) = (LowWater::default(), Instant::now());
+        search(&mut marks, at(100), start, TOOK);
+        let from = marks.of(QUEUE, start).unwrap();
+        marks.scouted(QUEUE, at(40), start, TOOK);
+        marks.learn(QUEUE, (from, at(105)), start, TOOK);
+        assert_eq!(marks.of(QUEUE, start), at(40));
+        search(&mut marks, None, start, TOOK);
+        assert_eq!(marks.of(QUEUE, start), at(105));
+    }
+
     #[test]
     fn searches_begin_where_the_last_one_found_something_and_at_the_front_in_a_small_part_of_the_time() {
         let (mut marks, start) = (LowWater::default(), Instant::now());
         assert_eq!(marks.of(QUEUE, start), None);
-        assert_eq!(marks.learn(QUEUE, at(100), start, TOOK), None);
+        assert_eq!(search(&mut marks, at(100), start, TOOK), None);
         assert_eq!(marks.of(QUEUE, start + TOOK * 2), at(100));
-        marks.learn(QUEUE, at(105), start + TOOK * 2, TOOK);
+        search(&mut marks, at(105), start + TOOK * 2, TOOK);
         assert_eq!(marks.of(QUEUE, start + TOOK * 20), at(105));
         assert_eq!(marks.of(QUEUE, start + TOOK * 21), None);
     }
@@ -100,31 +169,31 @@ mod tests {
     fn one_search_that_the_server_kept_waiting_keeps_none_from_the_front_for_long() {
         let (mut marks, start) = (LowWater::default(), Instant::now());
         let took = Duration::from_secs(9);
-        marks.learn(QUEUE, at(100), start, took);
+        search(&mut marks, at(100), start, took);
         assert_eq!(marks.of(QUEUE, start + took + Duration::from_secs(10)), None);
     }
 
     #[test]
     fn while_nothing_is_in_the_way_every_search_begins_at_the_front() {
         let (mut marks, start) = (LowWater::default(), Instant::now());
-        marks.learn(QUEUE, at(100), start, QUICK);
+        search(&mut marks, at(100), start, QUICK);
         assert_eq!(marks.of(QUEUE, start), None);
     }
 
     #[test]
     fn a_search_that_began_at_a_mark_and_found_nothing_says_when_to_search_from_the_front() {
         let (mut marks, start) = (LowWater::default(), Instant::now());
-        marks.learn(QUEUE, at(100), start, TOOK);
-        assert_eq!(marks.learn(QUEUE, None, start + TOOK, TOOK), Some(TOOK * 20));
+        search(&mut marks, at(100), start, TOOK);
+        assert_eq!(search(&mut marks, None, start + TOOK, TOOK), Some(TOOK * 20));
         assert_eq!(marks.of(QUEUE, start + TOOK * 2), at(100));
     }
 
     #[test]
     fn a_search_from_the_front_that_found_nothing_keeps_the_mark_of_an_earlier_one() {
         let (mut marks, start) = (LowWater::default(), Instant::now());
-        marks.learn(QUEUE, at(100), start, TOOK);
+        search(&mut marks, at(100), start, TOOK);
         let later = start + TOOK * 30;
-        assert_eq!(marks.learn(QUEUE, None, later, TOOK), None);
+        assert_eq!(search(&mut marks, None, later, TOOK), None);
         assert_eq!(marks.of(QUEUE, later + TOOK), at(100));
     }
 }

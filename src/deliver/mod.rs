@@ -31,6 +31,7 @@ mod pull_workers;
 pub(crate) mod rescue;
 mod rotation;
 mod savepoints;
+mod scout;
 mod share;
 mod slots;
 pub(crate) mod stall;
@@ -68,6 +69,7 @@ pub(crate) use event::placed_delivery;
 pub(crate) use heartbeat::{beat, introduce};
 pub use pull_workers::Pulls;
 pub(crate) use pull_workers::{PullError, Ticket};
+pub(crate) use scout::scout;
 pub(crate) use stall::watch;
 
 /// A worker's settings.
@@ -143,6 +145,8 @@ pub(crate) struct Worker {
     data_keys: Arc<DataKeys>,
     handlers: ArcSwap<active_handler::HandlerList>,
     survey: survey::Survey,
+    /// Wakes the scout when a search has skipped the front of a queue.
+    front_skipped: Notify,
     update_batches: UpdateBatches,
     memory: payload::Memory,
     /// Held while a payload is read with a separate query, so that only one such query runs at a time.
@@ -189,6 +193,7 @@ impl Worker {
             data_keys,
             handlers: ArcSwap::default(),
             survey: survey::Survey::default(),
+            front_skipped: Notify::new(),
             own_claims: Arc::default(),
             suspect: suspects::slot(),
             running,

@@ -97,7 +97,7 @@ pub(super) async fn start(
     }
     let wake = Arc::<Wake>::default();
     let lookout = wake.lookout.clone();
-    running.background(lookout.clone().run(pools.lookout.clone(), config.worker.lease));
+    running.background(lookout.clone().run(pools.operator.clone(), config.worker.lease));
     running.background(Arc::clone(&own).follow(lookout.clone()));
     // `recorder.queue` also limits how many requests may wait for a handler's response. That limit has no setting of
     // its own.

@@ -36,6 +36,7 @@ pub(super) fn start(
         async move { deliver::beat(&worker, &pool).await }
     });
     running.background(deliver::watch(Arc::clone(&worker), pools.operator.clone()));
+    running.background(deliver::scout(Arc::clone(&worker)));
     running.background(deliver::dead_calls::follow(Arc::clone(&worker), pools.operator.clone()));
     if config.database.listen {
         running.background(wake::listen(pools.clone(), Arc::clone(wake)));

@@ -24,7 +24,7 @@ use sqlx::PgPool;
 use tokio::sync::Notify;
 
 use crate::archive::Archive;
-use crate::database::{Pools, single, with_timeout};
+use crate::database::{Pools, single, sparing, with_timeout};
 use crate::deliver::rescue::{self, Contact};
 use crate::lookout::{Lookout, Sign};
 use crate::sealing::DataKeys;
@@ -79,8 +79,8 @@ pub(crate) async fn run(
         // As often as crash recovery, because a worker whose lease expires may have been the last to run a handler.
         every(lease / 4, (&lookout, &[Sign::Unserved]), "handlers", || report_unserved(pool, lease)),
         following_clock,
-        search::run_forever(pool),
-        round::run_forever(pool, &data_keys, &retention_changed, (archive.is_some(), &archiving_due)),
+        sparing(search::run_forever(pool)),
+        sparing(round::run_forever(pool, &data_keys, &retention_changed, (archive.is_some(), &archiving_due))),
         archiving::run_forever(pool, archive.as_ref(), &data_keys, lease, &archiving_due),
         archiving::unadopted::watch(pool, archive.as_ref()),
         every(EXPIRE, (&lookout, &[Sign::ExpiredHolds]), "held", || crate::operations::approval::expire(pool)),

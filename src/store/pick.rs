@@ -143,6 +143,35 @@ pub(crate) async fn pick(conn: &mut PgConnection, groups: &[&Group]) -> sqlx::Re
         .await
 }
 
+/// For each queue, the earliest due time before its mark at which [`pick`] may find something. Locks nothing.
+pub(crate) async fn first_before(
+    conn: &mut PgConnection,
+    marks: &[(Queue, DateTime<Utc>)],
+) -> sqlx::Result<Vec<Option<DateTime<Utc>>>> {
+    let query = "\
+         select case when (select s.paused from hookgate.routes s where s.id = g.subscription limit 1) then null
+                     when g.in_lanes
+                     then (select l.due from hookgate.lanes l
+                            where l.subscription = g.subscription and l.state = 'ready' and l.class = g.class
+                              and l.due < g.mark
+                            order by l.due limit 1)
+                     else (select j.due from hookgate.jobs j
+                            where j.subscription = g.subscription and j.lane is null and j.class = g.class
+                              and j.due < g.mark and j.state in ('ready', 'waiting')
+                              and (j.snoozed_until is null or j.snoozed_until <= now())
+                            order by j.due limit 1) end
+           from unnest($1::int[], $2::smallint[], $3::bool[], $4::timestamptz[]) with ordinality
+                as g(subscription, class, in_lanes, mark, n)
+          order by g.n";
+    sql!(query)
+        .bind_column(marks, |(queue, _)| queue.subscription)
+        .bind_column(marks, |(queue, _)| queue.class)
+        .bind_column(marks, |(queue, _)| queue.in_lanes)
+        .bind_column(marks, |(_, mark)| *mark)
+        .values(conn)
+        .await
+}
+
 /// Cuts short the retry delay of one job, so that a circuit breaker can use the job as its probe now. Returns whether
 /// such a job was found.
 ///
@@ -214,5 +243,8 @@ mod tests {
         let group = Group { slots: 10, rescues_below: 3, scans: vec![Scan { queue, at_most: 10, from: Some(mark) }] };
         let picked = pick(&mut tx, &[&group]).await.unwrap();
         assert_eq!(picked.iter().map(|job| (mark - job.due).num_milliseconds()).collect::<Vec<_>>(), [20]);
+        let marks = [(Queue { in_lanes: true, ..queue }, mark), (queue, mark)];
+        let earliest = mark - chrono::TimeDelta::seconds(5);
+        assert_eq!(first_before(&mut tx, &marks).await.unwrap(), [None, Some(earliest)]);
     }
 }

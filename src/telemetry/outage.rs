@@ -198,6 +198,8 @@ struct Outage {
     last: Instant,
     told: Instant,
     failures: u64,
+    /// Whether the operation has succeeded since the most recent failure.
+    has_passed: bool,
 }
 
 impl Outage {
@@ -227,11 +229,11 @@ impl Outages {
             away.last = now;
         }
         let Some(outage) = self.0.get_mut(&cause) else {
-            self.0.insert(cause, Outage { began: now, last: now, told: now, failures: 1 });
+            self.0.insert(cause, Outage { began: now, last: now, told: now, failures: 1, has_passed: false });
             return Some(News::Begins);
         };
         outage.failures += 1;
-        outage.last = now;
+        (outage.last, outage.has_passed) = (now, false);
         if now - outage.told < SUMMARY {
             return None;
         }
@@ -240,11 +242,14 @@ impl Outages {
     }
 
     /// Removes and returns the outages that are over now that the operation named `step` has succeeded. Any successful
-    /// operation can end a database outage. An outage specific to one operation ends only when that operation succeeds.
+    /// operation can end a database outage. An outage specific to one operation ends only once that operation has succeeded.
+    /// It need not succeed a second time, because an idle gateway may never repeat it.
     fn went_well(&mut self, step: &'static str, now: Instant) -> Vec<(OutageCause, Outage)> {
         use OutageCause::{Connections, Database, Full, Login, Slow, Step, Unreplicated};
-        let mine = [Database, Unreplicated, Slow, Full, Login, Connections(step), Step(step)];
-        self.0.extract_if(.., |cause, outage| mine.contains(cause) && now - outage.last >= QUIET).collect()
+        for cause in [Database, Unreplicated, Slow, Full, Login, Connections(step), Step(step)] {
+            self.0.entry(cause).and_modify(|outage| outage.has_passed = true);
+        }
+        self.0.extract_if(.., |_, outage| outage.has_passed && now - outage.last >= QUIET).collect()
     }
 }
 
@@ -254,6 +259,16 @@ mod tests {
     use crate::sealing::Unopened;
 
     const SECOND: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn the_outage_of_a_step_ends_although_the_step_succeeds_only_once() {
+        let (mut outages, began) = (Outages::default(), Instant::now());
+        outages.failed(OutageCause::Step("outbox"), began);
+        assert_eq!(outages.went_well("lookout", began + QUIET), []);
+        outages.failed(OutageCause::Step("outbox"), began + QUIET);
+        assert_eq!(outages.went_well("outbox", began + QUIET + SECOND), []);
+        assert_eq!(outages.went_well("lookout", began + 2 * QUIET).len(), 1);
+    }
 
     #[test]
     fn an_outage_of_three_minutes_is_told_of_four_times() {

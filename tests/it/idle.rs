@@ -81,19 +81,22 @@ async fn carry(client: UnixStream, server: Arc<Path>, record: Arc<Record>) -> st
     let (mut from_client, mut to_client) = client.into_split();
     let (mut from_server, mut to_server) = UnixStream::connect(server).await?.into_split();
     tokio::spawn(async move { tokio::io::copy(&mut from_client, &mut to_server).await });
-    let (mut session, mut statements) = (String::new(), 0);
+    let (mut name, mut session, mut statements) = (String::new(), None, 0);
     loop {
         let (kind, length) = (from_server.read_u8().await?, from_server.read_u32().await?);
         let mut body = vec![0_u8; length as usize - 4];
         from_server.read_exact(&mut body).await?;
         match kind {
             b'S' if body.starts_with(b"application_name\0") => {
-                session = String::from_utf8_lossy(&body[b"application_name\0".len()..]).into_owned();
+                name = String::from_utf8_lossy(&body[b"application_name\0".len()..]).into_owned();
             }
+            // The lookout's name lasts only for its transaction.
+            b'Z' if body == b"T" => session = Some(name.clone()),
             // A statement is complete, has given the one row that was asked for, or has failed.
             b'C' | b's' | b'E' => statements += 1,
             b'Z' if body == b"I" && statements > 0 => {
-                let (session, statements) = (session.clone(), std::mem::take(&mut statements));
+                let (session, statements) =
+                    (session.take().unwrap_or_else(|| name.clone()), std::mem::take(&mut statements));
                 record.transactions.lock().unwrap().push(Transaction { session, statements, at: Instant::now() });
                 record.grown.notify_one();
             }
@@ -116,8 +119,8 @@ async fn rests_and_finds_work_that_nobody_announces(pooler: bool) {
     // Two looks fewer, because the worker's first one falls between the others, and the proxy may note one late.
     let span = looks[LOOKS - 1].at - looks[0].at;
     assert!(span >= Duration::from_secs(LOOKS as u64 - 3), "more than one look a second: {looks:#?}");
-    // The look and three errands, in a transaction that sets ten limits behind a pooler.
-    let most = if pooler { 17 } else { 6 };
+    // The look and three errands, in a transaction that sets its name and ten limits.
+    let most = if pooler { 18 } else { 17 };
     assert!(looks.iter().all(|look| look.statements <= most), "{looks:#?}");
 
     let mut silent = config(&database, "");

@@ -21,7 +21,6 @@ pub(crate) use url::ForwardDatabase;
 settings! {
     /// The Postgres to use, and this process's three pools of connections to it. Connections are opened on demand. A
     /// process that runs handlers uses three more to claim jobs and store their results, and `listen` takes one.
-    /// One more looks for background work.
     struct DatabaseSettings extends Database {
         /// Whether hookgate runs its own Postgres if `url` is not set. Turn it off where the disk does not last, so
         /// that a missing `url` is an error. `HOOKGATE_OWN_POSTGRES=0` does that too.

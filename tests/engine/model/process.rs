@@ -90,7 +90,6 @@ impl Process {
             engine,
             handlers: pool.clone(),
             proxy: pool.clone(),
-            lookout: pool.clone(),
             operator: pool,
             sessions: Default::default(),
             replication: Default::default(),
