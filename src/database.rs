@@ -2,7 +2,6 @@
 //!
 //! Receiving webhooks uses a separate pool, so that workers and dashboard queries can't delay an acknowledgement.
 
-mod at_hand;
 mod client_timeouts;
 mod connections;
 mod error_text;
@@ -22,7 +21,6 @@ use tokio_util::task::TaskTracker;
 use crate::config;
 use crate::store::session::forget;
 
-pub(crate) use at_hand::AtHand;
 pub(crate) use client_timeouts::{is_spent, polled, serves, with_timeout};
 pub(crate) use connections::{
     KeptConnection, Single, acquire, begin, begin_on, begin_snapshot, begin_with, engine_session_names, is_pooled,

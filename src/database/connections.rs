@@ -239,14 +239,6 @@ async fn begin_as(
     Transaction::begin(conn, Some(AssertSqlSafe(beginning(pool, begin, statements)).into_sql_str())).await
 }
 
-/// Like [`begin`], on a connection that was acquired from this pool.
-pub(super) async fn begin_acquired(
-    pool: &PgPool,
-    conn: PoolConnection<Postgres>,
-) -> sqlx::Result<Transaction<'static, Postgres>> {
-    Transaction::begin(conn, Some(AssertSqlSafe(beginning(pool, BEGIN, None)).into_sql_str())).await
-}
-
 /// Like [`begin_with`], on a connection of this pool whose last transaction was committed without sqlx's knowledge.
 pub(super) async fn begin_again(pool: &PgPool, conn: &mut PgConnection, statements: &str) -> sqlx::Result<()> {
     session::begin(conn, beginning(pool, BEGIN, Some(statements))).await
@@ -312,6 +304,14 @@ impl Single<'_> {
         match self {
             Self::Own(_) | Self::Spared(_) | Self::Lent(_) => Ok(()),
             Self::Within(transaction) => transaction.commit().await,
+        }
+    }
+
+    /// Rolls the transaction back, if there is one.
+    pub(crate) async fn undo(self) -> sqlx::Result<()> {
+        match self {
+            Self::Own(_) | Self::Lent(_) => Ok(()),
+            Self::Within(transaction) => transaction.rollback().await,
         }
     }
 }

@@ -14,7 +14,7 @@ use super::rotation::{Rotation, Turn};
 use super::share::Shares;
 use super::{Worker, sooner, suspects};
 use crate::breaker::{Availability, Breakers, EndpointKey};
-use crate::handler::Handler;
+use crate::handler::{Handler, Order};
 use crate::job::Policy;
 use crate::lock::locked;
 use crate::registry::RoutingTable;
@@ -50,6 +50,8 @@ pub(super) struct Schedule {
     last_tried: Instant,
     /// The subscription of the last early retry, if the survey chose it.
     last_retried: i32,
+    /// Whether the last query found lanes. An unordered handler has some if it was ordered before.
+    met_lanes: bool,
 }
 
 impl Schedule {
@@ -63,6 +65,7 @@ impl Schedule {
             retried_early: None,
             last_tried: Instant::now(),
             last_retried: 0,
+            met_lanes: false,
         }
     }
 
@@ -139,6 +142,10 @@ pub(super) struct ClaimRequest {
     pub(super) started: usize,
     /// How long the handler's rate limit or circuit breaker blocks further jobs. The claim transaction sets this.
     pub(super) blocked_for: Option<Duration>,
+    /// The generation of the registry that this request was made from.
+    pub(super) generation: i64,
+    /// Whether the claim found that generation still current.
+    pub(super) is_confirmed: bool,
     made_at: Instant,
     /// Set if the rotation has chosen the queues.
     turn: Option<Turn>,
@@ -184,7 +191,28 @@ impl ClaimRequest {
             (sources, schedule.scans(&queues, |limit| ((slots + 1) / 2, limit), now), None)
         };
         let (active, group) = (Arc::clone(active), Group { slots, rescues_below: suspects::threshold(handler), scans });
-        Ok(Self { active, sources, group, probes, started: 0, blocked_for: None, made_at: now, turn })
+        let (generation, is_confirmed) = (table.generation, false);
+        Ok(Self {
+            active,
+            sources,
+            group,
+            probes,
+            started: 0,
+            blocked_for: None,
+            generation,
+            is_confirmed,
+            made_at: now,
+            turn,
+        })
+    }
+
+    /// Whether the claim must keep rows locked from one statement to the next: lanes, a rate limit or a breaker.
+    pub(super) fn needs_transaction(&self) -> bool {
+        let handler = &self.active.handler;
+        handler.order != Order::None
+            || handler.limit().is_some()
+            || self.probes.is_some()
+            || locked(&self.active.schedule).met_lanes
     }
 
     /// The subscriptions in which to look for a job to retry early.
@@ -220,6 +248,7 @@ impl ClaimRequest {
         let mine: Vec<&Picked> = picked.iter().filter(|row| self.sources.contains_key(&row.subscription)).collect();
         let mut schedule = locked(&self.active.schedule);
         schedule.favours_fresh = !schedule.favours_fresh && mine.iter().any(|row| row.is_old && row.queue().class == 0);
+        schedule.met_lanes = mine.iter().any(|row| row.lane.is_some());
         schedule.blocked_until = self.blocked_for.and_then(|wait| Instant::now().checked_add(wait));
         // Work out which queues the query reached, and how many jobs each supplied. The query read the queues in order,
         // until it had filled all slots.

@@ -12,17 +12,24 @@ use super::claim_request::ClaimRequest;
 use super::permit::Permits;
 use super::unclaim::UnclaimReason;
 use super::{Worker, payload, sooner, suspects};
-use crate::database::AtHand;
+use crate::database::{Single, begin, single};
 use crate::job::LaneTransition;
+use crate::store::deliveries::PayloadRow;
 use crate::store::job_updates::{self, Applied, JobUpdate, NextJob, Rank};
 use crate::store::jobs::{self, Job};
 use crate::store::lanes::{self, ClaimedLane, Sequence};
 use crate::store::workers::{self, Lease};
-use crate::store::{ClaimTarget, JobKey, LaneKey, Token, newest, pick};
+use crate::store::{ClaimTarget, LaneKey, Token, newest, pick};
 
 /// How long a lane is postponed if its first job is suspected of crashing workers, and this process is already running
 /// another such job.
 const SUSPECTS_WAIT: Duration = Duration::from_millis(500);
+
+/// The delay before the next search, if this one left work that it had found, or was made from an outdated registry.
+const TRY_AGAIN: Duration = Duration::from_millis(1);
+
+/// How many jobs of lanes a worker reads ahead in all. With more, a lane's turn would end before most of them ran.
+const MOST_HEADS: usize = 10_000;
 
 /// Claims jobs for the handlers in `requests`, as far as rate limits and breakers allow. Returns the claims, and the
 /// delay after which another search may find more work, if known. With a delay of zero, the caller should try again at
@@ -31,23 +38,14 @@ const SUSPECTS_WAIT: Duration = Duration::from_millis(500);
 /// If `lease` is given, the claims belong to a pull worker. If that lease is already stored, nothing is claimed.
 ///
 /// Transaction: the claims, the lease, the started jobs, their rate tokens and the breakers' probes commit together.
+/// If there are only jobs without lanes, one statement claims them, and no transaction is begun.
 pub(super) async fn claim(
     worker: &Worker,
     requests: &mut [ClaimRequest],
     lease: Option<&Lease>,
 ) -> sqlx::Result<(Vec<Claim>, Option<Duration>)> {
-    claim_on(AtHand::default(), worker, requests, lease).await
-}
-
-/// Like [`claim`], on the connection at hand if there is one.
-pub(super) async fn claim_on(
-    mut at_hand: AtHand,
-    worker: &Worker,
-    requests: &mut [ClaimRequest],
-    lease: Option<&Lease>,
-) -> sqlx::Result<(Vec<Claim>, Option<Duration>)> {
     // Without a standby, a failover would forget that the job has run.
-    at_hand.during(worker.replication.require(&worker.pool)).await?;
+    worker.replication.require(&worker.pool).await?;
     let (n, _in_use) = worker.own_claims.begin();
     let token = lease.map_or(Token { worker: worker.id, n }, |lease| lease.token);
     // A pull worker is a separate process. So its claim gets a permit of its own for a suspect, instead of this
@@ -56,31 +54,31 @@ pub(super) async fn claim_on(
     if suspect.is_some() {
         requests.iter_mut().for_each(|request| request.group.rescues_below = i32::MAX);
     }
-    let mut tx = at_hand.begin(&worker.pool).await?;
+    let holds_locks = lease.is_some() || requests.iter().any(ClaimRequest::needs_transaction);
+    let mut tx = if holds_locks { Single::Within(begin(&worker.pool).await?) } else { single(&worker.pool).await? };
     let permits = Permits::lock(&mut tx, requests, token).await?;
     let began = Instant::now();
-    let picked = pick::pick(&mut tx, &requests.iter().map(|request| &request.group).collect::<Vec<_>>()).await?;
-    let took = began.elapsed();
-    // The query can return a lane or job twice: once from the scan for work that just became due, and once from the
-    // normal scan of its queue.
-    let (mut seen, mut lanes, mut alone) = (HashSet::new(), Vec::new(), Vec::new());
-    for target in picked.iter().map(pick::Picked::target).filter(|target| seen.insert(*target)) {
-        match target {
-            ClaimTarget::Lane(lane) => lanes.push(lane),
-            ClaimTarget::Job(job) => alone.push(job),
-        }
-    }
-    let lane_claim = if lease.is_some() { 1 } else { worker.settings.lane_claim };
     // Read no payloads here for a pull worker. `load_lease` reads them afterwards, because it must also return them
     // when the worker repeats its request and nothing new is claimed.
-    let largest_payload = lease.is_none().then(|| payload::largest(worker, seen.len()));
+    let payloads = lease.is_none().then(|| payload::room(worker));
+    let generation = requests.first().map_or(0, |request| request.generation);
+    let terms = pick::Terms { token, generation, within: worker.timeout() / 2, payloads };
+    let groups: Vec<_> = requests.iter().map(|request| &request.group).collect();
+    let Some(pick::Found { picked, jobs, took }) = pick::pick(&mut tx, &groups, terms).await? else {
+        return tx.done().await.map(|()| (Vec::new(), Some(TRY_AGAIN)));
+    };
+    let mut seen = HashSet::new();
+    let lanes: Vec<LaneKey> =
+        picked.iter().filter_map(|row| row.lane).filter(|lane| holds_locks && seen.insert(*lane)).collect();
+    let mut again_in = (lanes.len() + jobs.len() < picked.len()).then_some(TRY_AGAIN);
+    let largest_payload = payloads.map(|room| room.largest(picked.len()));
     let mut claiming = Claiming { worker, requests, token, began, largest_payload, suspect, claims: Vec::new() };
     if !lanes.is_empty() {
-        claiming.start_lanes(&mut tx, &lanes, lane_claim).await?;
+        let share = (MOST_HEADS / (worker.running.len() + lanes.len())).max(1) as i64;
+        let most = if lease.is_some() { 1 } else { worker.settings.lane_claim.min(share) };
+        claiming.start_lanes(&mut tx, &lanes, most).await?;
     }
-    if !alone.is_empty() {
-        claiming.start_alone(&mut tx, &alone).await?;
-    }
+    claiming.admit_alone(&mut tx, jobs).await?;
     // Interleave the sources, so that a source with few claims does not wait behind a source with hundreds.
     let mut counts: HashMap<i32, usize> = HashMap::new();
     let mut turn = |claim: &Claim| *counts.entry(claim.jobs[0].subscription).and_modify(|n| *n += 1).or_insert(1);
@@ -90,7 +88,7 @@ pub(super) async fn claim_on(
         request.started = request.sources.keys().filter_map(|subscription| counts.get(subscription)).sum();
     }
     permits.consume(&mut tx, requests, token, &worker.breakers).await?;
-    let (mut again_in, mut front_in, mut retried) = (None, None, Vec::new());
+    let (mut front_in, mut retried) = (None, Vec::new());
     for request in requests.iter().filter(|request| request.needs_early_retry(&worker.breakers)).collect::<Vec<_>>() {
         let subscriptions = request.waiting(worker, &mut tx).await?;
         if pick::run_one_now(&mut tx, &subscriptions).await? {
@@ -102,11 +100,12 @@ pub(super) async fn claim_on(
         && !workers::lend(&mut tx, lease).await?
     {
         // The pull worker sent this claim request twice, and the other request stored its lease first.
-        return tx.rollback().await.map(|()| (Vec::new(), Some(Duration::ZERO)));
+        return tx.undo().await.map(|()| (Vec::new(), Some(Duration::ZERO)));
     }
-    tx.commit().await?;
+    tx.done().await?;
     worker.wake.hint_local(retried.into_iter().flat_map(pick::Queue::all_of));
     for request in requests {
+        request.is_confirmed = true;
         let next = request.record(&picked, took);
         // A search may skip the front of a handler's queues (see `low_water.rs`). `front_in` is the delay until a
         // search reads them from the front again. Keep the longest delay, so that one search can do this for all
@@ -150,11 +149,11 @@ impl<'a> Claiming<'a> {
         Some(claim)
     }
 
-    /// Claims and starts jobs that have no lane. If a job is suspected of crashing workers and can't get the permit to
-    /// run, it is requeued without counting an attempt.
-    async fn start_alone(&mut self, tx: &mut PgConnection, keys: &[JobKey]) -> sqlx::Result<()> {
+    /// Builds the claims on started jobs that have no lane. If a job is suspected of crashing workers and can't get the
+    /// permit to run, it is requeued without counting an attempt.
+    async fn admit_alone(&mut self, tx: &mut PgConnection, jobs: Vec<(Job, PayloadRow)>) -> sqlx::Result<()> {
         let mut requeued = Vec::new();
-        for (job, payload) in jobs::take(&mut *tx, keys, self.token, self.largest_payload).await? {
+        for (job, payload) in jobs {
             let key = job.key();
             let target = ClaimTarget::Job(key);
             match self.admit(target, Sequence::Received, vec![job]) {

@@ -9,7 +9,7 @@ use super::claim::Claim;
 use super::claim_request::ClaimRequest;
 use super::unclaim::{sweep, unclaim_stopped};
 use super::{Worker, attempt, claiming, sooner};
-use crate::database::{AtHand, single, with_timeout};
+use crate::database::{single, with_timeout};
 use crate::lookout::Sign;
 use crate::registry::{self, RoutingTable};
 use crate::store::jobs::Job;
@@ -24,14 +24,23 @@ const WHILE_FULL: Duration = Duration::from_millis(50);
 /// How long the worker pauses after it failed to claim jobs.
 const AFTER_FAILURE: Duration = Duration::from_secs(1);
 
+/// The registry as the main loop knows it.
+#[derive(Default)]
+struct Known {
+    table: Option<RoutingTable>,
+    /// Whether the last search claimed with this table. The next then need not ask first, because a claim takes nothing
+    /// if the registry has changed.
+    is_confirmed: bool,
+}
+
 impl Worker {
     /// Claims and runs jobs until `stop` is cancelled. Claimed jobs that have not started are then requeued at once.
     /// Running jobs get the time `grace` to finish. After that they are cancelled and requeued as interrupted.
     pub(crate) async fn run(self: Arc<Self>, grace: Duration) {
-        let (mut table, mut round) = (None, 0);
+        let (mut known, mut round) = (Known::default(), 0);
         while !self.stop.is_cancelled() {
             round += 1;
-            let searched = self.search(&mut table, round).await;
+            let searched = self.search(&mut known, round).await;
             outage::noted("claim", &searched);
             match searched {
                 Ok((claims, again_in)) if claims.is_empty() => self.wait_for_work(again_in).await,
@@ -109,23 +118,22 @@ impl Worker {
 
     /// Claims work for every handler that has free slots and is not blocked by a breaker or a rate limit. Also returns
     /// the time until more work is expected, if known.
-    async fn search(
-        &self,
-        table: &mut Option<RoutingTable>,
-        round: usize,
-    ) -> sqlx::Result<(Vec<Claim>, Option<Duration>)> {
+    async fn search(&self, known: &mut Known, round: usize) -> sqlx::Result<(Vec<Claim>, Option<Duration>)> {
         if !self.heartbeats.cover(Instant::now()) {
             // Claim nothing: the last heartbeat is so old that crash recovery might revoke new claims. But search again
             // soon. If a notification of new jobs triggered this search, that notification will not be repeated, and
             // the next regular poll may be much later.
             return Ok((Vec::new(), Some(AFTER_FAILURE)));
         }
-        let mut at_hand = AtHand::default();
-        let reading = async {
-            let table = with_timeout(self.timeout(), self.routing_table_on(&mut at_hand, table)).await?;
-            at_hand.during(self.breakers.refresh()).await;
-            let surveying = with_timeout(self.timeout(), self.survey(table.generation, Instant::now()));
-            let step_in = at_hand.during(surveying).await?;
+        let is_trusted = std::mem::take(&mut known.is_confirmed);
+        let cached = &mut known.table;
+        let reading = async move {
+            let table = match cached.take_if(|_| is_trusted) {
+                Some(trusted) => &*cached.insert(trusted),
+                None => with_timeout(self.timeout(), self.routing_table(cached)).await?,
+            };
+            self.breakers.refresh().await;
+            let step_in = with_timeout(self.timeout(), self.survey(table.generation, Instant::now())).await?;
             Ok::<_, sqlx::Error>((table, step_in))
         };
         // While the database is away, this is where a search waits. Unlike a claim, it can be given up at any point.
@@ -135,14 +143,15 @@ impl Worker {
         let (mut requests, blocked_for) = self.claim_requests(table, Instant::now());
         let blocked_for = sooner(blocked_for, step_in);
         if requests.is_empty() {
-            return Ok((Vec::new(), blocked_for));
+            // No claim will check the registry, which may have a subscription that this table lacks.
+            return Ok((Vec::new(), sooner(blocked_for, is_trusted.then_some(Duration::ZERO))));
         }
         // Rotate the order of handlers, so that they take turns at being first. The first handler has priority for
         // shared resources, such as the only permit to run a job that is suspected of crashing workers.
         let first = round % requests.len();
         requests.rotate_left(first);
-        let claiming = claiming::claim_on(at_hand, self, &mut requests, None);
-        let (claims, again_in) = with_timeout(self.timeout(), claiming).await?;
+        let (claims, again_in) = with_timeout(self.timeout(), claiming::claim(self, &mut requests, None)).await?;
+        known.is_confirmed = requests.iter().all(|request| request.is_confirmed);
         if requests.iter().any(|request| request.probes.is_some() && request.blocked_for.is_some()) {
             self.breakers.expire();
         }
@@ -196,21 +205,10 @@ impl Worker {
         &self,
         table: &'a mut Option<RoutingTable>,
     ) -> sqlx::Result<&'a RoutingTable> {
-        self.routing_table_on(&mut AtHand::default(), table).await
-    }
-
-    /// Like [`Self::routing_table`], and leaves its connection at hand.
-    async fn routing_table_on<'a>(
-        &self,
-        at_hand: &mut AtHand,
-        table: &'a mut Option<RoutingTable>,
-    ) -> sqlx::Result<&'a RoutingTable> {
-        let mut conn = single(&self.pool).await?;
-        let generation = crate::store::registry::generation(&mut conn).await?;
-        at_hand.keep(conn);
+        let generation = crate::store::registry::generation(&mut *single(&self.pool).await?).await?;
         match table.take().filter(|table| table.generation == generation) {
             Some(current) => Ok(table.insert(current)),
-            None => Ok(table.insert(at_hand.during(registry::load(&self.pool)).await?)),
+            None => Ok(table.insert(registry::load(&self.pool).await?)),
         }
     }
 }

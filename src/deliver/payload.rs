@@ -15,13 +15,15 @@ use crate::sealing;
 use crate::sqlstate::ErrorClass;
 use crate::store::deliveries::{self, PayloadRow, Stored};
 use crate::store::jobs::Job;
+use crate::store::pick::PayloadRoom;
 use crate::store::receipts::origins;
 use crate::telemetry::outage;
 
 /// The largest payload that counts as small, in bytes.
 pub(super) const SMALL: usize = 32 * 1024;
-/// The memory for the small payloads of all claims together, in bytes.
-const TOGETHER: usize = 16 * 1024 * 1024;
+/// The memory for the small payloads of all claims together, in bytes. It suffices for a full prefetch (`slots.rs`), so
+/// that a worker with a backlog does not slow down by reading payloads one by one.
+const TOGETHER: usize = 32 * 1024 * 1024;
 /// How many claims can be made at once before some small payloads have to be read one by one.
 pub(super) const AT_FULL_SIZE: usize = TOGETHER / SMALL;
 
@@ -104,12 +106,17 @@ impl Memory {
     }
 }
 
-/// The size of the largest payload that the statement which starts a job may return. All of the worker's claims share
-/// the memory budget `TOGETHER`, so more claims mean a lower limit. `new_claims` is the number of claims that the
-/// caller is about to add. Claims in a batch don't count, because they have reserved memory.
-pub(super) fn largest(worker: &Worker, new_claims: usize) -> i32 {
+/// The room for the payloads that come with the statement which starts their jobs. All of the worker's claims share the
+/// memory budget `TOGETHER`, so more claims mean a lower limit for each. Claims in a batch don't count, because they
+/// have reserved memory.
+pub(super) fn room(worker: &Worker) -> PayloadRoom {
     let claims = worker.running.len().saturating_sub(Arc::strong_count(&worker.memory.in_batches) - 1);
-    (TOGETHER / (claims + new_claims).max(1)).min(SMALL) as i32
+    PayloadRoom { together: TOGETHER as i32, most_each: SMALL as i32, claims: claims as i32 }
+}
+
+/// The size of the largest such payload, if the caller is about to add `new_claims`.
+pub(super) fn largest(worker: &Worker, new_claims: usize) -> i32 {
+    room(worker).largest(new_claims)
 }
 
 /// Decrypts the payload in `row`, which was read when the job was started. If there is no row or it can't be decrypted,

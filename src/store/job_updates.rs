@@ -191,9 +191,9 @@ impl Serialize for Row<'_> {
         if let Some(attempt) = &update.attempt {
             row.serialize_entry("outcome", attempt.outcome)?;
             row.serialize_entry("started_at", &attempt.started_at)?;
-            row.serialize_entry("status", &attempt.status)?;
-            row.serialize_entry("called", &attempt.called)?;
-            row.serialize_entry("error", &attempt.error.as_deref().map(|text| storable(text, ERROR_LIMIT)))?;
+            write_given(&mut row, "status", attempt.status)?;
+            write_given(&mut row, "called", attempt.called)?;
+            write_given(&mut row, "error", attempt.error.as_deref().map(|text| storable(text, ERROR_LIMIT)))?;
             if let Some(script) = &attempt.script {
                 row.serialize_entry("script", script)?;
                 row.serialize_entry("sent", &attempt.sent)?;
@@ -202,8 +202,12 @@ impl Serialize for Row<'_> {
                 row.serialize_entry("output", output)?;
             }
         }
-        row.serialize_entry("halts", &(update.lane == LaneTransition::Halts))?;
-        row.serialize_entry("unless_more", &matches!(update.lane, LaneTransition::WaitsUnlessNewer(_)))?;
+        write_given(&mut row, "halts", (update.lane == LaneTransition::Halts).then_some(true))?;
+        write_given(
+            &mut row,
+            "unless_more",
+            matches!(update.lane, LaneTransition::WaitsUnlessNewer(_)).then_some(true),
+        )?;
         match update.lane {
             LaneTransition::KeepsPosition | LaneTransition::Halts => {}
             LaneTransition::GoesOn => row.serialize_entry("lane_wait", &0.0)?,
@@ -221,7 +225,7 @@ impl Serialize for Row<'_> {
             row.serialize_entry("next_event", &key.event)?;
             row.serialize_entry("next_run", &key.run)?;
             row.serialize_entry("next_first", &(rank == Rank::First))?;
-            row.serialize_entry("next_tied", &(rank == Rank::Newest { ambiguous: true }))?;
+            write_given(&mut row, "next_tied", (rank == Rank::Newest { ambiguous: true }).then_some(true))?;
             row.serialize_entry("next_largest", &largest_payload)?;
         }
         // All jobs of a lane have the same subscription, so read it from either the finished job or the next job.
@@ -229,6 +233,11 @@ impl Serialize for Row<'_> {
         row.serialize_entry("subscription", &of.map(|key| key.subscription))?;
         row.end()
     }
+}
+
+/// Leaves out `None`, because Postgres takes time for each field that it parses.
+fn write_given<M: SerializeMap>(row: &mut M, name: &str, value: Option<impl Serialize>) -> Result<(), M::Error> {
+    value.map_or(Ok(()), |value| row.serialize_entry(name, &value))
 }
 
 /// Writes the changes to a job's row: its state, the increments of its counters, and its delay.

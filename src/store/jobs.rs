@@ -4,10 +4,9 @@
 //! [`super::job_updates`] records the result of each attempt.
 
 use chrono::{DateTime, Utc};
-use sqlx::{AssertSqlSafe, FromRow, PgConnection, Row};
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::deliveries::PayloadRow;
 use super::pick::Queue;
 use super::statement::sql;
 use super::{ClaimTarget, JobKey, LaneKey, Token};
@@ -100,37 +99,6 @@ pub(crate) async fn all_may_run(conn: &mut PgConnection, jobs: &[JobKey]) -> sql
                                  = (k.delivery, k.event, k.subscription, k.run)) is true) is true
            from unnest($1::uuid[], $2::int[], $3::int[], $4::int[]) as k(delivery, event, subscription, run)";
     sql!(query).bind_jobs(jobs).value(conn).await
-}
-
-/// Claims and starts jobs that [`super::pick::pick`] locked in this transaction. Returns each job with its payload, if
-/// the payload has at most `largest_payload` bytes and can be read.
-pub(crate) async fn take(
-    conn: &mut PgConnection,
-    jobs: &[JobKey],
-    token: Token,
-    largest_payload: Option<i32>,
-) -> sqlx::Result<Vec<(Job, PayloadRow)>> {
-    let query = "\
-         with taken as (
-         update hookgate.jobs j
-            set state = 'running', worker = $5, claim = $6, attempt = j.attempt + 1, started_at = now(),
-                snoozed_until = null
-           from unnest($1::uuid[], $2::int[], $3::int[], $4::int[]) with ordinality as p(delivery, event, subscription, run, n)
-          where (j.delivery, j.event, j.subscription, j.run) = (p.delivery, p.event, p.subscription, p.run)
-         returning p.n, j.delivery, j.event, j.subscription, j.run, j.retention, j.lane, j.seq, j.elements, j.due, j.attempt,
-                   j.failures, j.rescues, j.snoozed_ms, j.out_of_order, j.ambiguous, j.version, true as is_due,
-                   (extract(epoch from clock_timestamp() - j.failing_since) * 1000)::bigint as failing_ms
-         )
-         -- This full join gives the same rows as a left join, because every payload has a job. A left join might run as
-         -- a nested loop, which compares each job with each payload. A full join never does.
-         select * from taken t
-           full join hookgate.small_deliveries(array(select delivery from taken),
-                                             (select array_agg(distinct retention) from taken), $7) p on p.id = t.delivery";
-    let mut rows =
-        sql!(query).bind_jobs(jobs).bind(token.worker).bind(token.n).bind(largest_payload).rows(conn).await?;
-    // The join may reorder the rows. Restore the order of `jobs`, which is the order in which they should run.
-    rows.sort_by_cached_key(|row| row.try_get::<i64, _>("n").ok());
-    rows.into_iter().map(|row| Ok((Job::from_row(&row)?, PayloadRow(row)))).collect()
 }
 
 /// Returns the first jobs of each lane in arrival order, skipping snoozed jobs. Returns at most `limits[i]` jobs for

@@ -1,12 +1,15 @@
 //! Selects the lanes and jobs that a worker should claim next. A single statement searches `lanes` and `jobs` for all
-//! handlers.
+//! handlers, and claims the jobs that have no lane.
+
+use std::time::Duration;
 
 use chrono::{DateTime, Utc};
-use sqlx::{FromRow, PgConnection};
-use uuid::Uuid;
+use sqlx::{FromRow, PgConnection, Row};
 
+use super::deliveries::PayloadRow;
+use super::jobs::Job;
 use super::statement::sql;
-use super::{ClaimTarget, JobKey, LaneKey};
+use super::{LaneKey, Token};
 use crate::config::GIVE_UP_AFTER;
 
 /// A queue of claimable work.
@@ -45,16 +48,52 @@ pub(crate) struct Group {
     pub(crate) scans: Vec<Scan>,
 }
 
-/// A lane or a single job that this transaction has locked in order to claim it.
+/// The terms on which [`pick`] claims.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Terms {
+    pub(crate) token: Token,
+    /// Nothing is picked unless the registry still has this generation.
+    pub(crate) generation: i64,
+    /// Nothing is picked if the transaction is older, as after a wait for a locked table. By then the worker may have
+    /// given up, and a statement outside a transaction would commit all the same.
+    pub(crate) within: Duration,
+    /// With `None`, no payload is read.
+    pub(crate) payloads: Option<PayloadRoom>,
+}
+
+/// The memory for payloads, which the new claims share equally with those that exist.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct PayloadRoom {
+    pub(crate) together: i32,
+    pub(crate) most_each: i32,
+    pub(crate) claims: i32,
+}
+
+impl PayloadRoom {
+    /// The size limit for each payload, as [`pick`] computes it for the jobs that it claims.
+    pub(crate) fn largest(self, new_claims: usize) -> i32 {
+        (self.together / self.claims.saturating_add(new_claims as i32).max(1)).min(self.most_each)
+    }
+}
+
+/// What [`pick`] found.
+#[derive(Debug, Default)]
+pub(crate) struct Found {
+    /// In the order of the scans. A lane or job can be there twice: once as fresh work, and once from its queue's scan.
+    pub(crate) picked: Vec<Picked>,
+    /// The jobs that are claimed and started, in that order and once each, with their payloads if those are small. A
+    /// picked job is missing if another transaction changed it during the statement.
+    pub(crate) jobs: Vec<(Job, PayloadRow)>,
+    /// How long the scans took on the server.
+    pub(crate) took: Duration,
+}
+
+/// A lane that this transaction has locked in order to claim it, or a single job.
 #[derive(Debug, FromRow)]
 pub(crate) struct Picked {
     pub(crate) subscription: i32,
     class: i16,
-    lane: Option<LaneKey>,
-    /// `delivery`, `event` and `run` are parts of the job's key. For a lane, all three are zero.
-    delivery: Uuid,
-    event: i32,
-    run: i32,
+    pub(crate) lane: Option<LaneKey>,
     pub(crate) due: DateTime<Utc>,
     /// Whether this work was picked ahead of the backlog because it only just became due.
     pub(crate) is_fresh: bool,
@@ -66,15 +105,10 @@ impl Picked {
     pub(crate) fn queue(&self) -> Queue {
         Queue { subscription: self.subscription, class: self.class, in_lanes: self.lane.is_some() }
     }
-
-    pub(crate) fn target(&self) -> ClaimTarget {
-        let Self { delivery, event, subscription, run, .. } = *self;
-        self.lane.map_or(ClaimTarget::Job(JobKey { delivery, event, subscription, run }), ClaimTarget::Lane)
-    }
 }
 
-/// Locks ready lanes and due jobs until each group's free slots are filled. Queues are read in the given order, each up
-/// to its limit, with the earliest due time first.
+/// Locks ready lanes, and claims and starts due jobs, until each group's free slots are filled. Queues are read in the
+/// given order, each up to its limit, with the earliest due time first. Returns `None` if the `terms` did not hold.
 ///
 /// - The innermost subqueries run once per queue, so one queue's backlog can't hide another queue's jobs. They read the
 ///   indexes `lanes_ready` and `jobs_due` (subscription, class, due), and stop before the jobs that are not due yet.
@@ -86,7 +120,7 @@ impl Picked {
 /// - `skip locked` skips rows that are being changed to add a job or to store a result. A later search finds them.
 /// - The subquery on `routes` has a limit. Otherwise the planner would turn it into an index join and could
 ///   read the queues in another order: see [`super::session::BY_INDEX`].
-pub(crate) async fn pick(conn: &mut PgConnection, groups: &[&Group]) -> sqlx::Result<Vec<Picked>> {
+pub(crate) async fn pick(conn: &mut PgConnection, groups: &[&Group], terms: Terms) -> sqlx::Result<Option<Found>> {
     // Postgres has no arrays of arrays with different lengths. So pass the scans of all groups as one list. For each
     // group, `first` and `last` say where its scans start and end in that list.
     let (mut scans, mut first, mut last) = (Vec::<&Scan>::new(), Vec::new(), Vec::new());
@@ -96,7 +130,10 @@ pub(crate) async fn pick(conn: &mut PgConnection, groups: &[&Group]) -> sqlx::Re
         last.push(scans.len() as i32);
     }
     let query = "\
-         select p.*
+         with terms as materialized (
+         select from hookgate.registry where generation = $10 and clock_timestamp() < now() + $11 limit 1
+         ), picked as materialized (
+         select p.*, row_number() over () as n
            from unnest($1::bigint[], $2::int[], $3::int[], $8::int[]) as w(slots, first, last, rescues_below)
           cross join lateral (
                 select g.subscription, g.class, q.*, g.since is null as is_fresh,
@@ -110,7 +147,7 @@ pub(crate) async fn pick(conn: &mut PgConnection, groups: &[&Group]) -> sqlx::Re
                  cross join lateral (
                        select from hookgate.routes s where s.id = g.subscription and not s.paused limit 1) s
                  cross join lateral (
-                       select l.lane, repeat('0', 32)::uuid as delivery, 0 as event, 0 as run, l.due
+                       select l.lane, null::tid as job_at, l.due
                          from (select l.lane, l.due from hookgate.lanes l
                                 where g.in_lanes and l.subscription = g.subscription and l.state = 'ready'
                                   and l.class = g.class and l.due >= b.due and l.due <= now()
@@ -118,8 +155,8 @@ pub(crate) async fn pick(conn: &mut PgConnection, groups: &[&Group]) -> sqlx::Re
                                 limit g.n
                                   for no key update skip locked) l
                         union all
-                       select null, j.delivery, j.event, j.run, j.due
-                         from (select j.delivery, j.event, j.run, j.due from hookgate.jobs j
+                       select null, j.ctid, j.due
+                         from (select j.ctid, j.due from hookgate.jobs j
                                 where not g.in_lanes and j.subscription = g.subscription and j.lane is null
                                   and j.class = g.class and j.due >= b.due and j.due <= now()
                                   and j.state in ('ready', 'waiting')
@@ -128,8 +165,37 @@ pub(crate) async fn pick(conn: &mut PgConnection, groups: &[&Group]) -> sqlx::Re
                                 order by j.due
                                 limit g.n
                                   for no key update skip locked) j) q
-                 limit w.slots) p";
-    sql!(query)
+                 limit w.slots) p
+          where exists (select from terms)
+         ), scanned as materialized (
+         select count(*) as count, extract(epoch from clock_timestamp() - statement_timestamp())::float8 as took
+           from picked
+         ), taken as (
+         update hookgate.jobs j
+            set state = 'running', worker = $12, claim = $13, attempt = j.attempt + 1, started_at = now(),
+                snoozed_until = null
+           from (select job_at, min(n) as n from picked where job_at is not null and (select count from scanned) > 0
+                  group by job_at) p
+          where j.ctid = p.job_at
+         returning p.n, j.delivery, j.event, j.run, j.retention, j.seq, j.elements, j.attempt,
+                   j.failures, j.rescues, j.snoozed_ms, j.out_of_order, j.ambiguous, j.version, true as is_due,
+                   (extract(epoch from clock_timestamp() - j.failing_since) * 1000)::bigint as failing_ms
+         ), payloads as (
+         select p.*
+           from (select array_agg(delivery) as ids, array_agg(distinct retention) as retentions from taken) t,
+                hookgate.small_deliveries(t.ids, t.retentions,
+                    least($14::int / greatest($16::int + (select count from scanned), 1), $15::int)::int) p
+         )
+         -- These full joins give the same rows as left joins, because every payload has a job that was picked. A left join
+         -- might run as a nested loop, which compares each row with each other. A full join never does.
+         select (select took from scanned), *
+           from (select n, subscription, class, lane, due, is_fresh, is_old from picked
+                  union all
+                 select 0, null, null, null, null, null, null from terms) p
+           full join taken t using (n)
+           full join payloads d on d.id = t.delivery";
+    let Terms { token, generation, within, payloads } = terms;
+    let mut rows = sql!(query)
         .bind_column(groups, |group| group.slots)
         .bind(first)
         .bind(last)
@@ -139,8 +205,28 @@ pub(crate) async fn pick(conn: &mut PgConnection, groups: &[&Group]) -> sqlx::Re
         .bind_column(&scans, |scan| scan.at_most)
         .bind_column(groups, |group| group.rescues_below)
         .bind_column(&scans, |scan| scan.from)
-        .all(conn)
-        .await
+        .bind(generation)
+        .bind(within)
+        .bind(token.worker)
+        .bind(token.n)
+        .bind(payloads.map(|room| room.together))
+        .bind(payloads.map(|room| room.most_each))
+        .bind(payloads.map(|room| room.claims))
+        .rows(conn)
+        .await?;
+    // The joins may reorder the rows. The first is then the one that says that the terms held.
+    rows.sort_by_cached_key(|row| row.try_get::<i64, _>("n").ok());
+    let mut rows = rows.into_iter();
+    let Some(first) = rows.next() else { return Ok(None) };
+    let took = Duration::try_from_secs_f64(first.try_get("took")?).unwrap_or_default();
+    let mut found = Found { took, ..Found::default() };
+    for row in rows {
+        found.picked.push(Picked::from_row(&row)?);
+        if row.try_get::<Option<i32>, _>("attempt")?.is_some() {
+            found.jobs.push((Job::from_row(&row)?, PayloadRow(row)));
+        }
+    }
+    Ok(Some(found))
 }
 
 /// For each queue, the earliest due time before its mark at which [`pick`] may find something. Locks nothing.
@@ -241,7 +327,14 @@ mod tests {
         .unwrap();
         let queue = Queue { subscription, class: 0, in_lanes: false };
         let group = Group { slots: 10, rescues_below: 3, scans: vec![Scan { queue, at_most: 10, from: Some(mark) }] };
-        let picked = pick(&mut tx, &[&group]).await.unwrap();
+        let generation = crate::store::registry::generation(&mut tx).await.unwrap();
+        let token = Token { worker: uuid::Uuid::nil(), n: 1 };
+        let terms = Terms { token, generation, within: Duration::from_secs(3600), payloads: None };
+        for broken in [Terms { generation: generation - 1, ..terms }, Terms { within: Duration::ZERO, ..terms }] {
+            assert!(pick(&mut tx, &[&group], broken).await.unwrap().is_none());
+        }
+        let Found { picked, jobs, .. } = pick(&mut tx, &[&group], terms).await.unwrap().unwrap();
+        assert_eq!(jobs.iter().map(|(job, _)| (job.event, job.attempt)).collect::<Vec<_>>(), [(20, 1)]);
         assert_eq!(picked.iter().map(|job| (mark - job.due).num_milliseconds()).collect::<Vec<_>>(), [20]);
         let marks = [(Queue { in_lanes: true, ..queue }, mark), (queue, mark)];
         let earliest = mark - chrono::TimeDelta::seconds(5);
