@@ -10,9 +10,12 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::Notify;
 
+use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start_with};
 use crate::support::postgres::{TestDatabase, database, fresh_folder};
+use crate::support::process::{Ledger, database_with_ledger};
 use crate::support::puppet::puppet;
+use crate::support::work::execute;
 
 /// This many looks span the period of the heartbeats and of crash recovery.
 const LOOKS: usize = 7;
@@ -23,6 +26,8 @@ const TIME_LIMIT: Duration = Duration::from_secs(180);
 #[derive(Debug, Clone)]
 struct Transaction {
     session: String,
+    /// The session's name outside transactions.
+    pool: String,
     statements: usize,
     at: Instant,
 }
@@ -97,7 +102,12 @@ async fn carry(client: UnixStream, server: Arc<Path>, record: Arc<Record>) -> st
             b'Z' if body == b"I" && statements > 0 => {
                 let (session, statements) =
                     (session.take().unwrap_or_else(|| name.clone()), std::mem::take(&mut statements));
-                record.transactions.lock().unwrap().push(Transaction { session, statements, at: Instant::now() });
+                record.transactions.lock().unwrap().push(Transaction {
+                    session,
+                    pool: name.clone(),
+                    statements,
+                    at: Instant::now(),
+                });
                 record.grown.notify_one();
             }
             _ => {}
@@ -119,6 +129,7 @@ async fn rests_and_finds_work_that_nobody_announces(pooler: bool) {
     // Two looks fewer, because the worker's first one falls between the others, and the proxy may note one late.
     let span = looks[LOOKS - 1].at - looks[0].at;
     assert!(span >= Duration::from_secs(LOOKS as u64 - 3), "more than one look a second: {looks:#?}");
+    assert!(looks.iter().all(|look| look.pool.starts_with("hookgate operator")), "a connection more: {looks:#?}");
     // The look and three errands, in a transaction that sets its name and ten limits.
     let most = if pooler { 18 } else { 17 };
     assert!(looks.iter().all(|look| look.statements <= most), "{looks:#?}");
@@ -135,4 +146,14 @@ async fn rests_and_finds_work_that_nobody_announces(pooler: bool) {
 #[tokio::test]
 async fn an_idle_gateway_makes_one_transaction_a_second_and_finds_work_that_nobody_announces() {
     tokio::join!(rests_and_finds_work_that_nobody_announces(false), rests_and_finds_work_that_nobody_announces(true));
+}
+
+#[tokio::test]
+async fn a_lookout_that_keeps_failing_says_so() {
+    let (database, pool) = database_with_ledger().await;
+    let gateway = Ledger::start(&database);
+    // Without an archive, no background task of its own reads this table each second.
+    execute(&pool, "alter table hookgate.restores rename to gone").await;
+    let is_it = |line: &str| ["step.failing", "lookout", "restores"].iter().all(|word| line.contains(word));
+    eventually("the log names the cause", true, async || gateway.log().lines().any(is_it)).await;
 }

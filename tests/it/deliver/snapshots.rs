@@ -57,22 +57,30 @@ async fn while_a_snapshot_is_held_looks_do_not_read_all_that_was_done_since() {
         .expect("a snapshot");
     execute(&pool, "update hookgate.lanes set state = 'idle', pending = 0").await;
     execute(&pool, &lanes("to do", TO_DO, "1 minute")).await;
-    execute(
-        &pool,
-        "insert into hookgate.jobs (delivery, event, subscription, run, retention, class, lane, seq, due)
-         select (select id from hookgate.deliveries), row_number() over (), subscription, 0, 'standard', 0, lane, 1, due
-           from hookgate.lanes where state = 'ready'",
-    )
-    .await;
+    let jobs = "insert into hookgate.jobs (delivery, event, subscription, run, retention, class, lane, seq, due)
+                select (select id from hookgate.deliveries order by id limit 1), row_number() over (), subscription, 0,
+                       'standard', 0, lane, 1, due
+                  from hookgate.lanes where state = 'ready'";
+    execute(&pool, jobs).await;
     let before = entries_read(&pool).await;
 
     let gateway = start(&database, "", vec![handler(&done)]).await;
     eventually("all is done", 0, async || number(&pool, "select count(*) from hookgate.jobs").await).await;
     gateway.shutdown().await;
-    holder.execute("commit").await.expect("the end");
     let read = entries_read(&pool).await - before;
     assert!(read > 0, "the sessions have said what they read");
     assert!(read < 40 * DONE, "{read} entries were read for {TO_DO} lanes");
+
+    // New events set a mark, which the scout keeps alive. A lane that appears before it still runs.
+    let gateway = start(&database, "", vec![handler(&done)]).await;
+    for id in ["evt_2", "evt_3"] {
+        Signed::stripe_event(id, "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+        eventually("it is done", 0, async || number(&pool, "select count(*) from hookgate.jobs").await).await;
+    }
+    execute(&pool, &format!("{}; {jobs}", lanes("late", 1, "90 seconds"))).await;
+    eventually("the late lane has run", TO_DO + 4, async || done.load(Ordering::Relaxed)).await;
+    gateway.shutdown().await;
+    holder.execute("commit").await.expect("the end");
     pool.close().await;
     server.stop().await.expect("stop Postgres");
 }
