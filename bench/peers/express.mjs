@@ -2,6 +2,8 @@
 // job in one statement, and graphile-worker forwards it. As in hookgate, a request is acknowledged after its commit, a
 // redelivery makes no second job, and the destination gets the bytes that were signed, with retries.
 //
+// With BENCH_GROUPED, concurrent requests share a statement and its commit, which none of these packages offers.
+//
 // One process runs the jobs, and the other processors serve requests. The first line of the output is the address.
 import cluster from 'node:cluster';
 import { once } from 'node:events';
@@ -12,7 +14,7 @@ import express from 'express';
 import { Logger, run } from 'graphile-worker';
 import pg from 'pg';
 
-const { BENCH_PLACES, BENCH_SECRET = '', BENCH_TO = '' } = process.env;
+const { BENCH_GROUPED, BENCH_PLACES, BENCH_SECRET = '', BENCH_TO = '' } = process.env;
 const places = Number(BENCH_PLACES);
 
 // A job's key would not do for deduplication, because it goes with the finished job:
@@ -24,6 +26,11 @@ const DELIVERIES = `create table deliveries (
 const RECORD = `with new as (
   insert into deliveries (id, headers, body) values ($1, $2, $3) on conflict do nothing returning id
 ) select from new, graphile_worker.add_job('forward', json_build_object('id', new.id))`;
+const RECORD_MANY = `with new as (
+  insert into deliveries (id, headers, body) select * from json_to_recordset($1) as t (id text, headers json, body text)
+  on conflict do nothing returning id
+) select from graphile_worker.add_jobs(array(
+  select ('forward', json_build_object('id', id), null, null, null, null, null, null)::graphile_worker.job_spec from new))`;
 const READ = 'select headers, body from deliveries where id = $1';
 
 /** @param {number} max */
@@ -34,8 +41,44 @@ function connect(max) {
   return pool.on('error', report).on('connect', (client) => client.on('error', report));
 }
 
+/** @typedef {{ id: string, headers: object, body: string }} Delivery */
+
+/**
+ * @param {pg.Pool} pool
+ * @returns {(delivery: Delivery) => Promise<unknown>}
+ */
+function singly(pool) {
+  return ({ id, headers, body }) => pool.query({ name: 'record', text: RECORD, values: [id, headers, body] });
+}
+
+/**
+ * Runs two statements at a time. Each takes all the deliveries that wait.
+ * @param {pg.Pool} pool
+ * @returns {(delivery: Delivery) => Promise<unknown>}
+ */
+function grouped(pool) {
+  /** @type {{ delivery: Delivery, resolve: (stored: Promise<unknown>) => void }[]} */
+  const waiting = [];
+  let running = 0;
+  const flush = () => {
+    if (running === 2 || waiting.length === 0) return;
+    const group = waiting.splice(0);
+    const values = [JSON.stringify(group.map(({ delivery }) => delivery))];
+    running += 1;
+    const stored = pool.query({ name: 'record many', text: RECORD_MANY, values }).finally(() => {
+      running -= 1;
+      flush();
+    });
+    for (const { resolve } of group) resolve(stored);
+  };
+  return (delivery) => new Promise((resolve) => {
+    waiting.push({ delivery, resolve });
+    flush();
+  });
+}
+
 function serve() {
-  const pool = connect(10);
+  const record = (BENCH_GROUPED ? grouped : singly)(connect(32));
   const webhooks = new Webhooks({ secret: BENCH_SECRET });
   const app = express().disable('x-powered-by').disable('etag');
   // The package's middleware would parse the body, which a forward has no use for.
@@ -47,7 +90,7 @@ function serve() {
       return;
     }
     const headers = Object.fromEntries(Object.entries(req.headers).filter(([name]) => name.startsWith('x-')));
-    await pool.query({ name: 'record', text: RECORD, values: [id, headers, body] });
+    await record({ id, headers, body });
     res.status(202).end();
   });
   // All processes of a cluster get the same port: https://nodejs.org/api/cluster.html#how-it-works
@@ -85,7 +128,13 @@ async function work() {
       if (level === 'error' || level === 'warning') console.error(message);
     }),
     preset: {
-      worker: { concurrentJobs: places, localQueue: { size: 500 }, completeJobBatchDelay: 0, failJobBatchDelay: 0 },
+      worker: {
+        concurrentJobs: places,
+        // These delays cost latency, which is not measured, and save a fetch and a deletion for each few jobs.
+        localQueue: { size: 500, refetchDelay: { durationMs: 100, threshold: 499 } },
+        completeJobBatchDelay: 250,
+        failJobBatchDelay: 250,
+      },
     },
     taskList: {
       async forward(payload) {

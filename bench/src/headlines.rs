@@ -33,8 +33,9 @@ const fn row(
 }
 
 #[rustfmt::skip]
-pub(crate) const HEADLINES: [Headline; 12] = [
+pub(crate) const HEADLINES: [Headline; 13] = [
     row("Receive, deduplicate, forward", "× Express with graphile-worker", "end-to-end", "/ratios/express", Mark::AtLeast(3.0)),
+    row("Receive, deduplicate, forward", "× Express with its own group commit", "end-to-end", "/ratios/grouped", Mark::Open),
     row("Receive, deduplicate, forward", "× qhook", "end-to-end", "/ratios/qhook", Mark::Open),
     row("Receive 2 kB", "× pgbench", "ingest", "/ratios/pgbench", Mark::AtLeast(2.0)),
     row("Receive real payloads", "× pgbench", "ingest-real", "/ratios/pgbench", Mark::Open),

@@ -27,6 +27,8 @@ const SMOKE: Plan = Plan { window: 100, twice: 20, warming: Duration::ZERO, leng
 enum System {
     Hookgate,
     Express,
+    /// Express with group commit.
+    Grouped,
     Qhook,
 }
 
@@ -35,6 +37,7 @@ impl System {
         match self {
             Self::Hookgate => "hookgate",
             Self::Express => "express",
+            Self::Grouped => "grouped",
             Self::Qhook => "qhook",
         }
     }
@@ -43,7 +46,7 @@ impl System {
     fn path_and_count(self) -> (&'static str, &'static str) {
         match self {
             Self::Hookgate => (HOOKGATE, UNFINISHED),
-            Self::Express => (HOOKGATE, node::GRAPHILE.unfinished),
+            Self::Express | Self::Grouped => (HOOKGATE, node::GRAPHILE.unfinished),
             Self::Qhook => (qhook::PATH, qhook::UNFINISHED),
         }
     }
@@ -57,7 +60,7 @@ impl System {
                 let (runner, at) = gateway.start_gateway(stage, DATABASE, r#"["ingest", "worker"]"#, Some(to)).await?;
                 Ok((runner, at.ingest.ok_or("the gateway has no ingest listener")?))
             }
-            Self::Express => node::start_express(stage, DATABASE, to).await,
+            Self::Express | Self::Grouped => node::start_express(stage, DATABASE, to, self == Self::Grouped).await,
             Self::Qhook => qhook::start_forwarding(stage, DATABASE, to, CONNECTIONS).await,
         }
     }
@@ -97,8 +100,11 @@ pub(super) async fn run(stage: &Stage<'_>, rounds: usize) -> Result<Outcome, Fai
         Ok(payloads) => Arc::new(Signed::of_payloads(payloads)?),
         Err(error) => return Ok(Outcome { ours: Side::skipped(error.to_string()), ..outcome }),
     };
-    let systems: &[System] =
-        if stage.smoke { &[System::Hookgate] } else { &[System::Hookgate, System::Express, System::Qhook] };
+    let systems: &[System] = if stage.smoke {
+        &[System::Hookgate]
+    } else {
+        &[System::Hookgate, System::Express, System::Grouped, System::Qhook]
+    };
     let mut results: Vec<Result<Vec<f64>, String>> = vec![Ok(Vec::new()); systems.len()];
     for round in 0..rounds {
         for turn in 0..systems.len() {

@@ -74,12 +74,19 @@ impl Queue {
     }
 }
 
-/// Starts Express and graphile-worker on a new database. They forward to the address `to`.
-pub(crate) async fn start_express(stage: &Stage<'_>, database: &str, to: &str) -> Result<(Runner, SocketAddr), Failed> {
+/// Starts Express and graphile-worker on a new database. They forward to the address `to`. If `grouped`, concurrent
+/// requests share a commit.
+pub(crate) async fn start_express(
+    stage: &Stage<'_>,
+    database: &str,
+    to: &str,
+    grouped: bool,
+) -> Result<(Runner, SocketAddr), Failed> {
     stage.create(database).await?;
     let mut command = node("express.mjs", stage, database).await?;
     command
         .env("NODE_ENV", "production")
+        .env("BENCH_GROUPED", if grouped { "yes" } else { "" })
         .env("BENCH_SECRET", documents::SECRET)
         .env("BENCH_TO", format!("http://{to}/0"));
     let mut runner = Runner::start(command, stage.folder())?;
