@@ -309,10 +309,7 @@ impl Single<'_> {
 
     /// Rolls the transaction back, if there is one.
     pub(crate) async fn undo(self) -> sqlx::Result<()> {
-        match self {
-            Self::Own(_) | Self::Lent(_) => Ok(()),
-            Self::Within(transaction) => transaction.rollback().await,
-        }
+        if let Self::Within(transaction) = self { transaction.rollback().await } else { Ok(()) }
     }
 }
 
