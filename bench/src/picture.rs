@@ -19,12 +19,14 @@ const TOP: usize = 64;
 const ROW: usize = 44;
 /// Where the bars begin, and the length of the longest.
 const LEFT: f64 = 250.0;
-const LONGEST: f64 = 430.0;
+const LONGEST: f64 = 420.0;
+/// Bars are cut off at this ratio, so that one large figure does not hide the differences between the others.
+const LARGEST: f64 = 6.0;
 
 /// The picture has a background of its own, because a page's theme may differ from the system's.
-const STYLE: &str = "svg{font:14px system-ui,sans-serif}.back{fill:#fff;stroke:#d1d9e0}text{fill:#1f2328}\
+const STYLE: &str = "svg{font:14px system-ui,sans-serif}.back,.gap{fill:#fff}.back{stroke:#d1d9e0}text{fill:#1f2328}\
     .small{font-size:12px;fill:#59636e}.bar{fill:#54aeff}line{stroke:#1f2328}\
-    @media(prefers-color-scheme:dark){.back{fill:#0d1117;stroke:#3d444d}text{fill:#f0f6fc}\
+    @media(prefers-color-scheme:dark){.back,.gap{fill:#0d1117}.back{stroke:#3d444d}text{fill:#f0f6fc}\
     .small{fill:#9198a1}.bar{fill:#1f6feb}line{stroke:#f0f6fc}}";
 
 pub(crate) fn run(options: &Options) -> Result<(), Failed> {
@@ -38,15 +40,17 @@ pub(crate) fn run(options: &Options) -> Result<(), Failed> {
 fn draw(report: &Value) -> Option<String> {
     let rates = HEADLINES.iter().filter(|headline| headline.is_rate());
     let rows: Vec<(&Headline, Measured)> = rates.filter_map(|it| Some((it, it.in_report(report)?))).collect();
-    let most = rows.iter().map(|(_, measured)| measured.max).reduce(f64::max)?.max(1.0);
-    let x = |ratio: f64| LEFT + LONGEST * ratio / most;
+    let most = rows.iter().map(|(_, measured)| measured.max).reduce(f64::max)?.clamp(1.0, LARGEST);
+    let x = |ratio: f64| LEFT + LONGEST * ratio.min(most) / most;
     let bottom = TOP + ROW * rows.len();
     let title = if rows.iter().all(|(_, measured)| measured.valid) {
         "hookgate's rate, as a multiple of what it is compared with"
     } else {
         "NOT VALID: a smoke run, a disturbed run or a failed check"
     };
-    let machine = escaped(report["machine"].as_str().unwrap_or_default());
+    // The disk's speed would not fit into the line.
+    let machine = report["machine"].as_str().and_then(|machine| machine.split("; fdatasync").next());
+    let machine = escaped(machine.unwrap_or_default());
     let height = bottom + 32;
     let mut parts = vec![
         format!(
@@ -68,6 +72,9 @@ fn draw(report: &Value) -> Option<String> {
             format!(r#"<line x1="{from:.1}" x2="{to:.1}" y1="{y}" y2="{y}"/>"#),
             format!(r#"<text x="{label:.1}" y="{}" font-weight="600">{median:.2} ×</text>"#, y + 5),
         ]);
+        if median > most {
+            parts.push(format!(r#"<path class="gap" d="M{to:.1} {y}m-30 12l8 -24h6l-8 24z"/>"#));
+        }
     }
     let (one, below) = (x(1.0), bottom + 18);
     parts.extend([
@@ -99,7 +106,7 @@ mod tests {
             draw(&json!({"machine": "<b> & c", "scenarios": [outcome]})).unwrap()
         };
         let valid = picture(true);
-        assert!(valid.contains(r#"width="215.0""#) && valid.contains("&lt;b&gt; &amp; c"));
+        assert!(valid.contains(r#"width="210.0""#) && valid.contains("&lt;b&gt; &amp; c"));
         assert!(!valid.contains("NOT VALID") && picture(false).contains("NOT VALID"));
         assert_eq!(draw(&json!({"scenarios": []})), None);
     }
