@@ -73,14 +73,16 @@ pub(crate) async fn is_usable(conn: &mut PgConnection) -> sqlx::Result<bool> {
     sqlx::raw_sql(IS_USABLE).fetch_one(conn).await?.try_get(0)
 }
 
-/// SQL that resets the session's settings, temporary tables and advisory locks. Avoids `discard all`, because that
-/// command would also drop the prepared statements. `reset all` does not reset the session's user and role.
-const FORGET: &str = "reset session authorization; reset role; reset all; discard temp; \
-                      select pg_advisory_unlock_all()";
+/// SQL that resets the session's settings, temporary tables and advisory locks, and returns the same as [`IS_USABLE`].
+/// Avoids `discard all`, because that command would also drop the prepared statements. `reset all` does not reset the
+/// session's user and role.
+fn forgetting() -> String {
+    format!("reset session authorization; reset role; reset all; discard temp; {IS_USABLE}, pg_advisory_unlock_all()")
+}
 
-/// Resets the session with [`FORGET`], and returns the same as [`is_usable`].
+/// Resets the session with [`forgetting`], and returns the same as [`is_usable`].
 pub(crate) async fn forget(conn: &mut PgConnection) -> sqlx::Result<bool> {
-    let mut rows = sqlx::raw_sql(AssertSqlSafe(format!("{FORGET}; {IS_USABLE}"))).fetch_all(conn).await?;
+    let mut rows = sqlx::raw_sql(AssertSqlSafe(forgetting())).fetch_all(conn).await?;
     rows.pop().ok_or(sqlx::Error::RowNotFound)?.try_get(0)
 }
 
@@ -102,8 +104,8 @@ pub(crate) enum Commit {
 /// set, and checks it. All this is one message, of which Postgres skips the rest after an error.
 /// <https://www.postgresql.org/docs/current/protocol-flow.html#PROTOCOL-FLOW-MULTI-STATEMENT>
 pub(crate) async fn commit_after(conn: &mut PgConnection, steps: &[String], forgets: bool) -> sqlx::Result<Commit> {
-    let statements = steps.iter().map(String::as_str).chain(["commit"]).chain(forgets.then_some(FORGET));
-    let message = statements.chain([IS_USABLE]).collect::<Vec<_>>().join("; ");
+    let check = if forgets { forgetting() } else { IS_USABLE.to_owned() };
+    let message = steps.iter().map(String::as_str).chain(["commit", &check]).collect::<Vec<_>>().join("; ");
     let mut answers = conn.fetch_many(sqlx::raw_sql(AssertSqlSafe(message)));
     let (mut step, mut last_row) = (0, None);
     while let Some(answer) = answers.next().await {
