@@ -1,5 +1,6 @@
 //! Ends a worker's claim on unfinished jobs, so that any worker can claim them again.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use sqlx::PgPool;
@@ -87,10 +88,16 @@ async fn try_unclaim(
 /// alone.
 pub(super) async fn sweep(worker: &Worker, pool: &PgPool) -> sqlx::Result<()> {
     const WHY: &str = "its worker lost sight of it";
-    let claimed = workers::held_by(&mut *single(pool).await?, worker.id).await?;
+    let held = async || workers::held_by(&mut *single(pool).await?, worker.id).await;
     // Check `own_claims` only after reading the database. A claim is added to `own_claims` before it commits. So any
     // new claim that the query saw is already there, and does not look orphaned.
-    for (target, n) in claimed.into_iter().filter(|(target, n)| !worker.own_claims.contains(*n, *target)) {
+    let ended: HashSet<_> =
+        held().await?.into_iter().filter(|(target, n)| !worker.own_claims.contains(*n, *target)).collect();
+    if ended.is_empty() {
+        return Ok(());
+    }
+    // In a busy worker, hundreds of claims end during the query. Asking again is cheaper than a transaction for each.
+    for (target, n) in held().await?.into_iter().filter(|claim| ended.contains(claim)) {
         let token = Token { worker: worker.id, n };
         if try_unclaim(pool, target, token, UnclaimReason::Interrupted(WHY), None).await? {
             tracing::warn!(claim = n, "claim.stray: handed back");
