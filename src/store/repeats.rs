@@ -76,9 +76,8 @@ pub(super) struct Clauses {
 pub(super) const CLAUSES: Clauses = Clauses {
     again: "), checked as materialized (
     select c.*
-      from (select unnest($2::int[]) as source, unnest($4::uuid[]) as delivery, unnest($5::int[]) as event,
-                   unnest($6::bytea[]) as content, unnest($43::bool[]) as repeatable, unnest($44::bool[]) as held,
-                   unnest($45::bool[]) as mistyped, generate_series(1, cardinality($2::int[])) as ord) c
+      from unnest($2::int[], $4::uuid[], $5::int[], $6::bytea[], $43::bool[], $44::bool[], $45::bool[])
+           with ordinality as c(source, delivery, event, content, repeatable, held, mistyped, ord)
       join receipt using (delivery, event)
 ), first as (
     insert into hookgate.contents (source, content, delivery)

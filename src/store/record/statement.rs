@@ -10,8 +10,7 @@
 //!
 //! The statement needs one round trip. Separate statements inside BEGIN … COMMIT needed six (docs/DESIGN.md).
 //!
-//! Arrays are unnested in select lists. In `from`, Postgres would first copy each of them into a tuple store. Either way,
-//! short arrays are padded with nulls.
+//! The deliveries' arrays are unnested in a select list. In `from`, Postgres would first copy them into tuple stores.
 //! <https://www.postgresql.org/docs/current/xfunc-sql.html#XFUNC-SQL-FUNCTIONS-RETURNING-SET>
 
 use std::sync::OnceLock;
@@ -76,9 +75,8 @@ with registry_lock as materialized (
 ), receipt as (
     insert into hookgate.receipts (source, key, delivery, event, fingerprint, by_id)
     select i.source, i.key, i.delivery, i.event, i.fingerprint, i.by_id
-      from (select unnest($2::int[]), unnest($3::bytea[]), unnest($4::uuid[]), unnest($5::int[]), unnest($6::bytea[]),
-                   unnest($42::bool[]), generate_series(1, cardinality($2::int[])))
-           as i(source, key, delivery, event, fingerprint, by_id, ord)
+      from unnest($2::int[], $3::bytea[], $4::uuid[], $5::int[], $6::bytea[], $42::bool[])
+           with ordinality as i(source, key, delivery, event, fingerprint, by_id, ord)
      where (select generation from plan) = $1
      -- If several events in the batch have the same key, the first is recorded. The others count as duplicates.
      order by i.source, i.key, i.ord
@@ -128,12 +126,10 @@ with registry_lock as materialized (
     {NOTE_LATE}
 ), wanted as (
     select j.*
-      from (select unnest($24::uuid[]), unnest($25::int[]), unnest($26::int[]), unnest($27::text[]),
-                   unnest($28::bytea[]), unnest($29::text[]), unnest($30::bigint[]), unnest($31::bool[]),
-                   unnest($32::int[]), unnest($33::bool[]), unnest($39::timestamptz[]), unnest($40::timestamptz[]),
-                   unnest($41::bool[]), generate_series(1, cardinality($24::uuid[])))
-           as j(delivery, event, subscription, retention, lane, label, version, whole, wait_ms, eager,
-                received_at, answered_at, is_unsure, ord)
+      from unnest($24::uuid[], $25::int[], $26::int[], $27::text[], $28::bytea[], $29::text[], $30::bigint[],
+                  $31::bool[], $32::int[], $33::bool[], $39::timestamptz[], $40::timestamptz[], $41::bool[])
+           with ordinality as j(delivery, event, subscription, retention, lane, label, version, whole, wait_ms, eager,
+                                received_at, answered_at, is_unsure, ord)
       join receipt using (delivery, event)
      where (select count(*) from delivery) >= 0
        {not_held}
@@ -208,7 +204,8 @@ fn in_lanes() -> String {
                                out_of_order)
     select j.delivery, j.event, j.subscription, 0, j.retention, 0, j.lane,
            {seq}, j.version, j.elements, {out_of_order}
-      from job j join lane l using (lane)
+      -- Every row has a match. A full join is never a nested loop, which would compare every job with every lane.
+      from (select * from job where lane is not null) j full join lane l using (lane)
     returning 1"
     )
 }
@@ -220,17 +217,22 @@ mod tests {
     use super::*;
     use crate::deliver::model::postgres::database;
 
-    /// A plan that was made for a few events also runs for thousands.
+    /// Planning takes longer than recording, so Postgres must settle on one plan. That also runs for thousands of events.
     #[tokio::test]
-    async fn the_generic_plan_does_not_compare_every_event_with_every_other() {
+    async fn one_plan_serves_all_batches_and_does_not_compare_every_event_with_every_other() {
         let database = database().await;
-        let explain = format!(
-            "set plan_cache_mode = force_generic_plan; prepare recording as {}; explain execute recording({})",
-            text(Needs { repeats: true, endpoints: true, whole: true, lanes: true }),
-            ["null"; 50].join(", ")
-        );
-        let rows = sqlx::raw_sql(AssertSqlSafe(explain)).fetch_all(&database.pool().await).await.unwrap();
-        let plan = rows.iter().map(|row| row.get::<&str, _>(0)).collect::<Vec<_>>().join("\n");
-        assert!(plan.contains("Hash Full Join") && !plan.contains("Join Filter"), "{plan}");
+        let pool = database.pool().await;
+        for (whole, lanes) in [(false, false), (false, true), (true, false), (true, true)] {
+            let execute = format!("execute recording(-1{});", ", '{}'".repeat(44));
+            let script = format!(
+                "set enable_seqscan = off; set jit = off; prepare recording as {}; {} explain {execute} deallocate recording",
+                text(Needs { repeats: true, endpoints: false, whole, lanes }),
+                execute.repeat(5),
+            );
+            let rows = sqlx::raw_sql(AssertSqlSafe(script)).fetch_all(&pool).await.unwrap();
+            let plan = rows[5..].iter().map(|row| row.get::<&str, _>(0)).collect::<Vec<_>>().join("\n");
+            // A custom plan has the generation's value in it.
+            assert!(!plan.contains("'-1'") && !plan.contains("Join Filter"), "{plan}");
+        }
     }
 }
