@@ -29,7 +29,7 @@ use chrono::Utc;
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode};
 use http_body_util::BodyExt;
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use tokio::time::Instant;
 
 use super::compose::target;
@@ -145,7 +145,9 @@ impl Http {
         let answer = if wants_answer {
             relay::answer(response, limit).await
         } else {
-            tokio::spawn(excerpt(response.into_body(), DRAIN));
+            if !response.body().is_end_stream() {
+                tokio::spawn(excerpt(response.into_body(), DRAIN));
+            }
             None
         };
         Ok(Accepted { status: status.as_u16(), answer })
