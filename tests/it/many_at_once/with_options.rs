@@ -159,7 +159,7 @@ async fn a_batch_has_the_events_of_one_endpoint() {
     for tenant in ["x", "y"] {
         let (_, made) =
             post(&forward.gateway, "endpoints", json!({ "name": format!("shop.{tenant}"), "secret": secret })).await;
-        let path = made["url"].as_str().and_then(|url| url.split_once("/in/")).unwrap_or_else(|| panic!("{made}")).1;
+        let path = made["path"].as_str().and_then(|path| path.strip_prefix("/in/")).unwrap_or_else(|| panic!("{made}"));
         paths.push(&*path.to_owned().leak());
     }
     for (name, path) in [("x1", paths[0]), ("y1", paths[1]), ("x2", paths[0]), ("y2", paths[1])] {
