@@ -31,11 +31,18 @@ const AFRESH: [&str; 2] = [
     "truncate job_attempts",
 ];
 
+/// How many jobs qhook may run at once, and how many it fetches. It waits 50 ms after each fetch, so 10 at a time would
+/// be 200 a second on any machine. A job that it fetches while all places are taken is not run, so they outnumber
+/// any backlog: <https://docs.rs/crate/qhook/0.6.1/source/src/queue.rs>.
+const FREELY: (usize, usize) = (2000, 100);
+
 /// Selects how qhook handles each event.
 #[derive(Debug, Clone, Copy)]
 enum Takes<'a> {
     /// Posts the event to this address.
     Posted(&'a str),
+    /// The same, with [`FREELY`] instead of the limit that the other systems have.
+    PostedFreely(&'a str),
     /// Keeps the event in a queue until a consumer fetches it.
     Kept,
 }
@@ -58,7 +65,7 @@ pub(super) async fn start_forwarding(
     senders: usize,
 ) -> Result<(Runner, SocketAddr), Failed> {
     stage.create(database).await?;
-    start_with_pool(stage, database, Takes::Posted(to), pool_for(stage, senders)).await
+    start_with_pool(stage, database, Takes::PostedFreely(to), pool_for(stage, senders)).await
 }
 
 async fn start_with_pool(
@@ -70,15 +77,17 @@ async fn start_with_pool(
     let program = Peers::folder()?.qhook().await?;
     // qhook can't choose a free port by itself, so find one by binding port 0, and release it for qhook.
     let address = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
+    let (places, batch) = if matches!(takes, Takes::PostedFreely(_)) { FREELY } else { (stage.places, stage.places) };
     let takes = match takes {
-        Takes::Posted(to) => format!("handlers:\n  bench:\n    source: github\n    url: http://{to}/0\n"),
+        Takes::Posted(to) | Takes::PostedFreely(to) => {
+            format!("handlers:\n  bench:\n    source: github\n    url: http://{to}/0\n")
+        }
         Takes::Kept => "queues:\n  bench:\n    source: github\n".to_owned(),
     };
-    let places = stage.places;
     let yaml = format!(
         "database:\n  driver: postgres\n  url: \"{}\"\n  max_connections: {}\n\
          server:\n  port: {}\n  max_inbound: 1000\n  allow_private_urls: true\n\
-         worker:\n  max_concurrency: {places}\n  batch_size: {places}\n\
+         worker:\n  max_concurrency: {places}\n  batch_size: {batch}\n\
          sources:\n  github:\n    type: webhook\n    verify: github\n    secret: \"{}\"\n{takes}",
         stage.postgres.url_of(database)?,
         pool,
