@@ -82,22 +82,29 @@ async fn a_commit_or_its_answer_that_is_lost_doubles_no_effect() {
 }
 
 #[tokio::test]
-async fn a_job_that_is_taken_over_while_its_batch_commits_leaves_no_write() {
-    let scene = Scene::new(when_full(2), |named| named).await;
-    let (mut blocking, mut taking) = (scene.pool.begin().await.unwrap(), scene.pool.begin().await.unwrap());
-    sqlx::raw_sql("lock table effect").execute(&mut *blocking).await.unwrap();
-    let ids = scene.send(&["a", "b"]).await;
-    eventually("the call", 1, async || scene.batches().len()).await;
-    let take = "update hookgate.jobs set state = 'waiting', due = now() + interval '1 day', worker = null, claim = null
+async fn a_job_that_is_taken_over_before_or_while_its_batch_commits_leaves_no_write() {
+    for is_before in [true, false] {
+        let scene = Scene::new(when_full(2), |named| named).await;
+        let (mut blocking, mut taking) = (scene.pool.begin().await.unwrap(), scene.pool.begin().await.unwrap());
+        sqlx::raw_sql("lock table effect").execute(&mut *blocking).await.unwrap();
+        let ids = scene.send(&["a", "b"]).await;
+        eventually("the call", 1, async || scene.batches().len()).await;
+        let take =
+            "update hookgate.jobs set state = 'waiting', due = now() + interval '1 day', worker = null, claim = null
                  where delivery = $1::uuid";
-    sqlx::query(take).bind(&ids[0]).execute(&mut *taking).await.unwrap();
-    blocking.rollback().await.unwrap();
-    let waits =
-        "select count(*) from pg_stat_activity where datname = current_database() and wait_event = 'transactionid'";
-    eventually("the commit waits", 1, async || number(&scene.pool, waits).await).await;
-    taking.commit().await.unwrap();
-    has_history(&scene.pool, "b:ok").await;
-    assert_eq!(scene.effects().await, ["b"]);
+        sqlx::query(take).bind(&ids[0]).execute(&mut *taking).await.unwrap();
+        if is_before {
+            taking.commit().await.unwrap();
+            blocking.rollback().await.unwrap();
+        } else {
+            blocking.rollback().await.unwrap();
+            let waits = "select count(*) from pg_stat_activity where datname = current_database() and wait_event = 'transactionid'";
+            eventually("the commit waits", 1, async || number(&scene.pool, waits).await).await;
+            taking.commit().await.unwrap();
+        }
+        has_history(&scene.pool, "b:ok").await;
+        assert_eq!(scene.effects().await, ["b"]);
+    }
 }
 
 #[tokio::test]
