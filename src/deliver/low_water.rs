@@ -50,6 +50,8 @@ pub(super) struct LowWater(HashMap<Queue, Mark>);
 struct Mark {
     first: DateTime<Utc>,
     front_at: Instant,
+    /// When a search last found something.
+    found_at: Instant,
     /// The due time of work that the scout found before `first`, until a search has begun there.
     behind: Option<DateTime<Utc>>,
     /// Whether a search has skipped the front since the scout last began to read it.
@@ -81,16 +83,20 @@ impl LowWater {
         let planned = known.map(|mark| mark.front_at.max(now)).filter(|_| is_skipped);
         let behind = known.and_then(|mark| mark.behind).filter(|due| *due < from);
         let pause = if took <= QUICK { Duration::ZERO } else { took + rest(took) };
-        if let Some(first) = first.or(known.map(|mark| mark.first)) {
-            self.0.insert(queue, Mark { first, front_at: planned.unwrap_or(now + pause), behind, is_skipped });
+        let found = first.map(|first| (first, now)).or(known.map(|mark| (mark.first, mark.found_at)));
+        if let Some((first, found_at)) = found {
+            self.0
+                .insert(queue, Mark { first, front_at: planned.unwrap_or(now + pause), found_at, behind, is_skipped });
         }
         planned.map(|front_at| front_at - now)
     }
 
-    /// The queues whose front the scout has to read, each with its mark.
-    pub(super) fn take_skipped(&mut self) -> Vec<(Queue, DateTime<Utc>)> {
-        let skipped =
-            |(queue, mark): (&Queue, &mut Mark)| std::mem::take(&mut mark.is_skipped).then_some((*queue, mark.first));
+    /// The queues whose front the scout has to read, each with its mark. The mark of a queue that has run dry is left to
+    /// expire, because a worker keeps searching for as long as it skips a front.
+    pub(super) fn take_skipped(&mut self, now: Instant) -> Vec<(Queue, DateTime<Utc>)> {
+        let skipped = |(queue, mark): (&Queue, &mut Mark)| {
+            (std::mem::take(&mut mark.is_skipped) && now < mark.found_at + LONGEST_REST).then_some((*queue, mark.first))
+        };
         self.0.iter_mut().filter_map(skipped).collect()
     }
 
@@ -131,15 +137,26 @@ mod tests {
     fn the_scout_keeps_searches_from_the_front_only_while_it_reports_a_slow_one() {
         let (mut marks, start) = (LowWater::default(), Instant::now());
         search(&mut marks, at(100), start, TOOK);
-        assert_eq!(marks.take_skipped(), []);
+        assert_eq!(marks.take_skipped(start), []);
         search(&mut marks, at(105), start + TOOK, TOOK);
-        assert_eq!(marks.take_skipped(), [(QUEUE, at(105).unwrap())]);
-        assert_eq!(marks.take_skipped(), []);
+        assert_eq!(marks.take_skipped(start), [(QUEUE, at(105).unwrap())]);
+        assert_eq!(marks.take_skipped(start), []);
         marks.scouted(QUEUE, None, start, rest_of_scout(Duration::from_secs(9)));
         assert_eq!(marks.of(QUEUE, start + LONGEST_REST - TOOK), at(105));
         assert_eq!(marks.of(QUEUE, start + LONGEST_REST), None);
         marks.scouted(QUEUE, None, start + TOOK, rest_of_scout(QUICK));
         assert_eq!(marks.of(QUEUE, start + TOOK), None);
+    }
+
+    #[test]
+    fn the_scout_leaves_a_queue_that_has_run_dry() {
+        let (mut marks, start) = (LowWater::default(), Instant::now());
+        search(&mut marks, at(100), start, TOOK);
+        for (now, skipped) in [(start + LONGEST_REST / 2, 1), (start + LONGEST_REST, 0)] {
+            marks.scouted(QUEUE, None, now, TOOK);
+            search(&mut marks, None, now, TOOK);
+            assert_eq!(marks.take_skipped(now).len(), skipped);
+        }
     }
 
     #[test]

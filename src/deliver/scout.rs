@@ -31,17 +31,14 @@ async fn read_fronts(worker: &Worker) -> sqlx::Result<Duration> {
     let (mut owners, mut marks) = (Vec::new(), Vec::new());
     // A survey reads the fronts of its handlers' queues in the worker's loop anyway.
     for active in list.all.iter().filter(|active| !worker.survey.serves(&active.handler.name)) {
-        marks.extend(locked(&active.schedule).low_water.take_skipped());
+        marks.extend(locked(&active.schedule).low_water.take_skipped(Instant::now()));
         owners.resize(marks.len(), active);
     }
     if marks.is_empty() {
         return Ok(Duration::ZERO);
     }
-    let mut conn = single(&worker.pool).await?;
-    let began = Instant::now();
-    let found = pick::first_before(&mut conn, &marks).await?;
-    let (pause, now) = (low_water::rest_of_scout(began.elapsed()), Instant::now());
-    drop(conn);
+    let (found, took) = pick::first_before(&mut *single(&worker.pool).await?, &marks).await?;
+    let (pause, now) = (low_water::rest_of_scout(took), Instant::now());
     for ((active, (queue, _)), first) in owners.iter().zip(&marks).zip(&found) {
         locked(&active.schedule).low_water.scouted(*queue, *first, now, pause);
     }

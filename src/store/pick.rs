@@ -229,11 +229,12 @@ pub(crate) async fn pick(conn: &mut PgConnection, groups: &[&Group], terms: Term
     Ok(Some(found))
 }
 
-/// For each queue, the earliest due time before its mark at which [`pick`] may find something. Locks nothing.
+/// For each queue, the earliest due time before its mark at which [`pick`] may find something, and how long the
+/// scans took on the server. Locks nothing.
 pub(crate) async fn first_before(
     conn: &mut PgConnection,
     marks: &[(Queue, DateTime<Utc>)],
-) -> sqlx::Result<Vec<Option<DateTime<Utc>>>> {
+) -> sqlx::Result<(Vec<Option<DateTime<Utc>>>, Duration)> {
     let query = "\
          select case when (select s.paused from hookgate.routes s where s.id = g.subscription limit 1) then null
                      when g.in_lanes
@@ -245,17 +246,20 @@ pub(crate) async fn first_before(
                             where j.subscription = g.subscription and j.lane is null and j.class = g.class
                               and j.due < g.mark and j.state in ('ready', 'waiting')
                               and (j.snoozed_until is null or j.snoozed_until <= now())
-                            order by j.due limit 1) end
+                            order by j.due limit 1) end,
+                extract(epoch from clock_timestamp() - statement_timestamp())::float8
            from unnest($1::int[], $2::smallint[], $3::bool[], $4::timestamptz[]) with ordinality
                 as g(subscription, class, in_lanes, mark, n)
           order by g.n";
-    sql!(query)
+    let rows: Vec<(Option<DateTime<Utc>>, f64)> = sql!(query)
         .bind_column(marks, |(queue, _)| queue.subscription)
         .bind_column(marks, |(queue, _)| queue.class)
         .bind_column(marks, |(queue, _)| queue.in_lanes)
         .bind_column(marks, |(_, mark)| *mark)
-        .values(conn)
-        .await
+        .all(conn)
+        .await?;
+    let took = rows.last().and_then(|(_, seconds)| Duration::try_from_secs_f64(*seconds).ok());
+    Ok((rows.into_iter().map(|(first, _)| first).collect(), took.unwrap_or_default()))
 }
 
 /// Cuts short the retry delay of one job, so that a circuit breaker can use the job as its probe now. Returns whether
@@ -338,6 +342,6 @@ mod tests {
         assert_eq!(picked.iter().map(|job| (mark - job.due).num_milliseconds()).collect::<Vec<_>>(), [20]);
         let marks = [(Queue { in_lanes: true, ..queue }, mark), (queue, mark)];
         let earliest = mark - chrono::TimeDelta::seconds(5);
-        assert_eq!(first_before(&mut tx, &marks).await.unwrap(), [None, Some(earliest)]);
+        assert_eq!(first_before(&mut tx, &marks).await.unwrap().0, [None, Some(earliest)]);
     }
 }
