@@ -42,19 +42,21 @@ pub(crate) async fn all_heed_asking(conn: &mut PgConnection) -> sqlx::Result<boo
     sql!(query).value(conn).await
 }
 
+const BEAT: &str = "update hookgate.workers set heartbeat_at = clock_timestamp(), handlers = $2 where id = $1";
+
 /// Updates the worker's heartbeat and handler list. Returns `false` if the row was deleted, in which case the worker
-/// must register again.
+/// must register again. Reads no other table, so that a lock on the queues can't make a worker appear dead.
 pub(crate) async fn beat(conn: &mut PgConnection, id: Uuid, handlers: &[String]) -> sqlx::Result<bool> {
-    Ok(!beating(id, handlers).rows(conn).await?.is_empty())
+    Ok(sql!(BEAT, id, handlers).affected(conn).await? == 1)
 }
 
-/// The statement of [`beat`]. Its row, if there is one, says whether the worker has any claim.
+/// Like [`beat`], for the lookout. Its row, if there is one, says whether the worker has any claim.
 pub(crate) fn beating(id: Uuid, handlers: &[String]) -> Statement {
-    let query = "\
-         update hookgate.workers set heartbeat_at = clock_timestamp(), handlers = $2 where id = $1
-         returning exists (select from hookgate.lanes where worker = $1)
-                   or exists (select from hookgate.jobs where worker = $1)";
-    sql!(query, id, handlers)
+    let query = format!(
+        "{BEAT} returning exists (select from hookgate.lanes where worker = $1)
+                          or exists (select from hookgate.jobs where worker = $1)"
+    );
+    sql!(sqlx::AssertSqlSafe(query), id, handlers)
 }
 
 /// Deletes the row of a worker that is shutting down. If the worker still has claims, the row is kept so that crash
