@@ -21,9 +21,8 @@ use crate::telemetry::outage;
 
 /// The largest payload that counts as small, in bytes.
 pub(super) const SMALL: usize = 32 * 1024;
-/// The memory for the small payloads of all claims together, in bytes. It suffices for a full prefetch (`slots.rs`), so
-/// that a worker with a backlog does not slow down by reading payloads one by one.
-const TOGETHER: usize = 32 * 1024 * 1024;
+/// The memory for the small payloads of all claims together, in bytes.
+const TOGETHER: usize = 16 * 1024 * 1024;
 /// How many claims can be made at once before some small payloads have to be read one by one.
 pub(super) const AT_FULL_SIZE: usize = TOGETHER / SMALL;
 
