@@ -142,31 +142,34 @@ const REST_OF_A_ROW: usize = 640;
 pub(crate) async fn record(conn: &mut PgConnection, generation: i64, batch: &Batch<'_>) -> sqlx::Result<RecordedBatch> {
     let rekeyed: Vec<_> = batch.receipts.iter().filter(|receipt| receipt.former_key.is_some()).copied().collect();
     receipts::carry_over(&mut *conn, &rekeyed).await?;
-    let checks_repeats = batch.receipts.iter().any(|receipt| receipt.guard != Guard::Off || receipt.mistyped);
-    let row = query(generation, batch, checks_repeats).row(conn).await?;
+    let needs = Needs {
+        repeats: batch.receipts.iter().any(|receipt| receipt.guard != Guard::Off || receipt.mistyped),
+        endpoints: !batch.endpoints.is_empty(),
+        whole: batch.jobs.iter().any(|job| job.elements.is_some()),
+        lanes: batch.jobs.iter().any(|job| job.lane.is_some()),
+    };
+    if batch.deliveries.is_empty() {
+        // An empty batch prepares a connection for the first requests, whose jobs may be in lanes.
+        query(generation, batch, Needs { lanes: true, ..needs }).run(&mut *conn).await?;
+    }
+    let row = query(generation, batch, needs).row(conn).await?;
     let deliveries: Vec<Uuid> = row.try_get("deliveries")?;
     let events: Vec<i32> = row.try_get("events")?;
     Ok(RecordedBatch {
         generation: row.try_get("generation")?,
         new: deliveries.into_iter().zip(events).collect(),
         stored: row.try_get("stored")?,
-        repeats: if checks_repeats { Repeat::all(&row)? } else { Vec::new() },
+        repeats: if needs.repeats { Repeat::all(&row)? } else { Vec::new() },
         at: row.try_get("at")?,
     })
 }
 
 /// Chooses the statement, and binds each column of the batch as an array.
-fn query(generation: i64, batch: &Batch<'_>, checks_repeats: bool) -> Statement {
+fn query(generation: i64, batch: &Batch<'_>, needs: Needs) -> Statement {
     let Batch { deliveries, receipts, jobs, endpoints } = batch;
     let size = deliveries.iter().map(|d| d.headers.len() + d.body.len() + REST_OF_A_ROW).sum();
-    let text = statement::text(Needs {
-        repeats: checks_repeats,
-        endpoints: !endpoints.is_empty(),
-        whole: jobs.iter().any(|job| job.elements.is_some()),
-        lanes: jobs.iter().any(|job| job.lane.is_some()),
-    });
     let places = places(batch);
-    let mut query = Statement::with_capacity(text, ARGUMENTS, size)
+    let mut query = Statement::with_capacity(statement::text(needs), ARGUMENTS, size)
         .bind(generation)
         // $2 to $6
         .bind(receipts.iter().map(|r| r.source).bind_iter())
@@ -215,7 +218,7 @@ fn query(generation: i64, batch: &Batch<'_>, checks_repeats: bool) -> Statement 
         .bind(places.iter().map(|p| p.map(|p| p.is_unsure)).bind_iter())
         // $42
         .bind(receipts.iter().map(|r| r.by_id.then_some(true)).bind_iter());
-    if checks_repeats {
+    if needs.repeats {
         // $43 to $45
         query = query
             .bind(receipts.iter().map(|r| r.guard != Guard::Off).bind_iter())
