@@ -292,10 +292,10 @@ pub(crate) fn decide(outcome: &Outcome, history: History, policy: &Policy, jitte
 }
 
 /// Decides what happens to a job whose batch failed, perhaps because of another job. It keeps its place in its lane and
-/// is not given up: its next attempt runs alone, and [`decide`] judges that.
-pub(crate) fn decide_shared(outcome: &Outcome, policy: &Policy, jitter: f64) -> Transition {
+/// is not given up: only [`decide`] does that, after an attempt alone. `failures` are those before this one.
+pub(crate) fn decide_shared(outcome: &Outcome, failures: u32, policy: &Policy, jitter: f64) -> Transition {
     let asked = if let Outcome::Failed { retry_after: Some(asked) } = outcome { *asked } else { Duration::ZERO };
-    Transition::Retry { wait: scheduled(1, policy, jitter).max(asked.min(policy.backoff_cap)) }
+    Transition::Retry { wait: scheduled(failures + 1, policy, jitter).max(asked.min(policy.backoff_cap)) }
 }
 
 /// The outcome of an attempt whose result did not commit: a failure, unless the attempt may have had effects and the
@@ -378,7 +378,7 @@ fn given_up(after: Duration, wait: Duration, history: History) -> Option<Transit
 }
 
 /// Returns the retry delay after this number of failures.
-fn scheduled(failures: u32, policy: &Policy, jitter: f64) -> Duration {
+pub(crate) fn scheduled(failures: u32, policy: &Policy, jitter: f64) -> Duration {
     let listed = policy.retry.get(failures.saturating_sub(1) as usize).or(policy.retry.last());
     match listed {
         // The user listed this delay in `retry`, so never retry sooner. Add up to 10% of jitter, so that jobs that

@@ -153,7 +153,7 @@ pub(super) fn retry_delay(error: &sqlx::Error) -> Duration {
 }
 
 /// Removes the payload's origins if the job's first attempt did not use them, so that the job keeps its downstream key.
-async fn keep_first_key(worker: &Worker, job: &Job, stored: &mut Stored) -> sqlx::Result<()> {
+pub(super) async fn keep_first_key(worker: &Worker, job: &Job, stored: &mut Stored) -> sqlx::Result<()> {
     let asked = async { origins::began_formerly(&mut *single(&worker.pool).await?, job).await };
     if stored.origins.is_some() && read_in_turn(worker, asked).await? {
         stored.origins = None;

@@ -12,6 +12,8 @@ use crate::store::job_updates::{AttemptRow, JobUpdate};
 use crate::store::{ClaimTarget, JobKey, Token, jobs, lanes, workers};
 use crate::telemetry::outage;
 
+const STOPPED: &str = "its worker stopped before it ended";
+
 /// Why a claim ends without a result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum UnclaimReason {
@@ -53,7 +55,7 @@ pub(super) async fn unclaim_stopped(
     token: Token,
     output: Option<String>,
 ) -> Option<bool> {
-    let reason = UnclaimReason::Interrupted("its worker stopped before it ended");
+    let reason = UnclaimReason::Interrupted(STOPPED);
     let ended = with_timeout(worker.timeout(), try_unclaim(&worker.pool, target, token, reason, output)).await;
     ended.inspect_err(|error| outage::failed("hand_back", error)).ok()
 }
@@ -99,7 +101,10 @@ pub(super) async fn sweep(worker: &Worker, pool: &PgPool) -> sqlx::Result<()> {
     // In a busy worker, hundreds of claims end during the query. Asking again is cheaper than a transaction for each.
     for (target, n) in held().await?.into_iter().filter(|claim| ended.contains(claim)) {
         let token = Token { worker: worker.id, n };
-        if try_unclaim(pool, target, token, UnclaimReason::Interrupted(WHY), None).await? {
+        // A shutdown that stops a lane's batch leaves all jobs but the first to this sweep.
+        let is_stopped = worker.abort.is_cancelled();
+        let reason = UnclaimReason::Interrupted(if is_stopped { STOPPED } else { WHY });
+        if try_unclaim(pool, target, token, reason, None).await? && !is_stopped {
             tracing::warn!(claim = n, "claim.stray: handed back");
             worker.wake.notify();
         }

@@ -9,8 +9,15 @@ use super::statement::sql;
 use super::{JobKey, LaneKey, Token};
 
 /// Gives the token to the running job `jobs[0]`, and starts the others for as long as they are the lane's next, are due
-/// and were never tried. Returns how many of `jobs` now have the token, which is none during a pause.
-pub(crate) async fn start(conn: &mut PgConnection, lane: &LaneKey, jobs: &[JobKey], token: Token) -> sqlx::Result<u64> {
+/// and have had `tried` attempts, none with a failure or a crash of their own. Returns how many of `jobs` now have the
+/// token, which is none during a pause.
+pub(crate) async fn start(
+    conn: &mut PgConnection,
+    lane: &LaneKey,
+    jobs: &[JobKey],
+    token: Token,
+    tried: i32,
+) -> sqlx::Result<u64> {
     let query = "\
          with head as materialized (
              select j.ctid as job_at, l.done_seq, l.version
@@ -26,7 +33,8 @@ pub(crate) async fn start(conn: &mut PgConnection, lane: &LaneKey, jobs: &[JobKe
              select job_at, bool_and(is_fresh and (delivery, event, run) = ($1[n], $2[n], $4[n])) over (order by n) as goes
                from (select *, row_number() over (order by seq, run)::int + 1 as n
                        from (select j.ctid as job_at, j.delivery, j.event, j.run, j.seq,
-                                    j.state = 'ready' and j.attempt = 0 and j.due <= clock_timestamp() as is_fresh
+                                    j.state = 'ready' and j.attempt = $8 and j.failures = 0 and j.rescues = 0
+                                        and j.due <= clock_timestamp() as is_fresh
                                from hookgate.jobs j
                               where j.lane = $5 and j.ctid <> (select job_at from head)
                               order by j.seq, j.run
@@ -40,7 +48,7 @@ pub(crate) async fn start(conn: &mut PgConnection, lane: &LaneKey, jobs: &[JobKe
                 out_of_order = j.out_of_order or h.done_seq > j.seq or coalesce(h.version > j.version, false)
            from head h
           where j.ctid = any(array(select job_at from head union all select job_at from behind where goes))";
-    sql!(query).bind_jobs(jobs).bind(lane.as_slice()).bind(token.worker).bind(token.n).affected(conn).await
+    sql!(query).bind_jobs(jobs).bind(lane.as_slice()).bind(token.worker).bind(token.n).bind(tried).affected(conn).await
 }
 
 /// Does the lane's part for jobs that are about to be done or dead under their own claims. The caller must roll back

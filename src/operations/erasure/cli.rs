@@ -114,6 +114,8 @@ pub(in crate::operations) async fn watch(
 const NO_MATCH: &str = " Nothing that is stored matches the filter: keys are compared exactly, and what is erased or \
                         expired matches no more.";
 
+const IN_A_BATCH: &str = " A job that waits for its batch counts as running: pause its handler, and erase again.";
+
 /// Says what an erasure did, and why it left anything.
 fn result(erasure: &Erasure, unfinished: bool) -> String {
     let mut said = format!(
@@ -129,6 +131,9 @@ fn result(erasure: &Erasure, unfinished: bool) -> String {
     if erasure.left_unfinished > 0 {
         let advice = if unfinished { "" } else { ", or cancel waiting ones with --unfinished" };
         said += &format!(" {} have unfinished jobs: erase again when these are done{advice}.", erasure.left_unfinished);
+        if unfinished {
+            said += IN_A_BATCH;
+        }
     }
     if erasure.left_held > 0 {
         said += &format!(" {} are under a legal hold.", erasure.left_held);
@@ -227,7 +232,9 @@ pub(in crate::operations) fn summary(plan: &ErasurePlan, request: &ErasureReques
     }
     match (left, unfinished) {
         (0, _) => {}
-        (n, true) => said += &format!(" {n} more are left alone: their jobs are running, or have calls to undo."),
+        (n, true) => {
+            said += &format!(" {n} more are left alone: their jobs are running, or have calls to undo.{IN_A_BATCH}")
+        }
         (n, false) => said += &format!(" {n} more have unfinished jobs and are left alone without --unfinished."),
     }
     if plan.held > 0 {

@@ -159,7 +159,7 @@ async fn cancel(invocation: &Invocation, args: &Cancel) -> Result<Exit, Failure>
         }
     };
     if done.running > 0 {
-        line += &format!(" {} still running: --running cancels them too.", done.running);
+        line += &format!(" {} still running or waiting for a batch: --running cancels them too.", done.running);
     }
     invocation.screen.line(line);
     invocation.screen.value(&done);

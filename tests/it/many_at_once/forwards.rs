@@ -7,10 +7,11 @@ use http::StatusCode;
 use serde_json::{Value, json};
 
 use super::{event, has_history};
+use crate::support::eventually::eventually;
 use crate::support::gateway::{STANDARD_SECRET, Signed};
 use crate::support::one_forward::{OneForward, load};
 use crate::support::scripted::{Asked, Scripted};
-use crate::support::work::{deaths, let_time_pass};
+use crate::support::work::{deaths, let_time_pass, unfinished};
 
 /// Starts a forward whose destination answers `status` to a request with an event that is named `…-bad`.
 async fn start(status: u16, lines: &str) -> (OneForward, Scripted) {
@@ -67,7 +68,7 @@ async fn a_refused_batch_is_split_until_the_bad_event_is_alone() {
 }
 
 #[tokio::test]
-async fn after_an_unclear_answer_each_event_is_retried_alone_under_its_key() {
+async fn after_an_unclear_answer_the_last_attempt_is_alone_and_has_the_same_key() {
     let (forward, to) = start(500, "batch.events = 2\nsign = 'none'\nretry = ['1h']").await;
     forward.send(event("a")).await;
     forward.send(event("b-bad")).await;
@@ -80,6 +81,23 @@ async fn after_an_unclear_answer_each_event_is_retried_alone_under_its_key() {
         asked.iter().flat_map(items).map(|item| (item["body"]["id"].to_string(), item["key"].clone())).collect()
     };
     assert_eq!((asked.len(), keys(&asked[..1])), (3, keys(&asked[1..])));
+}
+
+#[tokio::test]
+async fn an_event_that_always_fails_its_batch_is_alone_after_half_of_its_attempts() {
+    let (forward, to) = start(500, "batch.events = 32\nsign = 'none'\nretry = ['1h', '1h', '1h']").await;
+    for n in 0..32 {
+        forward.send(event(&format!("e{n}{}", if n == 5 { "-bad" } else { "" }))).await;
+    }
+    eventually("all is done", 0, async || {
+        let_time_pass(&forward.pool).await;
+        unfinished(&forward.pool).await
+    })
+    .await;
+    let sizes: Vec<usize> = to.asked().iter().map(|asked| items(asked).len()).collect();
+    let of = |size: usize| sizes.iter().filter(|it| **it == size).count();
+    assert_eq!((of(32), of(8), of(1), sizes.len()), (1, 4, 9, 14), "{sizes:?}");
+    assert_eq!(deaths(&forward.pool).await, ["exhausted"]);
 }
 
 #[cfg(feature = "transform")]

@@ -5,6 +5,7 @@ use serde_json::json;
 
 use super::scene::{Scene, book, when_full};
 use super::{event, has_history};
+use crate::archiving::restoring::command;
 use crate::erase::{get, post};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start};
@@ -108,16 +109,40 @@ async fn a_batch_that_does_not_fill_starts_after_its_wait() {
 }
 
 #[tokio::test]
-async fn a_pause_reaches_an_event_that_waits_for_its_batch() {
+async fn a_pause_hands_back_an_event_that_waits_for_its_batch_so_that_it_can_be_erased() {
     let scene = Scene::new(when_full(2), |named| named).await;
     scene.send(&["a"]).await;
     let waiting = "jobs where state = 'running' and started_at < now() - interval '1 second'";
     eventually("it waits", 1, async || count(&scene.pool, waiting).await).await;
+    let erase = "erase --source stripe --unfinished";
+    for (line, part) in [
+        ("jobs cancel --handler book --yes", "1 still running or waiting for a batch: --running"),
+        (&*format!("{erase} --plan"), "pause its handler, and erase again"),
+    ] {
+        let (_, said) = command(&scene.gateway, line).await;
+        assert!(said.contains(part), "{said}");
+    }
     assert!(post(&scene.gateway, "pause", json!({ "handler": "book" })).await.0.is_success());
-    // A shutdown ends the wait.
-    scene.gateway.shutdown().await;
+    let returned = "jobs where state = 'ready' and attempt = 0";
+    eventually("it is handed back", 1, async || count(&scene.pool, returned).await).await;
+    let (_, said) = command(&scene.gateway, &format!("{erase} --count 1")).await;
+    assert_eq!(deaths(&scene.pool).await, ["cancelled"], "{said}");
     assert!(scene.calls.lock().unwrap().is_empty());
-    assert_eq!(count(&scene.pool, "jobs where state = 'ready' and attempt = 0").await, 1);
+}
+
+#[tokio::test]
+async fn an_event_that_waits_for_its_batch_is_cancelled_as_a_running_one_and_never_handled() {
+    let scene = Scene::new(when_full(3), |named| named).await;
+    let ids = scene.send(&["a", "b"]).await;
+    let waiting = "jobs where state = 'running' and started_at < now() - interval '1 second'";
+    eventually("they wait", 2, async || count(&scene.pool, waiting).await).await;
+    for (running, cancelled) in [(false, 0), (true, 1)] {
+        let (_, said) = post(&scene.gateway, "jobs/cancel", json!({ "delivery": ids[0], "running": running })).await;
+        assert_eq!((&said["cancelled"], &said["running"]), (&json!(cancelled), &json!(1 - cancelled)));
+    }
+    scene.send(&["c", "d"]).await;
+    has_history(&scene.pool, "a:cancelled b:ok c:ok d:ok").await;
+    assert_eq!(scene.batches(), ["b c d"]);
 }
 
 #[tokio::test]

@@ -9,9 +9,10 @@ use super::has_history;
 use super::scene::Scene;
 use crate::erase::post;
 use crate::support::eventually::eventually;
-use crate::support::gateway::Signed;
+use crate::support::gateway::{Signed, config};
+use crate::support::log::Log;
 use crate::support::rows::count;
-use crate::support::work::{deaths, lanes, let_time_pass, number};
+use crate::support::work::{database_with_effects, deaths, lanes, let_time_pass, number};
 
 async fn scene(limits: Batch, on_failure: OnFailure) -> Scene {
     Scene::new(limits.wait(Duration::ZERO), |named| named.order(Order::Lane).on_failure(on_failure)).await
@@ -98,4 +99,23 @@ async fn if_the_handler_commits_all_its_jobs_die_in_their_lane() {
     assert_eq!(deaths(&scene.pool).await, ["transaction_escaped"; 3]);
     assert_eq!(count(&scene.pool, "dead where lane_label = 'a'").await, 3);
     assert_eq!(scene.effects().await, ["a1", "a2-commits", "a3"]);
+}
+
+#[tokio::test]
+async fn a_shutdown_hands_back_the_whole_batch_and_reports_no_stray_claim() {
+    let log = Log::default();
+    let _listening = log.listen(tracing::Level::WARN);
+    let (database, pool) = database_with_effects().await;
+    let mut config = config(&database, "");
+    config.server.shutdown_grace = Duration::from_millis(50);
+    let scene = Scene::with(config, pool.clone(), Batch::new(), |named| named.order(Order::Lane)).await;
+    let mut blocking = pool.begin().await.unwrap();
+    sqlx::raw_sql("lock table effect").execute(&mut *blocking).await.unwrap();
+    scene.backlog(&["a1", "a2", "a3"]).await;
+    eventually("the call", 1, async || scene.sequences().len()).await;
+    scene.gateway.shutdown().await;
+    blocking.rollback().await.unwrap();
+    assert_eq!(count(&pool, "attempts where error = 'its worker stopped before it ended'").await, 3);
+    let log = log.text();
+    assert!(log.contains("worker.grace_over") && !log.contains("claim.stray"), "{log}");
 }

@@ -17,7 +17,7 @@ use crate::support::one_forward::load;
 use crate::support::postgres::database;
 use crate::support::rows::count;
 use crate::support::scripted::{Asked, Scripted};
-use crate::support::work::{let_time_pass, unfinished};
+use crate::support::work::{let_time_pass, number, unfinished};
 
 struct Forward {
     gateway: Running,
@@ -84,6 +84,42 @@ async fn after_a_429_the_batch_comes_again_and_no_failure_counts() {
     }
 }
 
+const EIGHT: [&str; 8] = ["a1", "a2", "a3", "a4", "a5", "a6", "a7", "a8"];
+
+#[tokio::test]
+async fn a_failed_batch_comes_due_together_and_regroups_apart_from_new_events_while_there_is_time() {
+    for (more, retries) in [("", vec![2; 4]), ("give_up_after = '2h'", vec![1; 8])] {
+        let forward = Forward::start(&[500], &format!("batch = {{ events = 8, wait = '1m' }}\n{more}")).await;
+        forward.backlog(EIGHT.map(event)).await;
+        eventually("all wait", 8, async || count(&forward.pool, "jobs where state = 'waiting'").await).await;
+        let delays = "select count(*) from (
+            select j.due - a.ended_at - min(j.due - a.ended_at) over () as longer
+              from hookgate.jobs j join hookgate.attempts a using (delivery)) d where longer > interval '30 seconds'";
+        assert_eq!(number(&forward.pool, delays).await, 0);
+        event("new").insist(forward.gateway.ingest_addr().unwrap()).await;
+        eventually("it waits for others", 1, async || count(&forward.pool, "jobs where state = 'running'").await).await;
+        let_time_pass(&forward.pool).await;
+        eventually("only the new one is left", 1, async || unfinished(&forward.pool).await).await;
+        assert_eq!(forward.sizes()[1..], retries);
+        assert!(!forward.requests().concat().contains(&"new".to_owned()));
+    }
+}
+
+#[tokio::test]
+async fn the_events_of_a_key_regroup_in_their_order() {
+    let lines = "order = 'lane'\nblock_for = '1d'\nbatch = { events = 8, wait = '0s' }";
+    let forward = Forward::start(&[500, 200, 500], lines).await;
+    forward.backlog(EIGHT.into_iter().chain(["a9"]).map(event)).await;
+    for requests in [1, 3] {
+        eventually("the request", requests, async || forward.sizes().len()).await;
+        eventually("its failure", 1, async || count(&forward.pool, "jobs where state = 'waiting'").await).await;
+        let_time_pass(&forward.pool).await;
+    }
+    eventually("all is done", 0, async || unfinished(&forward.pool).await).await;
+    let requests: Vec<String> = forward.requests().iter().map(|names| names.join(" ")).collect();
+    assert_eq!(requests[1..], ["a1 a2", "a3 a4", "a3", "a4", "a5 a6", "a7 a8", "a9"]);
+}
+
 #[tokio::test]
 async fn a_rate_counts_events() {
     let forward = Forward::start(&[], &format!("{PAIRS}\nrate = '1/h'\nburst = 2")).await;
@@ -127,7 +163,7 @@ async fn the_events_of_a_key_keep_their_order_and_keys_through_failures_and_a_re
     post(&forward.gateway, &format!("deliveries/{}/replay", ids[1]), json!({ "force": true })).await;
     has_history(&forward.pool, "a1:ok a2:ok a2:ok a3:failed a3:ok a4:failed a4:ok").await;
     let requests: Vec<String> = forward.requests().iter().map(|names| names.join(" ")).collect();
-    assert_eq!(requests, ["a1 a2 a3 a4", "a1 a2", "a3 a4", "a3", "a4", "a2"]);
+    assert_eq!(requests, ["a1 a2 a3 a4", "a1 a2", "a3 a4", "a3 a4", "a2"]);
     let mut keys: Vec<String> = forward.to.asked().iter().flat_map(items).map(|item| item["key"].to_string()).collect();
     keys.sort_unstable();
     keys.dedup();

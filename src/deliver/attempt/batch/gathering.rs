@@ -15,14 +15,17 @@ use crate::lock::locked;
 const MOMENTS: usize = 10;
 const A_MOMENT: Duration = Duration::from_millis(1);
 
-/// The open batches of one handler, by subscription. So no batch mixes sources or tenants.
+/// A subscription and a number of failures. So no batch mixes sources or tenants, or retries with first attempts.
+type Group = (i32, i32);
+
+/// The open batches of one handler.
 pub(in crate::deliver) struct Gathering<M> {
-    open: Mutex<HashMap<i32, Weak<Forming<M>>>>,
+    open: Mutex<HashMap<Group, Weak<Forming<M>>>>,
 }
 
 /// A batch that has not started. Its leader owns it, so its members are dropped with the leader.
 pub(super) struct Forming<M> {
-    subscription: i32,
+    group: Group,
     state: Mutex<State<M>>,
     /// Notified when the batch is full, or its deadline has come closer.
     changed: Notify,
@@ -38,7 +41,7 @@ struct State<M> {
 /// What decides on a job's batch.
 #[derive(Clone, Copy)]
 pub(super) struct Entry {
-    pub(super) subscription: i32,
+    pub(super) group: Group,
     pub(super) bytes: usize,
     /// When the job has waited long enough.
     pub(super) deadline: Instant,
@@ -58,12 +61,12 @@ impl<M> std::fmt::Debug for Gathering<M> {
 }
 
 impl<M> Gathering<M> {
-    /// Adds a member to the open batch of its subscription. If it has to begin a new one, returns that to lead.
+    /// Adds a member to the open batch of its group. If it has to begin a new one, returns that to lead.
     pub(super) fn join(&self, member: M, entry: Entry, limits: &Batch) -> Option<Arc<Forming<M>>> {
-        let Entry { subscription, bytes, deadline, runs_alone } = entry;
+        let Entry { group, bytes, deadline, runs_alone } = entry;
         let is_full = runs_alone || limits.events == 1 || bytes >= limits.bytes;
         let mut open = locked(&self.open);
-        if let Some(forming) = open.get(&subscription).filter(|_| !is_full).and_then(Weak::upgrade) {
+        if let Some(forming) = open.get(&group).filter(|_| !is_full).and_then(Weak::upgrade) {
             let mut state = locked(&forming.state);
             let fits = !state.is_full && state.bytes + bytes <= limits.bytes;
             state.is_full = !fits || state.members.len() + 1 >= limits.events;
@@ -78,9 +81,9 @@ impl<M> Gathering<M> {
             }
         }
         let state = Mutex::new(State { members: vec![member], bytes, deadline, is_full });
-        let forming = Arc::new(Forming { subscription, state, changed: Notify::new() });
+        let forming = Arc::new(Forming { group, state, changed: Notify::new() });
         if !is_full {
-            open.insert(subscription, Arc::downgrade(&forming));
+            open.insert(group, Arc::downgrade(&forming));
         }
         Some(forming)
     }
@@ -88,8 +91,8 @@ impl<M> Gathering<M> {
     /// Takes the members of a batch, which none can join any more. Also says whether it was full.
     pub(super) fn close(&self, forming: &Arc<Forming<M>>) -> (Vec<M>, bool) {
         let mut open = locked(&self.open);
-        if open.get(&forming.subscription).is_some_and(|it| it.ptr_eq(&Arc::downgrade(forming))) {
-            open.remove(&forming.subscription);
+        if open.get(&forming.group).is_some_and(|it| it.ptr_eq(&Arc::downgrade(forming))) {
+            open.remove(&forming.group);
         }
         let mut state = locked(&forming.state);
         (std::mem::take(&mut state.members), state.is_full)
@@ -114,6 +117,11 @@ impl<M> Forming<M> {
         }
     }
 
+    /// Something of each member so far.
+    pub(super) fn each<T>(&self, of: impl Fn(&M) -> T) -> Vec<T> {
+        locked(&self.state).members.iter().map(of).collect()
+    }
+
     /// The number of members and the deadline, if there is room for more.
     fn unless_full(&self) -> Option<(usize, Instant)> {
         let state = locked(&self.state);
@@ -130,7 +138,11 @@ mod tests {
         let (gathering, limits) = (Gathering::default(), Batch::new().events(3).bytes(100));
         let jobs = [(1, 10), (2, 10), (1, 500), (1, 0), (1, 10), (1, 10), (1, 60), (1, 60), (1, 40)];
         let led = jobs.into_iter().enumerate().filter_map(|(n, (subscription, bytes))| {
-            gathering.join(n, Entry { subscription, bytes, deadline: Instant::now(), runs_alone: n == 3 }, &limits)
+            gathering.join(
+                n,
+                Entry { group: (subscription, 0), bytes, deadline: Instant::now(), runs_alone: n == 3 },
+                &limits,
+            )
         });
         let led: Vec<_> = led.collect();
         let batches: Vec<Vec<usize>> = led.iter().map(|forming| gathering.close(forming).0).collect();

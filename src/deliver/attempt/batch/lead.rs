@@ -1,7 +1,8 @@
 //! Runs a batch, and finds out which of its events a failure belongs to.
 //!
 //! - A failure without effect splits the batch, and each half is tried. Only the event that fails alone counts it.
-//! - After any other failure, each event is retried alone. None is dead, halts its lane or leaves it before that.
+//! - After any other failure, the events are retried in smaller batches (`regroup.rs`). None is dead, halts its lane or
+//!   leaves it before it has failed alone.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -25,6 +26,9 @@ use crate::telemetry::traces::SpanContext;
 /// A batch that took longer than this to fill asks the database whether its jobs may still run.
 const UNCHECKED: Duration = Duration::from_millis(50);
 
+/// How often a batch that is still filling asks that.
+const LOOK: Duration = Duration::from_secs(1);
+
 /// Members that have no verdict yet, and the failure that they share if they can't be tried (again).
 type Untried = (Vec<Member>, Option<Ran>);
 
@@ -35,6 +39,7 @@ impl Attempt<'_> {
         let (active, opened) = (&claim.active, Instant::now());
         tokio::select! {
             () = forming.fill(|| active.slots.claimed()) => {}
+            () = self.is_called_off(&forming) => {}
             () = worker.memory.is_wanted() => {}
             () = worker.stop.cancelled() => {}
         }
@@ -42,7 +47,8 @@ impl Attempt<'_> {
         let slot = active.slots.acquire_for(claim.own_slots.as_deref(), SLOT_WAIT, &worker.stop).await;
         let (members, is_full) = active.batches.close(&forming);
         active.slots.note_batch((is_full || slot.is_none()).then_some(members.len()));
-        if slot.is_none() || (has_waited && !self.are_still_wanted(&members).await) {
+        let keys = members.iter().map(|member| member.job.key()).collect::<Vec<_>>();
+        if slot.is_none() || (has_waited && !self.are_still_wanted(keys).await.unwrap_or(false)) {
             return tell(members, None, || Storing::Own);
         }
         let (began, mut untried) = (Instant::now(), vec![(members, None::<Ran>)]);
@@ -52,7 +58,7 @@ impl Attempt<'_> {
             if is_covered && may_call {
                 untried.extend(self.try_batch(members, failure, batching).await);
             } else {
-                tell(members, failure, || Storing::Shared);
+                share(members, failure);
             }
         }
         active.slots.note_run(began.elapsed());
@@ -64,11 +70,21 @@ impl Attempt<'_> {
         began.elapsed() < claim.active.handler.timeout && !worker.stop.is_cancelled() && may_start(worker, claim)
     }
 
+    /// Returns when the database says that one of the members may not run. An outage ends no wait.
+    async fn is_called_off(&self, forming: &Forming<Member>) {
+        loop {
+            tokio::time::sleep(LOOK).await;
+            let keys = forming.each(|member| member.job.key());
+            if matches!(self.are_still_wanted(keys).await, Ok(false)) {
+                return;
+            }
+        }
+    }
+
     /// Whether no operator has paused or cancelled one of these jobs while it waited.
-    async fn are_still_wanted(&self, members: &[Member]) -> bool {
-        let keys: Vec<JobKey> = members.iter().map(|member| member.job.key()).collect();
+    async fn are_still_wanted(&self, keys: Vec<JobKey>) -> sqlx::Result<bool> {
         let asking = async { jobs::all_may_run(&mut *single(&self.worker.pool).await?, &keys).await };
-        with_timeout(self.worker.timeout(), asking).await.unwrap_or(false)
+        with_timeout(self.worker.timeout(), asking).await
     }
 
     /// Calls the handler once. Returns the members that get no verdict from this call, the next to be tried last.
@@ -99,7 +115,7 @@ impl Attempt<'_> {
             let (second, failure) = (members.split_off(count / 2), Some(for_all(kind, ran, count)));
             return vec![(second, failure.clone()), (members, failure)];
         } else {
-            tell(members, Some(for_all(kind, ran, count)), || Storing::Shared);
+            share(members, Some(for_all(kind, ran, count)));
         }
         Vec::new()
     }
@@ -128,6 +144,11 @@ fn tell(members: Vec<Member>, ran: Option<Ran>, storing: impl Fn() -> Storing) {
     for member in members {
         let _stopped = member.reply.send(ran.clone().map(|ran| (ran, storing())));
     }
+}
+
+fn share(members: Vec<Member>, failure: Option<Ran>) {
+    let jitter: f64 = rand::random();
+    tell(members, failure, || Storing::Shared { jitter });
 }
 
 /// Tells the members what the commit made of them. Returns those that were rolled back because of another.

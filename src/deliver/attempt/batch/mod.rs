@@ -8,6 +8,7 @@ mod commit;
 mod gathering;
 mod lead;
 mod ready;
+mod regroup;
 mod stretch;
 mod stretch_end;
 
@@ -36,6 +37,7 @@ use crate::telemetry::outage;
 use crate::telemetry::traces::SpanContext;
 use gathering::Entry;
 use ready::{Ready, prepare};
+use regroup::limits_after;
 use stretch::Stretch;
 
 /// The open batches of one handler.
@@ -92,8 +94,8 @@ impl Ran {
 enum Storing {
     /// The outcome, as that of an attempt by itself.
     Own,
-    /// A failure of which another member may be the cause.
-    Shared,
+    /// A failure of which another member may be the cause. All members get the same `jitter`, so they come due together.
+    Shared { jitter: f64 },
     /// Nothing: the leader has applied `done`.
     Over(Applied),
 }
@@ -145,19 +147,20 @@ async fn perform(
     let memory = worker.memory.keep(memory, ready.delivery.body.len() + part.bytes).await;
     drop(slot);
     let runs_alone = attempt.runs_alone(&ready.delivery);
-    let behind = if runs_alone { 0 } else { attempt.to_take_along(reach, batching) };
+    let (behind, limits) = if runs_alone { (0, batching.limits) } else { attempt.to_take_along(reach, batching) };
     if let Some(lane) = job.lane.filter(|_| behind > 0) {
-        let stretch = Stretch { lane, jobs: vec![ready], parts: vec![part] };
+        let stretch = Stretch { lane, limits, jobs: vec![ready], parts: vec![part] };
         let (applied, taken) = Box::pin(attempt.run_stretch(stretch, behind, turn_began, batching)).await;
         return (applied, Some(taken));
     }
     let deadline = tokio::time::Instant::now() + attempt.left_to_wait(batching.limits.wait);
-    let entry = Entry { subscription: job.subscription, bytes: part.bytes, deadline, runs_alone };
+    let entry = Entry { group: (job.subscription, job.failures), bytes: part.bytes, deadline, runs_alone };
     let done = attempt.update(&ready.result, Transition::Done, next_in_turn(worker, claim, turn_began));
     let (reply, verdict) = oneshot::channel();
     let (delivery, span, claimed_at) = (Arc::clone(&ready.delivery), ready.span(), claim.made_at);
     let member = Member { part, job: job.clone(), delivery, span, claimed_at, done, reply };
-    let forming = claim.active.batches.join(member, entry, &batching.limits);
+    let limits = limits_after(job.failures, job, batching.limits, &claim.active.handler.policy);
+    let forming = claim.active.batches.join(member, entry, &limits);
     let leading = async {
         if let Some(forming) = forming {
             Box::pin(attempt.lead(forming, batching)).await;
@@ -193,12 +196,12 @@ impl Attempt<'_> {
         None
     }
 
-    /// Whether the job gets a batch of its own. A job that has failed or crashed a worker may do so again, and must not
+    /// Whether the job gets a batch of its own. A job that has crashed a worker may do so again, and must not
     /// take others with it. A probe is one job. The destination's answer to a command is that command's result.
     fn runs_alone(&self, delivery: &Delivery) -> bool {
         let Self { claim, job, .. } = *self;
         let wants_answer = claim.active.handler.kind == HandlerKind::Forward && delivery.is_command();
-        job.failures > 0 || job.rescues > 0 || claim.is_probe || wants_answer
+        job.rescues > 0 || claim.is_probe || wants_answer
     }
 
     /// The wait counts from when the job became due, so that neither a backlog nor a busy key waits for each batch. But
@@ -211,10 +214,12 @@ impl Attempt<'_> {
     }
 
     async fn store_member(&self, result: AttemptResult, storing: Storing, next: Option<&Job>) -> Option<Applied> {
-        let Self { claim, .. } = *self;
+        let Self { claim, job, .. } = *self;
         let _storing = claim.active.stages.enter(Stage::Storing);
         let transition = match storing {
-            Storing::Shared => job::decide_shared(&result.outcome, &claim.active.handler.policy, rand::random()),
+            Storing::Shared { jitter } => {
+                job::decide_shared(&result.outcome, job.failures.unsigned_abs(), &claim.active.handler.policy, jitter)
+            }
             Storing::Own | Storing::Over(_) => self.decide(&result),
         };
         self.measure(&result, transition);

@@ -9,15 +9,16 @@ use std::time::{Duration, Instant};
 
 use super::lead::{for_all, may_split};
 use super::ready::{Ready, prepare};
+use super::regroup::limits_after;
 use super::{Ran, Storing};
 use crate::database::{begin, single, with_timeout};
 use crate::deliver::attempt::Attempt;
 use crate::deliver::attempt::admit::{SLOT_WAIT, may_start, next_in_turn, requeue};
 use crate::deliver::event;
 use crate::deliver::own_claims::InUse;
-use crate::deliver::payload::{Reserved, SMALL};
+use crate::deliver::payload::{Reserved, SMALL, keep_first_key};
 use crate::deliver::unclaim::UnclaimReason;
-use crate::handler::{Batching, Part};
+use crate::handler::{Batch, Batching, Part};
 use crate::job::{Death, Outcome, Transition};
 use crate::store::job_updates::{Applied, JobUpdate};
 use crate::store::jobs::Job;
@@ -28,22 +29,32 @@ use crate::telemetry::outage;
 /// The jobs of a stretch that have not ended, in order, and their parts.
 pub(super) struct Stretch<'w> {
     pub(super) lane: LaneKey,
+    pub(super) limits: Batch,
     pub(super) jobs: Vec<Ready<'w>>,
     pub(super) parts: Vec<Part>,
 }
 
 impl<'w> Attempt<'w> {
-    /// How many of the claim's further jobs to take along, at most `reach`. None if the first jobs of all claimed lanes
-    /// make the larger batch.
-    pub(super) fn to_take_along(&self, reach: usize, batching: &Batching) -> usize {
-        let Self { claim, .. } = *self;
+    /// How many of the claim's further jobs to take along, at most `reach`, and within which limits. None if the first
+    /// jobs of all claimed lanes make the larger batch.
+    pub(super) fn to_take_along(&self, reach: usize, batching: &Batching) -> (usize, Batch) {
+        let Self { claim, job, .. } = *self;
+        let (policy, tried) = (&claim.active.handler.policy, self.tried_behind());
         // Crash recovery would bury a job behind the first without counting it in its lane.
-        if claim.sequence != Sequence::Received || claim.active.handler.policy.rescues < 2 {
-            return 0;
+        if claim.sequence != Sequence::Received || policy.rescues < 2 || (job.failures > 0 && tried == 0) {
+            return (0, batching.limits);
         }
-        let next = claim.jobs.iter().take(reach.min(batching.limits.events - 1));
-        let behind = next.take_while(|job| job.attempt == 0 && job.elements.is_none()).count();
-        if behind >= claim.active.slots.claimed() { behind } else { 0 }
+        // Only the first job of a stretch counts a failure. The others remember it by their attempts.
+        let failures = if tried == 0 { 0 } else { tried.max(job.attempt - 1) };
+        let limits = limits_after(failures, job, batching.limits, policy);
+        let next = claim.jobs.iter().take(reach.min(limits.events - 1));
+        let behind = next.take_while(|job| job.attempt == tried && job.failures == 0 && job.elements.is_none()).count();
+        (if behind >= claim.active.slots.claimed() { behind } else { 0 }, limits)
+    }
+
+    /// How many attempts the claim's next job has had. All that are taken along have had as many.
+    fn tried_behind(&self) -> i32 {
+        self.claim.jobs.front().map_or(0, |job| job.attempt)
     }
 
     /// Runs this job, which is all that `stretch` has so far, together with up to `behind` more. Also returns how many
@@ -92,17 +103,19 @@ impl<'w> Attempt<'w> {
         let rows = with_timeout(worker.timeout(), reading).await.ok()?;
         let mut bytes: usize = stretch.parts.iter().map(|part| part.bytes).sum();
         for job in jobs {
-            let job = Job { attempt: 1, ..job.clone() };
+            let job = Job { attempt: job.attempt + 1, ..job.clone() };
             let stored = rows.get(&job.delivery).and_then(|row| row.open(&worker.data_keys));
-            // A replay may have to keep a key of a former release, which `payload::open_or_load` looks up.
-            let Some(stored) = stored.filter(|stored| job.run == 0 || stored.origins.is_none()) else { break };
+            let Some(mut stored) = stored else { break };
+            if (job.run, job.attempt) != (0, 1) && keep_first_key(worker, &job, &mut stored).await.is_err() {
+                break;
+            }
             let delivery = claim.active.under_hold_in_force(event::delivery(stored, &job, handler));
             let attempt = Attempt { worker, claim, job: &job, started_at };
             if attempt.runs_alone(&delivery) || began.elapsed() > handler.timeout {
                 break;
             }
             let (ready, part) = prepare(worker.tracer.as_ref(), &attempt, Arc::new(delivery), batching).await;
-            let Some(part) = part.filter(|part| bytes + part.bytes <= batching.limits.bytes) else { break };
+            let Some(part) = part.filter(|part| bytes + part.bytes <= stretch.limits.bytes) else { break };
             bytes += part.bytes;
             stretch.jobs.push(ready);
             stretch.parts.push(part);
@@ -114,7 +127,8 @@ impl<'w> Attempt<'w> {
     async fn start_stretch(&self, lane: &LaneKey, keys: &[JobKey]) -> sqlx::Result<usize> {
         let (mut tx, token) = (begin(&self.worker.pool).await?, self.claim.token);
         let is_held = lanes::lock_held(&mut tx, lane, token).await?;
-        let started = if is_held { stretches::start(&mut tx, lane, keys, token).await? } else { 0 };
+        let started =
+            if is_held { stretches::start(&mut tx, lane, keys, token, self.tried_behind()).await? } else { 0 };
         tx.commit().await.map(|()| started as usize)
     }
 
@@ -127,7 +141,7 @@ impl<'w> Attempt<'w> {
     ) -> Option<Applied> {
         let Self { worker, claim, .. } = *self;
         let (kind, behind, began) = (claim.active.handler.kind, stretch.jobs.len() - 1, Instant::now());
-        let mut most = stretch.jobs.len();
+        let (mut most, jitter) = (stretch.jobs.len(), rand::random::<f64>());
         loop {
             let (size, first) = (most.min(stretch.jobs.len()), &stretch.jobs[0]);
             let parts = &stretch.parts[..size];
@@ -151,7 +165,7 @@ impl<'w> Attempt<'w> {
                     Ok(applied) if stretch.jobs.is_empty() => return self.after_storing(Some(applied)).await,
                     Ok(_) if is_last => return self.end_first(stretch, Storing::Own, next).await,
                     Ok(_) if self.may_go_on(began) => continue,
-                    Ok(_) => return self.end_first(stretch, Storing::Shared, None).await,
+                    Ok(_) => return self.end_first(stretch, Storing::Shared { jitter }, None).await,
                     Err(error) => may_split = ran.did_not_commit(error, size),
                 }
             }
@@ -166,7 +180,7 @@ impl<'w> Attempt<'w> {
             let tried =
                 if matches!(ran.outcome, Outcome::Deferred { .. }) || ran.called == Some(false) { 1 } else { size };
             self.put_back(&mut stretch, tried).await;
-            return self.end_first(stretch, if is_own { Storing::Own } else { Storing::Shared }, None).await;
+            return self.end_first(stretch, if is_own { Storing::Own } else { Storing::Shared { jitter } }, None).await;
         }
     }
 

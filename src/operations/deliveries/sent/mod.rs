@@ -70,7 +70,10 @@ async fn explain(operator: &Operator, id: Uuid, alike: &Alike, is_erased: bool) 
         _ if alike.is_lost => (SentState::Unavailable, "The worker stopped before it recorded what it sent."),
         _ if alike.is_skipped => (SentState::Skipped, "The script skipped this event, so nothing was sent."),
         (None, _) if alike.is_unsent => (SentState::Nothing, UNSENT),
-        (None, _) => (SentState::Original, "There was no script: the forward passed the original on unchanged."),
+        (None, _) => (
+            SentState::Original,
+            "There was no script: the forward passed the original on unchanged, alone or in a batch.",
+        ),
         _ if is_erased => (SentState::Erased, "The payload was erased, so what the script made of it can't be shown."),
         (_, None) => (SentState::Nothing, "Nothing was sent: the script failed, or the attempt ended before it ran."),
         (Some(script), Some(sent)) => {
