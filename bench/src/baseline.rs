@@ -23,14 +23,15 @@ pub(crate) struct Committed {
 
 /// Saves one of the gateway's delivery rows for each sample payload, as a template for pgbench to copy.
 ///
-/// `storage plain` keeps the templates uncompressed. Postgres must then compress each row that pgbench inserts, as it
-/// does for the gateway's rows.
+/// `storage external` keeps the templates uncompressed. Postgres must then compress each row that pgbench inserts, as it
+/// does for the gateway's rows. The target keeps a body in its row if that fits into a page:
+/// <https://www.postgresql.org/docs/current/storage-toast.html#STORAGE-TOAST-ONDISK>.
 const TEMPLATES: &str = "
 drop schema if exists bench cascade;
 create schema bench;
 create table bench.rows (n integer, like hookgate.deliveries, fingerprint bytea, subscription integer, lane bytea,
-                         label text);
-alter table bench.rows alter column body set storage plain;
+                         label text) with (toast_tuple_target = 8160);
+alter table bench.rows alter column body set storage external;
 insert into bench.rows
 select row_number() over (order by t.id), t.* from (
     select distinct on (d.body) d.*, r.fingerprint, j.subscription, j.lane, l.label

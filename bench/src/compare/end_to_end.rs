@@ -20,7 +20,7 @@ const NAME: &str = "end-to-end";
 const UNIT: &str = "events/s";
 const DATABASE: &str = "leg";
 /// The window has room for twice what graphile-worker fetches at once.
-const PLAN: Plan = Plan { window: 1000, twice: 20, warming: Duration::from_secs(4), length: Duration::from_secs(10) };
+const PLAN: Plan = Plan { window: 1000, twice: 20, warming: Duration::from_secs(4), length: Duration::from_secs(8) };
 const SMOKE: Plan = Plan { window: 100, twice: 20, warming: Duration::ZERO, length: Duration::from_millis(500) };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
