@@ -25,6 +25,10 @@ use crate::telemetry::traces::TRACEPARENT;
 const OF_A_REQUEST: [&str; 6] =
     ["content-length", "idempotency-key", "webhook-id", "webhook-timestamp", "user-agent", "content-encoding"];
 
+/// The headers that differ between attempts. In an item they would change the body under one key, which a destination
+/// may refuse: <https://datatracker.ietf.org/doc/draft-ietf-httpapi-idempotency-key-header/>.
+const OF_AN_ATTEMPT: [&str; 3] = ["hookgate-attempt", "hookgate-replay", TRACEPARENT];
+
 const SENT_AGAIN: &str = "the events of a batch that fails are sent again to find the bad one";
 
 /// An event as it stands in a request.
@@ -91,7 +95,9 @@ impl Packer {
             }
             (json, true) => {
                 let mut headers = BTreeMap::<&str, String>::new();
-                for (name, value) in lines().filter(|(name, _)| !OF_A_REQUEST.contains(name)) {
+                for (name, value) in
+                    lines().filter(|(name, _)| !OF_A_REQUEST.contains(name) && !OF_AN_ATTEMPT.contains(name))
+                {
                     let value = String::from_utf8_lossy(value);
                     headers
                         .entry(name)

@@ -211,3 +211,33 @@ async fn a_batch_has_the_events_of_one_endpoint() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_retry_and_a_replay_have_the_same_body_under_the_same_key() {
+    let forward = Forward::start(&[500], "order = 'lane'\nblock_for = '1d'\nbatch.wait = '0s'").await;
+    let ids = forward.backlog([event("a")]).await;
+    has_history(&forward.pool, "a:failed").await;
+    let_time_pass(&forward.pool).await;
+    has_history(&forward.pool, "a:failed a:ok").await;
+    post(&forward.gateway, &format!("deliveries/{}/replay", ids[0]), json!({ "force": true })).await;
+    has_history(&forward.pool, "a:failed a:ok a:ok").await;
+    let asked = forward.to.asked();
+    for again in &asked[1..] {
+        assert_eq!(again.header("idempotency-key"), asked[0].header("idempotency-key"));
+        assert_eq!(String::from_utf8_lossy(&again.body), String::from_utf8_lossy(&asked[0].body));
+    }
+}
+
+#[tokio::test]
+async fn the_replayed_events_of_a_key_share_a_batch() {
+    let forward = Forward::start(&[], "order = 'lane'\nbatch.wait = '0s'").await;
+    let ids = forward.backlog(["a1", "a2", "a3"].map(event)).await;
+    has_history(&forward.pool, "a1:ok a2:ok a3:ok").await;
+    post(&forward.gateway, "pause", json!({ "handler": "app" })).await;
+    for id in ids {
+        post(&forward.gateway, &format!("deliveries/{id}/replay"), json!({ "force": true })).await;
+    }
+    post(&forward.gateway, "resume", json!({ "handler": "app" })).await;
+    has_history(&forward.pool, "a1:ok a1:ok a2:ok a2:ok a3:ok a3:ok").await;
+    assert_eq!(forward.requests(), [["a1", "a2", "a3"]; 2]);
+}
