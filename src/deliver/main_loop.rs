@@ -7,7 +7,7 @@ use tokio::task::JoinHandle;
 
 use super::claim::Claim;
 use super::claim_request::ClaimRequest;
-use super::unclaim::{sweep, unclaim_stopped};
+use super::unclaim::{unclaim_stopped, unclaim_stretch};
 use super::{Worker, attempt, claiming, sooner};
 use crate::database::{single, with_timeout};
 use crate::lookout::Sign;
@@ -72,8 +72,6 @@ impl Worker {
                     "worker.blocked: some handlers block their thread and can't be stopped; the process ends without them"
                 );
             }
-            // Ending a lane's claim requeues only the first job of a batch.
-            outage::noted("sweep", &with_timeout(self.timeout(), sweep(&self, &self.pool)).await);
         }
     }
 
@@ -188,6 +186,9 @@ impl Worker {
             tokio::select! {
                 () = attempt::run_claim(&worker, &mut claim) => {}
                 () = aborted => {
+                    if claim.active.handler.batching.is_some() {
+                        Box::pin(unclaim_stretch(&worker, target, token)).await;
+                    }
                     Box::pin(unclaim_stopped(&worker, target, token, None)).await;
                 }
             }

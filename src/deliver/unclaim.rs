@@ -9,7 +9,7 @@ use super::{Worker, savepoints};
 use crate::database::{begin, single, with_timeout};
 use crate::job::{LaneTransition, Transition};
 use crate::store::job_updates::{AttemptRow, JobUpdate};
-use crate::store::{ClaimTarget, JobKey, Token, jobs, lanes, workers};
+use crate::store::{ClaimTarget, JobKey, Token, jobs, lanes, stretches, workers};
 use crate::telemetry::outage;
 
 const STOPPED: &str = "its worker stopped before it ended";
@@ -60,6 +60,26 @@ pub(super) async fn unclaim_stopped(
     ended.inspect_err(|error| outage::failed("hand_back", error)).ok()
 }
 
+/// Tries once to requeue the jobs of a lane's batch that was stopped. The lane stays claimed.
+pub(super) async fn unclaim_stretch(worker: &Worker, target: ClaimTarget, token: Token) {
+    let ClaimTarget::Lane(lane) = target else { return };
+    let requeuing = async {
+        let mut tx = begin(&worker.pool).await?;
+        // The jobs have their own claims, so they return even if the lane's is lost.
+        let _is_held = lanes::lock_held(&mut tx, &lane, token).await?;
+        let stop = |key: JobKey| UnclaimReason::Interrupted(STOPPED).update(ClaimTarget::Job(key), token, Some(key));
+        let updates: Vec<JobUpdate> = stretches::running(&mut tx, &lane, token).await?.into_iter().map(stop).collect();
+        if !updates.is_empty() {
+            savepoints::apply(&mut tx, &updates.iter().collect::<Vec<_>>()).await?;
+        }
+        tx.commit().await
+    };
+    let requeued: sqlx::Result<()> = with_timeout(worker.timeout(), requeuing).await;
+    if let Err(error) = requeued {
+        outage::failed("hand_back", &error);
+    }
+}
+
 /// Ends a claim and requeues its running job, if there is one. Returns `false` if the claim was already lost.
 /// Transaction: the ended claim and the requeued job commit together.
 async fn try_unclaim(
@@ -101,7 +121,7 @@ pub(super) async fn sweep(worker: &Worker, pool: &PgPool) -> sqlx::Result<()> {
     // In a busy worker, hundreds of claims end during the query. Asking again is cheaper than a transaction for each.
     for (target, n) in held().await?.into_iter().filter(|claim| ended.contains(claim)) {
         let token = Token { worker: worker.id, n };
-        // A shutdown that stops a lane's batch leaves all jobs but the first to this sweep.
+        // During a shutdown, this may come between the end of a batch and `unclaim_stretch`.
         let is_stopped = worker.abort.is_cancelled();
         let reason = UnclaimReason::Interrupted(if is_stopped { STOPPED } else { WHY });
         if try_unclaim(pool, target, token, reason, None).await? && !is_stopped {

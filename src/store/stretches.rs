@@ -1,7 +1,7 @@
 //! A stretch is the running job of a lane and the jobs right behind it, which a handler takes in one batch. Besides the
 //! lane, each of them carries the claim's token, and so can be ended or recovered like a job outside lanes.
 //!
-//! Both statements need the lane's lock, from an earlier statement: see [`super::lanes::lock_held`].
+//! The statements need the lane's lock, from an earlier statement: see [`super::lanes::lock_held`].
 
 use sqlx::PgConnection;
 
@@ -49,6 +49,15 @@ pub(crate) async fn start(
            from head h
           where j.ctid = any(array(select job_at from head union all select job_at from behind where goes))";
     sql!(query).bind_jobs(jobs).bind(lane.as_slice()).bind(token.worker).bind(token.n).bind(tried).affected(conn).await
+}
+
+/// The lane's jobs that carry the token.
+pub(crate) async fn running(conn: &mut PgConnection, lane: &LaneKey, token: Token) -> sqlx::Result<Vec<JobKey>> {
+    let query = "\
+         select delivery, event, subscription, run from hookgate.jobs
+          where lane = $1 and worker = $2 and claim = $3
+          order by seq, run";
+    sql!(query, lane.as_slice(), token.worker, token.n).all(conn).await
 }
 
 /// Does the lane's part for jobs that are about to be done or dead under their own claims. The caller must roll back
