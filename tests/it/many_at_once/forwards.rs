@@ -130,7 +130,7 @@ fn options_that_are_about_one_request_are_refused() {
         ("to = 'nats://127.0.0.1:1'\nsubject = 'a'\nbatch = {}".to_owned(), "is for HTTP"),
     ] {
         let text = format!("[[forward]]\nname = 'app'\nfrom = '@outbox'\nsign = 'none'\n{lines}");
-        let refused = load(&text, &BTreeMap::new()).err().expect("refused").to_string();
+        let refused = load(&text, &BTreeMap::new()).expect_err("refused").to_string();
         assert!(refused.contains("`forward.app.batch`") && refused.contains(part), "{refused}");
     }
 }
