@@ -179,6 +179,10 @@ async fn every_partition_compresses_bodies_with_lz4_whatever_the_servers_default
     start_receiving(&database, "").await.shutdown().await;
     let query = "select distinct attcompression::text from pg_partition_tree('hookgate.deliveries')
                    join pg_attribute on attrelid = relid and attname = 'body' where isleaf";
-    let methods: Vec<String> = sqlx::query_scalar(query).fetch_all(&database.pool().await).await.unwrap();
-    assert_eq!(methods, ["l"]);
+    let pool = database.pool().await;
+    let methods: Vec<String> = sqlx::query_scalar(query).fetch_all(&pool).await.unwrap();
+    // A server that was built without lz4 keeps its default.
+    let has_lz4 = "select 'lz4' = any(enumvals) from pg_settings where name = 'default_toast_compression'";
+    let has_lz4: bool = sqlx::query_scalar(has_lz4).fetch_one(&pool).await.unwrap();
+    assert_eq!(methods, [if has_lz4 { "l" } else { "" }]);
 }
