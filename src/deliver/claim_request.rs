@@ -30,9 +30,6 @@ const SEARCH_AGAIN: Duration = Duration::from_millis(25);
 /// The delay before the next search, if a search left out queues that are known to have work.
 const AT_ONCE: Duration = Duration::from_millis(1);
 
-/// From this many free slots, a handler with a backlog claims with two statements at once.
-const WORTH_TWO: i64 = 200;
-
 /// The facts that a worker remembers from its earlier claim queries for one handler.
 #[derive(Debug)]
 pub(super) struct Schedule {
@@ -55,8 +52,6 @@ pub(super) struct Schedule {
     last_retried: i32,
     /// Whether the last query found lanes. An unordered handler has some if it was ordered before.
     met_lanes: bool,
-    /// Whether the last query filled all slots.
-    has_backlog: bool,
 }
 
 impl Schedule {
@@ -71,7 +66,6 @@ impl Schedule {
             last_tried: Instant::now(),
             last_retried: 0,
             met_lanes: false,
-            has_backlog: false,
         }
     }
 
@@ -153,7 +147,6 @@ pub(super) struct ClaimRequest {
     /// Whether the claim found that generation still current.
     pub(super) is_confirmed: bool,
     made_at: Instant,
-    favours_fresh: bool,
     /// Set if the rotation has chosen the queues.
     turn: Option<Turn>,
 }
@@ -209,22 +202,7 @@ impl ClaimRequest {
             generation,
             is_confirmed,
             made_at: now,
-            favours_fresh: schedule.favours_fresh,
             turn,
-        })
-    }
-
-    /// Moves half of a large request for a backlog into a second one. A rotation's turn is not divided.
-    pub(super) fn halve(&mut self) -> Option<Self> {
-        let is_worth_it =
-            self.turn.is_none() && self.group.slots >= WORTH_TWO && locked(&self.active.schedule).has_backlog;
-        is_worth_it.then(|| Self {
-            active: Arc::clone(&self.active),
-            sources: self.sources.clone(),
-            group: self.group.halve(),
-            probes: None,
-            turn: None,
-            ..*self
         })
     }
 
@@ -269,7 +247,7 @@ impl ClaimRequest {
     pub(super) fn record(&self, picked: &[Picked], took: Duration) -> NextSearch {
         let mine: Vec<&Picked> = picked.iter().filter(|row| self.sources.contains_key(&row.subscription)).collect();
         let mut schedule = locked(&self.active.schedule);
-        schedule.favours_fresh = !self.favours_fresh && mine.iter().any(|row| row.is_old && row.queue().class == 0);
+        schedule.favours_fresh = !schedule.favours_fresh && mine.iter().any(|row| row.is_old && row.queue().class == 0);
         schedule.met_lanes = mine.iter().any(|row| row.lane.is_some());
         schedule.blocked_until = self.blocked_for.and_then(|wait| Instant::now().checked_add(wait));
         // Work out which queues the query reached, and how many jobs each supplied. The query read the queues in order,
@@ -291,7 +269,6 @@ impl ClaimRequest {
             read.push((scan.queue, jobs, jobs >= scan.at_most || left == 0));
             front_in = front_in.max(schedule.low_water.learn(scan.queue, (from, first), self.made_at, took));
         }
-        schedule.has_backlog = left <= 0;
         let is_cut = (left <= 0 && !mine.is_empty()) || read.iter().any(|(_, _, may_have_more)| *may_have_more);
         match &self.turn {
             Some(turn) => {

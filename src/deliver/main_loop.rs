@@ -148,32 +148,12 @@ impl Worker {
         // shared resources, such as the only permit to run a job that is suspected of crashing workers.
         let first = round % requests.len();
         requests.rotate_left(first);
-        let (claims, again_in) = self.claim(&mut requests).await?;
+        let (claims, again_in) = with_timeout(self.timeout(), claiming::claim(self, &mut requests, None)).await?;
         known.is_confirmed = requests.iter().all(|request| request.is_confirmed);
         if requests.iter().any(|request| request.probes.is_some() && request.blocked_for.is_some()) {
             self.breakers.expire();
         }
         Ok((claims, sooner(blocked_for, again_in)))
-    }
-
-    /// Claims for these requests. A backlog of short jobs without lanes is claimed by two statements at once, because a
-    /// statement uses only one of the server's processors.
-    async fn claim(&self, requests: &mut [ClaimRequest]) -> sqlx::Result<(Vec<Claim>, Option<Duration>)> {
-        let is_one = requests.iter().any(ClaimRequest::needs_transaction);
-        let mut halves: Vec<_> = requests.iter_mut().filter(|_| !is_one).filter_map(ClaimRequest::halve).collect();
-        let first = with_timeout(self.timeout(), claiming::claim(self, requests, None));
-        if halves.is_empty() {
-            return first.await;
-        }
-        match tokio::join!(first, with_timeout(self.timeout(), claiming::claim(self, &mut halves, None))) {
-            (Ok((mut claims, again_in)), Ok((more, more_in))) => {
-                claims.extend(more);
-                Ok((claims, sooner(again_in, more_in)))
-            }
-            // Claims that have committed must run. If the error lasts, the next search meets it.
-            (Ok(claimed), Err(_)) | (Err(_), Ok(claimed)) if !claimed.0.is_empty() => Ok(claimed),
-            (Err(error), _) | (_, Err(error)) => Err(error),
-        }
     }
 
     /// Returns a [`ClaimRequest`] for each handler that can take jobs now. Also returns the time until the first of the

@@ -48,16 +48,6 @@ pub(crate) struct Group {
     pub(crate) scans: Vec<Scan>,
 }
 
-impl Group {
-    /// Gives half of the slots and of each scan's limit to a new group. An odd one stays here.
-    pub(crate) fn halve(&mut self) -> Self {
-        let half = |all: &mut i64| std::mem::replace(all, *all - *all / 2) / 2;
-        let scans = self.scans.iter_mut().map(|scan| Scan { at_most: half(&mut scan.at_most), ..*scan });
-        let scans = scans.filter(|scan| scan.at_most > 0).collect();
-        Self { slots: half(&mut self.slots), rescues_below: self.rescues_below, scans }
-    }
-}
-
 /// The terms on which [`pick`] claims.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Terms {
@@ -314,15 +304,6 @@ pub(crate) async fn run_one_now(conn: &mut PgConnection, subscriptions: &[i32]) 
 mod tests {
     use super::*;
     use crate::deliver::model::postgres::database;
-
-    #[test]
-    fn two_halves_ask_for_no_more_than_the_whole() {
-        let scans = Queue::all_of(1).zip([1, 7]).map(|(queue, at_most)| Scan { queue, at_most, from: None }).collect();
-        let mut first = Group { slots: 5, rescues_below: 3, scans };
-        let second = first.halve();
-        let limits = |group: &Group| (group.slots, group.scans.iter().map(|scan| scan.at_most).collect::<Vec<_>>());
-        assert_eq!([limits(&first), limits(&second)], [(3, vec![1, 4]), (2, vec![3])]);
-    }
 
     #[tokio::test]
     async fn a_job_that_was_committed_a_moment_late_is_found_before_the_mark() {
