@@ -2,15 +2,13 @@
 //! Postgres refuses either, the job's new state is still stored. The caller owns the transaction (see `commit_alone` in
 //! `attempt/store_result.rs`).
 
-use chrono::{DateTime, Utc};
 use sqlx::{Connection, PgConnection};
-use uuid::Uuid;
 
 use crate::answers::Answer;
 use crate::database::without_rows;
 use crate::sealing::DataKeys;
 use crate::store::job_updates::{self, Applied, JobUpdate};
-use crate::store::{JobKey, answers, jobs};
+use crate::store::{JobKey, answers};
 use crate::telemetry;
 
 /// Applies these job updates under a savepoint. If Postgres refuses them, retries without writing the attempt log.
@@ -29,23 +27,6 @@ pub(super) async fn apply(tx: &mut PgConnection, updates: &[&JobUpdate]) -> sqlx
             Ok(applied)
         }
         applied => applied,
-    }
-}
-
-/// A shortcut for the successful jobs of one call, if they have no lanes. Changes nothing unless it completes all of them.
-pub(super) async fn finish_all(
-    tx: &mut PgConnection,
-    updates: &[&JobUpdate],
-    worker: Uuid,
-    started_at: DateTime<Utc>,
-) -> sqlx::Result<bool> {
-    let (keys, claims): (Vec<JobKey>, Vec<i64>) =
-        updates.iter().filter_map(|update| Some((update.job?.0, update.token.n))).unzip();
-    sqlx::raw_sql("savepoint shortcut").execute(&mut *tx).await?;
-    match jobs::finish_batch(&mut *tx, (&keys, &claims), worker, started_at).await {
-        Ok(true) => Ok(true),
-        Err(error) if error.as_database_error().is_none() => Err(error),
-        Ok(false) | Err(_) => sqlx::raw_sql("rollback to savepoint shortcut").execute(tx).await.map(|_| false),
     }
 }
 

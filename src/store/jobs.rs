@@ -88,18 +88,6 @@ pub(crate) async fn narrow(conn: &mut PgConnection, job: JobKey, token: Token) -
     Ok(sql!(query, job, token.worker, token.n).affected(conn).await? == 1)
 }
 
-/// Completes successful jobs without lanes, each under `worker`'s claim with the number beside it. Returns whether it
-/// completed all. If not, the caller must undo it, and can find out why with [`super::job_updates::apply`].
-pub(crate) async fn finish_batch(
-    conn: &mut PgConnection,
-    (jobs, claims): (&[JobKey], &[i64]),
-    worker: Uuid,
-    started_at: DateTime<Utc>,
-) -> sqlx::Result<bool> {
-    let finishing = sql!(include_str!("finish_batch.sql")).bind_jobs(jobs).bind(claims).bind(worker).bind(started_at);
-    Ok(finishing.affected(conn).await? == jobs.len() as u64)
-}
-
 /// Whether all of these jobs are still marked as running, and neither their handler nor one of their lanes is paused.
 pub(crate) async fn all_may_run(conn: &mut PgConnection, jobs: &[JobKey]) -> sqlx::Result<bool> {
     let query = "\

@@ -37,11 +37,6 @@ impl Attempt<'_> {
             if !handler_tx::take_back(&mut tx, claim.token, IDLE_AT_MOST).await? {
                 return Err(NotStored::Escaped);
             }
-            if keys.is_empty() && savepoints::finish_all(&mut tx, &updates, worker.id, ran.started_at).await? {
-                worker.handlers_pool.commit(tx).await?;
-                outage::went_well("settle");
-                return Ok(updates.iter().map(|_| Some(Applied::Unclaimed)).collect());
-            }
             let held = if keys.is_empty() { Vec::new() } else { lanes::lock_all(&mut tx, &keys, worker.id).await? };
             let applied = savepoints::apply(&mut tx, &updates).await?;
             if applied.iter().all(Option::is_some) {
