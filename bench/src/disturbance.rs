@@ -75,11 +75,12 @@ pub(crate) struct Watch {
 impl Watch {
     pub(crate) fn start() -> Self {
         let (stop, stopped) = channel();
-        let mut samples = vec![Sample::now()];
+        let family = Family::of(&processor::processes(), std::process::id());
+        let mut samples = vec![Sample::now(&family)];
         let sampling = std::thread::spawn(move || {
             loop {
                 let goes_on = stopped.recv_timeout(SAMPLE) == Err(RecvTimeoutError::Timeout);
-                samples.push(Sample::now());
+                samples.push(Sample::now(&family));
                 if !goes_on {
                     return samples;
                 }
@@ -114,13 +115,13 @@ struct Sample {
 }
 
 impl Sample {
-    fn now() -> Self {
+    fn now(family: &Family) -> Self {
         let processes = processor::processes();
         Self {
             at: Instant::now(),
             machine: processor::of_machine(),
             all: processes.values().map(|process| process.own + process.ended_children).sum(),
-            others: of_others(&processes, std::process::id(), works_for_us),
+            others: of_others(&processes, family, works_for_us),
         }
     }
 }
@@ -138,17 +139,34 @@ fn works_for_us(pid: u32, process: &Process) -> bool {
     }
 }
 
-/// The time of all processes but `us`, those that are `adopted`, and the descendants of both.
-fn of_others(processes: &BTreeMap<u32, Process>, us: u32, adopted: impl Fn(u32, &Process) -> bool) -> Duration {
-    // The limit is for a cycle, which a pid that is reused during the listing could make.
-    let lineage = |pid: u32| std::iter::successors(Some(pid), |pid| Some(processes.get(pid)?.parent)).take(64);
+/// The benchmark's process and its ancestors.
+#[derive(Debug)]
+struct Family {
+    us: u32,
+    /// As they were at the start. If the shell that started us ends, its parent is no ancestor any more, and the time
+    /// of all the children that it ever had would appear at once.
+    ancestors: Vec<u32>,
+}
+
+impl Family {
+    fn of(processes: &BTreeMap<u32, Process>, us: u32) -> Self {
+        Self { us, ancestors: lineage(processes, us).chain([1]).collect() }
+    }
+}
+
+/// A process, its parent, and so on. The limit is for a cycle, which a pid that is reused during the listing could make.
+fn lineage(processes: &BTreeMap<u32, Process>, pid: u32) -> impl Iterator<Item = u32> {
+    std::iter::successors(Some(pid), |pid| Some(processes.get(pid)?.parent)).take(64)
+}
+
+/// The time of all processes but the benchmark, those that are `adopted`, and the descendants of both.
+fn of_others(processes: &BTreeMap<u32, Process>, family: &Family, adopted: impl Fn(u32, &Process) -> bool) -> Duration {
     let is_eldest = |process: &Process| processes.get(&process.parent).is_none_or(|parent| parent.name != process.name);
     let roots = processes.iter().filter(|(pid, process)| is_eldest(process) && adopted(**pid, process));
-    let roots: Vec<u32> = roots.map(|(pid, _)| *pid).chain([us]).collect();
-    let ancestors: Vec<u32> = lineage(us).chain([1]).collect();
-    let others = processes.iter().filter(|(pid, _)| !lineage(**pid).any(|pid| roots.contains(&pid)));
+    let roots: Vec<u32> = roots.map(|(pid, _)| *pid).chain([family.us]).collect();
+    let others = processes.iter().filter(|(pid, _)| !lineage(processes, **pid).any(|pid| roots.contains(&pid)));
     // Our orphans end as children of an ancestor.
-    others.map(|(pid, it)| if ancestors.contains(pid) { it.own } else { it.own + it.ended_children }).sum()
+    others.map(|(pid, it)| if family.ancestors.contains(pid) { it.own } else { it.own + it.ended_children }).sum()
 }
 
 #[cfg(test)]
@@ -185,14 +203,23 @@ mod tests {
         assert!(disturbance.valid && (disturbance.stolen - 0.5).abs() < 1e-9);
     }
 
+    fn process(name: &str, parent: u32, own: u64, ended: u64) -> Process {
+        let (own, ended_children) = (Duration::from_secs(own), Duration::from_secs(ended));
+        Process { name: name.to_owned(), parent, own, ended_children }
+    }
+
+    #[test]
+    fn the_end_of_the_shell_that_started_us_is_no_work_of_others() {
+        let (init, terminal) = ((1, process("init", 0, 1, 0)), (5, process("terminal", 1, 2, 400)));
+        let shell = (6, process("sh", 5, 0, 0));
+        let before = BTreeMap::from([init.clone(), terminal.clone(), shell, (10, process("bench", 6, 9, 0))]);
+        let after = BTreeMap::from([init, terminal, (10, process("bench", 1, 9, 0))]);
+        let family = Family::of(&before, 10);
+        assert_eq!([before, after].map(|all| of_others(&all, &family, |_, _| false)), [Duration::from_secs(3); 2]);
+    }
+
     #[test]
     fn descendants_adopted_servers_and_orphans_are_not_others() {
-        let process = |name: &str, parent, own, ended| Process {
-            name: name.to_owned(),
-            parent,
-            own: Duration::from_secs(own),
-            ended_children: Duration::from_secs(ended),
-        };
         let processes = BTreeMap::from([
             (1, process("init", 0, 1, 1000)),
             (10, process("bench", 1, 1000, 1000)),
@@ -202,6 +229,6 @@ mod tests {
             (30, process("cargo", 1, 2, 4)),
             (31, process("rustc", 30, 8, 0)),
         ]);
-        assert_eq!(of_others(&processes, 10, |pid, _| pid == 20), Duration::from_secs(15));
+        assert_eq!(of_others(&processes, &Family::of(&processes, 10), |pid, _| pid == 20), Duration::from_secs(15));
     }
 }
