@@ -30,6 +30,8 @@ struct Flowed {
     piled: i64,
     /// The time from sending each event to its acknowledgement, in microseconds and in ascending order.
     acked: Vec<u32>,
+    /// The p99 of a usual second: to the handler's start, and to the acknowledgement.
+    usual: [f64; 2],
 }
 
 /// Measures the ingest rate of a gateway that runs no jobs, and returns a `Stream` that sends events at half that rate.
@@ -61,11 +63,12 @@ async fn flow(stage: &Stage<'_>, stream: Stream) -> Result<Flowed, Failed> {
     let progress = running.progress(stage).await?;
     let mut drained = gateway.drained(stage, &pool, progress).await?;
     drained.books = running.books().await?;
+    let usual = [&drained.books.waited, &acked].map(|times| usual_p99(times, stream.rate));
     drained.books.waited.sort_unstable();
     acked.sort_unstable();
     pool.close().await;
     stage.remove("flow").await?;
-    Ok(Flowed { drained, piled, acked })
+    Ok(Flowed { drained, piled, acked, usual })
 }
 
 /// The `both` scenario: the gateway receives events at half of its maximum ingest rate while it also runs their jobs.
@@ -103,11 +106,12 @@ pub(crate) async fn latency(stage: &Stage<'_>, rounds: usize) -> Result<Outcome,
     times(&mut outcome.ours, "idle_", &flowed.drained.books.waited);
 
     let stream = half_load(stage).await?;
-    let (mut waited, mut acked, mut quotients) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut waited, mut acked, mut quotients, mut usual) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for _ in 0..rounds {
         let flowed = flow(stage, stream).await?;
         check(&mut outcome, false, &flowed.drained);
         quotients.push(p99(&flowed.drained.books.waited) / p99(&flowed.acked));
+        usual.push(flowed.usual);
         waited.extend(flowed.drained.books.waited);
         acked.extend(flowed.acked);
     }
@@ -117,7 +121,22 @@ pub(crate) async fn latency(stage: &Stage<'_>, rounds: usize) -> Result<Outcome,
     }
     outcome.ours.figure("half_load_per_s", stream.rate);
     outcome.quotients.insert("handler_to_ack_p99", Spread::of(quotients));
+    let of_usual = |figure: fn(&[f64; 2]) -> f64| Spread::of(usual.iter().map(figure).collect());
+    outcome.ours.figure("half_load_usual_p99_ms", of_usual(|[handler, _]| handler / 1e3).median);
+    outcome.ours.figure("half_load_ack_usual_p99_ms", of_usual(|[_, ack]| ack / 1e3).median);
+    outcome.quotients.insert("handler_to_ack_usual_p99", of_usual(|[handler, ack]| handler / ack));
     Ok(outcome)
+}
+
+/// The median of each second's p99. `times` are in the order of sending. One stall sets the p99 of a whole round for
+/// handler and acknowledgement alike, and would make their quotient look good.
+fn usual_p99(times: &[u32], rate: f64) -> f64 {
+    let of_second = |second: &[u32]| {
+        let mut sorted = second.to_vec();
+        sorted.sort_unstable();
+        p99(&sorted)
+    };
+    Spread::of(times.chunks((rate as usize).max(1)).map(of_second).collect()).median
 }
 
 pub(crate) fn p99(sorted: &[u32]) -> f64 {
@@ -128,5 +147,13 @@ pub(crate) fn p99(sorted: &[u32]) -> f64 {
 pub(crate) fn times(side: &mut Side, name: &str, sorted: &[u32]) {
     for percent in [50, 99] {
         side.figure(&format!("{name}p{percent}_ms"), f64::from(percentile(sorted, percent)) / 1e3);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn one_stall_does_not_set_the_usual_p99() {
+        assert_eq!(super::usual_p99(&[[7; 100], [900; 100], [5; 100]].concat(), 100.0), 7.0);
     }
 }
