@@ -75,12 +75,12 @@ pub(crate) struct Watch {
 impl Watch {
     pub(crate) fn start() -> Self {
         let (stop, stopped) = channel();
-        let family = Family::of(&processor::processes(), std::process::id());
-        let mut samples = vec![Sample::now(&family)];
+        let mut family = Family::of(&processor::processes(), std::process::id());
+        let mut samples = vec![Sample::now(&mut family)];
         let sampling = std::thread::spawn(move || {
             loop {
                 let goes_on = stopped.recv_timeout(SAMPLE) == Err(RecvTimeoutError::Timeout);
-                samples.push(Sample::now(&family));
+                samples.push(Sample::now(&mut family));
                 if !goes_on {
                     return samples;
                 }
@@ -115,7 +115,7 @@ struct Sample {
 }
 
 impl Sample {
-    fn now(family: &Family) -> Self {
+    fn now(family: &mut Family) -> Self {
         let processes = processor::processes();
         Self {
             at: Instant::now(),
@@ -139,10 +139,11 @@ fn works_for_us(pid: u32, process: &Process) -> bool {
     }
 }
 
-/// The benchmark's process and its ancestors.
+/// The benchmark's processes and their ancestors.
 #[derive(Debug)]
 struct Family {
-    us: u32,
+    /// As they were in the last sample. A server's child that outlives it leaves our descendants with all its time.
+    ours: Vec<u32>,
     /// As they were at the start. If the shell that started us ends, its parent is no ancestor any more, and the time
     /// of all the children that it ever had would appear at once.
     ancestors: Vec<u32>,
@@ -150,7 +151,7 @@ struct Family {
 
 impl Family {
     fn of(processes: &BTreeMap<u32, Process>, us: u32) -> Self {
-        Self { us, ancestors: lineage(processes, us).chain([1]).collect() }
+        Self { ours: vec![us], ancestors: lineage(processes, us).chain([1]).collect() }
     }
 }
 
@@ -159,12 +160,17 @@ fn lineage(processes: &BTreeMap<u32, Process>, pid: u32) -> impl Iterator<Item =
     std::iter::successors(Some(pid), |pid| Some(processes.get(pid)?.parent)).take(64)
 }
 
-/// The time of all processes but the benchmark, those that are `adopted`, and the descendants of both.
-fn of_others(processes: &BTreeMap<u32, Process>, family: &Family, adopted: impl Fn(u32, &Process) -> bool) -> Duration {
+/// The time of all processes but the benchmark's, those that are `adopted`, and the descendants of both.
+fn of_others(
+    processes: &BTreeMap<u32, Process>,
+    family: &mut Family,
+    adopted: impl Fn(u32, &Process) -> bool,
+) -> Duration {
     let is_eldest = |process: &Process| processes.get(&process.parent).is_none_or(|parent| parent.name != process.name);
     let roots = processes.iter().filter(|(pid, process)| is_eldest(process) && adopted(**pid, process));
-    let roots: Vec<u32> = roots.map(|(pid, _)| *pid).chain([family.us]).collect();
-    let others = processes.iter().filter(|(pid, _)| !lineage(processes, **pid).any(|pid| roots.contains(&pid)));
+    let roots: Vec<u32> = roots.map(|(pid, _)| *pid).chain(family.ours.drain(..)).collect();
+    family.ours.extend(processes.keys().filter(|pid| lineage(processes, **pid).any(|pid| roots.contains(&pid))));
+    let others = processes.iter().filter(|(pid, _)| !family.ours.contains(pid));
     // Our orphans end as children of an ancestor.
     others.map(|(pid, it)| if family.ancestors.contains(pid) { it.own } else { it.own + it.ended_children }).sum()
 }
@@ -208,14 +214,29 @@ mod tests {
         Process { name: name.to_owned(), parent, own, ended_children }
     }
 
+    /// The benchmark has the pid 10.
+    fn seconds_of_others<const N: usize>(listings: [BTreeMap<u32, Process>; N]) -> [u64; N] {
+        let mut family = Family::of(&listings[0], 10);
+        listings.map(|all| of_others(&all, &mut family, |_, _| false).as_secs())
+    }
+
     #[test]
     fn the_end_of_the_shell_that_started_us_is_no_work_of_others() {
         let (init, terminal) = ((1, process("init", 0, 1, 0)), (5, process("terminal", 1, 2, 400)));
         let shell = (6, process("sh", 5, 0, 0));
         let before = BTreeMap::from([init.clone(), terminal.clone(), shell, (10, process("bench", 6, 9, 0))]);
         let after = BTreeMap::from([init, terminal, (10, process("bench", 1, 9, 0))]);
-        let family = Family::of(&before, 10);
-        assert_eq!([before, after].map(|all| of_others(&all, &family, |_, _| false)), [Duration::from_secs(3); 2]);
+        assert_eq!(seconds_of_others([before, after]), [3, 3]);
+    }
+
+    #[test]
+    fn a_worker_that_outlives_its_server_stays_ours_but_its_pid_does_not() {
+        let with = |more: &[(u32, Process)]| {
+            [(1, process("init", 0, 1, 0)), (10, process("bench", 1, 9, 0))].iter().chain(more).cloned().collect()
+        };
+        let serving = with(&[(11, process("nginx", 10, 1, 0)), (12, process("nginx", 11, 20, 0))]);
+        let (orphaned, reused) = (with(&[(12, process("nginx", 1, 20, 0))]), with(&[(12, process("cargo", 1, 4, 0))]));
+        assert_eq!(seconds_of_others([serving, orphaned, with(&[]), reused]), [1, 1, 1, 5]);
     }
 
     #[test]
@@ -229,6 +250,7 @@ mod tests {
             (30, process("cargo", 1, 2, 4)),
             (31, process("rustc", 30, 8, 0)),
         ]);
-        assert_eq!(of_others(&processes, &Family::of(&processes, 10), |pid, _| pid == 20), Duration::from_secs(15));
+        let others = of_others(&processes, &mut Family::of(&processes, 10), |pid, _| pid == 20);
+        assert_eq!(others, Duration::from_secs(15));
     }
 }
