@@ -16,6 +16,10 @@ impl Ledger {
         *self.hits.entry(what).or_default() += 1;
     }
 
+    pub(super) fn count(&self, what: &str) -> u64 {
+        self.hits.get(what).copied().unwrap_or(0)
+    }
+
     pub(super) fn add(&mut self, other: &Self) {
         self.histories += other.histories;
         self.operations += other.operations;

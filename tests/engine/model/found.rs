@@ -1,4 +1,4 @@
-//! Regression tests for bugs that the model-based test found. Each test's comment describes its bug.
+//! Written histories: for bugs that the model-based test found, and for states that random ones seldom reach.
 
 use std::sync::Arc;
 
@@ -17,6 +17,30 @@ use crate::deliver::claim::Claim;
 use crate::job::{Outcome, Transition};
 use crate::operations::lanes::LaneAction;
 use crate::store::job_updates::Applied;
+
+/// A worker that was taken for dead succeeds while another runs the same job. Only the claim's token tells them apart.
+#[tokio::test]
+async fn the_writes_of_a_lost_claim_are_rolled_back_while_its_job_runs_elsewhere() {
+    for subscribers in [Subscribers::Free, Subscribers::Ordered] {
+        let mut stage = Stage::set(postgres::database().await.options()).await.expect("a stage");
+        let history = [
+            Operation::Receive(vec![Sending::New { key: 0, subscribers }]),
+            Operation::Poll(0),
+            Operation::Write(0),
+            Operation::Silence(0),
+            Operation::Rescue,
+            Operation::PassTime,
+            Operation::Poll(1),
+            Operation::Write(1),
+            Operation::Store(0, End::Ok),
+        ];
+        let ran = history::run_operations(&mut stage, 1, &history).await;
+        // `tests/mutants/run` looks for a line of this form.
+        let ledger = ran.unwrap_or_else(|violation| panic!("history of a lost claim: {violation}"));
+        let reached = ["fenced, and its effect rolled back", "done, with an effect"].map(|what| ledger.count(what));
+        assert_eq!(reached, [1, 1], "{subscribers:?}");
+    }
+}
 
 /// Regression test: when a job was marked dead as poison, the snoozed jobs in its lane were not woken.
 #[tokio::test]
