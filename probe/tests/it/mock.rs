@@ -89,13 +89,15 @@ async fn while_a_request_runs_its_copies_are_refused_or_wait() {
 
 #[tokio::test]
 async fn a_caller_that_disconnects_does_not_stop_its_request() {
-    let mock = mock("[[route]]\npath = '/payments'\ndelay = '300ms'\nbody = '{id}'\n").await;
-    let gone = tokio::time::timeout(Duration::from_millis(100), send(&mock, "POST /payments", "patient", "")).await;
-    assert!(gone.is_err());
+    let mock = mock("[[route]]\npath = '/payments'\ndelay = '3s'\nbody = '{id}'\n").await;
+    // In quotes it is the same key, sent without a wish to wait. The refusal of one request shows that the other runs.
+    let hasty = || send(&mock, "POST /payments", "\"patient\"", "");
+    let refused = tokio::select! { answer = hasty() => answer, answer = hasty() => answer };
+    assert_eq!(refused.expect("an answer").0, StatusCode::CONFLICT);
     let (_, headers, id) = send(&mock, "POST /payments", "patient", "").await.expect("an answer");
     assert_eq!((id, headers.contains_key("idempotent-replayed")), (json!(1), true));
     let logged: Vec<_> = mock.calls().iter().map(|call| (call.effect, call.replayed)).collect();
-    assert_eq!(logged, [(true, false), (false, true)], "the disconnected request is logged too");
+    assert_eq!(logged, [(false, false), (true, false), (false, true)], "the disconnected request is logged too");
 }
 
 #[tokio::test]
