@@ -1,7 +1,5 @@
 //! Tests that the mock behaves as docs/reference/idempotency-keys.md specifies.
 
-use std::time::Duration;
-
 use hookgate_probe::{Mock, Routes};
 use http::{HeaderMap, Request, StatusCode};
 use http_body_util::{BodyExt, Full};
