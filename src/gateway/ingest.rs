@@ -176,7 +176,7 @@ async fn ingest(
 /// Builds the component that stores verified requests. Its background tasks are added to `tasks`, and exit when the
 /// component is dropped.
 async fn intake(
-    ProcessState { config, sources, pools, .. }: &ProcessState,
+    ProcessState { config, sources, pools, open_logs, .. }: &ProcessState,
     recorder: Recorder,
     writer: Arc<Writer>,
     tasks: &mut JoinSet<()>,
@@ -201,8 +201,9 @@ async fn intake(
         Error::contradiction(format!("the intake log in {} can't be used: {why}", config.intake.folder.display()))
     };
     // Use a blocking thread, because opening the log after a crash reads the whole file.
-    let opened = tokio::task::spawn_blocking(move || Local::open(&folder)).await.map_err(|error| unusable(&error))?;
-    let log = opened.map_err(|error| unusable(&error))?;
+    let token = open_logs.token();
+    let opened = tokio::task::spawn_blocking(move || Local::open(&folder, token)).await;
+    let log = opened.map_err(|error| unusable(&error))?.map_err(|error| unusable(&error))?;
     let with_log = Intake::with_log(recorder, writer, Arc::new(log), Arc::clone(sources), settings, tasks);
     with_log.await.map_err(|error| unusable(&error))
 }

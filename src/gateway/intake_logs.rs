@@ -24,7 +24,7 @@ pub(super) fn inspect(process: &ProcessState, running: &mut Running) -> Result<O
 
 /// Starts recording what `intake.folder` still holds, unless that is the log in use.
 pub(super) async fn empty_leftover(
-    ProcessState { config, sources, .. }: &ProcessState,
+    ProcessState { config, sources, open_logs, .. }: &ProcessState,
     running: &mut Running,
     writer: &Arc<Writer>,
 ) -> Option<Arc<Leftover>> {
@@ -34,7 +34,8 @@ pub(super) async fn empty_leftover(
     let batch = (config.recorder.batch, config.recorder.batch_bytes);
     // A gateway without any log may merely share its working directory with one that has a local log.
     let successor = config.intake.bucket().is_some();
-    let (leftover, emptying) = Leftover::find(&config.intake.folder, (writer, sources), batch, successor).await?;
+    let finding = Leftover::find(&config.intake.folder, open_logs.clone(), (writer, sources), batch, successor);
+    let (leftover, emptying) = finding.await?;
     running.background(emptying);
     Some(leftover)
 }

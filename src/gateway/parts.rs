@@ -7,6 +7,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use futures_util::FutureExt;
 use tokio::sync::Mutex;
+use tokio_util::task::TaskTracker;
 
 use super::completion::Completion;
 use super::operator_role::{self, IngestState};
@@ -65,6 +66,8 @@ pub(super) struct ProcessState {
     pub(super) repair: Arc<Scheduler>,
     /// The OpenTelemetry tracer, or `None` if tracing is disabled.
     pub(super) tracer: Option<Tracer>,
+    /// Each local intake log holds a token of this while its file is open.
+    pub(super) open_logs: TaskTracker,
     pub(super) startup: Startup,
 }
 
@@ -127,6 +130,7 @@ pub(super) async fn start(
         proxies,
         repair,
         tracer,
+        open_logs: running.open_logs.clone(),
         startup,
     });
     let runs = |role| process.config.server.roles.contains(&role);

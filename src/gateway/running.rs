@@ -9,6 +9,7 @@ use arc_swap::ArcSwap;
 use axum::Router;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::task::TaskTracker;
 
 use super::Database;
 use super::completion::Completion;
@@ -46,6 +47,7 @@ pub struct Running {
     pub(super) proxies: Vec<(Name, SocketAddr, JoinHandle<()>)>,
     pub(super) reload: Option<Arc<Reload>>,
     pub(super) api_settings: Arc<ArcSwap<admin::Settings>>,
+    pub(super) open_logs: TaskTracker,
     worker: Option<(Arc<Worker>, JoinHandle<()>)>,
     background: JoinSet<()>,
     /// Cancelled as soon as any role's task exits or panics.
@@ -75,6 +77,7 @@ impl Running {
             proxies: Vec::new(),
             reload: None,
             api_settings: Arc::default(),
+            open_logs: TaskTracker::new(),
             worker: None,
             background: JoinSet::new(),
             stopped: CancellationToken::new(),
@@ -260,7 +263,8 @@ impl Running {
     /// - Ingest accepts no new requests. Those in flight are recorded and answered, and so are proxied ones.
     /// - The worker claims no more jobs. Running jobs get the grace period to finish. Unfinished jobs return to the
     ///   queue.
-    /// - The operator listener, the database connections and hookgate's own Postgres stop.
+    /// - The operator listener, the database connections and hookgate's own Postgres stop. A local intake log is
+    ///   closed, so that the next gateway can open it.
     pub async fn shutdown(mut self) {
         self.stop_ingest.cancel();
         // A platform allows one grace period for everything. Its public port also holds the long polls of pull workers,
@@ -283,6 +287,10 @@ impl Running {
         }
         let within = if worker.as_deref().is_some_and(Worker::is_cut_off) { LEAVING_UNHEARD } else { LEAVING };
         self.background.shutdown().await;
+        self.open_logs.close();
+        if tokio::time::timeout(self.grace, self.open_logs.wait()).await.is_err() {
+            tracing::warn!("intake.grace_over: the intake log was still in use after `server.shutdown_grace`");
+        }
         // A start that never had its database has nobody to take leave of.
         if !self.startup.completed().await {
             return self.database.close(self.grace).await;

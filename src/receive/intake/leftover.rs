@@ -5,6 +5,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use tokio_util::task::TaskTracker;
+use tokio_util::task::task_tracker::TaskTrackerToken;
+
 use super::LogStatus;
 use super::counts::Counts;
 use super::drain::Drain;
@@ -26,6 +29,7 @@ pub(crate) struct Leftover {
     pub(crate) folder: PathBuf,
     /// Not set while another process uses the log.
     counts: OnceLock<Result<Arc<Counts>, String>>,
+    open_logs: TaskTracker,
 }
 
 impl Leftover {
@@ -33,12 +37,13 @@ impl Leftover {
     /// it. A log that another process uses is left alone, unless this one is its `successor` and so waits for it.
     pub(crate) async fn find(
         folder: &Path,
+        open_logs: TaskTracker,
         (writer, sources): (&Arc<Writer>, &Arc<Sources>),
         batch: (usize, usize),
         successor: bool,
     ) -> Option<(Arc<Self>, impl Future<Output = ()> + use<>)> {
         let folder = Some(folder.to_owned()).filter(|folder| Local::is_in(folder))?;
-        let leftover = Arc::new(Self { folder, counts: OnceLock::new() });
+        let leftover = Arc::new(Self { folder, counts: OnceLock::new(), open_logs });
         let mut opened = leftover.take().await;
         if opened.is_none() && !successor {
             return None;
@@ -67,7 +72,7 @@ impl Leftover {
 
     /// Opens the log, and notes the result. Returns `None` if the log is another running gateway's.
     async fn take(&self) -> Option<Opened> {
-        let opened = open(self.folder.clone()).await.transpose()?;
+        let opened = open(self.folder.clone(), self.open_logs.token()).await.transpose()?;
         if let Err(why) = &opened {
             tracing::error!(folder = %self.folder.display(), why, "intake.stranded: an earlier intake log can't be read");
         }
@@ -82,13 +87,13 @@ impl Leftover {
 }
 
 /// Returns `None` if the log is another running gateway's.
-async fn open(folder: PathBuf) -> Result<Option<(Arc<dyn Log>, Arc<Counts>)>, String> {
-    let log =
-        match tokio::task::spawn_blocking(move || Local::open(&folder)).await.map_err(|error| error.to_string())? {
-            Ok(log) => log,
-            Err(Unopened::InUse) => return Ok(None),
-            Err(why) => return Err(why.to_string()),
-        };
+async fn open(folder: PathBuf, token: TaskTrackerToken) -> Result<Option<(Arc<dyn Log>, Arc<Counts>)>, String> {
+    let opening = tokio::task::spawn_blocking(move || Local::open(&folder, token));
+    let log = match opening.await.map_err(|error| error.to_string())? {
+        Ok(log) => log,
+        Err(Unopened::InUse) => return Ok(None),
+        Err(why) => return Err(why.to_string()),
+    };
     let contents = log.contents().await.map_err(|error| error.to_string())?;
     let log: Arc<dyn Log> = Arc::new(log);
     Ok(Some((log, Arc::new(Counts::new(u64::MAX, contents)))))

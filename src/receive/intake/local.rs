@@ -16,6 +16,7 @@ use bytes::Bytes;
 use chrono::DateTime;
 use futures_util::future::BoxFuture;
 use redb::{Database, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition};
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::log::{Contents, Entry, Log, LogError, Position, SetAside, StoredEntry};
 use crate::lock::locked;
@@ -54,6 +55,9 @@ struct Store {
     /// Whether the file was replaced and the folder has not been synced since. A power cut could then bring the old
     /// file back, so no append may be acknowledged.
     is_renamed: bool,
+    /// Declared after `database`, and so dropped only once the file is unlocked:
+    /// <https://doc.rust-lang.org/reference/destructors.html#r-destructors.operation>
+    _open: TaskTrackerToken,
 }
 
 /// Why the log can't be used.
@@ -75,10 +79,13 @@ type RedbResult<T> = Result<T, redb::Error>;
 impl Local {
     /// Opens or creates the intake log in `folder`. Entries that the database refused earlier are queued for another
     /// try.
-    pub(crate) fn open(folder: &Path) -> Result<Self, Unopened> {
+    ///
+    /// Work on the disk goes on when its future is dropped, and keeps the file locked. `open` is held until it ends.
+    pub(crate) fn open(folder: &Path, open: TaskTrackerToken) -> Result<Self, Unopened> {
         // The log contains payloads, so make the folder accessible only to its owner.
         fs::DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(Unopened::Folder)?;
-        let mut store = Store { folder: folder.to_owned(), database: None, next: 0, refused: None, is_renamed: false };
+        let mut store =
+            Store { folder: folder.to_owned(), database: None, next: 0, refused: None, is_renamed: false, _open: open };
         match store.database() {
             Ok(_) => {}
             Err(redb::Error::DatabaseAlreadyOpen) => return Err(Unopened::InUse),
@@ -336,64 +343,4 @@ impl Store {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn entry() -> Entry {
-        Entry { source: "github".into(), received_at: DateTime::default(), bytes: Bytes::from_static(b"{}") }
-    }
-
-    /// A delete may succeed although it reports a failure. The reader then continues after the position of the deleted
-    /// entries, so new entries must get higher positions.
-    #[tokio::test]
-    async fn what_comes_after_all_was_forgotten_stands_behind_it() {
-        let folder = tempfile::tempdir().unwrap();
-        let log = Local::open(folder.path()).unwrap();
-        log.append(vec![entry(), entry()]).await.unwrap();
-        let last = log.read(None, (10, 1000)).await.unwrap().pop().unwrap().position;
-        log.forget(last, Vec::new()).await.unwrap();
-        log.append(vec![entry()]).await.unwrap();
-        assert_eq!(log.read(Some(last), (10, 1000)).await.unwrap().len(), 1);
-    }
-
-    /// On a full disk, removing the old file may succeed while creating the new file fails. `forget` is then retried,
-    /// and must not delete an entry that was appended in between.
-    #[tokio::test]
-    async fn what_comes_between_two_tries_to_forget_is_not_forgotten() {
-        let folder = tempfile::tempdir().unwrap();
-        Local::open(folder.path()).unwrap().append(vec![entry(), entry()]).await.unwrap();
-        let log = Local::open(folder.path()).unwrap();
-        let last = log.read(None, (10, 1000)).await.unwrap().pop().unwrap().position;
-        fs::remove_dir_all(folder.path()).unwrap();
-        log.store.lock().unwrap().database = None;
-        log.forget(last, Vec::new()).await.unwrap_err();
-        fs::create_dir(folder.path()).unwrap();
-        log.append(vec![entry()]).await.unwrap();
-        log.forget(last, Vec::new()).await.unwrap();
-        assert_eq!(log.read(None, (10, 1000)).await.unwrap().len(), 1);
-    }
-
-    /// Entries left by a failed append must never be read, because their senders got a 503. The next append removes
-    /// them.
-    #[tokio::test]
-    async fn what_a_failed_append_left_is_read_by_nobody_and_gone_with_the_next() {
-        let folder = tempfile::tempdir().unwrap();
-        let log = Local::open(folder.path()).unwrap();
-        log.append(vec![entry()]).await.unwrap();
-        log.append(vec![entry(), entry()]).await.unwrap();
-        // Simulate an append that reported failure although it reached the disk.
-        log.store.lock().unwrap().refused = Some(1);
-        assert_eq!(log.read(None, (10, 1000)).await.unwrap().len(), 1);
-        log.append(vec![entry()]).await.unwrap();
-        assert_eq!(log.read(None, (10, 1000)).await.unwrap().len(), 2);
-    }
-
-    #[test]
-    fn in_a_folder_that_is_open_to_all_the_file_is_not() {
-        let folder = tempfile::tempdir().unwrap();
-        fs::set_permissions(folder.path(), Permissions::from_mode(0o755)).unwrap();
-        let _log = Local::open(folder.path()).unwrap();
-        let mode = fs::metadata(folder.path().join(FILE)).unwrap().permissions().mode();
-        assert_eq!(mode & 0o777, 0o600);
-    }
-}
+mod tests;

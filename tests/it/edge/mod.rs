@@ -15,6 +15,7 @@ mod intake_erased;
 mod intake_killed;
 mod intake_order;
 mod intake_overload;
+mod intake_stopped;
 mod intake_watched;
 mod limits;
 mod limits_peers;
