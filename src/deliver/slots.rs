@@ -147,7 +147,7 @@ impl Slots {
     }
 
     /// How many more claims an endpoint with `held` claims may get, if the handler can accept `free` claims and
-    /// prefetches `ahead`. It gets at most half of the prefetching, or [`Slots::free`] would be zero for all others.
+    /// prefetches `ahead`. It gets at most half of the prefetching, so that [`Slots::free`] has room for others.
     pub(super) fn room(&self, held: usize, free: usize, ahead: usize) -> usize {
         if ahead == 0 {
             let room = free.saturating_mul(HELD_PER_FREE).saturating_sub(held) / (HELD_PER_FREE + 1);
@@ -177,12 +177,12 @@ impl Slots {
         (per_slot as usize).saturating_mul(self.claims_for(self.concurrency)).min(MOST_AHEAD / handlers.max(1))
     }
 
-    /// How many more claims the handler can accept, if it prefetches `ahead` claims. Returns zero until more than half
-    /// of the prefetch capacity is free. The worker thus claims in large batches, and claiming a batch costs little
-    /// more than claiming a single job.
+    /// How many more claims the handler can accept, if it prefetches `ahead` claims. Returns zero until more than a
+    /// quarter of the prefetch capacity is free. The worker thus claims in large batches, which costs less for each job.
+    /// Several batches fit, so one can be claimed while another runs and the results of a third are stored.
     pub(super) fn free(&self, ahead: usize) -> usize {
         let free = self.claims_for(self.concurrency).saturating_add(ahead).saturating_sub(self.claimed());
-        if free <= ahead / 2 { 0 } else { free }
+        if free <= ahead / 4 { 0 } else { free }
     }
 }
 
@@ -206,6 +206,15 @@ mod tests {
         assert_eq!((slots.ahead(1), slots.ahead(10)), (200, 100));
         slots.note_run(Duration::from_secs(1));
         assert_eq!(slots.ahead(1), 0);
+    }
+
+    #[test]
+    fn the_next_batch_is_claimed_once_a_quarter_of_the_prefetched_claims_have_ended() {
+        let (slots, ahead) = (Slots::new(4, None), 100);
+        let mut claims = vec![Arc::clone(&slots.claims); 4 + 75];
+        assert_eq!(slots.free(ahead), 0);
+        claims.pop();
+        assert_eq!(slots.free(ahead), 26);
     }
 
     #[tokio::test]
