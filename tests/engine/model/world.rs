@@ -167,6 +167,11 @@ impl<'s> World<'s> {
             Operation::Stop(process) => self.stop(*process).await?,
             Operation::PassTime => self.pass_time().await?,
             Operation::Purge => {
+                // A purge skips locked lanes. A refused action returns before its rollback frees the lane, so wait.
+                sqlx::query("select from hookgate.lanes where state = 'idle' for update")
+                    .execute(&mut self.stage.observer)
+                    .await
+                    .map_err(text)?;
                 store::lanes::purge_idle(&mut self.stage.observer, 0..1 << 20, (Duration::ZERO, Duration::ZERO), 100)
                     .await
                     .map_err(text)?;
