@@ -78,7 +78,14 @@ pub(crate) async fn redrive(
                 t.version, t.attempt, t.elements,
                 -- The job is out of order if its lane has already finished a later job. This does not apply to `latest`
                 -- ordering, which chooses jobs by version instead of `seq`.
-                coalesce(l.done_seq > t.seq and s.ordering <> 'latest', false)
+                s.ordering <> 'latest' and t.lane is not null
+                and (coalesce(l.done_seq > t.seq, false)
+                     -- The lane may have been purged after that later job, so an earlier attempt's mark counts too.
+                     -- A scalar subquery makes one index lookup per row, and is never planned as a join.
+                     or (select true from hookgate.attempts a
+                          where (a.delivery, a.event, a.subscription, a.run, a.retention)
+                                = (t.delivery, t.event, t.subscription, t.run, t.retention)
+                            and a.out_of_order limit 1) is not null)
            from ticket t
            join hookgate.routes s on s.id = t.subscription
            -- Look up each lane by key in the table. A join with the CTE `lane` might compare every job with every lane.

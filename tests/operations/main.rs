@@ -166,6 +166,11 @@ const WRITTEN: &[(&str, &str, &[&str])] = &[
         ],
     ),
     (
+        "a late event that died is still marked when it runs again, though its lane was forgotten",
+        "lose cus_1 acct_10 rejected; send cus_1 acct_10; age 3h",
+        &["marked out of order"],
+    ),
+    (
         "what a restore loses comes back under its key",
         "dump; send; lose; late; lose cus_2; restore; method resend; restore",
         &["came late", "fetched", "resent", "rows outlived a restore"],

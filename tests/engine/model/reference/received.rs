@@ -88,7 +88,8 @@ impl Reference {
             let Some(dead) = self.dead.remove(id) else { continue };
             let mut job = Job { attempt: dead.attempt, ..Job::new(1, dead.lane, dead.seq) };
             if let Some(key) = dead.lane {
-                job.out_of_order = self.queue_in(key, dead.seq);
+                let was_marked = self.attempts.iter().any(|((of, _), attempt)| of == id && attempt.out_of_order);
+                job.out_of_order = self.queue_in(key, dead.seq) || was_marked;
             }
             self.jobs.insert(*id, job);
             self.snoozes.remove(id);
