@@ -22,7 +22,7 @@ use super::turn::{TEXT, Trouble, Turn};
 use super::window::{Asked, Bound, Cursor, Window, first_look, lagging};
 use crate::store::derived_keys::receipt_key;
 use crate::store::missing::unknown;
-use crate::store::{place, storable};
+use crate::store::{expired, place, storable};
 
 /// What a page has shown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -188,7 +188,7 @@ impl Turn<'_> {
         let mut first = first_look(standing.enrolled_at);
         if cursors.contains(&None) {
             // The database may be an old backup, or may have been out of use.
-            first = sources::last_delivery_before(&mut tx, first).await?.unwrap_or(first);
+            first = expired::last_received(&mut tx, first).await?.unwrap_or(first);
         }
         let asked = Asked { since: pass.asked_since, until, overlap: repair.overlap, skew: survey.skew, first };
         let (mut lists, mut cut) = (Vec::new(), None);

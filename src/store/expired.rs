@@ -8,7 +8,7 @@ use chrono::{DateTime, NaiveDate, Utc};
 use sqlx::{AssertSqlSafe, PgConnection};
 use uuid::Uuid;
 
-use super::partitions::{first_id, name};
+use super::partitions::{CLASSES, PARENTS, first_id, first_id_at, name, stamped_at};
 use super::scope::{COLUMNS, is_held};
 use super::search::scan::Range;
 use super::statement::sql;
@@ -100,12 +100,26 @@ impl Day {
             Attachment::Detaching => "finalize",
             Attachment::Detached => return Ok(()),
         };
+        if parent == PARENTS[0] {
+            self.note_last_delivery(conn).await?;
+        }
         let table = name(parent, self.class, self.day);
         execute_raw(
             conn,
             format!("alter table hookgate.{parent}_{} detach partition hookgate.{table} {how}", self.class),
         )
         .await
+    }
+
+    /// Keeps the id of this day's last delivery for [`last_received`]. Call it before any of them goes out of sight.
+    async fn note_last_delivery(&self, conn: &mut PgConnection) -> sqlx::Result<()> {
+        let statement = format!(
+            "update hookgate.guard_horizon set last_expired = d.id
+               from (select id from hookgate.{} order by id desc limit 1) d
+              where last_expired is null or last_expired < d.id",
+            name("deliveries", self.class, self.day)
+        );
+        execute_raw(conn, statement).await
     }
 
     /// Attaches the table as a partition again. This needs no scan, because detaching left a matching constraint.
@@ -161,6 +175,7 @@ impl Day {
     /// Deletes the deliveries `ids` from this day, together with their recorded duplicates, attempts, stored responses
     /// and dead jobs. Skips deliveries that have unfinished jobs.
     pub(crate) async fn delete(&self, conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<()> {
+        self.note_last_delivery(conn).await?;
         let table = |parent| name(parent, self.class, self.day);
         // A replay locks the delivery before queuing a job. Taking the same lock waits for any such replay, so the
         // delete below sees the new job.
@@ -204,8 +219,23 @@ impl Day {
     }
 }
 
-/// Runs a statement outside a transaction, as DETACH … CONCURRENTLY requires, using the simple query protocol. There is
-/// no risk of SQL injection, because callers build the statement only from constants and dates.
+/// When the last delivery of any source before `time` was received, even if it has expired. Of the expired ones only the
+/// newest is known, so the result is `time` if that one is later.
+pub(crate) async fn last_received(conn: &mut PgConnection, time: DateTime<Utc>) -> sqlx::Result<Option<DateTime<Utc>>> {
+    let stored = CLASSES.map(|class| {
+        format!("(select id from hookgate.deliveries where retention = '{class}' and id < $1 order by id desc limit 1)")
+    });
+    let query = format!(
+        "{} union all select least(last_expired, $1) from hookgate.guard_horizon where last_expired is not null
+         order by id desc limit 1",
+        stored.join(" union all ")
+    );
+    let id: Option<Uuid> = sql!(AssertSqlSafe(query), first_id_at(time)).optional_value(conn).await?;
+    Ok(id.and_then(stamped_at))
+}
+
+/// Runs a statement with the simple query protocol, so that it needs no transaction, as DETACH … CONCURRENTLY requires.
+/// There is no risk of SQL injection, because callers build the statement only from constants and dates.
 async fn execute_raw(conn: &mut PgConnection, statement: String) -> sqlx::Result<()> {
     sqlx::raw_sql(AssertSqlSafe(statement)).execute(conn).await?;
     Ok(())

@@ -8,11 +8,9 @@
 use std::collections::HashMap;
 
 use chrono::{DateTime, Utc};
-use sqlx::{AssertSqlSafe, PgConnection};
-use uuid::Uuid;
+use sqlx::PgConnection;
 
 use super::lanes::IDLE_LANE;
-use super::partitions::{CLASSES, first_id_at, stamped_at};
 use super::statement::sql;
 
 /// The time in which a request happened, as far as order is concerned.
@@ -64,17 +62,4 @@ pub(crate) async fn taken(
           group by e.key";
     let rows: Vec<([u8; 16], i64)> = sql!(query, source, keys).all(conn).await?;
     Ok(rows.into_iter().filter_map(|(key, seq)| Some((key, DateTime::from_timestamp_micros(seq)?))).collect())
-}
-
-/// When the newest delivery was received that is older than `before`.
-pub(crate) async fn last_received(
-    conn: &mut PgConnection,
-    before: DateTime<Utc>,
-) -> sqlx::Result<Option<DateTime<Utc>>> {
-    let arms = CLASSES.map(|class| {
-        format!("(select id from hookgate.deliveries where retention = '{class}' and id < $1 order by id desc limit 1)")
-    });
-    let query = format!("{} order by id desc limit 1", arms.join(" union all "));
-    let id: Option<Uuid> = sql!(AssertSqlSafe(query), first_id_at(before)).optional_value(conn).await?;
-    Ok(id.and_then(stamped_at))
 }

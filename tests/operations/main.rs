@@ -171,6 +171,11 @@ const WRITTEN: &[(&str, &str, &[&str])] = &[
         &["marked out of order"],
     ),
     (
+        "a late event is marked though the newer one is in the archive",
+        "buckets; lose; send; expire calm",
+        &["archived", "marked out of order"],
+    ),
+    (
         "what a restore loses comes back under its key",
         "dump; send; lose; late; lose cus_2; restore; method resend; restore",
         &["came late", "fetched", "resent", "rows outlived a restore"],

@@ -7,8 +7,9 @@ use sqlx::{PgConnection, PgPool};
 
 use super::Arrival;
 use crate::database::single_on;
+use crate::store::expired;
 use crate::store::lanes::IDLE_LANE;
-use crate::store::place::{self, Place};
+use crate::store::place::Place;
 
 impl Arrival {
     /// Notes that the sender has its answer at about this time, even if the request is not in the database by then.
@@ -49,7 +50,7 @@ pub(in crate::receive) async fn doubt_old_places<'a>(
         return Ok(());
     }
     let mut single = single_on(pool, conn).await?;
-    let last = place::last_received(&mut single, forgotten).await?;
+    let last = expired::last_received(&mut single, forgotten).await?;
     for place in old {
         place.is_unsure = last > Some(place.answered_at);
     }

@@ -11,7 +11,7 @@ use crate::repair::endpoint::Remembered;
 use crate::repair::state::EndpointProblem;
 use crate::repair::window::before;
 use crate::store::configuration;
-use crate::store::partitions::{self, first_id_at, stamped_at};
+use crate::store::partitions::{self, stamped_at};
 use crate::store::processes::RUNNING;
 use crate::store::statement::sql;
 
@@ -292,16 +292,6 @@ pub(in crate::repair) async fn created_at(conn: &mut PgConnection, source: i32) 
            from hookgate.repair_sources r where r.source = s.id and s.id = $1
          returning s.created_at";
     sql!(query, source, oldest.and_then(stamped_at)).value(conn).await
-}
-
-/// When the last delivery of any source before `time` was recorded.
-pub(in crate::repair) async fn last_delivery_before(
-    conn: &mut PgConnection,
-    time: DateTime<Utc>,
-) -> sqlx::Result<Option<DateTime<Utc>>> {
-    let query = "select id from hookgate.deliveries where id < $1 order by id desc limit 1";
-    let last: Option<Uuid> = sql!(query, first_id_at(time)).optional_value(conn).await?;
-    Ok(last.and_then(stamped_at))
 }
 
 /// Since when all receipts are kept. The retention in force does not tell alone, because it may have been shorter.

@@ -1,15 +1,16 @@
 //! How a gateway takes the webhook of an event that repair has found missing. The tests write repair's rows themselves,
 //! as another gateway would, so they choose what arrives when. `fetched.rs` runs repair itself.
 
-use chrono::{DateTime, TimeDelta, Utc};
+use chrono::{DateTime, NaiveTime, TimeDelta, Utc};
 use futures_util::future::join_all;
 use hookgate::{Order, Running, on};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 use sqlx::PgPool;
+use uuid::Uuid;
 
 use super::{all_done, forward};
-use crate::maintenance::maintained;
+use crate::maintenance::{day, maintained, old_day};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start, start_receiving};
@@ -73,6 +74,38 @@ async fn a_resent_event_never_overrides_a_newer_one_and_does_override_an_older_o
     let marked: Vec<String> = sqlx::query_scalar(marked).fetch_all(&pool).await.unwrap();
     assert_eq!(marked, [1, 4].map(|n| sent[n].clone()));
     gateway.shutdown().await;
+}
+
+/// Without a legal hold, the whole day is dropped. With one, its other rows are deleted.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resent_event_is_marked_if_a_newer_delivery_has_expired() {
+    for has_hold in [false, true] {
+        let database = database().await;
+        let pool = database.pool().await;
+        let at_midnight = old_day(&pool, "short", day(1)).await;
+        let at_noon = Uuid::from_u128(at_midnight.as_u128() + ((12 * 3_600_000) << 80));
+        let rows = format!(
+            "insert into hookgate.deliveries (retention, id, source, received_at, method, target, headers, body, secret)
+             values ('short', '{at_noon}', 1, now(), 'POST', '/in/github', '', '', 0);
+             insert into hookgate.legal_holds (made_by, reason, filter, ids, after, last)
+             select 'test', 'case 12', '{{}}', array['{at_midnight}'::uuid], '{}', '{at_midnight}' where {has_hold}",
+            Uuid::nil()
+        );
+        execute(&pool, &rows).await;
+        let (all, _runs) = witness(on("github", &["*"]).name("all").order(Order::Lane));
+        let gateway = start(&database, "", vec![all]).await;
+        eventually("the day has expired", i64::from(has_hold), async || count(&pool, "deliveries").await).await;
+
+        repaired_since(&pool, "'epoch'").await;
+        for (id, hour, marked) in [("older", 11, 1), ("newer", 13, 0)] {
+            miss(&pool, id, day(1).and_time(NaiveTime::MIN).and_utc() + TimeDelta::hours(hour)).await;
+            let delivery = send(&gateway, push(id, id, "")).await.1;
+            all_done(&pool).await;
+            let attempts = format!("attempts where delivery = '{delivery}' and out_of_order");
+            assert_eq!(count(&pool, &attempts).await, marked, "the {id} event, with a hold: {has_hold}");
+        }
+        gateway.shutdown().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,6 +5,8 @@ use serde_json::{Value, json};
 use tracing::Level;
 
 use super::{FAST, Scene, ago, count};
+use crate::maintenance::{old_day, tables};
+use crate::support::eventually::eventually;
 use crate::support::gateway::client;
 use crate::support::log::Log;
 use crate::support::providers::github::GitHub;
@@ -75,4 +77,18 @@ async fn the_first_comparison_reaches_back_to_the_end_of_an_old_backup() {
                     set enrolled_at = now() + interval '3 days', compared_to = null, is_started = true, due_at = now()";
     execute(&scene.pool, later).await;
     scene.has_handled(&events).await;
+}
+
+#[tokio::test]
+async fn the_first_comparison_reaches_back_to_a_last_delivery_that_has_expired() {
+    let (scene, day) = (Scene::<Stripe>::new().await, ago(10 * 86_400).date_naive());
+    old_day(&scene.pool, "short", day).await;
+    let _gateway = scene.started(FAST).await;
+    eventually("the day has expired", 0, async || tables(&scene.pool, "short", day).await).await;
+    scene.fake.miss(Emit::default().at(ago(12 * 86_400)));
+    let missed = [scene.fake.miss(Emit::default().at(ago(5 * 86_400)))];
+    let anew = "delete from hookgate.repair_cursors;
+                update hookgate.repair_sources set compared_to = null, is_started = true, due_at = now()";
+    execute(&scene.pool, anew).await;
+    scene.has_handled(&missed).await;
 }
