@@ -80,7 +80,7 @@ impl Handler {
     /// job wait for that approval.
     pub(crate) async fn run(&self, call: Call<'_>, cx: &mut Context) -> Result<(), HandlerError> {
         // The events of a batch were approved one by one, before they were prepared.
-        let needs_approval = !matches!(call, Call::Many(..)) && self.needs_approval(cx.delivery());
+        let needs_approval = !matches!(call, Call::Many { .. }) && self.needs_approval(cx.delivery());
         // Box the future of `cx.is_approved()`. Otherwise it would enlarge this function's future for every job,
         // although few jobs need approval.
         if needs_approval && !Box::pin(cx.is_approved()).await? {
@@ -89,7 +89,10 @@ impl Handler {
         match call {
             Call::One => self.runner.run(cx).await,
             Call::Prepare(batching, part) => batching.runner.prepare(cx).await.map(|prepared| *part = prepared),
-            Call::Many(batching, parts) => batching.runner.run_many(parts, cx).await,
+            Call::Many { batching, parts, is_half } => {
+                cx.repeats_failure = is_half;
+                batching.runner.run_many(parts, cx).await
+            }
         }
     }
 

@@ -36,6 +36,8 @@ pub struct Dependency {
     pub(super) by: Token,
     pub(super) endpoint: Option<EndpointKey>,
     pub(super) left: Duration,
+    /// Whether a reported failure is likely one that the breaker has counted already.
+    pub(super) repeats_failure: bool,
 }
 
 impl Dependency {
@@ -73,6 +75,7 @@ impl Dependency {
             name: self.name.clone(),
             by: Caller { token: self.by, endpoint: self.endpoint, is_probe },
             breakers: self.breakers.clone(),
+            repeats_failure: self.repeats_failure,
         };
         let Some(breakers) = &self.breakers else { return Ok(begun(false)) };
         match breakers.enter(&self.name, self.by, self.left.saturating_add(PROBE_MARGIN)).await {
@@ -91,6 +94,7 @@ pub struct DependencyCall {
     name: String,
     by: Caller,
     breakers: Option<Arc<Breakers>>,
+    repeats_failure: bool,
 }
 
 impl DependencyCall {
@@ -106,6 +110,10 @@ impl DependencyCall {
     }
 
     async fn report(mut self, report: HealthReport) {
+        let report = match report {
+            HealthReport::Failed { .. } if self.repeats_failure => HealthReport::Unclear,
+            report => report,
+        };
         if let Some(breakers) = self.breakers.take() {
             breakers.report(&self.name, self.by, report).await;
         }

@@ -58,8 +58,8 @@ impl Named {
     ///
     /// If the function fails or panics, its writes are rolled back, and it is called with each half of the events, until
     /// the one that fails is alone. So it may get an event more than once in an attempt, with the same idempotency key.
-    /// After a timeout or `retry_after`, each event is retried alone, so [`Named::attempts`] must be above 1. An event that can't be decoded or waits for
-    /// approval joins no batch.
+    /// After a timeout or `retry_after`, the events are retried in smaller batches, so [`Named::attempts`] must be above 1.
+    /// An event that can't be decoded or waits for approval joins no batch.
     pub fn run_batch<F, E, Via>(self, limits: Batch, function: F) -> Handler
     where
         F: for<'a> BatchFn<'a, E>,

@@ -105,6 +105,6 @@ pub(crate) enum Call<'a> {
     One,
     /// To prepare the context's event, and to leave the part here.
     Prepare(&'a Batching, &'a mut Option<Part>),
-    /// To handle these parts.
-    Many(&'a Batching, &'a [Part]),
+    /// To handle these parts. With `is_half`, they are several events of a batch that has just failed.
+    Many { batching: &'a Batching, parts: &'a [Part], is_half: bool },
 }

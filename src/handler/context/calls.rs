@@ -30,7 +30,8 @@ impl Context {
         self.reaches_out.store(true, Ordering::Relaxed);
         let name = names::of_dependency(name.into());
         let endpoint = crate::breaker::endpoint_named(&self.parts.delivery.source);
-        Dependency { name, breakers: self.parts.breakers.clone(), by: self.parts.token, endpoint, left: self.left() }
+        let (breakers, by, repeats_failure) = (self.parts.breakers.clone(), self.parts.token, self.repeats_failure);
+        Dependency { name, breakers, by, endpoint, left: self.left(), repeats_failure }
     }
 
     /// Registers a step. Fails if its name is invalid or already used in this run, or if `cx.tx()` was called before.

@@ -18,6 +18,7 @@ impl Interruption {
 
     /// Waits for the request, for ever if there can be none. Once this has returned, the attempt is recorded as
     /// interrupted, whatever the handler returns.
+    #[cfg_attr(not(feature = "command"), allow(dead_code, reason = "only commands can be interrupted"))]
     pub(crate) async fn heed(this: Option<&Self>) {
         let Some(this) = this else { return std::future::pending().await };
         this.asked.cancelled().await;

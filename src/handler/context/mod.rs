@@ -50,6 +50,8 @@ pub struct Context {
     pub(super) published: MessageIds,
     /// Whether the handler has taken its idempotency key or a dependency, which serve only to call other systems.
     reaches_out: AtomicBool,
+    /// Whether this call searches a failed batch for its bad event. Breakers have counted that failure already.
+    pub(super) repeats_failure: bool,
     /// Whether a forward that failed may have sent the event.
     pub(crate) sent: Option<bool>,
     /// The HTTP status the destination answered with, for the attempt's record.
@@ -106,6 +108,7 @@ impl Context {
             undoable: AtomicBool::default(),
             published: MessageIds::default(),
             reaches_out: AtomicBool::default(),
+            repeats_failure: false,
             sent: None,
             status: None,
             printed: Printed::default(),

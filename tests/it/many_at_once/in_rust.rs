@@ -41,6 +41,18 @@ async fn bad_events_fail_alone_and_the_others_take_effect_once() {
 }
 
 #[tokio::test]
+async fn the_breaker_of_a_dependency_counts_a_batch_and_its_bad_event_but_no_half() {
+    for order in [Order::None, Order::Lane] {
+        let scene = Scene::new(when_full(8), |named| named.order(order)).await;
+        scene.backlog(&["a1-unpaid", "a2", "a3", "a4", "a5", "a6", "a7", "a8"]).await;
+        let failed = async || count(&scene.pool, "jobs where failures = 1").await;
+        eventually("the bad event has failed", 1, failed).await;
+        assert_eq!(scene.batches().iter().filter(|names| names.contains("unpaid")).count(), 4);
+        assert_eq!(number(&scene.pool, "select failures::bigint from hookgate.breakers").await, 2, "{order:?}");
+    }
+}
+
+#[tokio::test]
 async fn the_first_jobs_of_many_keys_share_a_batch_and_each_key_keeps_its_order() {
     let scene = Scene::new(when_full(2), |named| named.order(Order::Lane)).await;
     scene.backlog(&["a1", "a2", "a3", "b1", "b2", "b3"]).await;

@@ -38,6 +38,9 @@ pub(super) async fn book(events: &[BatchEvent<Event>], cx: &mut BatchContext) ->
     if has("later") {
         return Err(HandlerError::because("it quotes an event").retry_after(Duration::from_secs(3600)));
     }
+    if has("unpaid") {
+        cx.dependency("bank").call(async || Err::<(), _>(HandlerError::because("unpaid"))).await?;
+    }
     if has("bad") { Err(HandlerError::because("bad").permanent()) } else { Ok(()) }
 }
 

@@ -15,6 +15,11 @@ use crate::lock::locked;
 const MOMENTS: usize = 10;
 const A_MOMENT: Duration = Duration::from_millis(1);
 
+/// Retries, replays and large payloads need a query each, so their jobs join one by one. While such queries run, a batch
+/// waits this long for its next job, and at most [`READING`] in all.
+const A_READ: Duration = Duration::from_millis(100);
+const READING: Duration = Duration::from_secs(1);
+
 /// A subscription and a number of failures. So no batch mixes sources or tenants, or retries with first attempts.
 type Group = (i32, i32);
 
@@ -100,18 +105,34 @@ impl<M> Gathering<M> {
 }
 
 impl<M> Forming<M> {
-    /// Waits until the batch is full or its time is up. `claimed` counts the handler's jobs in this process.
-    pub(super) async fn fill(&self, claimed: impl Fn() -> usize) {
+    /// Waits until the batch is full or its time is up. `claimed` counts the handler's jobs in this process,
+    /// and `is_reading` says whether a job waits for a query about its payload.
+    pub(super) async fn fill(&self, claimed: impl Fn() -> usize, is_reading: impl Fn() -> bool) {
         while let Some((_, deadline)) = self.unless_full() {
             if timeout_at(deadline, self.changed.notified()).await.is_err() {
                 break;
             }
         }
+        self.wait_for_reads(&claimed, is_reading).await;
         let mut before = 0;
         for _ in 0..MOMENTS {
             match self.unless_full() {
                 Some((members, _)) if members > before && members < claimed() => before = members,
                 _ => return,
+            }
+            let _elapsed = timeout(A_MOMENT, self.changed.notified()).await;
+        }
+    }
+
+    async fn wait_for_reads(&self, claimed: impl Fn() -> usize, is_reading: impl Fn() -> bool) {
+        let began = Instant::now();
+        let (mut before, mut joined_at) = (0, began);
+        while let Some((members, _)) = self.unless_full().filter(|(members, _)| *members < claimed() && is_reading()) {
+            if members > before {
+                (before, joined_at) = (members, Instant::now());
+            }
+            if joined_at.elapsed() >= A_READ || began.elapsed() >= READING {
+                return;
             }
             let _elapsed = timeout(A_MOMENT, self.changed.notified()).await;
         }
@@ -148,5 +169,29 @@ mod tests {
         let batches: Vec<Vec<usize>> = led.iter().map(|forming| gathering.close(forming).0).collect();
         assert_eq!(batches, [vec![0, 4, 5], vec![1], vec![2], vec![3], vec![6], vec![7, 8]]);
         assert!(locked(&gathering.open).is_empty());
+    }
+
+    /// The size of an overdue batch for 50 claimed jobs, which join this many milliseconds apart.
+    async fn size(apart: u64, is_reading: bool) -> usize {
+        let (gathering, limits) = (Gathering::default(), Batch::new().events(25));
+        let entry = Entry { group: (1, 1), bytes: 1, deadline: Instant::now(), runs_alone: false };
+        let forming = gathering.join(0, entry, &limits).unwrap();
+        let joining = async {
+            for n in 1..50 {
+                tokio::time::sleep(Duration::from_millis(apart)).await;
+                gathering.join(n, entry, &limits);
+            }
+        };
+        tokio::select! {
+            () = forming.fill(|| 50, || is_reading) => {}
+            () = joining => {}
+        }
+        gathering.close(&forming).0.len()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_overdue_batch_waits_for_jobs_whose_payloads_are_being_read_but_not_for_long() {
+        assert_eq!([size(10, true).await, size(10, false).await], [25, 1]);
+        assert_eq!([size(90, true).await, size(200, true).await], [12, 1]);
     }
 }

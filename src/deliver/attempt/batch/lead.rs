@@ -16,7 +16,7 @@ use crate::deliver::attempt::admit::{SLOT_WAIT, may_start};
 use crate::deliver::attempt::store_result::NotStored;
 use crate::deliver::attempt::{Attempt, AttemptResult};
 use crate::deliver::stall::Stage;
-use crate::handler::{Batching, Call, Delivery, HandlerKind, Part};
+use crate::handler::{Batching, Call, Delivery, HandlerKind};
 use crate::job::Outcome;
 use crate::store::job_updates::Applied;
 use crate::store::jobs::Job;
@@ -38,7 +38,7 @@ impl Attempt<'_> {
         let Self { worker, claim, .. } = *self;
         let (active, opened) = (&claim.active, Instant::now());
         tokio::select! {
-            () = forming.fill(|| active.slots.claimed()) => {}
+            () = forming.fill(|| active.slots.claimed(), || worker.reading_payload.try_lock().is_err()) => {}
             () = self.is_called_off(&forming) => {}
             () = worker.memory.is_wanted() => {}
             () = worker.stop.cancelled() => {}
@@ -92,7 +92,8 @@ impl Attempt<'_> {
         let (kind, count) = (self.claim.active.handler.kind, members.len());
         let started_at = before.as_ref().map_or_else(Utc::now, |before| before.started_at);
         let (first, parts) = (&members[0], members.iter().map(|member| member.part.clone()).collect::<Vec<_>>());
-        let mut result = self.call_batch(&first.job, &first.delivery, first.span, &parts, batching).await;
+        let call = Call::Many { batching, parts: &parts, is_half: before.is_some() && count > 1 };
+        let mut result = self.call_batch(&first.job, &first.delivery, first.span, call).await;
         let (transaction, has_published) = (result.transaction.take(), result.has_published);
         let mut ran = Ran::of(result, started_at);
         ran.called = before.and_then(|before| before.called).filter(|called| *called).or(ran.called);
@@ -126,14 +127,13 @@ impl Attempt<'_> {
         job: &Job,
         delivery: &Arc<Delivery>,
         span: Option<SpanContext>,
-        parts: &[Part],
-        batching: &Batching,
+        call: Call<'_>,
     ) -> AttemptResult {
         let Self { worker, claim, started_at, .. } = *self;
         let _running = claim.active.stages.enter(Stage::Running);
         let attempt = Attempt { worker, claim, job, started_at };
         worker.note_progress();
-        let result = attempt.call_handler(Call::Many(batching, parts), Arc::clone(delivery), span).await;
+        let result = attempt.call_handler(call, Arc::clone(delivery), span).await;
         worker.note_progress();
         attempt.tell_breaker(&result).await;
         result

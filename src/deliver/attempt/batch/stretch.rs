@@ -18,7 +18,7 @@ use crate::deliver::event;
 use crate::deliver::own_claims::InUse;
 use crate::deliver::payload::{Reserved, SMALL, keep_first_key};
 use crate::deliver::unclaim::UnclaimReason;
-use crate::handler::{Batch, Batching, Part};
+use crate::handler::{Batch, Batching, Call, Part};
 use crate::job::{Death, Outcome, Transition};
 use crate::store::job_updates::{Applied, JobUpdate};
 use crate::store::jobs::Job;
@@ -144,8 +144,8 @@ impl<'w> Attempt<'w> {
         let (mut most, jitter) = (stretch.jobs.len(), rand::random::<f64>());
         loop {
             let (size, first) = (most.min(stretch.jobs.len()), &stretch.jobs[0]);
-            let parts = &stretch.parts[..size];
-            let mut result = self.call_batch(&first.job, &first.delivery, first.span(), parts, batching).await;
+            let call = Call::Many { batching, parts: &stretch.parts[..size], is_half: most <= behind && size > 1 };
+            let mut result = self.call_batch(&first.job, &first.delivery, first.span(), call).await;
             let (transaction, has_published) = (result.transaction.take(), result.has_published);
             let mut ran = Ran::of(result, self.started_at);
             let mut may_split = may_split(kind, &ran);
