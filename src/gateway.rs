@@ -13,6 +13,7 @@ use crate::database::{self, Pools, Route};
 use crate::embedded::{Embedded, Options};
 use crate::handler::{Handler, SharedState};
 use crate::maintenance::key_rotation::{self, Rewrapped};
+use crate::maintenance::watching_standbys;
 use crate::outbound::Names;
 use crate::receive::intake::bucket::{Resealed, reseal};
 use crate::receive::keys::TestServer;
@@ -183,7 +184,7 @@ impl Builder {
             tracing::warn!("config.problem: {remark}");
         }
         let database = self.program.provided.open(&config).await?;
-        let migrated = database::migrate(&database.pools.operator).await;
+        let migrated = watching_standbys(&database.pools, database::migrate(&database.pools.operator)).await;
         database.close(config.server.shutdown_grace).await;
         migrated
     }
@@ -197,7 +198,8 @@ impl Builder {
             return Err(Error::contradiction("there is no `secrets.sealing_key` to seal with"));
         }
         let database = self.program.provided.open(&config).await?;
-        let rewrapped = key_rotation::rewrap(&database.pools.operator, &config.secrets, forget).await;
+        let rewrapping = key_rotation::rewrap(&database.pools.operator, &config.secrets, forget);
+        let rewrapped = watching_standbys(&database.pools, rewrapping).await;
         database.close(config.server.shutdown_grace).await;
         let rewrapped = rewrapped.map_err(Error::database("nothing could be sealed anew"))?;
         let Some(url) = config.intake.bucket() else { return Ok((rewrapped, Resealed::default())) };

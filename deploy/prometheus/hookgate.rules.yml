@@ -30,7 +30,7 @@ groups:
         for: 5m
         labels: { severity: error }
         annotations:
-          summary: "{{ $labels.instance }} can't reach the bucket of the intake log"
+          summary: "{{ $labels.instance }} can't use the bucket of the intake log"
           description: "Senders get 503 if the database is away too. `hookgate intake` says why."
 
       - alert: HookgateOrderUnchecked

@@ -30,6 +30,8 @@ pub struct Configured {
     pub(crate) sign_in: SignIn,
     pub(crate) tenant_tokens: super::tenant_tokens::InFile,
     pub(crate) archive: Option<Archive>,
+    /// Why the buckets may keep what an erasure deletes.
+    pub(crate) erasure_caveat: Option<&'static str>,
     /// The names of the circuit breakers that the configured forwards use.
     pub(crate) breakers: BTreeSet<String>,
     /// Where each configured forward leads, by its name.
@@ -121,6 +123,7 @@ impl Configured {
         let sealing = config.secrets.keys.clone();
         // A gateway does not start with an archive that can't be opened.
         let archive = Archive::of(config).ok().flatten();
+        let store = config.intake.bucket().or(config.archive.url.as_ref()).and_then(|_| config.s3.access().ok());
         Self {
             sources: sources.collect(),
             sealing,
@@ -130,6 +133,7 @@ impl Configured {
             sign_in: SignIn::of(config),
             tenant_tokens: super::tenant_tokens::InFile::of(config),
             archive,
+            erasure_caveat: store.as_ref().and_then(config::S3Settings::keeps_deleted),
             breakers,
             destinations: destinations.collect(),
         }

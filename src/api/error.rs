@@ -5,6 +5,7 @@ mod response;
 use chrono::{DateTime, SecondsFormat, Utc};
 use http::StatusCode;
 
+use crate::database::Unreplicated;
 use crate::sealing::missing_key;
 use crate::sqlstate::ErrorClass;
 pub(crate) use response::ProblemShown;
@@ -60,6 +61,9 @@ pub(crate) enum ApiError {
     NotReloaded(String),
     #[error("the start waits for the database")]
     Starting,
+    /// Commits wait for a standby. If the change `has_begun`, its own may be one of them.
+    #[error("{why}")]
+    NoStandby { why: Unreplicated, has_begun: bool },
     #[error("the bucket failed: {0}")]
     Bucket(#[from] crate::receive::intake::bucket::Fault),
     #[error("the database failed")]
@@ -217,6 +221,20 @@ impl ApiError {
                 status: StatusCode::SERVICE_UNAVAILABLE,
                 detail: "This gateway has been waiting for its database since it started.".to_owned(),
                 action: "Retry in a few seconds. The log line 'start.waiting' has the cause.",
+            },
+            Self::NoStandby { why, has_begun: false } => Problem {
+                kind: ProblemType::DatabaseUnavailable,
+                title: "No standby confirms commits",
+                status: StatusCode::SERVICE_UNAVAILABLE,
+                detail: format!("Nothing was changed. {why}."),
+                action: "Retry when a standby is back.",
+            },
+            Self::NoStandby { why, has_begun: true } => Problem {
+                kind: ProblemType::DatabaseUnavailable,
+                title: "No standby confirms commits",
+                status: StatusCode::SERVICE_UNAVAILABLE,
+                detail: format!("The change is not confirmed, and may still take effect. {why}."),
+                action: "When a standby is back, look whether the change was made before you repeat it.",
             },
             Self::Bucket(why) => Problem {
                 kind: ProblemType::BucketUnavailable,

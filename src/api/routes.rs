@@ -4,7 +4,7 @@
 use std::fmt::Write;
 use std::sync::Arc;
 
-use axum::extract::{Request, State};
+use axum::extract::{Extension, Request, State};
 use axum::handler::Handler;
 use axum::middleware::{Next, from_fn};
 use axum::response::Response;
@@ -115,7 +115,7 @@ impl Routes {
         if idempotent_requests::covers(&route) {
             handler = handler.route_layer(from_fn(idempotent_requests::once));
         }
-        self.guarded(path, route, handler)
+        self.guarded(path, route, handler.route_layer(from_fn(unless_commits_wait)))
     }
 
     fn guarded(self, path: &str, route: Route, handler: MethodRouter<Arc<Operator>>) -> Self {
@@ -180,6 +180,26 @@ async fn once_started(request: Request, next: Next) -> Result<Response, ApiError
         return Err(ApiError::Starting);
     }
     Ok(next.run(request).await)
+}
+
+/// Answers a change whose commit would wait for a standby, without an end. Giving it up is like a caller who hangs up.
+async fn unless_commits_wait(
+    Extension(operator): Extension<Arc<Operator>>,
+    request: Request,
+    next: Next,
+) -> Result<Response, ApiError> {
+    let replication = &operator.recording.replication;
+    if !replication.is_required() {
+        return Ok(next.run(request).await);
+    }
+    if let Some(why) = replication.why_commits_wait() {
+        return Err(ApiError::NoStandby { why, has_begun: false });
+    }
+    tokio::select! {
+        biased;
+        response = next.run(request) => Ok(response),
+        why = replication.until_commits_wait() => Err(ApiError::NoStandby { why, has_begun: true }),
+    }
 }
 
 /// Formats the routes as text, one per line.

@@ -44,6 +44,7 @@ pub(crate) async fn find(conn: &mut PgConnection, receiving: &Receiving) -> sqlx
     check!("workers", of_process::stall);
     check!("configuration", of_process::configuration);
     check!("intake log", of_intake::logs);
+    check!("faults of intake logs", of_intake::faults);
     check!("intake logs of others", of_intake::unshared_logs);
     check!("dead jobs", of_handlers::dead_jobs);
     check!("steps", of_handlers::unsettled);

@@ -5,7 +5,7 @@ use sqlx::PgConnection;
 
 use super::{Finding, Receiving};
 use crate::database::ownership::missing_privilege;
-use crate::store::failing_steps::{self, FailingStep, OF_OTHERS, UNADOPTED};
+use crate::store::failing_steps::{self, ARCHIVE_BUCKET, FailingStep, OF_OTHERS, UNADOPTED};
 use crate::store::{archived, partitions};
 
 pub(super) async fn privileges(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
@@ -45,6 +45,7 @@ pub(super) async fn maintenance(conn: &mut PgConnection, _: &Receiving) -> sqlx:
             "indexes" => "Closed days can't be indexed, so searches are slow",
             "sums" => "Past hours can't be summed up, so the overview is slow and may lack later attempts",
             "archive" => "The archive fails",
+            ARCHIVE_BUCKET => "The archive's bucket fails, so archiving, restores and erasures may fail too",
             _ => "A maintenance step fails",
         };
         let advice = "Remove the cause. The step is tried again every minute";

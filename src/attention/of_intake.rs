@@ -17,10 +17,13 @@ use crate::store::processes;
 
 /// How long it is shown that the order of a request was not checked.
 const RECENT: TimeDelta = TimeDelta::minutes(10);
+/// How long the bucket log may take to run empty once the database is there.
+const EMPTYING: Duration = Duration::from_secs(60);
 
 pub(super) async fn logs(_: &mut PgConnection, receiving: &Receiving) -> sqlx::Result<Vec<Finding>> {
     let logs = &receiving.logs;
     let mut found = logs.leftover.as_deref().map(leftover).unwrap_or_default();
+    found.extend(logs.own.as_ref().and_then(|own| own.behind_for()).filter(|time| *time > EMPTYING).map(not_emptied));
     let Some(report) = logs.report() else { return Ok(found) };
     found.extend(waiting("intake", "the intake log", &report.status));
     match logs.bucket.as_deref().zip(report.bucket) {
@@ -28,6 +31,40 @@ pub(super) async fn logs(_: &mut PgConnection, receiving: &Receiving) -> sqlx::R
         None => found.extend(refused("intake", "the intake log", &report.status)),
     }
     Ok(found)
+}
+
+/// Finds the logs that fail, of any process. What this one knows of the bucket is in [`logs`].
+pub(super) async fn faults(conn: &mut PgConnection, receiving: &Receiving) -> sqlx::Result<Vec<Finding>> {
+    let own = receiving.logs.report().and_then(|report| report.bucket);
+    let mut is_bucket_named = own.as_ref().is_some_and(|bucket| bucket.fault.is_some());
+    let mut found = Vec::new();
+    for (host, is_bucket, fault) in processes::intake_faults(conn).await? {
+        if !is_bucket {
+            let summary = format!("The intake log on {host} can't be written: {fault}");
+            let advice = "Until that disk has room and takes writes, senders get 503 whenever the database is away";
+            found.push(Finding::new("intake.disk_failing", &host, summary, advice));
+        } else if !std::mem::replace(&mut is_bucket_named, true) {
+            let url = own.as_ref().map(|bucket| bucket.url.as_str());
+            found.push(bucket_away(&format!("The intake log on {host}"), &fault, url));
+        }
+    }
+    Ok(found)
+}
+
+fn bucket_away(log: &str, fault: &str, url: Option<&str>) -> Finding {
+    let summary = format!("{log} can't use its bucket: {fault}");
+    let advice =
+        "Until that is mended, senders get 503 whenever the database is away, or their requests stay in the bucket";
+    Finding::new("intake.bucket_away", "intake", summary, advice).detail(json!({ "url": url }))
+}
+
+fn not_emptied(time: Duration) -> Finding {
+    let time = show_duration(Duration::from_secs(time.as_secs()));
+    let summary =
+        format!("The intake log has not run empty for {time} although the database answers, so events are late");
+    let advice =
+        "Check that the bucket lists and reads within half a second, and that every gateway reaches the database";
+    Finding::new("intake.not_emptied", "intake", summary, advice)
 }
 
 /// Says how many deliveries wait in `log`, and for how long.
@@ -81,9 +118,7 @@ fn set_aside(inspector: &Inspector) -> Option<Finding> {
 fn of_bucket(bucket: &BucketReport) -> Vec<Finding> {
     let mut found = Vec::new();
     if let Some(fault) = &bucket.fault {
-        let summary = format!("The intake log can't use its bucket: {fault}");
-        let advice = "Until that is mended, senders get 503 whenever the database is away";
-        found.push(Finding::new("intake.bucket_away", "intake", summary, advice).detail(json!({ "url": bucket.url })));
+        found.push(bucket_away("The intake log", fault, Some(&bucket.url)));
     }
     if bucket.last_unchecked_at.is_some_and(|last| Utc::now() - last.0 < RECENT) {
         let requests = counted(bucket.order_unchecked, "request", "requests");

@@ -73,6 +73,8 @@ pub(super) struct Place {
     pub(super) region: String,
     /// Where the credentials come from.
     pub(super) signer: String,
+    /// Whether `s3.encryption` is set.
+    pub(super) asks_for_encryption: bool,
 }
 
 impl Place {
@@ -98,8 +100,8 @@ impl Place {
     }
 
     fn refused(&self, action: Action, failure: &Failure) -> BucketError {
-        let Self { url, address, region, signer } = self;
-        let Failure::Refused { status, code, region: right, .. } = failure else {
+        let Self { url, address, region, signer, .. } = self;
+        let Failure::Refused { status, code, message, region: right } = failure else {
             return self.unusable(&format!(
                 "TLS with {address} failed ({failure}): check the scheme and host of `s3.endpoint`, or name the \
                  certificate's authority in `s3.ca`"
@@ -127,13 +129,29 @@ impl Place {
             }
             ("RequestTimeTooSkewed", _) => "this machine's clock is far from the store's: set both right".to_owned(),
             ("AccessDenied", _) => {
-                let why = format!("the store refuses {signer} ({failure}): allow {}", action.permission());
+                // A policy that demands encryption gives the same answer as a missing permission:
+                // https://docs.aws.amazon.com/AmazonS3/latest/userguide/amazon-s3-policy-keys.html
+                let first =
+                    if action == Action::Put { format!("{}; otherwise ", self.on_encryption()) } else { String::new() };
+                let why = format!("the store refuses {signer} ({failure}): {first}allow {}", action.permission());
                 return BucketError { kind: Kind::Denied, ..self.unusable(&why) };
             }
             ("", _) => self.is_no_store(&failure.to_string()),
+            _ if action == Action::Put
+                && ["encrypt", "kms"].iter().any(|word| format!("{code} {message}").to_lowercase().contains(word)) =>
+            {
+                format!("the store answers {} with {failure}: {}", action.permission(), self.on_encryption())
+            }
             _ => format!("the store answers {} with {failure}", action.permission()),
         };
         self.unusable(&why)
+    }
+
+    fn on_encryption(&self) -> &'static str {
+        match self.asks_for_encryption {
+            true => "check that the bucket takes this `s3.encryption` and `s3.kms_key`, and that the key may be used",
+            false => "if the bucket demands an encryption header, set `s3.encryption`",
+        }
     }
 
     fn is_no_store(&self, answer: &str) -> String {

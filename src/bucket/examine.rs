@@ -15,7 +15,7 @@ use super::error::Action;
 use super::{Bucket, BucketError, Listed};
 
 const FOLDER: &str = "_hookgate-probe";
-const CONTENT: Bytes = Bytes::from_static(b"hookgate tests this bucket when it starts. You may delete this object.\n");
+pub(super) const CONTENT: Bytes = Bytes::from_static(b"hookgate tests this bucket. You may delete this object.\n");
 /// The probes in the order in which they are written, which is not that of their names.
 const PROBES: [&str; 6] = ["3", "5", "1", "6", "2", "4"];
 /// The time limit for each step. A store that takes longer counts as away.
@@ -25,6 +25,10 @@ const ABANDONED_AFTER: TimeDelta = TimeDelta::hours(1);
 
 pub(super) fn is_probe(name: &str) -> bool {
     name.strip_prefix(FOLDER).is_some_and(|rest| rest.starts_with('/'))
+}
+
+pub(super) fn probe_name() -> String {
+    format!("{FOLDER}/{}", Uuid::new_v4().simple())
 }
 
 impl Bucket {
@@ -42,7 +46,7 @@ impl Bucket {
     }
 
     /// Lists, and writes, reads and deletes one probe. Names every permission that is missing.
-    async fn check_permissions(&self, probe: &String) -> Result<(), BucketError> {
+    pub(super) async fn check_permissions(&self, probe: &String) -> Result<(), BucketError> {
         let mut denials = Denials(Vec::new());
         // The listing comes first, because SeaweedFS creates a mistyped bucket for an administrator who writes to it.
         denials.note(Action::List, self.probes(None).await)?;
@@ -112,7 +116,10 @@ impl Bucket {
         self.in_time(self.list_all(FOLDER, after).try_collect()).await
     }
 
-    async fn in_time<T>(&self, step: impl Future<Output = Result<T, BucketError>>) -> Result<T, BucketError> {
+    pub(super) async fn in_time<T>(
+        &self,
+        step: impl Future<Output = Result<T, BucketError>>,
+    ) -> Result<T, BucketError> {
         tokio::time::timeout(PATIENCE, step).await.unwrap_or_else(|_| Err(self.place.away(&"no answer in time")))
     }
 

@@ -5,6 +5,7 @@
 mod error;
 mod examine;
 mod listing;
+mod probe;
 #[cfg(test)]
 mod tests;
 
@@ -24,6 +25,7 @@ use crate::aws::{self, Transport};
 use crate::config::{BucketUrl, S3Settings};
 pub(crate) use error::BucketError;
 use error::{Action, Place};
+pub(crate) use probe::Probe;
 
 /// The time limit for one request with its answer.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -53,7 +55,14 @@ impl Bucket {
         let access = settings.access().map_err(unusable)?;
         let address = settings.address(&access, url).map_err(unusable)?;
         let transport = Transport::new(&address, access.authorities.as_deref(), TIMEOUT).map_err(unusable)?;
-        let store = AmazonS3Builder::new()
+        let mut builder = AmazonS3Builder::new();
+        // The type of these keys is not exported.
+        let encryption =
+            [("aws_server_side_encryption", &settings.encryption), ("aws_sse_kms_key_id", &settings.kms_key)];
+        for (key, value) in encryption.into_iter().filter_map(|(key, value)| Some((key, value.as_ref()?))) {
+            builder = builder.with_config(key.parse().map_err(|_| unusable(format!("{key} is not supported")))?, value);
+        }
+        let store = builder
             .with_bucket_name(url.name())
             .with_region(&access.region)
             // With this, the endpoint is taken as it is.
@@ -65,14 +74,26 @@ impl Bucket {
             .with_disable_bulk_delete(true)
             .build()
             .map_err(|error| unusable(error.to_string()))?;
-        let place = Place { url: url.clone(), address, region: access.region, signer: access.credentials.to_string() };
+        let place = Place {
+            url: url.clone(),
+            address,
+            region: access.region,
+            signer: access.credentials.to_string(),
+            asks_for_encryption: settings.encryption.is_some(),
+        };
         Ok(Self { store: Arc::new(store), place: Arc::new(place) })
     }
 
     #[cfg(test)]
     pub(crate) fn in_memory() -> Self {
         let url = "s3://hooks/memory".parse().unwrap();
-        let place = Place { url, address: "memory".to_owned(), region: String::new(), signer: String::new() };
+        let place = Place {
+            url,
+            address: "memory".to_owned(),
+            region: String::new(),
+            signer: String::new(),
+            asks_for_encryption: false,
+        };
         Self { store: Arc::new(object_store::memory::InMemory::new()), place: Arc::new(place) }
     }
 

@@ -20,7 +20,9 @@ pub(super) struct Args {
 
 pub(super) async fn run(invocation: &Invocation, args: &Args, builder: Builder) -> Result<Exit, Failure> {
     let config = invocation.config(Mode::Serve)?;
-    let (done, log) = builder.settings(config).rewrap(args.forget).await.map_err(super::serve::refused)?;
+    let builder = builder.settings(config);
+    super::migrate::print_warnings(&builder);
+    let (done, log) = builder.rewrap(args.forget).await.map_err(super::serve::refused)?;
     let screen = invocation.screen;
     screen.line(format!("Keys and secrets that are sealed under `secrets.sealing_key` now: {}", done.sealed));
     for number in &done.forgotten {

@@ -30,6 +30,8 @@ pub(crate) const EVENTS: &[(&str, &str)] = &[
     ("lane.halted", "error"),
     ("intake.set_aside", "error"),
     ("intake.bucket_away", "error"),
+    ("intake.disk_failing", "error"),
+    ("intake.not_emptied", "warning"),
     ("intake.stranded", "error"),
     ("check.failing", "error"),
     ("database.privilege", "critical"),

@@ -29,6 +29,8 @@ const LAG: Duration = Duration::from_secs(2);
 const FRESH: Duration = Duration::from_secs(3);
 /// The first and the longest pause while the standbys catch up.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(50));
+/// How often [`Replication::until_commits_wait`] reads the last verdict.
+const HEEDED: Duration = Duration::from_millis(200);
 /// How long [`Replication::watch`] waits for a connection, and for an answer on it.
 const WATCHED: Duration = Duration::from_secs(3);
 
@@ -107,6 +109,22 @@ impl Replication {
     /// Whether the last look found a fault.
     pub(crate) fn is_failing(&self) -> bool {
         self.0.as_ref().is_some_and(|known| matches!(locked(known).verdict, Some((_, Some(_)))))
+    }
+
+    /// Why commits wait for a standby, if a recent look has found that they do.
+    pub(crate) fn why_commits_wait(&self) -> Option<Unreplicated> {
+        let (at, fault) = locked(self.0.as_ref()?).verdict.clone()?;
+        fault.filter(|fault| fault.holds_commits && at.elapsed() < FRESH)
+    }
+
+    /// Completes once commits wait for a standby. Something else must look meanwhile, as [`Self::watch`] does.
+    pub(crate) async fn until_commits_wait(&self) -> Unreplicated {
+        loop {
+            tokio::time::sleep(HEEDED).await;
+            if let Some(fault) = self.why_commits_wait() {
+                return fault;
+            }
+        }
     }
 
     /// Looks once on `own`, a connection outside of `pool`. Commits that wait for a standby may fill any pool.

@@ -7,18 +7,22 @@ use super::running::Running;
 use crate::Error;
 use crate::bucket::Bucket;
 use crate::config::IntakeLog;
-use crate::receive::intake::Leftover;
 use crate::receive::intake::bucket::Inspector;
+use crate::receive::intake::{Leftover, Occupancy};
 use crate::receive::write::Writer;
 
 /// Starts watching the bucket log, if there is one.
-pub(super) fn inspect(process: &ProcessState, running: &mut Running) -> Result<Option<Arc<Inspector>>, Error> {
+pub(super) fn inspect(
+    process: &ProcessState,
+    running: &mut Running,
+    own: Option<Arc<Occupancy>>,
+) -> Result<Option<Arc<Inspector>>, Error> {
     let ProcessState { config, data_keys, sources, .. } = process;
     let Some(url) = config.intake.bucket() else { return Ok(None) };
     let bucket = Bucket::open(url, &config.s3).map_err(|why| Error::contradiction(format!("`intake.url`: {why}")))?;
     let limit = config.intake.size as u64;
     let inspector = Arc::new(Inspector::new(bucket, Arc::clone(data_keys), Arc::clone(sources), limit));
-    running.at_once(Arc::clone(&inspector).watch());
+    running.at_once(Arc::clone(&inspector).watch(own));
     Ok(Some(inspector))
 }
 

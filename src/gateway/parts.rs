@@ -143,14 +143,14 @@ pub(super) async fn start(
         recording: Arc::new(Recording::new(process.pools.replication.clone())),
         ..IngestState::default()
     });
-    let inspector = super::intake_logs::inspect(&process, &mut running)?;
+    let inspector = super::intake_logs::inspect(&process, &mut running, ingest_state.intake.clone())?;
     ingest_state.receiving.logs.bucket.clone_from(&inspector);
     process.own.logs.get_or_init(|| ingest_state.receiving.logs.clone());
     let vitals = Vitals {
         pool: process.pools.operator.clone(),
         recording: Arc::clone(&ingest_state.recording),
         intake: ingest_state.intake.clone(),
-        bucket: inspector.clone(),
+        receiving: ingest_state.receiving.clone(),
         worker_lease: runs(ProcessRole::Worker).then_some(process.config.worker.lease),
         startup: process.startup.clone(),
     };

@@ -193,7 +193,9 @@ impl OwnProcess {
     }
 
     async fn beat(&self, lookout: &Lookout) -> sqlx::Result<()> {
-        let beat = lookout.along_or_on(&self.pool, || processes::beating(self.id, self.holds_requests()));
+        let beat = lookout.along_or_on(&self.pool, || {
+            processes::beating(self.id, self.holds_requests(), self.logs.get().and_then(Logs::fault))
+        });
         let (rows, compared) = tokio::join!(beat, self.compare_logs(lookout));
         let has_row = !rows?.is_empty();
         let mut state = self.lock().await;

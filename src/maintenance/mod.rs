@@ -83,6 +83,7 @@ pub(crate) async fn run(
         sparing(round::run_forever(pool, &data_keys, &retention_changed, (archive.is_some(), &archiving_due))),
         archiving::run_forever(pool, archive.as_ref(), &data_keys, lease, &archiving_due),
         archiving::unadopted::watch(pool, archive.as_ref()),
+        archiving::probing::watch(pool, archive.as_ref()),
         every(EXPIRE, (&lookout, &[Sign::ExpiredHolds]), "held", || crate::operations::approval::expire(pool)),
     );
 }
@@ -94,6 +95,22 @@ pub(crate) async fn watch_standbys(pools: Pools) {
         outage::noted("standbys", &pools.replication.watch(&pools.operator, &mut connection).await);
         tokio::time::sleep(WATCH).await;
     }
+}
+
+/// Runs the work of a command that has no gateway. If its commits wait for a standby, the log says so.
+pub(crate) async fn watching_standbys<T>(pools: &Pools, work: impl Future<Output = T>) -> T {
+    let mut work = std::pin::pin!(work);
+    if pools.replication.is_required() {
+        let watching = async {
+            tokio::time::sleep(WATCH).await;
+            watch_standbys(pools.clone()).await;
+        };
+        tokio::select! {
+            done = &mut work => return done,
+            () = watching => {}
+        }
+    }
+    work.await
 }
 
 /// Runs a task at once, and then once in each `period` in which one of its signs shows.

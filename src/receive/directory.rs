@@ -18,7 +18,7 @@ use super::write::Writer;
 use crate::config::{declared_name, template_of};
 use crate::endpoint::{Credentials, EndpointState, Hidden};
 use crate::lock::locked;
-use crate::sealing::{SealingKeys, Unopened};
+use crate::sealing::{KeyAge, SealingKeys, Unopened};
 use crate::store::endpoints::EndpointRow;
 use crate::store::pairing;
 use follower::Follower;
@@ -103,6 +103,20 @@ impl Directory {
             Err(Absent::Unknown) => self.get_as_of(name, Instant::now()).await,
             found => found,
         }
+    }
+
+    /// Why the requests of all endpoints get 503, if they do.
+    pub(super) fn obstacle(&self) -> Option<&'static str> {
+        if !self.sources.has_templates() {
+            return None;
+        }
+        if self.is_unread() {
+            return Some("all get 503, because this process has not been able to read them from the database");
+        }
+        let entries = locked(&self.entries);
+        let is_locked = |entry: &Entry| self.keys.age_of(&entry.stored.key_id) == KeyAge::Missing;
+        (!entries.is_empty() && entries.values().all(|entry| is_locked(entry)))
+            .then_some("all get 503, because this process lacks their key: correct `secrets.sealing_key`")
     }
 
     /// The keys of an enabled endpoint's present and former URLs, newest first. Empty for any other name.

@@ -66,6 +66,11 @@ impl Receiving {
         Self { ingest: Arc::downgrade(ingest), ..Self::default() }
     }
 
+    /// Why this process must refuse the requests of all endpoints, if it must.
+    pub(crate) fn obstacle_to_endpoints(&self) -> Option<&'static str> {
+        self.ingest.upgrade()?.directory.obstacle()
+    }
+
     /// Whether this process receives webhooks.
     pub(crate) fn is_on(&self) -> bool {
         self.ingest.strong_count() > 0

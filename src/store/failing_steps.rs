@@ -7,6 +7,8 @@ use super::statement::sql;
 /// The steps that find objects in the archive which the catalog lacks: this database's, and those of other databases.
 pub(crate) const UNADOPTED: &str = "adoption";
 pub(crate) const OF_OTHERS: &str = "adoption_of_others";
+/// The step that tries the archive's bucket. A process that finds it failing says so again every few seconds.
+pub(crate) const ARCHIVE_BUCKET: &str = "archive_bucket";
 
 /// A maintenance step whose last run failed.
 #[derive(Debug, Clone, FromRow)]
@@ -34,11 +36,13 @@ pub(crate) async fn store(conn: &mut PgConnection, passed: &[&str], failed: &[Fa
 }
 
 /// Returns the steps that won't work again by themselves. A timeout counts once it has lasted for an hour. A row that
-/// nobody has renewed for an hour is left out, because it is of a step that no running release has.
+/// nobody has renewed for an hour is left out, because it is of a step that no running release has. For
+/// [`ARCHIVE_BUCKET`] that takes a minute.
 pub(crate) async fn lasting(conn: &mut PgConnection) -> sqlx::Result<Vec<FailingStep>> {
     let query = "\
          select step, error, is_timeout from hookgate.failing_steps
           where seen_at > clock_timestamp() - interval '1 hour' and (not is_timeout or seen_at - since > interval '1 hour')
+            and (step <> $1 or seen_at > clock_timestamp() - interval '1 minute')
           order by step";
-    sql!(query).all(conn).await
+    sql!(query, ARCHIVE_BUCKET).all(conn).await
 }

@@ -87,11 +87,21 @@ pub(crate) async fn put(
     .await
 }
 
-/// Notes that a process still runs. Returns no row if the process has none.
-pub(crate) fn beating(id: Uuid, holds_requests: bool) -> Statement {
-    let query =
-        "update hookgate.processes set seen_at = clock_timestamp(), holds_requests = $2 where id = $1 returning true";
-    sql!(query, id, holds_requests)
+/// Notes that a process still runs, and the state of its intake log. Returns no row if the process has none.
+pub(crate) fn beating(id: Uuid, holds_requests: bool, intake_fault: Option<String>) -> Statement {
+    let query = "\
+         update hookgate.processes set seen_at = clock_timestamp(), holds_requests = $2, intake_fault = $3
+          where id = $1 returning true";
+    sql!(query, id, holds_requests, intake_fault)
+}
+
+/// For each host with a running process whose intake log fails: its name, whether that is the bucket log, and the fault.
+pub(crate) async fn intake_faults(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, bool, String)>> {
+    let query = format!(
+        "select host, intake_log is not distinct from 's3', min(intake_fault) from hookgate.processes
+          where {RUNNING} and intake_fault is not null group by 1, 2 order by 1, 2 limit 100"
+    );
+    sql!(AssertSqlSafe(query)).all(conn).await
 }
 
 pub(crate) async fn leave(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<()> {

@@ -2,7 +2,7 @@
 
 use super::Findings;
 use crate::config::aws::Credentials;
-use crate::config::{Settings, show_duration as show};
+use crate::config::{S3Settings, Settings, show_duration as show};
 
 pub(super) fn check(config: &Settings, found: &mut Findings) {
     intake(config, found);
@@ -61,6 +61,11 @@ fn store(config: &Settings, found: &mut Findings) {
         }
         return;
     }
+    if s3.kms_key.is_some() && !s3.encryption.as_deref().is_some_and(|kind| kind.starts_with("aws:kms")) {
+        found.error(
+            "`s3.kms_key` is set and `s3.encryption` does not use KMS: set it to \"aws:kms\", or remove the key",
+        );
+    }
     let access = match s3.access() {
         Ok(access) => access,
         Err(why) => return found.error(why),
@@ -69,6 +74,9 @@ fn store(config: &Settings, found: &mut Findings) {
         return found.error(why);
     }
     // What the file does not show.
+    if let Some(caveat) = S3Settings::keeps_deleted(&access) {
+        found.note(caveat);
+    }
     if !matches!(access.credentials, Credentials::Options { .. }) || s3.endpoint.is_none() {
         let store = access.endpoint.as_ref().map_or("Amazon S3", |url| url.as_str().trim_end_matches('/'));
         found.note(format!(

@@ -34,6 +34,16 @@ settings! {
         /// set, `AWS_CA_BUNDLE` applies.
         #[option(example = { file = "/run/secrets/ledger_ca.crt" })]
         ca: Option<Secret>,
+        /// For a bucket whose policy demands the header `x-amz-server-side-encryption`: its value, `"AES256"`,
+        /// `"aws:kms"` or `"aws:kms:dsse"`. If it is not set, the bucket's default encryption applies.
+        #[option(example = "aws:kms", check = (|kind| match kind.as_deref() {
+            None | Some("AES256" | "aws:kms" | "aws:kms:dsse") => Ok(()),
+            Some(_) => Err("is no kind of encryption: use \"AES256\", \"aws:kms\" or \"aws:kms:dsse\"".into()),
+        }))]
+        encryption: Option<String>,
+        /// For an `encryption` with KMS: the key's id or ARN, as the policy names it.
+        #[option(example = "arn:aws:kms:eu-central-1:111122223333:key/hooks")]
+        kms_key: Option<String>,
     }
 }
 
@@ -56,6 +66,15 @@ impl S3Settings {
             ca: self.ca.as_ref(),
         };
         Access::choose(&written, &self.variables)
+    }
+
+    /// A warning if the store may keep what was deleted, which no call of S3's API tells:
+    /// <https://docs.cloud.google.com/storage/docs/soft-delete>.
+    pub(crate) fn keeps_deleted(access: &Access) -> Option<&'static str> {
+        access.endpoint.as_ref()?.domain()?.trim_end_matches('.').ends_with(".googleapis.com").then_some(
+            "Google Cloud Storage keeps deleted objects for seven days by default, so erased payloads can be restored \
+             from it for that long. hookgate can't see this setting: turn the bucket's soft delete off",
+        )
     }
 
     /// The URL below which a bucket's objects are, without a slash at its end:

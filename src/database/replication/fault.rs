@@ -17,6 +17,8 @@ pub(crate) struct Unreplicated {
     text: String,
     /// Whether a new session may be free of the fault.
     pub(in crate::database) is_of_the_session: bool,
+    /// Whether a commit would wait until the fault ends. No statement timeout limits that wait.
+    pub(super) holds_commits: bool,
 }
 
 impl Unreplicated {
@@ -25,7 +27,15 @@ impl Unreplicated {
     }
 
     fn new(cause: impl fmt::Display) -> Self {
-        Self { text: format!("`database.replicated` is on, but {cause}"), is_of_the_session: false }
+        Self {
+            text: format!("`database.replicated` is on, but {cause}"),
+            is_of_the_session: false,
+            holds_commits: false,
+        }
+    }
+
+    fn holding_commits(cause: String) -> Self {
+        Self { holds_commits: true, ..Self::new(cause) }
     }
 
     pub(super) fn not_waiting(synchronous_commit: &str) -> Self {
@@ -41,7 +51,7 @@ impl Unreplicated {
     }
 
     pub(super) fn too_few(connected: usize, needed: usize, names: &str) -> Self {
-        Self::new(format!(
+        Self::holding_commits(format!(
             "too few synchronous standbys are connected ({connected} of {needed}, for `synchronous_standby_names` = \
              {names:?}): start a standby"
         ))
@@ -55,7 +65,7 @@ impl Unreplicated {
     }
 
     pub(super) fn behind(lag: Duration) -> Self {
-        Self::new(format!(
+        Self::holding_commits(format!(
             "the synchronous standbys have not confirmed a commit within {lag:?}: check their disks and their network"
         ))
     }

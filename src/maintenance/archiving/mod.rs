@@ -11,6 +11,7 @@
 
 mod lease;
 mod ledger;
+pub(super) mod probing;
 mod rows;
 pub(super) mod unadopted;
 mod writing;

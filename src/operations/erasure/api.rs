@@ -34,6 +34,8 @@ impl RequestBody for ErasureRequest {
 pub(crate) struct ErasurePlan {
     /// The number of deliveries to erase, including the messages and compensations that came from them.
     pub(super) deliveries: i64,
+    /// Why the buckets may keep what is erased. Null if there is no known reason.
+    pub(super) caveat: Option<String>,
     /// How many of `deliveries` are only in the archive.
     #[serde(default)]
     pub(super) archived: i64,
@@ -116,6 +118,9 @@ pub(in crate::operations) struct Erasure {
     pub(super) state: BulkState,
     pub(super) asked_at: Stamp,
     pub(super) asked_by: String,
+    /// In the answer that starts the erasure: why the buckets may keep what is erased.
+    #[sqlx(skip)]
+    pub(super) caveat: Option<String>,
     pub(super) reason: Option<String>,
     // Passed on as it is stored, because a gateway of another release may have written it.
     #[serde(flatten)]

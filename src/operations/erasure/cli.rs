@@ -98,6 +98,9 @@ pub(in crate::operations) async fn watch(
 ) -> Result<ApiResponse<Erasure>, Failure> {
     let screen = invocation.screen;
     screen.line(format!("Erasure {} continues in the gateway if this command exits.", erasure.id));
+    if let Some(caveat) = &erasure.caveat {
+        screen.line(format!("{}.", text(caveat)));
+    }
     let said = Mutex::new(None);
     batch::until_stopped(client, erasure, |erasure| {
         let before = std::mem::replace(&mut *locked(&said), erasure.waits_for.clone());
@@ -222,6 +225,7 @@ pub(in crate::operations) fn summary(plan: &ErasurePlan, request: &ErasureReques
     said += &archived(plan.archived);
     said += &rest(plan.messages, plan.lanes, plan.held_refusals);
     said += &set_aside(plan.set_aside, plan.left_set_aside);
+    said.extend(plan.caveat.iter().map(|caveat| format!(" {}.", text(caveat))));
     if plan.spooled > 0 {
         let wait = counted(plan.spooled, "request waits", "requests wait");
         said += &format!(" {wait} in the bucket log: what matches is erased once it is recorded.");

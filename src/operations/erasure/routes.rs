@@ -56,6 +56,7 @@ pub(in crate::operations) async fn ask(
              if a handler's `ordering_key` is new",
         ));
     };
+    let caveat = operator.settings().configured.erasure_caveat.map(str::to_owned);
     if asked.plan {
         if let Some(log) = &operator.receiving.logs.bucket {
             let counted =
@@ -64,11 +65,11 @@ pub(in crate::operations) async fn ask(
                 ApiError::Conflict("the intake log has set aside too much to count in 20 s; retry or discard it".into())
             })??;
         }
-        return Ok(Started::Planned(plan));
+        return Ok(Started::Planned(ErasurePlan { caveat, ..plan }));
     }
     let expected = plan.confirmed(&asked.filter, asked.count)?;
     let new = NewErasure { asked_by: actor, reason, request: &request, unfinished, expected };
-    Ok(Started::New(super::start(&operator.pool, &scope, &new).await?))
+    Ok(Started::New(Erasure { caveat, ..super::start(&operator.pool, &scope, &new).await? }))
 }
 
 async fn cancel(operator: OperatorState, caller: Caller, Path(Number(id)): Path<Number>) -> JsonResult<Erasure> {

@@ -81,7 +81,7 @@ async fn show(invocation: &Invocation, api: &Api) -> Result<Exit, Failure> {
 }
 
 /// The state of the log, a sentence a line.
-pub(in crate::operations) fn summary(Report { status, bucket, .. }: &Report) -> Vec<String> {
+pub(in crate::operations) fn summary(Report { status, bucket, disk_fault, .. }: &Report) -> Vec<String> {
     let log =
         bucket.as_ref().map_or("the intake log".to_owned(), |bucket| format!("the intake log {}", text(&bucket.url)));
     let mut lines = Vec::new();
@@ -100,6 +100,7 @@ pub(in crate::operations) fn summary(Report { status, bucket, .. }: &Report) -> 
         let when = if bucket.is_some() { "" } else { ", and tried again at the next start" };
         lines.push(format!("{} set aside{when}.", counted(status.set_aside, "is", "are")));
     }
+    lines.extend(disk_fault.iter().map(|fault| format!("The log can't be written: {}.", text(fault))));
     let Some(bucket) = bucket else { return lines };
     if let Some(fault) = &bucket.fault {
         lines.push(format!("The bucket can't be used: {}.", text(fault)));

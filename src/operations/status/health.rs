@@ -15,9 +15,9 @@ use crate::api::openapi::{Answers, Description, Reads};
 use crate::api::{Json, Operator, OperatorState};
 use crate::database::{self, Unreplicated};
 use crate::deliver::stall;
-use crate::receive::intake::bucket::Inspector;
 use crate::receive::intake::{LogStatus, Occupancy};
 use crate::receive::readiness::Recording;
+use crate::receive::release::Receiving;
 use crate::startup::{Stage, Startup};
 use crate::store::{partitions, session, workers};
 use crate::telemetry::outage;
@@ -77,8 +77,7 @@ pub(crate) struct Vitals {
     pub(crate) pool: PgPool,
     pub(crate) recording: Arc<Recording>,
     pub(crate) intake: Option<Arc<Occupancy>>,
-    /// Set if the intake log is in a bucket.
-    pub(crate) bucket: Option<Arc<Inspector>>,
+    pub(crate) receiving: Receiving,
     /// How long a worker may go without a heartbeat. `None` if readiness does not depend on workers.
     pub(crate) worker_lease: Option<Duration>,
     pub(crate) startup: Startup,
@@ -90,26 +89,29 @@ impl Vitals {
             pool: operator.pool.clone(),
             recording: Arc::clone(&operator.recording),
             intake: operator.intake.clone(),
-            bucket: operator.receiving.logs.bucket.clone(),
+            receiving: operator.receiving.clone(),
             worker_lease: operator.expects_worker.then_some(operator.lease),
             startup: Startup::default(),
         }
     }
 
-    /// Whether there is an intake log that takes more requests.
+    /// Whether there is an intake log that takes more requests, also those of endpoints.
     pub(crate) fn can_buffer(&self) -> bool {
-        self.intake_check().is_some_and(|check| check.ok)
+        self.intake_check().is_some_and(|check| check.ok) && self.endpoints_check().is_none()
     }
 
     fn intake_check(&self) -> Option<Check> {
-        let log = self.intake.as_ref()?;
-        let is_away =
-            log.append_fault().is_some() || self.bucket.as_ref().is_some_and(|it| it.latest().fault.is_some());
-        Some(if is_away {
-            failed("intake", "its bucket can't be used; `hookgate intake` says why")
-        } else {
-            spooling(&log.status())
+        let (log, bucket) = (self.intake.as_ref()?, self.receiving.logs.bucket.as_ref());
+        let is_away = log.append_fault().is_some() || bucket.is_some_and(|it| it.latest().fault.is_some());
+        Some(match (is_away, bucket) {
+            (true, Some(_)) => failed("intake", "its bucket can't be used; `hookgate intake` says why"),
+            (true, None) => failed("intake", "its disk can't be written; `hookgate intake` says why"),
+            (false, _) => spooling(&log.status()),
         })
+    }
+
+    fn endpoints_check(&self) -> Option<Check> {
+        self.receiving.obstacle_to_endpoints().map(|why| failed("endpoints", why))
     }
 
     pub(crate) async fn readiness(&self) -> Readiness {
@@ -123,8 +125,9 @@ impl Vitals {
             }
         };
         checks.extend(self.intake_check());
+        checks.extend(self.endpoints_check());
         // Once readiness rests on the bucket, what is known of it must be recent.
-        if let Some(bucket) = self.bucket.as_ref().filter(|_| checks.iter().any(|check| !check.ok)) {
+        if let Some(bucket) = self.receiving.logs.bucket.as_ref().filter(|_| checks.iter().any(|check| !check.ok)) {
             bucket.look_again();
         }
         // If the database is unreachable but the intake log can still buffer requests, report the process as ready.
@@ -132,8 +135,10 @@ impl Vitals {
         // them.
         let is_spooled = |check: &Check| self.can_buffer() && ["database", "recording"].contains(&check.name);
         // All gateways share the bucket. If its failure made them unready, none would be left for a working database.
-        let is_shared = |check: &Check| self.bucket.is_some() && check.name == "intake";
-        let ready = checks.iter().all(|check| check.ok || is_spooled(check) || is_shared(check));
+        // Nor does a failing disk keep requests from the database.
+        let is_dispensable = self.receiving.logs.bucket.is_some() || self.receiving.logs.fault().is_some();
+        let is_spared = |check: &Check| is_dispensable && check.name == "intake";
+        let ready = checks.iter().all(|check| check.ok || is_spooled(check) || is_spared(check));
         Readiness { ready, checks }
     }
 }
@@ -150,6 +155,7 @@ pub(crate) async fn obstacles_to_recording(operator: &Operator) -> sqlx::Result<
     let vitals = Vitals { worker_lease: None, ..Vitals::of(operator) };
     let mut checks = database::with_timeout(5 * TIME_LIMIT, run_checks(&vitals)).await?;
     checks.extend(vitals.intake.as_ref().map(|occupancy| spooling(&occupancy.status())));
+    checks.extend(vitals.endpoints_check());
     Ok(checks.into_iter().filter(|check| !check.ok).map(|check| (check.name, check.detail)).collect())
 }
 

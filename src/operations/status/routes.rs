@@ -6,6 +6,9 @@ use crate::api::reading::Reading;
 use crate::api::{Json, JsonResult, Operator, OperatorState, Routes};
 use crate::attention::{self, Finding};
 
+/// The findings that rest on heartbeats. While the database takes no writes, a running process can send none.
+const OF_HEARTBEATS: [&str; 4] = ["workers.none", "ingest.none", "handler.unserved", "source.missing"];
+
 pub(super) fn table(routes: Routes) -> Routes {
     routes.get("/attention", "Lists what needs an operator, the most severe first", &[], show)
 }
@@ -40,6 +43,9 @@ pub(crate) async fn findings_after<'o>(
         // Commits that wait for a standby may hold all connections. That cause is among the obstacles.
         Err(_) if operator.recording.replication.is_failing() && !obstacles.is_empty() => {}
         Err(error) => return Err(error),
+    }
+    if obstacles.iter().any(|(name, _)| *name == "database") {
+        found.retain(|finding| !OF_HEARTBEATS.contains(&finding.kind.as_str()));
     }
     found.sort_by_key(Finding::rank);
     Ok(found)

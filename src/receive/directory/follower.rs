@@ -33,6 +33,8 @@ pub(super) struct Follower {
     is_wanted: Notify,
     /// Whether an endpoint was looked up since the last pause began.
     is_used: AtomicBool,
+    /// Whether all endpoints have been read once.
+    is_filled: AtomicBool,
 }
 
 impl Follower {
@@ -87,6 +89,12 @@ impl Directory {
         timeout(PATIENCE, ended).await.is_ok_and(|reading| reading.is_ok_and(|reading| is_recent(&reading)))
     }
 
+    /// Whether the endpoints were never read, and a request could not wait for that.
+    pub(super) fn is_unread(&self) -> bool {
+        !self.follower.is_filled.load(Ordering::Relaxed)
+            && (!self.writer.startup.is_complete() || matches!(*self.follower.last.borrow(), Reading::Failed))
+    }
+
     /// Reads what has changed since the last call, and everything at the first. Without a template, it reads nothing.
     pub(crate) async fn read(&self) -> sqlx::Result<()> {
         let mut cursor = self.follower.cursor.lock().await;
@@ -94,6 +102,7 @@ impl Directory {
             if cursor.history.is_some() {
                 cursor.begin_again();
                 self.keep_only(cursor.pass);
+                self.follower.is_filled.store(false, Ordering::Relaxed);
                 self.follower.last.send_replace(Reading::None);
             }
             return Ok(());
@@ -144,6 +153,7 @@ impl Directory {
         cursor.version = cursor.version.max(version);
         if !std::mem::replace(&mut cursor.is_through, true) {
             self.keep_only(cursor.pass);
+            self.follower.is_filled.store(true, Ordering::Relaxed);
         }
         Ok(())
     }

@@ -82,6 +82,10 @@ mod tests {
     struct Hanging;
 
     impl Log for Hanging {
+        fn probe(&self) -> BoxFuture<'_, Result<(), LogError>> {
+            Box::pin(pending())
+        }
+
         fn scrub(&self) -> BoxFuture<'_, Result<bool, LogError>> {
             Box::pin(pending())
         }

@@ -43,6 +43,8 @@ struct Totals {
     since: Option<(Instant, u64)>,
     /// When an append last failed.
     failed: Option<Instant>,
+    /// Why the last try of the disk failed.
+    fault: Option<String>,
 }
 
 /// Why a request goes through the log.
@@ -143,6 +145,15 @@ impl Counts {
     /// Marks the database as reachable again.
     pub(super) fn database_is_back(&self) {
         self.set_unreachable(false);
+    }
+
+    /// Why the disk takes no entries, if that is known.
+    pub(super) fn fault(&self) -> Option<String> {
+        locked(&self.state).fault.clone()
+    }
+
+    pub(super) fn replace_fault(&self, fault: Option<String>) -> Option<String> {
+        std::mem::replace(&mut locked(&self.state).fault, fault)
     }
 
     pub(super) fn set_aside(&self, more: u64) {

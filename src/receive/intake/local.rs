@@ -5,6 +5,8 @@
 //!
 //! A deleted entry stays readable in the file's free pages. So a drained file is replaced by a new one.
 
+mod probe;
+
 use std::fs::{self, File, Permissions};
 use std::io;
 use std::ops::Range;
@@ -157,6 +159,12 @@ impl Log for Local {
                 let _ = fs::remove_file(store.folder.join(NEW_FILE));
             })
         })
+    }
+
+    fn probe(&self) -> BoxFuture<'_, Result<(), LogError>> {
+        // The inner error leaves the file open, so that it can still be read.
+        let probed = self.on_disk(|store| Ok(store.probe()));
+        Box::pin(async move { probed.await?.map_err(|why| LogError(why.into())) })
     }
 }
 

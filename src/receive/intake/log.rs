@@ -33,6 +33,9 @@ pub(crate) trait Log: fmt::Debug + Send + Sync {
     /// Removes from storage whatever is left of deleted entries, so that an erasure leaves no copy here. Does nothing
     /// and returns `false` if the queue is not empty.
     fn scrub(&self) -> BoxFuture<'_, Result<bool, LogError>>;
+
+    /// Tries whether entries could be appended now, without adding one.
+    fn probe(&self) -> BoxFuture<'_, Result<(), LogError>>;
 }
 
 /// A summary of the entries in the intake log, grouped by source.

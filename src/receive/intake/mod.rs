@@ -14,6 +14,7 @@ mod append;
 pub(crate) mod bucket;
 mod counts;
 mod drain;
+mod examiner;
 mod leftover;
 mod local;
 mod log;
@@ -142,11 +143,13 @@ impl Intake {
         let appended = Arc::new(Notify::new());
         let appender = Appender::start(Arc::clone(&log), Arc::clone(&counts), Arc::clone(&appended), tasks);
         let transfer = Transfer { writer: Arc::clone(&writer), sources };
-        let drain = Drain { log, counts: Arc::clone(&counts), transfer, appended, batch: settings.batch };
+        let drain =
+            Drain { log: Arc::clone(&log), counts: Arc::clone(&counts), transfer, appended, batch: settings.batch };
         let end = CancellationToken::new();
         let _end = end.clone().drop_guard();
+        let examined = Arc::clone(&counts);
         tasks.spawn(async move {
-            end.run_until_cancelled(drain.run()).await;
+            end.run_until_cancelled(async { tokio::join!(drain.run(), examiner::run(&*log, &examined)) }).await;
         });
         Ok(Self { recorder, spool: Some(Spool::Local(LocalSpool { appender, counts, writer, settings, _end })) })
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use schemars::JsonSchema;
@@ -56,10 +57,26 @@ impl Occupancy {
         }
     }
 
-    /// Why the bucket takes no requests, if that is known.
-    pub(crate) fn append_fault(&self) -> Option<String> {
+    /// Why the log fails in any way, if that is known.
+    pub(crate) fn fault(&self) -> Option<String> {
+        match &self.0 {
+            Kind::Local(counts) => counts.fault(),
+            Kind::Bucket(log) => log.fault(),
+        }
+    }
+
+    /// For how long the bucket log has not run empty, although the database was there.
+    pub(crate) fn behind_for(&self) -> Option<Duration> {
         match &self.0 {
             Kind::Local(_) => None,
+            Kind::Bucket(log) => log.behind_for(),
+        }
+    }
+
+    /// Why the log takes no requests, if that is known.
+    pub(crate) fn append_fault(&self) -> Option<String> {
+        match &self.0 {
+            Kind::Local(counts) => counts.fault(),
             Kind::Bucket(log) => log.append_fault(),
         }
     }

@@ -38,6 +38,8 @@ pub(crate) struct Report {
     pub(crate) status: LogStatus,
     /// Null for a local log.
     pub(crate) bucket: Option<BucketReport>,
+    /// Why a local log can't be written. Null if all is well, and for the bucket log.
+    pub(crate) disk_fault: Option<String>,
 }
 
 /// The state of the bucket that holds the log.
@@ -49,7 +51,7 @@ pub(crate) struct BucketReport {
     pub(crate) objects: u64,
     /// When the numbers were read. They keep their values while the bucket is away. Null if it never answered.
     pub(crate) listed_at: Option<Stamp>,
-    /// Why this process can't list the bucket or write to it. Null if all is well.
+    /// Why this process can't list, write, read or delete in the bucket. Null if all is well.
     pub(crate) fault: Option<String>,
     /// The requests that this process has recorded without knowing whether earlier ones waited in the bucket.
     pub(crate) order_unchecked: u64,
@@ -65,6 +67,11 @@ impl Logs {
             || leftover.is_some_and(|status| status.map_or(true, holds))
     }
 
+    /// Why the log that this process appends to fails, if that is known.
+    pub(crate) fn fault(&self) -> Option<String> {
+        self.own.as_ref()?.fault()
+    }
+
     /// Lists the bucket again, if there is one and it answers soon.
     pub(crate) async fn refresh(&self) {
         if let Some(bucket) = &self.bucket {
@@ -76,7 +83,12 @@ impl Logs {
     pub(crate) fn report(&self) -> Option<Report> {
         let own = self.own.as_deref();
         let Some(inspector) = &self.bucket else {
-            return Some(Report { log: Some(LogKind::Local), status: own?.status(), bucket: None });
+            return Some(Report {
+                log: Some(LogKind::Local),
+                status: own?.status(),
+                bucket: None,
+                disk_fault: self.fault(),
+            });
         };
         let sighting = inspector.latest();
         let survey = &sighting.survey;
@@ -94,10 +106,10 @@ impl Logs {
             url: inspector.url(),
             objects: survey.objects,
             listed_at: survey.at.map(Stamp),
-            fault: sighting.fault.clone().or_else(|| own?.append_fault()),
+            fault: sighting.fault.clone().or_else(|| self.fault()),
             order_unchecked,
             last_unchecked_at: last_unchecked_at.map(Stamp),
         };
-        Some(Report { log: Some(LogKind::Bucket), status, bucket: Some(bucket) })
+        Some(Report { log: Some(LogKind::Bucket), status, bucket: Some(bucket), disk_fault: None })
     }
 }

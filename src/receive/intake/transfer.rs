@@ -20,7 +20,7 @@ use crate::store::{endpoints, erasures, partitions};
 use crate::telemetry::outage;
 
 /// The interval between checks of whether the database has recovered.
-const PAUSE: Duration = Duration::from_millis(500);
+const PAUSE: Duration = Duration::from_millis(250);
 
 /// What it takes to record entries.
 #[derive(Debug, Clone)]

@@ -189,3 +189,13 @@ fn a_source_that_is_half_set_up_or_unsupported_is_named_and_not_passed_over() {
         assert_refused(ARCHIVE, variables, words);
     }
 }
+
+#[test]
+fn a_store_that_keeps_deleted_objects_is_named_and_encryption_is_checked() {
+    for (endpoint, is_named) in [("https://storage.googleapis.com", true), ("https://s3.example.com", false)] {
+        let problems = settings(&format!("{KEYS}endpoint = '{endpoint}'\n{ARCHIVE}"), &[]).unwrap().contradictions();
+        assert_eq!(problems.iter().any(|it| it.sentence.contains("soft delete")), is_named, "{endpoint}");
+    }
+    assert_refused(&format!("{KEYS}encryption = 'kms'\n{ARCHIVE}"), &[], "use \"AES256\"");
+    assert_refused(&format!("{KEYS}kms_key = 'k'\n{ARCHIVE}"), &[], "`s3.encryption` does not use KMS");
+}

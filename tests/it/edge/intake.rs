@@ -181,11 +181,11 @@ async fn once_the_database_is_known_to_be_away_nobody_waits_to_find_out_again() 
 }
 
 /// A small file system that is unmounted when dropped.
-struct SmallDisk<'f>(&'f Path);
+pub(super) struct SmallDisk<'f>(&'f Path);
 
 impl<'f> SmallDisk<'f> {
     /// Mounts a 3 MiB tmpfs at `folder`. Returns `None` if mounting fails, as it does without root privileges.
-    fn at(folder: &'f Path) -> Option<Self> {
+    pub(super) fn at(folder: &'f Path) -> Option<Self> {
         let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", "size=3m", "tmpfs"]).arg(folder).output();
         mounted.is_ok_and(|done| done.status.success()).then_some(Self(folder))
     }

@@ -168,7 +168,8 @@ async fn one_write_that_hangs_refuses_no_request() {
     let site = Site::with(Log::Bucket).await;
     let gateway = site.start_on(&site.through, "", &[("HOOKGATE__RECORDER__TIMEOUT", "20s")], Vec::new()).await;
     let mut hang = Some(Fault::Hang);
-    site.s3().fault(move |request| hang.take_if(|_| request.action == Action::Put));
+    site.s3()
+        .fault(move |request| hang.take_if(|_| request.action == Action::Put && request.name.contains("/waiting/")));
     site.proxy.cut();
     assert_spooled(&send(&gateway, "in_1", 1).await);
     site.proxy.open();

@@ -11,7 +11,7 @@ use super::intake::{Log, SEALING_KEY, Site, assert_spooled, event};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{STRIPE_SECRET, client, start};
 use crate::support::rows::count;
-use crate::support::s3::{Action, Fault};
+use crate::support::s3::{Action, Fault, Request};
 use crate::support::witness::witness;
 
 const EVENTS: i64 = 5;
@@ -55,13 +55,18 @@ async fn another_gateway_runs_each_event_once(end: End) {
     let (handler, mut runs) = witness(on("stripe", &["*"]).name("all"));
     let without_log = start(&site.database, "", vec![handler]).await;
     let (mut process, ids) = spooler(&site).await;
-    if end != End::KilledBeforeTheDatabaseIsBack {
-        let hanging = if end == End::FrozenDuringItsTurn { Action::Get } else { Action::Delete };
-        let before = site.s3().requests().len();
-        site.s3().fault(move |request| (request.action == hanging).then_some(Fault::Hang));
+    let mut holding = site.pool.begin().await.expect("a transaction");
+    if end == End::KilledBetweenCommitAndDelete {
+        let is_it = |request: &Request| request.action == Action::Delete && request.name.contains("/waiting/");
+        site.s3().fault(move |request| is_it(request).then_some(Fault::Hang));
         site.proxy.open();
-        let hangs = async || site.s3().requests()[before..].iter().any(|request| request.action == hanging);
-        eventually("it is at that step", true, hangs).await;
+        eventually("it is at that step", true, async || site.s3().requests().iter().any(is_it)).await;
+    } else if end == End::FrozenDuringItsTurn {
+        sqlx::query("lock table hookgate.deliveries in share mode").execute(&mut *holding).await.expect("locked");
+        site.proxy.open();
+        let is_free = "select pg_try_advisory_xact_lock(hashtext('hookgate.intake'))";
+        let is_free = async || sqlx::query_scalar(is_free).fetch_one(&site.pool).await.expect("an answer");
+        eventually("it has the turn", false, is_free).await;
     }
     if end == End::FrozenDuringItsTurn {
         let pid = process.id().and_then(|id| Pid::from_raw(id as i32)).expect("it runs");
@@ -73,6 +78,7 @@ async fn another_gateway_runs_each_event_once(end: End) {
         std::fs::read_dir(&site.folder).expect("its folder").flatten().map(|it| it.file_name()).collect();
     assert_eq!(left, ["hookgate.toml"], "it keeps nothing on its disk");
     assert_eq!(count(&site.pool, "deliveries").await > 0, end == End::KilledBetweenCommitAndDelete);
+    holding.rollback().await.expect("unlocked");
     site.s3().heal();
 
     let other = site.start_on(&site.database, "", &[], Vec::new()).await;

@@ -12,7 +12,7 @@ use crate::support::gateway::{STRIPE_SECRET, client, start};
 use crate::support::rows::count;
 use crate::support::work::execute;
 
-const OPERATOR: [(&str, &str); 1] = [("HOOKGATE__SERVER__ROLES", r#"["operator"]"#)];
+pub(super) const OPERATOR: [(&str, &str); 1] = [("HOOKGATE__SERVER__ROLES", r#"["operator"]"#)];
 
 /// Runs the program in the site's folder, and returns its exit code and all that it printed.
 async fn run(site: &Site, line: &str, variables: &[(&str, &str)]) -> (i32, String) {
@@ -41,12 +41,12 @@ async fn ask(site: &Site, gateway: &Running, line: &str) -> (i32, String) {
     run(site, &format!("{line} --api http://{}", gateway.operator_addr().expect("an address")), &[]).await
 }
 
-async fn is_ready(gateway: &Running) -> bool {
+pub(super) async fn is_ready(gateway: &Running) -> bool {
     let url = format!("http://{}/readyz", gateway.operator_addr().expect("an address"));
     client().get(url).send().await.expect("an answer").status() == 200
 }
 
-async fn finding(gateway: &Running, kind: &str) -> Option<Value> {
+pub(super) async fn finding(gateway: &Running, kind: &str) -> Option<Value> {
     get(gateway, "attention").await["findings"].as_array()?.iter().find(|finding| finding["kind"] == kind).cloned()
 }
 

@@ -196,3 +196,35 @@ async fn a_proxy_sends_nothing_under_a_key_that_only_the_primary_has() {
     pair.regain_standby(&gateway).await;
     eventually("the key is free again", 502, async || charge().await).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_operators_change_says_that_it_waits_for_a_standby_and_status_misses_no_process() {
+    let pair = Pair::new().await;
+    let (handler, _calls) = puppet(on("stripe", &["*"]).name("all"));
+    let gateway = builder(&pair.toml("")).handler(handler).start().await.unwrap();
+    accepts(&gateway, "evt_0").await;
+    let change = async |path: &str| {
+        let url = format!("http://{}/api/v1/{path}", gateway.operator_addr().unwrap());
+        let answer = client().post(url).json(&json!({"handler": "all"})).send().await.unwrap();
+        (answer.status().as_u16(), answer.text().await.unwrap())
+    };
+    // As if the heartbeats had waited for long. Their rows stay old, like those of commits that never end.
+    pair.sql(
+        "create function stale() returns trigger language plpgsql as $$ begin new.seen_at = 'epoch'; return new; end $$;
+         create trigger stale before update on hookgate.processes for each row execute function stale();
+         update hookgate.processes set seen_at = 'epoch'",
+    );
+    let misses = async || get(&gateway, "api/v1/attention").await.to_string().contains("Start a process");
+    eventually("with a standby, that counts", true, misses).await;
+
+    pair.lose_standby_at("audit", false);
+    for (path, words) in [("pause", "may still take effect"), ("resume", "Nothing was changed")] {
+        let (status, text) = change(path).await;
+        assert!(status == 503 && text.contains(words) && text.contains("have not confirmed a commit"), "{text}");
+    }
+    names(&gateway, "have not confirmed a commit").await;
+    assert!(!misses().await);
+    pair.regain_standby(&gateway).await;
+    eventually("changes are made again", 200, async || change("resume").await.0).await;
+    gateway.shutdown().await;
+}

@@ -11,7 +11,7 @@ use serde_json::json;
 use sqlx::PgPool;
 use tempfile::TempDir;
 
-use crate::erase::get;
+use crate::erase::{get, post};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{GITHUB_SECRET, Signed, client, config, start, start_with, toml};
 use crate::support::postgres::{TestDatabase, database};
@@ -207,4 +207,35 @@ async fn a_gateway_without_a_worker_lets_workers_register_before_it_records() {
     let worker = start(&outage.database, "", vec![handler]).await;
     assert_eq!(runs.next().await, id);
     tokio::join!(gateway.shutdown(), worker.shutdown());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_gateway_that_must_refuse_all_endpoints_is_not_ready() {
+    let outage = Outage::new().await;
+    let with_key = async |letter: &str| {
+        let key = format!("[secrets]\nsealing_key = {{ literal = '{}A=' }}", letter.repeat(42));
+        let log = format!("[intake]\nlog = 'local'\nfolder = {:?}", outage.folder.path().join(letter));
+        let file = toml(&outage.through, &format!("{key}\n{log}\n[source.shop]\nprovider = 'github'\ntemplate = true"));
+        Gateway::builder()
+            .settings(Settings::from_toml(&file, &BTreeMap::new(), Mode::Dev).unwrap())
+            .start()
+            .await
+            .unwrap()
+    };
+    let answers = async |gateway: &Running| {
+        let (ingest, operator) = (gateway.ingest_addr().unwrap(), gateway.operator_addr().unwrap());
+        [status(ingest, "/readyz").await, status(operator, "/readyz").await]
+    };
+    let gateway = with_key("A").await;
+    assert_eq!(answers(&gateway).await, [503, 503], "it has read no endpoints");
+    outage.proxy.open();
+    eventually("it has read them", [200, 200], async || answers(&gateway).await).await;
+    let endpoint = json!({"name": "shop.acme", "secret": GITHUB_SECRET});
+    eventually("one is made", true, async || post(&gateway, "endpoints", endpoint.clone()).await.0.is_success()).await;
+
+    let other_key = with_key("B").await;
+    assert_eq!(answers(&other_key).await, [503, 503], "it can open none");
+    outage.proxy.cut();
+    assert_eq!(answers(&gateway).await, [200, 200], "it knows them in an outage");
+    tokio::join!(gateway.shutdown(), other_key.shutdown());
 }

@@ -20,6 +20,8 @@ use crate::receive::pending::NotDurable;
 /// The shortest time between two rounds of writes. A fast bucket would otherwise get an object for each request, and a
 /// long outage would leave too many to list.
 const PACE: Duration = Duration::from_millis(100);
+/// The same once this many objects wait. Each has to be read before direct writes resume.
+const BACKLOG_PACE: (Duration, usize) = (Duration::from_millis(250), 64);
 /// The maximum number of entries, and of bytes, in an object. A larger entry has an object to itself.
 const OBJECT: (usize, usize) = (256, 1 << 20);
 /// How long a write may go unanswered before it is sent again.
@@ -73,7 +75,8 @@ async fn run(log: Arc<BucketLog>, clock: Arc<DatabaseClock>, timeout: Duration, 
             let name = Name::new(time, gateway, counter, count as u16);
             writes.spawn(write(Arc::clone(&log), name, batch.drain(..count).collect(), timeout));
         }
-        tokio::time::sleep(PACE).await;
+        let is_backlog = log.look(|known| known.sight.count()) >= BACKLOG_PACE.1;
+        tokio::time::sleep(if is_backlog { BACKLOG_PACE.0 } else { PACE }).await;
         while writes.try_join_next().is_some() {}
     }
     while writes.join_next().await.is_some() {}

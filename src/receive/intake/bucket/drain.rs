@@ -1,34 +1,40 @@
 //! Moves objects from the bucket into the database, in the order of their names. Every gateway does this.
 //!
 //! An object is deleted only after its entries are committed or set aside. Gateways take turns by an advisory lock, but
-//! only to save work: two that record the same objects in the same order get the same result.
+//! only to save work: two that record the same objects in the same order get the same result. Each
+//! notes in the database what it has recorded, so that the others need not wait for `sweeper.rs`.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
 use sqlx::{PgPool, Postgres, Transaction};
 use tokio::time::Instant;
 
+use super::fetches::Fetches;
 use super::name::Name;
 use super::object::Unreadable;
 use super::settle::{Halt, Settler};
 use super::state::BucketLog;
-use super::store::{Fault, Fetched};
+use super::store::Fetched;
 use crate::database::{begin, with_timeout};
+use crate::receive::database_timeouts::ingest_query;
 use crate::receive::intake::log::StoredEntry;
 use crate::store::intake;
+use crate::telemetry::outage;
 
 /// The pause after the bucket failed, or after an object was left to others.
 const PAUSE: Duration = Duration::from_millis(500);
-/// A turn takes no further objects after this time, or beyond this number.
-const TURN: (Duration, usize) = (Duration::from_secs(1), 512);
+/// A turn takes no further objects after this time.
+const TURN: Duration = Duration::from_secs(1);
+/// How often a gateway asks how far another has come, and about how many objects.
+const FOLLOWING: (Duration, usize) = (Duration::from_millis(50), 1000);
 /// How long a gateway can keep the others from draining, if it freezes or loses its network during its turn.
 const LONGEST_TURN: Duration = Duration::from_secs(3);
 /// The time limit for taking or returning the lock.
 const LOCKING: Duration = Duration::from_millis(500);
-/// The maximum number of objects, and of bytes, that are fetched at once. A larger object is fetched alone.
-const FETCH: (usize, u64) = (32, 8 << 20);
+/// With no more objects due than this, each gateway reads them before it asks for a turn. Requests wait for these last
+/// ones, and the gateway that has them first should record them.
+const FEW: usize = 32;
 /// How long an object that this gateway can't record holds up the log, so that a gateway with another key, release or
 /// file can record it in its place. Nothing tells such an object from a forged one, so the wait must end.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -40,12 +46,21 @@ pub(super) struct Drain {
     settler: Settler,
     /// The pool for the lock's session. It is not the writer's, since the lock is held while writes wait for theirs.
     locks: PgPool,
+    fetches: Fetches,
     patience: Patience,
+}
+
+/// How a try to take a turn ended.
+#[derive(Debug)]
+enum Turn {
+    Taken,
+    OfAnother,
+    NothingDue,
 }
 
 impl Drain {
     pub(super) fn new(log: Arc<BucketLog>, settler: Settler, locks: PgPool) -> Self {
-        Self { log, settler, locks, patience: Patience::default() }
+        Self { fetches: Fetches::new(Arc::clone(&log)), log, settler, locks, patience: Patience::default() }
     }
 
     /// Drains until the future is dropped. Any gateway repeats interrupted work.
@@ -62,10 +77,21 @@ impl Drain {
             if was_away && !matches!(turn, Err(Halt::Database)) {
                 self.log.set_database_away(false);
             }
+            let fault = match &turn {
+                Err(Halt::Bucket(fault)) if !fault.is_outage() => Some(fault.to_string()),
+                _ => None,
+            };
+            if fault.is_some() || is_failing {
+                self.log.learn(|known| known.read_fault = fault);
+            }
+            if turn.is_err() {
+                self.fetches.clear();
+            }
             let was_failing = std::mem::replace(&mut is_failing, matches!(turn, Err(Halt::Bucket(_))));
             match turn {
-                Ok(true) => self.log.wake_lister.notify_one(),
-                Ok(false) => self.log.wake_drain.notified().await,
+                Ok(Turn::Taken) => self.log.wake_lister.notify_one(),
+                Ok(Turn::OfAnother) => tokio::time::sleep(FOLLOWING.0).await,
+                Ok(Turn::NothingDue) => self.log.wake_drain.notified().await,
                 Err(Halt::Database) => self.log.set_database_away(true),
                 Err(Halt::Bucket(error)) if !was_failing => {
                     tracing::error!(%error, "intake.read_failed: the intake log can't be emptied; retrying");
@@ -75,41 +101,49 @@ impl Drain {
         }
     }
 
-    /// Records the next objects. Returns `false` if none is due, or if another gateway is at work.
-    async fn take_turn(&mut self) -> Result<bool, Halt> {
-        let (due, leftovers) = self
-            .log
-            .learn(|known| (known.sight.due().take(TURN.1).collect::<Vec<_>>(), std::mem::take(&mut known.leftovers)));
-        // The next listing shows what is still there.
-        let _ = self.delete(&leftovers).await;
+    /// Learns what other gateways have recorded, and records the next objects unless one of them is at work.
+    async fn take_turn(&mut self) -> Result<Turn, Halt> {
+        let due: Vec<_> = self.log.look(|known| known.sight.due().take(FOLLOWING.1).map(|(name, _)| name).collect());
         if due.is_empty() {
-            return Ok(false);
+            self.fetches.clear();
+            return Ok(Turn::NothingDue);
         }
-        let lock = match with_timeout(LOCKING, lock(&self.locks)).await {
-            Ok(None) => return Ok(false),
-            Ok(lock) => lock,
+        if self.are_few_due() {
+            self.fetches.wait_for_first().await;
+        }
+        let lock = match with_timeout(LOCKING, lock(&self.locks, &due)).await {
+            Ok((lock, recorded)) => {
+                self.log.learn(|known| known.sight.recorded(&recorded, Instant::now()));
+                let Some(lock) = lock else { return Ok(Turn::OfAnother) };
+                Some(lock)
+            }
             // If the database is away, recording will tell.
             Err(_) => None,
         };
-        let recorded = self.record(&due).await;
+        let recorded = self.record().await;
         if let Some(lock) = lock {
             // If this fails, the session has ended or is closed now, and the lock with it.
             let _ = with_timeout(LOCKING, lock.rollback()).await;
         }
-        recorded.map(|()| true)
+        recorded.map(|()| Turn::Taken)
     }
 
-    /// Records objects in groups, and fetches each group while the one before it is recorded.
-    async fn record(&mut self, mut due: &[(Name, u64)]) -> Result<(), Halt> {
-        let (log, end) = (Arc::clone(&self.log), Instant::now() + TURN.0);
-        let mut group = fetch(&log, &mut due).await?;
-        while !group.is_empty() {
-            if end <= Instant::now() {
-                due = &[];
+    fn are_few_due(&self) -> bool {
+        self.log.look(|known| known.sight.due().nth(FEW).is_none())
+    }
+
+    /// Records objects in groups, as they are read.
+    async fn record(&mut self) -> Result<(), Halt> {
+        let end = Instant::now() + TURN;
+        while Instant::now() < end {
+            if !self.are_few_due() {
+                self.fetches.wait_for_first().await;
             }
-            let (recorded, next) = tokio::join!(self.record_group(group), fetch(&log, &mut due));
-            recorded?;
-            group = next?;
+            let group = self.fetches.take()?;
+            if group.is_empty() {
+                break;
+            }
+            self.record_group(group).await?;
         }
         Ok(())
     }
@@ -139,14 +173,20 @@ impl Drain {
             settled.objects.iter().copied().partition(|name| settled.set_aside.contains(name));
         self.log.learn(|known| {
             known.sight.gone(&gone);
-            known.sight.recorded(&recorded);
+            known.sight.recorded(&recorded, Instant::now());
+            known.leftovers.delete_from(&recorded, Instant::now());
         });
-        let deleted = self.delete(&settled.objects).await;
+        self.log.wake_sweeper.notify_one();
+        // If the database has just failed, this would only wait for it again.
+        if !recorded.is_empty() && !matches!(settled.end, Err(Halt::Database)) {
+            let (pool, names) = (&self.settler.transfer.writer.pool, texts(&recorded));
+            let noted = ingest_query(pool, async |conn| intake::note_recorded(conn, &names).await).await;
+            outage::noted("intake_recorded", &noted);
+        }
         if !moved.is_empty() {
-            deleted?;
+            let places: Vec<_> = moved.iter().map(|name| name.waiting()).collect();
+            self.log.store.delete(&places).await?;
             self.log.learn(|known| known.sight.gone(&moved));
-        } else if let Err(error) = deleted {
-            tracing::warn!(%error, "intake.forget_failed: recorded deliveries stay in the intake log for now");
         }
         settled.end.and(end)
     }
@@ -176,34 +216,23 @@ impl Drain {
         }
         Ok(knows())
     }
-
-    async fn delete(&self, names: &[Name]) -> Result<(), Fault> {
-        let places: Vec<_> = names.iter().map(|name| name.waiting()).collect();
-        self.log.store.delete(&places).await
-    }
 }
 
-/// Takes the turn to drain, which lasts as long as the returned transaction. Returns `None` if another gateway has it.
-async fn lock(pool: &PgPool) -> sqlx::Result<Option<Transaction<'static, Postgres>>> {
+/// Takes the turn to drain, which lasts as long as the returned transaction. That is `None` if another gateway has the
+/// turn. Also returns which of `due` are recorded already.
+async fn lock(pool: &PgPool, due: &[Name]) -> sqlx::Result<(Option<Transaction<'static, Postgres>>, Vec<Name>)> {
     let mut tx = begin(pool).await?;
-    if intake::try_lock(&mut tx, LONGEST_TURN).await? {
-        return Ok(Some(tx));
+    let is_ours = intake::try_lock(&mut tx, LONGEST_TURN).await?;
+    let recorded = intake::recorded_among(&mut tx, &texts(due)).await?;
+    let recorded = recorded.iter().filter_map(|name| Name::parse(name)).collect();
+    if is_ours {
+        return Ok((Some(tx), recorded));
     }
-    tx.rollback().await.map(|()| None)
+    tx.rollback().await.map(|()| (None, recorded))
 }
 
-/// Takes the next group of objects off `due`, and fetches them.
-async fn fetch(log: &BucketLog, due: &mut &[(Name, u64)]) -> Result<Vec<(Name, Fetched)>, Fault> {
-    let (mut names, mut fetches, mut bytes) = (Vec::new(), Vec::new(), 0);
-    while let Some((&(name, size), rest)) = due.split_first()
-        && (names.is_empty() || names.len() < FETCH.0 && bytes + size <= FETCH.1)
-    {
-        (*due, bytes) = (rest, bytes + size);
-        names.push(name);
-        fetches.push(log.store.fetch(name.waiting(), name, size));
-    }
-    let fetched = try_join_all(fetches).await?;
-    Ok(names.into_iter().zip(fetched).collect())
+fn texts(names: &[Name]) -> Vec<String> {
+    names.iter().map(Name::to_string).collect()
 }
 
 /// Decides how long to wait for other gateways to record what this one can't.

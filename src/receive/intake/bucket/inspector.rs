@@ -12,6 +12,7 @@ use super::aside::SetAside;
 use super::name::{ASIDE, Name, WAITING, within};
 use super::store::{Fault, Store};
 use crate::bucket::Bucket;
+use crate::receive::intake::Occupancy;
 use crate::receive::sources::Sources;
 use crate::sealing::DataKeys;
 use crate::telemetry;
@@ -104,27 +105,28 @@ impl Inspector {
         let _ = timeout(PATIENCE, self.latest.subscribe().wait_for(|latest| latest.began >= asked)).await;
     }
 
-    /// Keeps [`Self::latest`] and the gauges current, until the future is dropped.
-    pub(crate) async fn watch(self: Arc<Self>) {
+    /// Keeps [`Self::latest`] and the gauges current, until the future is dropped. `own` is the log as this process
+    /// appends to it.
+    pub(crate) async fn watch(self: Arc<Self>, own: Option<Arc<Occupancy>>) {
         loop {
             let began = Some(Instant::now());
             let sighting = match self.survey().await {
                 Ok(survey) => Sighting { survey: Arc::new(survey), fault: None, began },
                 Err(fault) => Sighting { survey: self.latest().survey, fault: Some(fault.to_string()), began },
             };
-            show(&sighting);
+            show(&sighting, own.as_ref().is_some_and(|own| own.fault().is_some()));
             self.latest.send_replace(sighting);
             let _ = timeout(EVERY, self.wanted.notified()).await;
         }
     }
 }
 
-fn show(Sighting { survey, fault, .. }: &Sighting) {
+fn show(Sighting { survey, fault, .. }: &Sighting, is_unfit: bool) {
     let age = survey.oldest.and_then(|oldest| (Utc::now() - oldest).to_std().ok()).unwrap_or_default();
     // A listing does not tell sources.
     gauge!(telemetry::INTAKE_DELIVERIES, "source" => "").set(survey.deliveries as f64);
     gauge!(telemetry::INTAKE_BYTES).set(survey.bytes as f64);
     gauge!(telemetry::INTAKE_OLDEST_SECONDS).set(age.as_secs_f64());
     gauge!(telemetry::INTAKE_SET_ASIDE).set(survey.set_aside() as f64);
-    gauge!(telemetry::INTAKE_BUCKET_AWAY).set(u8::from(fault.is_some()));
+    gauge!(telemetry::INTAKE_BUCKET_AWAY).set(u8::from(fault.is_some() || is_unfit));
 }

@@ -1,5 +1,5 @@
-//! Looks after the bucket in the background: examines it after a fault, moves foreign objects out of the way, and gives
-//! what was set aside another try.
+//! Looks after the bucket in the background: moves foreign objects out of the way, and gives what was set aside another
+//! try.
 //!
 //! What one gateway can't record, another may. So each process tries every such object once. It records the object
 //! from where it lies: one that was moved back could be deleted by the gateway that is still setting it aside.
@@ -12,7 +12,7 @@ use super::lister::LARGEST;
 use super::name::{ASIDE, Name, Reason, WAITING, within};
 use super::settle::{Halt, Settler};
 use super::state::BucketLog;
-use super::store::{CALL, Fault, Fetched};
+use super::store::{Fault, Fetched};
 use crate::bucket::Listed;
 use crate::receive::intake::transfer::EntryOutcome;
 
@@ -25,8 +25,6 @@ const SOON: Duration = Duration::from_secs(2);
 pub(super) struct Keeper {
     log: Arc<BucketLog>,
     settler: Settler,
-    /// Whether the bucket has passed its examination. It has not if it was away when the gateway started.
-    is_examined: bool,
     /// The foreign objects that can't be moved.
     immovable: HashSet<String>,
     /// The objects that were tried in vain, each with the registry's generation if a later one may help.
@@ -34,8 +32,8 @@ pub(super) struct Keeper {
 }
 
 impl Keeper {
-    pub(super) fn new(log: Arc<BucketLog>, settler: Settler, is_examined: bool) -> Self {
-        Self { log, settler, is_examined, immovable: HashSet::new(), tried: HashMap::new() }
+    pub(super) fn new(log: Arc<BucketLog>, settler: Settler) -> Self {
+        Self { log, settler, immovable: HashSet::new(), tried: HashMap::new() }
     }
 
     /// Runs until the future is dropped.
@@ -54,25 +52,12 @@ impl Keeper {
     }
 
     async fn round(&mut self) -> Result<(), Halt> {
-        let examined = self.examine().await;
         self.move_foreign().await?;
         let mut aside = Vec::new();
         self.log.store.list(ASIDE, |listed| aside.push(listed)).await?;
         let requests: u64 = aside.iter().map(|listed| retried(listed).map_or(1, |(name, _)| name.entries.into())).sum();
         self.log.learn(|known| known.set_aside = requests + self.immovable.len() as u64);
-        self.retry(&aside).await?;
-        Ok(examined?)
-    }
-
-    /// Without this, a failed append would be remembered until the next outage of the database.
-    async fn examine(&mut self) -> Result<(), Fault> {
-        if self.is_examined && self.log.append_fault().is_none() {
-            return Ok(());
-        }
-        let examined = self.log.store.examine(CALL).await;
-        self.log.note_fault(examined.as_ref().err());
-        self.is_examined |= examined.is_ok();
-        examined
+        self.retry(&aside).await
     }
 
     async fn move_foreign(&mut self) -> Result<(), Fault> {

@@ -1,36 +1,38 @@
-//! Lists the waiting objects again and again, so that requests find a fresh listing and need not wait for one.
+//! Lists the waiting objects again and again, so that frequent requests find a fresh listing and need not wait for one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chrono::{DateTime, Utc};
 use tokio::time::Instant;
 
 use super::name::{Name, WAITING, within};
 use super::order::MARGIN;
 use super::state::BucketLog;
 use super::store::Fault;
+use crate::receive::database_clock::DatabaseClock;
 
-/// The time between listings while the log is being emptied. Each object needs two before it is recorded.
+/// The time between listings while the log is being emptied.
 const DRAINING: Duration = Duration::from_millis(100);
-/// The time between listings while requests need them. The rest of the margin is for the bucket's answer.
+/// The time between listings if a request has come since the last one began, so each request causes at most one. The
+/// rest of the margin is for the bucket's answer.
 const IN_USE: Duration = Duration::from_millis(MARGIN.as_millis() as u64 / 2);
 /// The time between listings otherwise.
 const IDLE: Duration = Duration::from_secs(2);
-/// How long after a request the next one is expected.
-const EXPECTED: Duration = Duration::from_secs(10);
 /// The number of names in one answer of S3. A longer listing is dear, and the drain has enough to do without it.
 /// <https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListObjectsV2.html>
-const PAGE: usize = 1000;
+pub(super) const PAGE: usize = 1000;
 /// Objects are read into memory. One that is larger than this and than the whole log is left where it is.
 pub(super) const LARGEST: u64 = 64 << 20;
 
 /// Lists until the future is dropped.
-pub(super) async fn run(log: Arc<BucketLog>) {
-    let (mut in_use_until, mut is_failing) = (Instant::now(), false);
+pub(super) async fn run(log: Arc<BucketLog>, clock: Arc<DatabaseClock>) {
+    let mut is_failing = false;
     loop {
+        log.forget_listing_wanted();
         let began = Instant::now();
-        let listed = list(&log, began).await;
+        let listed = list(&log, (began, clock.now())).await;
         match (&listed, is_failing) {
             (Err(error), false) => tracing::error!(
                 %error,
@@ -45,14 +47,11 @@ pub(super) async fn run(log: Arc<BucketLog>) {
             log.learn(|known| known.sight.listing_failed(ended));
         }
         loop {
-            if log.was_listing_wanted() {
-                in_use_until = Instant::now() + EXPECTED;
-            }
             let next = match log.look(|known| known.sight.count()) {
                 _ if is_failing => ended + MARGIN,
                 objects if objects > PAGE => ended + IDLE,
                 1.. if !log.is_database_away() => began + DRAINING,
-                _ if Instant::now() < in_use_until => began + IN_USE,
+                _ if log.is_listing_wanted() => began + IN_USE,
                 _ => began + IDLE,
             };
             if tokio::time::timeout_at(next, log.wake_lister.notified()).await.is_err() || next <= Instant::now() {
@@ -62,8 +61,8 @@ pub(super) async fn run(log: Arc<BucketLog>) {
     }
 }
 
-async fn list(log: &BucketLog, began: Instant) -> Result<(), Fault> {
-    log.learn(|known| known.sight.listing_begins(began));
+async fn list(log: &BucketLog, began: (Instant, DateTime<Utc>)) -> Result<(), Fault> {
+    log.learn(|known| known.sight.listing_begins(began.0));
     let (mut objects, mut foreign) = (BTreeMap::new(), Vec::new());
     let listing = log.store.list(WAITING, |listed| {
         let Some(name) = within(WAITING, &listed.name) else { return };
@@ -80,11 +79,13 @@ async fn list(log: &BucketLog, began: Instant) -> Result<(), Fault> {
     listing.await?;
     let has_objects = !objects.is_empty();
     let is_more_foreign = log.learn(|known| {
-        known.leftovers = known.sight.listed(began, Instant::now(), objects);
+        let recorded = known.sight.listed(began, Instant::now(), objects);
+        known.leftovers.listed(&recorded, Instant::now());
         std::mem::replace(&mut known.foreign, foreign).len() < known.foreign.len()
     });
     if has_objects {
         log.wake_drain.notify_one();
+        log.wake_sweeper.notify_one();
     }
     if is_more_foreign {
         log.wake_keeper.notify_one();

@@ -1,7 +1,8 @@
 //! Keeps the intake log in a bucket that all gateways share. This file chooses between the database and the bucket.
 //!
 //! The log has no owner, so a gateway counts nothing itself: listings tell what waits (`lister.rs`), and `order.rs`
-//! draws the conclusions. `append.rs` writes objects, `drain.rs` records them, and `keeper.rs` does the rest.
+//! draws the conclusions. `append.rs` writes objects, `drain.rs` records them, `sweeper.rs` deletes them, `examiner.rs`
+//! tries the bucket, and `keeper.rs` does the rest.
 //!
 //! A write that is given up may still take effect, in the database or in the bucket. So a request can end up in both,
 //! which is harmless because recording is idempotent.
@@ -9,6 +10,8 @@
 mod append;
 mod aside;
 mod drain;
+mod examiner;
+mod fetches;
 mod inspector;
 mod keeper;
 mod lister;
@@ -20,6 +23,7 @@ mod settle;
 mod simulation;
 mod state;
 mod store;
+mod sweeper;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -55,6 +59,8 @@ const CONFIRMATION: Duration = Duration::from_secs(1);
 /// The same, from the request's beginning, for one that first waited for its turn. The append and the wait after it
 /// must still fit into three seconds.
 const LATEST_CONFIRMATION: Duration = Duration::from_millis(1500);
+/// What the database gets in any case. With less, a request that waited long would add an object to the log after all.
+const SHORTEST_CONFIRMATION: Duration = Duration::from_millis(500);
 /// If the bucket is still silent this long after a request began, the database is tried too.
 const LATEST_APPEND: Duration = Duration::from_secs(2);
 /// How long a start waits for the bucket.
@@ -115,9 +121,11 @@ impl BucketSpool {
             let task = end.clone().run_until_cancelled_owned(task);
             tasks.spawn(async move { task.await.unwrap_or_default() });
         };
-        spawn(Box::pin(lister::run(Arc::clone(&log))));
+        spawn(Box::pin(lister::run(Arc::clone(&log), Arc::clone(&writer.clock))));
+        spawn(Box::pin(sweeper::run(Arc::clone(&log))));
+        spawn(Box::pin(examiner::run(Arc::clone(&log), fault.is_none())));
         spawn(Box::pin(writer.startup.then(Drain::new(Arc::clone(&log), settler(), locks).run())));
-        spawn(Box::pin(Keeper::new(Arc::clone(&log), settler(), fault.is_none()).run()));
+        spawn(Box::pin(Keeper::new(Arc::clone(&log), settler()).run()));
         Ok(Self { log, appender, writer, settings, _end: end.drop_guard() })
     }
 
@@ -158,7 +166,8 @@ impl BucketSpool {
         if way == Way::Bucket {
             return Box::pin(self.keep(request, direct, Direct::NotBegun)).await;
         }
-        let (due, latest) = (Instant::now() + CONFIRMATION, began + LATEST_CONFIRMATION);
+        let now = Instant::now();
+        let (due, latest) = (now + CONFIRMATION, (began + LATEST_CONFIRMATION).max(now + SHORTEST_CONFIRMATION));
         let confirmed = match is_large {
             true => Ok((&mut direct).await),
             false => timeout_at(due.min(latest), &mut direct).await,

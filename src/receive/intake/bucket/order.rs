@@ -5,7 +5,8 @@
 //! 1. *Wait.* A request is acknowledged *L* after its object was stored: [`acknowledge_at`].
 //! 2. *Check.* A request that began at *t* goes directly to the database only if some listing began after *t − L*, and
 //!    all objects of that listing are gone: [`View::way`].
-//! 3. *List twice.* The drain takes only names up to the last name of an earlier listing: [`Sight::due`].
+//! 3. *List again.* The drain takes only names that are older than the listing that shows them, or not beyond the last
+//!    name of an earlier one: [`Sight::due`].
 //!
 //! If A was acknowledged before B began, A's object existed at least *L* earlier. So either B's listing showed it and B
 //! waited for it, or B has an object too, which sorts after A's. docs/DESIGN.md has the reasons, and `simulation.rs`
@@ -14,6 +15,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use chrono::{DateTime, Utc};
 use tokio::time::Instant;
 
 use super::name::Name;
@@ -23,6 +25,9 @@ pub(super) const MARGIN: Duration = Duration::from_millis(500);
 /// How long a request waits for earlier objects to go. Meanwhile it adds no object, so the drain catches up under
 /// steady traffic too.
 const CHECK: Duration = Duration::from_secs(1);
+/// The same while the drain is so close behind that the wait will succeed. A slow bucket takes longer than [`CHECK`] to
+/// list and read. Each request would then add an object that holds up the next ones, for ever.
+const LONGEST_CHECK: Duration = Duration::from_secs(2);
 /// For this long after the bucket held objects, another gateway may well be adding more.
 const AFTERMATH: Duration = Duration::from_secs(5);
 
@@ -52,6 +57,8 @@ pub(super) struct View {
     /// From when there is no reason to expect objects in the bucket. `None` while it is known to hold some.
     calm_from: Option<Instant>,
     refuses_objects: bool,
+    /// When objects were last found to be recorded.
+    progress: Option<Instant>,
 }
 
 impl View {
@@ -71,7 +78,9 @@ impl View {
         if has_come(self.mute_from) && (has_come(self.calm_from) || self.refuses_objects) {
             return Ok(Way::Unchecked);
         }
-        let limit = began + CHECK;
+        let is_draining = self.progress.is_some_and(|at| at + LONGEST_CHECK > began);
+        let within_reach = self.cleared.filter(|_| is_draining).map(|listing| listing + MARGIN + LONGEST_CHECK);
+        let limit = within_reach.unwrap_or(began).max(began + CHECK);
         if limit <= now {
             return Ok(Way::Bucket);
         }
@@ -87,12 +96,14 @@ pub(super) struct Sight {
     present: BTreeMap<Name, Present>,
     /// This gateway's objects that came too late for the last listing, with their sizes and when they were stored.
     unlisted: Vec<(Name, u64, Instant)>,
-    /// The objects that this gateway has recorded, until a listing lacks them.
+    /// The objects that are known to be recorded, until a listing lacks them.
     recorded: BTreeSet<Name>,
     /// When the last listing began, and its last name.
     listing: Option<(Instant, Option<Name>)>,
     /// The last name of the listing before that.
     due_through: Option<Name>,
+    /// When the last listing began, by the database's clock.
+    due_before: DateTime<Utc>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -105,12 +116,13 @@ struct Present {
 impl Sight {
     pub(super) fn new(now: Instant) -> Self {
         Self {
-            view: View { cleared: None, mute_from: None, calm_from: Some(now), refuses_objects: false },
+            view: View { cleared: None, mute_from: None, calm_from: Some(now), refuses_objects: false, progress: None },
             present: BTreeMap::new(),
             unlisted: Vec::new(),
             recorded: BTreeSet::new(),
             listing: None,
             due_through: None,
+            due_before: DateTime::<Utc>::MIN_UTC,
         }
     }
 
@@ -131,9 +143,15 @@ impl Sight {
         self.view.mute_from = Some(self.view.mute_from.map_or(now, |from| from.min(now)));
     }
 
-    /// Takes in a complete listing with the objects' sizes. Returns those of its objects that this gateway has recorded
-    /// before: a delete failed, or a repeated write arrived late.
-    pub(super) fn listed(&mut self, began: Instant, now: Instant, objects: BTreeMap<Name, u64>) -> Vec<Name> {
+    /// Takes in a complete listing with the objects' sizes. Its beginning is given by both clocks. Returns those of its
+    /// objects that are recorded already, and only have to be deleted.
+    pub(super) fn listed(
+        &mut self,
+        (began, began_at): (Instant, DateTime<Utc>),
+        now: Instant,
+        objects: BTreeMap<Name, u64>,
+    ) -> Vec<Name> {
+        self.due_before = began_at;
         let earlier = self.listing.replace((began, objects.keys().next_back().copied()));
         self.due_through = earlier.and_then(|(_, last)| last);
         self.recorded.retain(|name| objects.contains_key(name));
@@ -163,7 +181,10 @@ impl Sight {
     }
 
     /// Notes objects whose entries are all committed. They count as gone even before they are deleted.
-    pub(super) fn recorded(&mut self, names: &[Name]) {
+    pub(super) fn recorded(&mut self, names: &[Name], now: Instant) {
+        if !names.is_empty() {
+            self.view.progress = Some(now);
+        }
         self.recorded.extend(names);
         self.gone(names);
     }
@@ -185,9 +206,10 @@ impl Sight {
     /// Rule 3: the objects that may be recorded now, in order, with their sizes.
     ///
     /// A listing is no snapshot. It can pass A's place just before A's object appears, and go on to show B's. But
-    /// once any object at or after B's place was listed, A's object exists, and the next listing shows it.
+    /// once any object at or after B's place was listed, A's object exists, and the next listing shows it. So does a
+    /// listing that began after B's object was named, because A's existed *L* before that.
     pub(super) fn due(&self) -> impl Iterator<Item = (Name, u64)> {
-        self.listed_objects().take_while(|(name, _)| Some(*name) <= self.due_through)
+        self.listed_objects().take_while(|(name, _)| name.time < self.due_before || Some(*name) <= self.due_through)
     }
 
     fn listed_objects(&self) -> impl Iterator<Item = (Name, u64)> {
@@ -207,9 +229,9 @@ impl Sight {
 
 #[cfg(test)]
 mod tests {
-    use chrono::DateTime;
-
     use super::*;
+
+    const EPOCH: DateTime<Utc> = DateTime::UNIX_EPOCH;
 
     /// A sight, and a function from milliseconds to its time.
     fn sight() -> (Sight, impl Fn(u64) -> Instant) {
@@ -228,13 +250,26 @@ mod tests {
     #[test]
     fn a_request_waits_for_the_objects_before_it_and_not_for_an_empty_bucket() {
         let (mut sight, at) = sight();
-        sight.listed(at(0), at(10), objects(&[1]));
-        sight.listed(at(200), at(210), objects(&[1, 2]));
+        sight.listed((at(0), EPOCH), at(10), objects(&[1]));
+        sight.listed((at(200), EPOCH), at(210), objects(&[1, 2]));
         assert_eq!(sight.view().way(at(300), at(300)), Err(at(1300)));
         assert_eq!(sight.view().way(at(300), at(1300)), Ok(Way::Bucket));
-        sight.recorded(&[name(1)]);
+        sight.recorded(&[name(1)], at(600));
         assert_eq!(sight.view().way(at(499), at(600)), Ok(Way::Direct));
         assert!(sight.view().way(at(500), at(600)).is_err(), "the cleared listing is too old for this one");
+    }
+
+    #[test]
+    fn a_request_waits_longer_only_for_a_drain_that_works_and_is_close_behind() {
+        let (mut sight, at) = sight();
+        sight.listed((at(0), EPOCH), at(700), objects(&[1]));
+        sight.listed((at(700), EPOCH), at(1400), objects(&[1, 2]));
+        sight.recorded(&[name(1)], at(1400));
+        assert_eq!(sight.view().way(at(600), at(1400)), Err(at(2500)));
+        assert_eq!(sight.view().way(at(2000), at(2000)), Err(at(3000)), "too far behind for this one");
+        sight.recorded(&[name(2)], at(2100));
+        sight.listed((at(9000), EPOCH), at(9010), objects(&[]));
+        assert_eq!(sight.view().way(at(9600), at(9600)), Err(at(10_600)), "the database may be away");
     }
 
     #[test]
@@ -263,9 +298,9 @@ mod tests {
     #[test]
     fn what_was_recorded_and_is_listed_again_is_only_deleted_again() {
         let (mut sight, at) = sight();
-        sight.listed(at(0), at(10), objects(&[1]));
-        sight.recorded(&[name(1)]);
-        assert_eq!(sight.listed(at(100), at(110), objects(&[1])), [name(1)]);
+        sight.listed((at(0), EPOCH), at(10), objects(&[1]));
+        sight.recorded(&[name(1)], at(20));
+        assert_eq!(sight.listed((at(100), EPOCH), at(110), objects(&[1])), [name(1)]);
         assert_eq!((sight.due().count(), sight.view().way(at(550), at(550))), (0, Ok(Way::Direct)));
     }
 }

@@ -2,14 +2,15 @@
 //!
 //! The bucket lists page by page and stalls, writes time out and still arrive, gateways lose the database, their clocks
 //! differ, and all of them drain at once. The decisions are those of `order.rs`. To show that a rule is needed, the
-//! gateways skip the call that applies it.
+//! gateways skip the call that applies it. Other histories have a slow bucket and one outage, and check how soon it gives
+//! the traffic back.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashSet};
 use std::ops::Bound;
 use std::time::Duration;
 
-use chrono::{DateTime, TimeDelta};
+use chrono::{DateTime, TimeDelta, Utc};
 use futures_util::future::{join_all, select};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -26,12 +27,15 @@ const KEYS: usize = 6;
 const FAULTS: Duration = Duration::from_secs(10);
 const REQUESTS: Duration = Duration::from_secs(17);
 const PAGE: usize = 20;
+/// With a slow bucket: enough keys that requests never pause, and when the database is away.
+const BUSY_KEYS: usize = 40;
+const OUTAGE: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(7));
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Rule {
     Wait,
     Check,
-    ListTwice,
+    ListAgain,
 }
 
 /// A key, and the number of a request among those of the key.
@@ -53,6 +57,9 @@ impl Gateway {
 
 struct World {
     skipped: Option<Rule>,
+    /// The time that each call takes, if the bucket is slow. It then has no faults.
+    slow: Option<Duration>,
+    last_spooled: Cell<Duration>,
     zero: Instant,
     random: RefCell<StdRng>,
     gateways: Vec<Gateway>,
@@ -87,6 +94,8 @@ impl World {
         });
         Self {
             skipped,
+            slow: None,
+            last_spooled: Cell::default(),
             zero,
             gateways: gateways.collect(),
             random: RefCell::new(random),
@@ -98,12 +107,33 @@ impl World {
         }
     }
 
+    fn with_slow_bucket(seed: u64, call: Duration) -> Self {
+        let mut world = Self { slow: Some(call), ..Self::new(seed, None) };
+        for gateway in &mut world.gateways {
+            (gateway.ahead, gateway.cut_off) =
+                (gateway.ahead / 50, vec![(world.zero + OUTAGE.0, world.zero + OUTAGE.1)]);
+        }
+        world
+    }
+
+    /// The database's time, as a gateway estimates it.
+    fn time(&self, gateway: &Gateway) -> DateTime<Utc> {
+        DateTime::UNIX_EPOCH + TimeDelta::from_std(self.zero.elapsed() + gateway.ahead).unwrap()
+    }
+
+    /// The way to a slow bucket, or back.
+    async fn half_a_call(&self) {
+        if let Some(call) = self.slow {
+            sleep(call / 2).await;
+        }
+    }
+
     fn below(&self, limit: u64) -> u64 {
         self.random.borrow_mut().random_range(0..limit)
     }
 
     fn is_faulty(&self, one_in: u64) -> bool {
-        self.zero.elapsed() < FAULTS && self.below(one_in) == 0
+        self.slow.is_none() && self.zero.elapsed() < FAULTS && self.below(one_in) == 0
     }
 
     /// The time that a message takes.
@@ -145,14 +175,16 @@ impl World {
         if way != Way::Bucket && self.record(gateway, &[event]).await {
             return Some(way);
         }
-        let time = DateTime::UNIX_EPOCH + TimeDelta::from_std(self.zero.elapsed() + gateway.ahead).unwrap();
-        let name = Name::new(time, number, self.counter.replace(self.counter.get() + 1), 1);
+        self.last_spooled.set(self.last_spooled.get().max(began - self.zero));
+        let name = Name::new(self.time(gateway), number, self.counter.replace(self.counter.get() + 1), 1);
         if self.is_faulty(30) {
             self.late.borrow_mut().push((Instant::now() + Duration::from_millis(self.below(4000)), name, event));
             return None;
         }
         self.travel().await;
+        self.half_a_call().await;
         self.bucket.borrow_mut().insert(name, event);
+        self.half_a_call().await;
         gateway.sight.borrow_mut().stored(name, 1, Instant::now());
         if self.skipped != Some(Rule::Wait) {
             sleep_until(acknowledge_at(Instant::now())).await;
@@ -177,27 +209,31 @@ impl World {
     async fn list(&self, gateway: &Gateway) {
         loop {
             let (began, mut objects) = (Instant::now(), BTreeMap::new());
+            let both = (began, self.time(gateway));
             gateway.sight.borrow_mut().listing_begins(began);
+            self.half_a_call().await;
             for (_, name, event) in self.late.borrow_mut().extract_if(.., |(at, ..)| *at <= began) {
                 self.bucket.borrow_mut().insert(name, event);
             }
             loop {
                 let after = objects.keys().next_back().copied().map_or(Bound::Unbounded, Bound::Excluded);
+                let most = if self.slow.is_some() { usize::MAX } else { PAGE };
                 let page: Vec<Name> =
-                    self.bucket.borrow().range((after, Bound::Unbounded)).map(|(name, _)| *name).take(PAGE).collect();
+                    self.bucket.borrow().range((after, Bound::Unbounded)).map(|(name, _)| *name).take(most).collect();
                 self.travel().await;
                 objects.extend(page.iter().map(|name| (*name, 1)));
                 // A page that is not the last may be short too.
-                if page.is_empty() || page.len() < PAGE && self.below(3) == 0 {
+                if self.slow.is_some() || page.is_empty() || page.len() < PAGE && self.below(3) == 0 {
                     break;
                 }
                 gateway.sight.borrow_mut().listing_shows_objects();
             }
-            if self.skipped == Some(Rule::ListTwice) {
+            self.half_a_call().await;
+            if self.skipped == Some(Rule::ListAgain) {
                 // One listing counts as two.
-                gateway.sight.borrow_mut().listed(began, Instant::now(), objects.clone());
+                gateway.sight.borrow_mut().listed(both, Instant::now(), objects.clone());
             }
-            let leftovers = gateway.sight.borrow_mut().listed(began, Instant::now(), objects);
+            let leftovers = gateway.sight.borrow_mut().listed(both, Instant::now(), objects);
             self.bucket.borrow_mut().retain(|name, _| !leftovers.contains(name));
             gateway.has_listed.notify_one();
             sleep_until(began + MARGIN / 2).await;
@@ -212,9 +248,11 @@ impl World {
                 continue;
             }
             self.travel().await;
+            self.half_a_call().await;
             let events: Vec<Event> = due.iter().filter_map(|name| self.bucket.borrow().get(name).copied()).collect();
+            self.half_a_call().await;
             if self.record(gateway, &events).await {
-                gateway.sight.borrow_mut().recorded(&due);
+                gateway.sight.borrow_mut().recorded(&due, Instant::now());
                 self.travel().await;
                 self.bucket.borrow_mut().retain(|name, _| !due.contains(name));
             }
@@ -227,8 +265,10 @@ impl World {
         let tasks =
             join_all(self.gateways.iter().map(async |gateway| tokio::join!(self.list(gateway), self.drain(gateway))));
         let senders = std::pin::pin!(async {
-            for (key, (sent, last)) in join_all((0..KEYS).map(|key| self.send(key))).await.into_iter().enumerate() {
-                assert_eq!(last, Way::Direct, "direct writes resume under traffic");
+            let keys = if self.slow.is_some() { BUSY_KEYS } else { KEYS };
+            for (key, (sent, last)) in join_all((0..keys).map(|key| self.send(key))).await.into_iter().enumerate() {
+                let is_mute = last == Way::Unchecked && self.slow > Some(MARGIN);
+                assert!(last == Way::Direct || is_mute, "direct writes resume under traffic");
                 assert!((0..sent).all(|n| self.database.borrow().contains(&(key, n))), "nothing is lost");
             }
         });
@@ -256,7 +296,7 @@ async fn with_all_three_rules_nothing_is_lost_or_overtaken() {
 
 #[tokio::test(start_paused = true)]
 async fn without_any_one_rule_the_order_breaks() {
-    'rules: for rule in [Rule::Wait, Rule::Check, Rule::ListTwice] {
+    'rules: for rule in [Rule::Wait, Rule::Check, Rule::ListAgain] {
         // Only the seeds of the test above, so that it is known to notice a broken rule.
         for seed in 0..HISTORIES {
             if World::new(seed, Some(rule)).overtaker().await.is_some() {
@@ -265,5 +305,20 @@ async fn without_any_one_rule_the_order_breaks() {
             }
         }
         panic!("no history needs the rule {rule:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_bucket_gives_the_traffic_back_within_three_seconds_and_in_order() {
+    for call in [0, 50, 120, 250, 350, 450, 700].map(Duration::from_millis) {
+        for seed in 0..3 {
+            let world = World::with_slow_bucket(seed, call);
+            assert_eq!(world.overtaker().await, None, "{call:?} a call, seed {seed}");
+            let late = world.last_spooled.get().saturating_sub(OUTAGE.1);
+            assert!(
+                world.counter.get() > 100 && late < Duration::from_secs(3),
+                "{call:?} a call, seed {seed}: {late:?}"
+            );
+        }
     }
 }

@@ -2,15 +2,16 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use chrono::{DateTime, Utc};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::name::Name;
 use super::order::{Sight, View, Way};
 use super::store::{Fault, Store};
+use super::sweeper::Leftovers;
 use crate::bucket::Listed;
 use crate::lock::locked;
 use crate::receive::intake::LogStatus;
@@ -28,18 +29,19 @@ pub(in crate::receive::intake) struct BucketLog {
     view: ArcSwap<View>,
     view_changed: Notify,
     database_away: AtomicBool,
-    /// Whether a request needed a listing since the lister last asked.
+    /// Whether a request needed a listing since the last one began.
     listing_wanted: AtomicBool,
     pub(super) wake_lister: Notify,
     pub(super) wake_drain: Notify,
     pub(super) wake_keeper: Notify,
+    pub(super) wake_sweeper: Notify,
+    pub(super) wake_examiner: Notify,
 }
 
 #[derive(Debug)]
 pub(super) struct Known {
     pub(super) sight: Sight,
-    /// Recorded objects that are still to be deleted.
-    pub(super) leftovers: Vec<Name>,
+    pub(super) leftovers: Leftovers,
     /// What the last listing showed that is no object of the log.
     pub(super) foreign: Vec<Listed>,
     /// The number of requests that are set aside. What can't be read counts as one.
@@ -50,7 +52,14 @@ pub(super) struct Known {
     reserved: u64,
     /// When the log last became non-empty.
     since: Option<Instant>,
+    /// When the database was last found to be back.
+    database_back: Option<Instant>,
     append_fault: Option<String>,
+    /// Why the last examination failed.
+    pub(super) unfit: Option<String>,
+    /// The lasting faults that the drain and the sweeper have met. A policy may treat a probe differently.
+    pub(super) read_fault: Option<String>,
+    pub(super) delete_fault: Option<String>,
     unchecked: (u64, Option<DateTime<Utc>>),
 }
 
@@ -70,13 +79,17 @@ impl BucketLog {
         let view = ArcSwap::from_pointee(sight.view());
         let known = Known {
             sight,
-            leftovers: Vec::new(),
+            leftovers: Leftovers::default(),
             foreign: Vec::new(),
             set_aside: 0,
             bytes: 0,
             reserved: 0,
             since: None,
+            database_back: None,
             append_fault: None,
+            unfit: None,
+            read_fault: None,
+            delete_fault: None,
             unchecked: (0, None),
         };
         // A counter that starts with its first increment has no rate for it.
@@ -92,6 +105,8 @@ impl BucketLog {
             wake_lister: Notify::new(),
             wake_drain: Notify::new(),
             wake_keeper: Notify::new(),
+            wake_sweeper: Notify::new(),
+            wake_examiner: Notify::new(),
         }
     }
 
@@ -127,6 +142,7 @@ impl BucketLog {
         // Writing only once keeps the flag in every core's cache.
         if !self.listing_wanted.load(Ordering::Relaxed) {
             self.listing_wanted.store(true, Ordering::Relaxed);
+            self.wake_lister.notify_one();
         }
         let at_once = self.view.load().way(began, began);
         match at_once {
@@ -136,7 +152,6 @@ impl BucketLog {
     }
 
     async fn wait_for_way(&self, began: Instant) -> Way {
-        self.wake_lister.notify_one();
         loop {
             let changed = self.view_changed.notified();
             let way = self.view.load().way(began, Instant::now());
@@ -152,8 +167,12 @@ impl BucketLog {
         self.view.load().was_mute_throughout(began)
     }
 
-    pub(super) fn was_listing_wanted(&self) -> bool {
-        self.listing_wanted.swap(false, Ordering::Relaxed)
+    pub(super) fn is_listing_wanted(&self) -> bool {
+        self.listing_wanted.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn forget_listing_wanted(&self) {
+        self.listing_wanted.store(false, Ordering::Relaxed);
     }
 
     pub(super) fn is_database_away(&self) -> bool {
@@ -162,6 +181,7 @@ impl BucketLog {
 
     pub(super) fn set_database_away(&self, is_away: bool) {
         if self.database_away.swap(is_away, Ordering::Relaxed) != is_away {
+            locked(&self.known).database_back = (!is_away).then(Instant::now);
             self.wake_lister.notify_one();
             self.wake_drain.notify_one();
         }
@@ -187,7 +207,7 @@ impl BucketLog {
         match (before, fault) {
             (None, Some(error)) => {
                 tracing::error!(%error, "intake.append_failed: requests that the database can't store get 503");
-                self.wake_keeper.notify_one();
+                self.wake_examiner.notify_one();
             }
             (Some(_), None) => tracing::info!("intake.appends_again: the bucket takes requests again"),
             _ => {}
@@ -209,6 +229,21 @@ impl BucketLog {
     /// Why the bucket takes no objects, if that is known.
     pub(in crate::receive::intake) fn append_fault(&self) -> Option<String> {
         self.look(|known| known.append_fault.clone())
+    }
+
+    /// Why the bucket fails in any way, if that is known.
+    pub(in crate::receive::intake) fn fault(&self) -> Option<String> {
+        self.look(|known| {
+            [&known.append_fault, &known.unfit, &known.read_fault, &known.delete_fault]
+                .into_iter()
+                .find_map(Clone::clone)
+        })
+    }
+
+    /// For how long the log has not run empty, although the database was there.
+    pub(in crate::receive::intake) fn behind_for(&self) -> Option<Duration> {
+        let since = self.look(|known| known.since.and(known.since.max(known.database_back)))?;
+        (!self.is_database_away()).then(|| since.elapsed())
     }
 
     /// The log's state as of the last listing. Names do not tell sources.

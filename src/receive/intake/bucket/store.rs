@@ -42,6 +42,7 @@ impl Fault {
 }
 
 /// What was found under a name.
+#[derive(Debug)]
 pub(super) enum Fetched {
     /// Another gateway has dealt with the object.
     Gone,

@@ -53,6 +53,8 @@ pub(crate) struct Request {
     pub(crate) name: String,
     pub(crate) key_id: String,
     pub(crate) session_token: Option<String>,
+    /// The headers `x-amz-server-side-encryption` and `x-amz-server-side-encryption-aws-kms-key-id`.
+    pub(crate) encryption: [Option<String>; 2],
 }
 
 /// What happens to one request. The client repeats a request once if it fails at once with 5xx or without an answer.
@@ -242,7 +244,9 @@ async fn answer(
         _ => return Ok(refusal(501, "NotImplemented", "")),
     };
     let session_token = header("x-amz-security-token").map(str::to_owned);
-    let request = Request { action, name: name.to_owned(), key_id: scope[0].to_owned(), session_token };
+    let encryption =
+        ["", "-aws-kms-key-id"].map(|end| header(&format!("x-amz-server-side-encryption{end}")).map(str::to_owned));
+    let request = Request { action, name: name.to_owned(), key_id: scope[0].to_owned(), session_token, encryption };
     state.lock().unwrap().requests.push(request.clone());
     // The closure may call the server's methods, so the state is not locked while it runs.
     let faults = state.lock().unwrap().faults.clone();

@@ -1,0 +1,38 @@
+//! Tries a local log regularly. While the database is well nothing else writes there, so a disk that became full or
+//! read-only would show only in the next outage.
+
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+
+use super::counts::Counts;
+use super::log::Log;
+
+const EVERY: Duration = Duration::from_secs(10);
+/// A disk that takes longer counts as hanging.
+const PATIENCE: Duration = Duration::from_secs(20);
+
+/// Runs until the future is dropped.
+pub(super) async fn run(log: &dyn Log, counts: &Counts) {
+    loop {
+        sleep(EVERY).await;
+        let mut probe = log.probe();
+        let probed = match timeout(PATIENCE, &mut probe).await {
+            Ok(probed) => probed,
+            Err(_) => {
+                note(counts, Some("its disk does not answer".to_owned()));
+                // Each further try would take another thread.
+                probe.await
+            }
+        };
+        note(counts, probed.err().map(|error| error.to_string()));
+    }
+}
+
+fn note(counts: &Counts, fault: Option<String>) {
+    match (counts.replace_fault(fault.clone()), fault) {
+        (None, Some(error)) => tracing::error!(error, "intake.unfit: the log may fail in an outage of the database"),
+        (Some(_), None) => tracing::info!("intake.fit_again"),
+        _ => {}
+    }
+}
