@@ -47,6 +47,8 @@ const SENTENCES = {
   ],
   'handler.retire': ({ object }) => `retired the handler ${object}`,
   'handler.redrive': ({ object, detail }) => `moved ${many(detail.moved ?? 0, 'job')} from ${object} to ${detail.to}`,
+  'handler.catch_up': ({ object, detail }) => `queued ${many(detail.queued ?? 0, 'missed event')} for ${object}`,
+  'handler.dismiss': ({ object, detail }) => `dismissed ${many(detail.dismissed ?? 0, 'missed event')} of ${object}`,
   'refusals.release': ({ detail: { filter, requests = 0 } }) =>
     `asked to release ${count(requests)} refused ${inWords(filter, requests === 1 ? 'request' : 'requests')}`,
   'job.approve': ({ object, about, detail }) => [`approved a job of ${detail.handler} for `, delivery(object, about)],
@@ -71,6 +73,7 @@ const SENTENCES = {
     changes.length > 0
       ? ['changed the configuration: ', h('span', { class: 'mono' }, list(changes))]
       : 'reloaded the configuration',
+  'config.take_back': ({ detail: { parts = [] } }) => `took back the settings of a process that is gone: ${list(parts)}`,
   'config.confirm': ({ detail: { changes = [] } }) =>
     `shortened the retention: ${list(changes.map(({ setting, to }) => `${setting} to ${to}`))}`,
   'repair.start': ({ object, detail }) => `started repair ${detail.repair} of ${object}`,

@@ -1,15 +1,17 @@
 //! Decides which configuration is in force. The database holds it, and every process compares its own file with it.
 //!
 //! Promise: data is deleted only by the limits in force, whichever process deletes it. A file can raise a limit at
-//! once. A lower limit is only announced, and takes effect through [`announcement`].
+//! once. A lower limit is only announced, and takes effect through [`announcement`]. What no running
+//! process has any more goes back to the others, through [`taking_back`].
 
 pub(crate) mod announcement;
 mod comparison;
 pub(crate) mod own_process;
 pub(crate) mod report;
+mod taking_back;
 mod written;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use chrono::TimeDelta;
@@ -18,48 +20,78 @@ use sqlx::PgConnection;
 use crate::config::{OUTBOX, ProcessRole, RetentionClass};
 use crate::registry;
 use crate::store::configuration::{self as store, Limits};
-use crate::store::registry::{self as registry_rows, SourceRow};
-use crate::store::{partitions, removed_sources};
+use crate::store::registry::{self as registry_rows, HandlerRow, SourceRow};
+use crate::store::{missed, partitions, removed_sources};
+use taking_back::Part;
 pub(crate) use written::FileSettings;
 
 /// How long a lower limit is announced before it takes effect by itself. The time covers a weekend.
 const NOTICE: Duration = Duration::from_secs(3 * 86_400);
+
+/// By what right a file is put in force.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Claim<'a> {
+    /// Its process starts or reloads.
+    Declared,
+    Forced,
+    /// No running process has these parts as they are in force. The others stay as they are.
+    Back(&'a BTreeSet<Part>),
+}
+
+impl Claim<'_> {
+    fn covers(self, part: &Part) -> bool {
+        if let Self::Back(parts) = self { parts.contains(part) } else { true }
+    }
+}
 
 /// Puts a file in force as far as it may: the sources and limits if its process receives webhooks, and the handlers if
 /// it runs them, unless a higher release has set them. With `force`, neither roles nor releases matter.
 ///
 /// The caller's transaction holds the registry's lock until it ends.
 pub(crate) async fn put(tx: &mut PgConnection, file: &FileSettings, force: bool) -> sqlx::Result<()> {
+    claim(tx, file, if force { Claim::Forced } else { Claim::Declared }).await
+}
+
+async fn claim(tx: &mut PgConnection, file: &FileSettings, claim: Claim<'_>) -> sqlx::Result<()> {
+    let force = claim == Claim::Forced;
     let (has_sources, has_handlers) =
         (force || file.runs(ProcessRole::Ingest), force || file.runs(ProcessRole::Worker));
     // Look before taking the lock, which stops the recording of webhooks.
     let is_new_to_limits = has_sources && !store::limits(tx).await?.are_set();
     let may_be_shorter =
         is_new_to_limits && store::leading(tx).await?.release.is_some() && would_delete(tx, &file.limits).await?;
+    let has_source = |name: &String| has_sources && claim.covers(&Part::Source(name.clone()));
+    let has_handler = |name: &String| has_handlers && claim.covers(&Part::Handler(name.clone()));
+    let names: Vec<&str> = file.sources.iter().map(|it| &it.name).filter(|it| has_source(it)).map(|it| &**it).collect();
+    let handlers: Vec<HandlerRow> = file.handlers.iter().filter(|it| has_handler(&it.name)).cloned().collect();
+    let (mut source_digests, mut handler_digests) = (file.source_digests.clone(), file.handler_digests.clone());
+    source_digests.retain(|name, _| has_source(name));
+    handler_digests.retain(|name, _| has_handler(name));
     registry_rows::lock(tx).await?;
-    if force {
-        let sources: Vec<&str> = file.sources.iter().map(|source| &*source.name).collect();
-        let handlers: Vec<&str> = file.handlers.iter().map(|handler| &*handler.name).collect();
-        store::lower_release(tx, &sources, &handlers, file.release).await?;
+    store::note_declared(tx, &file.fingerprint).await?;
+    if claim != Claim::Declared {
+        let handlers: Vec<&str> = handlers.iter().map(|handler| &*handler.name).collect();
+        store::lower_release(tx, &names, &handlers, file.release).await?;
     }
     let (mut sources, mut changed) = match has_sources {
-        true => put_limits(tx, file, force, may_be_shorter).await?,
+        true => put_limits(tx, file, claim, may_be_shorter).await?,
         false => (Vec::new(), false),
     };
-    let handlers = if has_handlers { file.handlers.as_slice() } else { &[] };
+    sources.retain(|source| has_source(&source.name));
     if handlers.iter().any(|handler| handler.from == OUTBOX) {
         sources.push(registry::internal_source(OUTBOX));
     }
-    registry::declare_on(tx, &sources, handlers, file.release, &file.sources).await?;
+    missed::note_changes(tx, &handlers, (file.release, &file.fingerprint), matches!(claim, Claim::Back(_))).await?;
+    registry::declare_on(tx, &sources, &handlers, file.release, &file.sources).await?;
     if has_sources {
-        let names: Vec<&str> = file.sources.iter().map(|source| &*source.name).collect();
         removed_sources::unmark(tx, &names).await?;
-        changed |= store::set_digests(tx, "source", &file.source_digests, file.release).await?;
+        changed |= store::set_digests(tx, "source", &source_digests, file.release).await?;
     }
     if has_handlers {
-        changed |= store::set_digests(tx, "handler", &file.handler_digests, file.release).await?;
+        changed |= store::set_digests(tx, "handler", &handler_digests, file.release).await?;
     }
-    if changed {
+    // A release that was only lowered changes no row of the registry, and the processes must compare again.
+    if changed || claim != Claim::Declared {
         registry_rows::raise(tx).await?;
     }
     Ok(())
@@ -73,11 +105,14 @@ pub(crate) async fn put(tx: &mut PgConnection, file: &FileSettings, force: bool)
 async fn put_limits(
     tx: &mut PgConnection,
     file: &FileSettings,
-    force: bool,
+    claim: Claim<'_>,
     may_be_shorter: bool,
 ) -> sqlx::Result<(Vec<SourceRow>, bool)> {
     let (before, mut limits) = (store::leading(tx).await?.release, store::limits(tx).await?);
-    let leads = force || before.is_none_or(|release| release <= file.release);
+    let leads = match claim {
+        Claim::Declared => before.is_none_or(|release| release <= file.release),
+        Claim::Forced | Claim::Back(_) => claim.covers(&Part::Limits),
+    };
     let mut changed = false;
     if leads {
         store::lead(tx, file.release, &file.fingerprint).await?;
@@ -104,7 +139,8 @@ async fn put_limits(
         }
     }
     // Raising the release is a deliberate act. With an equal one, this may be a stray process with the wrong file.
-    let is_deliberate = before.is_some_and(|release| release < file.release) || !limits.are_set();
+    let is_raised = before.is_some_and(|release| release < file.release);
+    let is_deliberate = !matches!(claim, Claim::Back(_)) && (is_raised || !limits.are_set());
     changed |= store::announce(tx, &announced, file.release, is_deliberate.then_some(NOTICE)).await?;
     // A file of any release takes an announcement back, so that going back to the earlier file saves the data.
     let content: Vec<String> = file.settings().filter(|setting| !lower.contains_key(setting)).collect();

@@ -214,7 +214,7 @@ pub(crate) fn internal_source(name: &str) -> SourceRow {
 }
 
 /// Whether a handler's `from`, as it is stored, matches a source.
-fn takes(from: &str, source: &str) -> bool {
+pub(crate) fn takes(from: &str, source: &str) -> bool {
     from.parse().is_ok_and(|from| matches(&from, source))
 }
 

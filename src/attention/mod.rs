@@ -43,6 +43,7 @@ pub(crate) async fn find(conn: &mut PgConnection, receiving: &Receiving) -> sqlx
     check!("ingest", of_process::no_ingest);
     check!("workers", of_process::stall);
     check!("configuration", of_process::configuration);
+    check!("missed events", of_process::missed_events);
     check!("intake log", of_intake::logs);
     check!("faults of intake logs", of_intake::faults);
     check!("intake logs of others", of_intake::unshared_logs);

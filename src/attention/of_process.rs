@@ -8,6 +8,8 @@ use sqlx::PgConnection;
 use super::{Finding, Receiving};
 use crate::deliver::stall;
 use crate::in_force::report::{self, About, Notice};
+use crate::plural::counted;
+use crate::store::missed::{self, Missed};
 use crate::store::search::attention as facts;
 use crate::store::{processes, workers};
 
@@ -49,8 +51,38 @@ pub(super) async fn configuration(conn: &mut PgConnection, _: &Receiving) -> sql
                 Finding::new("config.not_in_force", &format!("file {files}"), summary, step).notice()
             }
             About::Retention => Finding::new("retention.shortened", "retention", summary, step),
+            About::Holds => Finding::new("legal_hold.left_behind", "legal holds", summary, step),
             About::Senders => Finding::new("source.missing", "sources", summary, step),
         }
     };
     Ok(report::notices(conn).await?.into_iter().map(finding).collect())
+}
+
+/// Finds the events that missed a handler while another file was in force.
+pub(super) async fn missed_events(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+    let finding = |Missed { handler, events, doubtful, oldest, newest }| {
+        let [from, to] = [oldest, newest].map(|at| at.0.format("%Y-%m-%d %H:%M:%S"));
+        let mut summary = format!(
+            "{} handler {handler} while another file was in force (received from {from} to {to} UTC)",
+            counted(events, "event missed", "events missed")
+        );
+        let command = format!("hookgate handlers catch-up {handler}");
+        let mut run = format!("Run them with `{command}`");
+        if doubtful > 0 {
+            summary += &format!(
+                "; {doubtful} may repeat an effect, as a command, a conflict, or an event that went to a handler which was \
+                 added or changed meanwhile"
+            );
+            run = format!("Check them with `{command} --dry-run`, then run them with `{command} --yes`");
+        }
+        let advice = format!("{run}, or dismiss them with `{command} --dismiss`");
+        let detail = json!({ "events": events, "doubtful": doubtful, "oldest": oldest, "newest": newest });
+        Finding::new("handler.missed", &handler, summary, advice).count(events).detail(detail)
+    };
+    let mut found: Vec<Finding> = missed::by_handler(conn).await?.into_iter().map(finding).collect();
+    for handler in missed::unsearched(conn).await? {
+        let summary = format!("Events may have missed handler {handler}, and the search for them has not ended");
+        found.push(Finding::new("handler.unsearched", &handler, summary, "If this lasts, see the log").notice());
+    }
+    Ok(found)
 }

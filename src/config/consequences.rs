@@ -5,7 +5,7 @@ use super::{Name, ProcessRole, Secret, Settings, SourceSettings};
 /// What a change does to those who call the gateway.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Consequence {
-    /// The source whose senders are affected. `None` if the change is about the operator API, a proxy or a tool.
+    /// The source whose senders are affected. `None` if the change is about the whole file, the operator API, a proxy or a tool.
     pub(crate) source: Option<String>,
     pub(crate) sentence: String,
     /// Whether the operator must confirm the change. The others are asked for by name, or their refused requests can be
@@ -28,7 +28,8 @@ impl Settings {
                 None => Some((
                     true,
                     "is removed or renamed, so its senders get 404 (events under a new name can overtake its queued \
-                     jobs: to keep their order, let its lanes drain first)",
+                     jobs: to keep their order, let its lanes drain first; a new name has its own duplicates, paired \
+                     secrets and repair, and erasures, replays, searches and restores cover one name each)",
                 )),
                 Some(after) => of_source((self, before), (next, after)),
             };
@@ -41,6 +42,11 @@ impl Settings {
                 needs_yes,
             }));
             found.extend(next.sources.get(name).and_then(|after| of_longer_class(next, before, after)));
+        }
+        // Whether or not they are in use: a file that is being written looks like this.
+        if next.sources.is_empty() && !self.sources.is_empty() {
+            let sentence = "the file has no source left, so it may be incomplete".to_owned();
+            found.push(Consequence { source: None, sentence, needs_yes: true });
         }
         for (name, before) in self.proxies.iter().filter(|_| runs(ProcessRole::Ingest)) {
             for option in next.proxies.get(name).map(|after| before.rekeyed_by(after)).unwrap_or_default() {

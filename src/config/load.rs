@@ -1,5 +1,6 @@
 //! Loads [`Settings`] by merging the defaults, the file and the environment variables, in that order.
 
+mod again;
 pub(super) mod one_source;
 
 use std::collections::BTreeMap;
@@ -15,6 +16,7 @@ use super::secret::Keyring;
 use super::{
     Config, Database, DatabaseSettings, Mode, Server, ServerSettings, Settings, env_file, platform, read_utf8,
 };
+pub(crate) use again::Rereader;
 
 /// The text of `hookgate.default.toml`, which has every option with its default and a comment.
 pub const DEFAULT_TOML: &str = include_str!("../../hookgate.default.toml");
@@ -51,12 +53,14 @@ impl LoadOptions {
     /// Adds the variables from this env file. They override the process environment, so that a reload picks up edits to
     /// the file.
     pub(crate) fn with_env_file(mut self, file: &Path) -> Result<Self, ConfigError> {
-        let shown = file.display();
-        let bytes = std::fs::read(file)
-            .map_err(|error| ConfigError::unreadable(&format!("the file {shown}, named by --env-file,"), error))?;
-        env_file::add(&mut self.env, &shown.to_string(), &bytes);
+        env_file::add(&mut self.env, &file.display().to_string(), &read_env_file(file)?);
         Ok(self)
     }
+}
+
+fn read_env_file(file: &Path) -> Result<Vec<u8>, ConfigError> {
+    std::fs::read(file)
+        .map_err(|error| ConfigError::unreadable(&format!("the file {}, named by --env-file,", file.display()), error))
 }
 
 impl Settings {
@@ -141,8 +145,11 @@ impl TryFrom<Config> for Settings {
 type ReadRoot<T> = fn(&Table<'_>, &mut Reader<'_>) -> Result<T, Stop>;
 
 fn from_file<T>(options: &LoadOptions, read: ReadRoot<T>) -> Result<T, ConfigError> {
-    let file = find_file(options)?;
-    let file = file.as_ref().map(|(name, text)| (name.as_str(), text.as_str()));
+    from_found(find_file(options)?.as_ref(), options, read)
+}
+
+fn from_found<T>(file: Option<&(String, String)>, options: &LoadOptions, read: ReadRoot<T>) -> Result<T, ConfigError> {
+    let file = file.map(|(name, text)| (name.as_str(), text.as_str()));
     let in_env_file = env_file::beside(file.map(|(name, _)| name));
     read_layers(&merged(file, &options.env)?, Keyring { env: &options.env, mode: options.mode, in_env_file }, read)
 }

@@ -77,6 +77,7 @@ pub(crate) use forward::{
     written_out,
 };
 pub use forward::{Connection, Forward, ForwardTls, Http2, Method, Permanent, Repeats, Signing, StaticHeader};
+pub(crate) use load::Rereader;
 pub(crate) use load::one_source::{Interest, OneSource};
 pub use load::{DEFAULT_TOML, LoadOptions};
 pub use name::Name;

@@ -196,6 +196,11 @@ pub(super) async fn start(
     let ProcessState { config, pools, wake, data_keys, own, tracer, .. } = &*process;
     let pool = &pools.operator;
     running.background(bulk_replay::run(pool.clone(), Arc::clone(data_keys), Arc::clone(wake)));
+    running.background(crate::operations::handlers::catch_up::search(
+        pool.clone(),
+        Arc::clone(data_keys),
+        Arc::clone(wake),
+    ));
     running.background(erasure::run(
         pool.clone(),
         Arc::clone(data_keys),

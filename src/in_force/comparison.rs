@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use sqlx::PgConnection;
 
+use super::taking_back::Contested;
 use super::written::{FileSettings, class_setting, shown};
 use crate::config::ProcessRole;
 use crate::store::configuration::{self as store, Limits, StoredHandler, StoredSource};
@@ -25,6 +26,8 @@ pub(super) struct Comparison {
     pub(super) lacks_handlers: bool,
     /// The highest release that the file competes with.
     pub(super) highest: i64,
+    /// What the process would put in force, if no other had it.
+    pub(super) contested: Vec<Contested>,
 }
 
 pub(super) async fn compare(conn: &mut PgConnection, file: &FileSettings) -> sqlx::Result<Comparison> {
@@ -37,7 +40,7 @@ pub(super) async fn compare(conn: &mut PgConnection, file: &FileSettings) -> sql
 
     let (receives, works) = (file.runs(ProcessRole::Ingest), file.runs(ProcessRole::Worker));
     let (mut differences, mut releases) = (Vec::new(), vec![file.release]);
-    let (mut is_routed_otherwise, mut classes) = (false, Vec::new());
+    let (mut is_routed_otherwise, mut classes, mut contested) = (false, Vec::new(), Vec::new());
     let mut differs = |kind: &str, name: &str, routing: Vec<&str>, has_other_digest: bool| {
         is_routed_otherwise |= !routing.is_empty();
         match (routing.is_empty(), has_other_digest) {
@@ -47,13 +50,17 @@ pub(super) async fn compare(conn: &mut PgConnection, file: &FileSettings) -> sql
             (true, true) => differences.push(format!("{kind} {name} has other settings in the file in force")),
             (true, false) => {}
         }
+        !routing.is_empty() || has_other_digest
     };
     let is_other =
         |own: Option<&String>, stored: &Option<String>| own.zip(stored.as_ref()).is_some_and(|(a, b)| a != b);
     for source in &file.sources {
         let Some(stored) = sources.get(&source.name) else { continue };
         let has_other_digest = receives && is_other(file.source_digests.get(&source.name), &stored.digest);
-        differs("source", &source.name, of_source(source, stored), has_other_digest);
+        let is_different = differs("source", &source.name, of_source(source, stored), has_other_digest);
+        if receives && (is_different || stored.release > file.release) {
+            contested.push(Contested::source(stored));
+        }
         releases.extend(receives.then_some(stored.release));
         let setting = class_setting(&source.name);
         if source.retention != stored.retention && !asks_for.contains_key(&setting) {
@@ -67,7 +74,11 @@ pub(super) async fn compare(conn: &mut PgConnection, file: &FileSettings) -> sql
             continue;
         };
         let has_other_digest = works && is_other(file.handler_digests.get(&handler.name), &stored.digest);
-        differs("handler", &handler.name, of_handler(handler, stored), has_other_digest);
+        let is_different = differs("handler", &handler.name, of_handler(handler, stored), has_other_digest);
+        // Only a start or a reload brings a retired handler back.
+        if works && !stored.is_retired && (is_different || stored.release > file.release) {
+            contested.push(Contested::handler(stored));
+        }
         releases.extend(works.then_some(stored.release));
     }
     let lacks_handlers = handlers.is_empty() || !missing.is_empty() || is_routed_otherwise;
@@ -94,7 +105,10 @@ pub(super) async fn compare(conn: &mut PgConnection, file: &FileSettings) -> sql
     if let Some(release) = releases.into_iter().max().filter(|release| *release > file.release) {
         differences.insert(0, format!("release {release} is higher than its registry.release = {}", file.release));
     }
-    Ok(Comparison { limits, asks_for, differences, is_routed_otherwise, lacks_handlers, highest })
+    if let Some(fingerprint) = leading.fingerprint.filter(|_| receives && !differences.is_empty()) {
+        contested.extend((fingerprint != file.fingerprint).then(|| Contested::limits(&fingerprint)));
+    }
+    Ok(Comparison { limits, asks_for, differences, is_routed_otherwise, lacks_handlers, highest, contested })
 }
 
 fn of_source(own: &SourceRow, stored: &StoredSource) -> Vec<&'static str> {

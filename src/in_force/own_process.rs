@@ -12,6 +12,7 @@ use uuid::Uuid;
 
 use super::comparison::compare;
 use super::report::{self, About, Notice};
+use super::taking_back::{self, Contested};
 use super::{FileSettings, announcement};
 use crate::config::{ProcessRole, Retention};
 use crate::database::{polled, query, single, with_timeout};
@@ -27,6 +28,9 @@ use crate::telemetry::outage;
 const POLL: Duration = Duration::from_secs(1);
 /// How often to tell the database that this process runs.
 const BEAT: Duration = Duration::from_secs(5);
+/// At how many beats in a row settings must be abandoned before they are taken back. That leaves a process 15 seconds to
+/// restart, and every process time to report after an outage of the database.
+const PATIENCE: u32 = 4;
 const TIME_LIMIT: Duration = Duration::from_secs(30);
 
 /// This process, as one of several that may share the database.
@@ -53,6 +57,9 @@ pub(crate) struct FileState {
     /// The registry's generation at the last comparison. `None` if the file has not been compared yet.
     compared: Option<i64>,
     asks_for_less: bool,
+    contested: Vec<Contested>,
+    /// What was abandoned at the last beats, and at how many in a row.
+    abandoned: (Vec<Contested>, u32),
     logged: Vec<Notice>,
     /// Whether the log has said that this process shares no intake log with the others.
     is_unshared: bool,
@@ -64,7 +71,7 @@ impl FileState {
     }
 
     pub(crate) fn replace(&mut self, file: FileSettings) {
-        (self.file, self.compared) = (file, None);
+        (self.file, self.compared, self.contested) = (file, None, Vec::new());
     }
 }
 
@@ -93,6 +100,8 @@ impl OwnProcess {
                 file,
                 compared: None,
                 asks_for_less: false,
+                contested: Vec::new(),
+                abandoned: Default::default(),
                 logged: Vec::new(),
                 is_unshared: false,
             }),
@@ -134,13 +143,15 @@ impl OwnProcess {
         let asks_for: Vec<String> =
             found.asks_for.iter().map(|(setting, value)| format!("{setting}={value}")).collect();
         let log_state = (file.intake_log, self.holds_requests());
-        processes::put(&mut conn, &row, &received, &asks_for, log_state, &file.secret_marks).await?;
+        let marks = taking_back::marks(file);
+        processes::put(&mut conn, &row, &received, &asks_for, log_state, (&file.secret_marks, &marks)).await?;
         let notices: Vec<Notice> =
             Notice::of_process(&row).into_iter().chain(report::shared(&mut conn).await?).collect();
         conn.done().await?;
 
         log(&state.logged, &notices);
         (state.compared, state.asks_for_less) = (Some(generation), row.asks_for_less);
+        state.contested = found.contested;
         state.logged.clone_from(&notices);
         let is_in_force = row.differences.is_empty() && !row.asks_for_less;
         let (is_routed_otherwise, lacks_handlers) = (found.is_routed_otherwise, found.lacks_handlers);
@@ -159,7 +170,10 @@ impl OwnProcess {
                 highest.saturating_add(1)
             ),
         };
-        format!("To put this file in force, {step}; if it is the wrong file, give the process the right one")
+        format!(
+            "To put this file in force, {step}; if it is the wrong file, give the process the right one. What no running \
+             process has any more gives way by itself within a minute"
+        )
     }
 
     /// Follows the configuration in force until the future is dropped.
@@ -197,15 +211,30 @@ impl OwnProcess {
             processes::beating(self.id, self.holds_requests(), self.logs.get().and_then(Logs::fault))
         });
         let (rows, compared) = tokio::join!(beat, self.compare_logs(lookout));
-        let has_row = !rows?.is_empty();
         let mut state = self.lock().await;
-        if !has_row {
-            state.compared = None;
+        // A failure begins the count anew, because the other processes may not have reached the database either.
+        let before = std::mem::take(&mut state.abandoned);
+        match rows?.first().map(|row| row.try_get(0)).transpose()? {
+            None => state.compared = None,
+            Some(true) => with_timeout(TIME_LIMIT, taking_back::come_back(&self.pool, self.id, &state.file)).await?,
+            Some(false) if state.contested.is_empty() => {}
+            Some(false) => with_timeout(TIME_LIMIT, self.watch_contested(&mut state, before)).await?,
         }
         if state.asks_for_less {
             with_timeout(TIME_LIMIT, announcement::apply_due(&self.pool)).await?;
         }
         compared
+    }
+
+    /// Takes back what has been abandoned for long enough. `before` is what the previous beat found.
+    async fn watch_contested(&self, state: &mut FileState, before: (Vec<Contested>, u32)) -> sqlx::Result<()> {
+        let found = taking_back::abandoned(&mut *single(&self.pool).await?, self.id, &state.contested).await?;
+        let beats = if found == before.0 { before.1 + 1 } else { 1 };
+        if !found.is_empty() && beats >= PATIENCE {
+            return taking_back::take_back(&self.pool, self.id, &state.file, &found).await;
+        }
+        state.abandoned = if found.is_empty() { Default::default() } else { (found, beats) };
+        Ok(())
     }
 
     /// Warns once when this process's intake log can't keep order with that of another process.
@@ -237,6 +266,7 @@ fn log(before: &[Notice], now: &[Notice]) {
         match notice.about {
             About::File => tracing::warn!("config.not_in_force: {}", notice.line()),
             About::Retention => tracing::warn!("retention.announced: {}", notice.line()),
+            About::Holds => tracing::warn!("legal_hold.left_behind: {}", notice.line()),
             About::Senders => tracing::warn!("config.source_missing: {}", notice.line()),
         }
     }

@@ -3,8 +3,8 @@
 use sqlx::PgConnection;
 
 use super::announcement;
-use crate::store::configuration;
 use crate::store::processes::{self, ProcessRow};
+use crate::store::{configuration, partitions, renames};
 
 /// The most sources that a sentence names.
 const NAMED: usize = 10;
@@ -26,6 +26,8 @@ pub(crate) enum About {
     Retention,
     /// A source that has senders is missing in the file of every process that receives webhooks.
     Senders,
+    /// The source of a legal hold is gone, and may have a new name that the hold does not cover.
+    Holds,
 }
 
 impl Notice {
@@ -84,7 +86,29 @@ pub(super) async fn shared(conn: &mut PgConnection) -> sqlx::Result<Vec<Notice>>
             step: "Put them back and reload; if they were removed on purpose, run `hookgate reload --force`".to_owned(),
         }
     });
-    Ok(announced.into_iter().chain(lost).collect())
+    Ok(announced.into_iter().chain(lost).chain(holds_left_behind(conn).await?).collect())
+}
+
+async fn holds_left_behind(conn: &mut PgConnection) -> sqlx::Result<Option<Notice>> {
+    let now = partitions::first_id_at(partitions::now(conn).await?);
+    if !renames::any_hold_is_open(conn, now).await? {
+        return Ok(None);
+    }
+    let gone = processes::unreceived(conn, false).await?;
+    let holds = renames::holds_left_behind(conn, now, &gone).await?;
+    let mut named: Vec<String> =
+        holds.iter().take(NAMED).map(|(id, source)| format!("{id} (source {source})")).collect();
+    named.extend((holds.len() > NAMED).then(|| format!("{} more", holds.len() - NAMED)));
+    Ok((!holds.is_empty()).then(|| Notice {
+        about: About::Holds,
+        sentence: format!(
+            "these legal holds name a source that no running process has, and cover nothing under a new name: {}",
+            named.join(", ")
+        ),
+        step: "If it was renamed, run `hookgate legal-holds add --source NEW --reason TEXT` with the hold's other filters; \
+               otherwise this ends by itself in a week"
+            .to_owned(),
+    }))
 }
 
 /// The sources that have senders, and that went missing when a process started with another file.

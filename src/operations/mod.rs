@@ -95,7 +95,12 @@ impl Command {
             run: |invocation, arguments| {
                 Box::pin(async move {
                     let command = C::from_arg_matches(arguments).map_err(|error| Failure::usage(error.to_string()))?;
-                    command.run(invocation).await
+                    let exit = command.run(invocation).await?;
+                    // A legal hold covers every name.
+                    if !invocation.screen.json && C::command().get_name() != "legal-holds" {
+                        sources::other_names::note(invocation, arguments).await;
+                    }
+                    Ok(exit)
                 })
             },
         }

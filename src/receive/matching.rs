@@ -17,7 +17,7 @@ use crate::registry::{RequestParts, Subscription};
 /// The document is parsed once, and each element of a batch once more, regardless of the number of conditions. Nothing
 /// is parsed if no handler of the source has a condition. If a batch element can't be found, conditions treat all its
 /// fields as missing.
-pub(super) fn filtered(
+pub(crate) fn filtered(
     provider: &Provider,
     read: RequestParts<'_>,
     array: Option<&str>,

@@ -28,7 +28,7 @@ mod handshake;
 pub(crate) mod intake;
 pub(crate) mod keys;
 mod lookup;
-mod matching;
+pub(crate) mod matching;
 mod origin;
 mod outcome;
 pub(crate) mod pairing_handshake;

@@ -7,8 +7,8 @@ use sqlx::PgConnection;
 
 use super::{is_internal, matches};
 use crate::config::Pattern;
-use crate::store::pauses;
 use crate::store::registry::{self as store, Candidates, HandlerRow, Link, SourceRow};
+use crate::store::{pauses, renames};
 
 /// Subscribes every handler that is not retired to the sources that it takes, whichever gateway declared them, and
 /// deactivates the other subscriptions. Returns whether anything changed.
@@ -22,11 +22,20 @@ pub(super) async fn subscribe(
     release: i64,
     in_file: &[SourceRow],
 ) -> sqlx::Result<bool> {
-    let Decision { wanted, dropped, heirs } = decide(store::candidates(&mut *tx).await?, declared, release, in_file);
+    let Decision { wanted, dropped, heirs, renamed } =
+        decide(store::candidates(&mut *tx).await?, declared, release, in_file);
     let (sources, handlers): (Vec<i32>, Vec<i32>) = wanted.into_iter().unzip();
     let changed = store::subscribe(&mut *tx, &sources, &handlers, &dropped).await?;
     for Heir { old, new, handler, is_new_source } in heirs {
         pauses::inherit(&mut *tx, old, new, handler, is_new_source).await?;
+    }
+    for (old, new) in renamed {
+        let (old, new) = renames::connect(&mut *tx, old, new).await?;
+        tracing::warn!(
+            old,
+            new,
+            "config.source_renamed: pauses and legal holds follow; duplicates, order, paired secrets and repair begin anew"
+        );
     }
     Ok(changed)
 }
@@ -37,6 +46,8 @@ struct Decision {
     /// The active subscriptions that are not wanted.
     dropped: Vec<i32>,
     heirs: Vec<Heir>,
+    /// Pairs of an old name and the new one that takes its place.
+    renamed: Vec<(i32, i32)>,
 }
 
 /// A renamed source whose pauses go to its new name.
@@ -107,7 +118,26 @@ fn decide(candidates: Candidates, declared: &[HandlerRow], release: i64, in_file
             });
         }
     }
-    Decision { wanted, dropped, heirs }
+
+    let mut pairs = BTreeSet::new();
+    for link in served() {
+        let (Some(old), Some(handler)) = (sources.get(&link.source), handlers.get(&link.handler)) else { continue };
+        // A wildcard also keeps the sources that were removed long ago.
+        if old.is_in_use || !handler.sources.contains('*') {
+            let new = renamed_to(link).into_iter().filter_map(|name| ids.0.get(name).copied());
+            pairs.extend(new.filter(|new| !with_handlers.contains(new)).map(|new| (old.first, new)));
+        }
+    }
+    Decision { wanted, dropped, heirs, renamed: unambiguous(&pairs) }
+}
+
+/// The pairs whose sources are in no other pair. If several alike sources come or go at once, nobody knows which is which.
+fn unambiguous(pairs: &BTreeSet<(i32, i32)>) -> Vec<(i32, i32)> {
+    let mut uses: HashMap<i32, usize> = HashMap::new();
+    for source in pairs.iter().flat_map(|(old, new)| [*old, *new]) {
+        *uses.entry(source).or_default() += 1;
+    }
+    pairs.iter().copied().filter(|(old, new)| uses.get(old) == Some(&1) && uses.get(new) == Some(&1)).collect()
 }
 
 /// Something for each name of a source.

@@ -141,6 +141,12 @@ pub(crate) async fn lead(conn: &mut PgConnection, release: i64, fingerprint: &st
     sql!(query, release, fingerprint).run(conn).await
 }
 
+/// Notes which file is being declared.
+pub(crate) async fn note_declared(conn: &mut PgConnection, fingerprint: &str) -> sqlx::Result<()> {
+    let query = "update hookgate.configuration set declared = $1, declared_at = clock_timestamp()";
+    sql!(query, fingerprint).run(conn).await
+}
+
 /// Lowers the release of these sources and handlers, so that a file of that release can overwrite them.
 pub(crate) async fn lower_release(
     conn: &mut PgConnection,
@@ -186,13 +192,14 @@ pub(crate) struct StoredHandler {
     pub(crate) patterns: Vec<String>,
     pub(crate) ordering: String,
     pub(crate) routing: Json<Routing>,
+    pub(crate) is_retired: bool,
     pub(crate) release: i64,
     pub(crate) digest: Option<String>,
 }
 
 pub(crate) async fn handlers(conn: &mut PgConnection) -> sqlx::Result<BTreeMap<String, StoredHandler>> {
     let query = "\
-         select h.name, h.kind, h.sources, h.patterns, h.ordering, h.routing, h.release,
+         select h.name, h.kind, h.sources, h.patterns, h.ordering, h.routing, h.release, h.retired_at is not null as is_retired,
                 (select digest from hookgate.setting_digests d where d.kind = 'handler' and d.name = h.name)
            from hookgate.handlers h";
     let rows: Vec<StoredHandler> = sql!(query).all(conn).await?;

@@ -38,7 +38,7 @@ pub(crate) struct ProcessRow {
 }
 
 /// Stores a process with the sources that it receives, the lower limits that it asks for, and its `intake.log` with
-/// whether that holds requests, and the ids of its secrets. Deletes
+/// whether that holds requests, and the ids of its secrets with its own marks. Deletes
 /// the rows of processes that have ended: those that have long been silent, and the one that had this address before.
 pub(crate) async fn put(
     conn: &mut PgConnection,
@@ -46,7 +46,7 @@ pub(crate) async fn put(
     sources: &[&str],
     asks_for: &[String],
     (intake_log, holds_requests): (&str, bool),
-    secret_marks: &[i32],
+    (secret_marks, marks): (&[i32], &[i64]),
 ) -> sqlx::Result<()> {
     let query = "\
          with ended as (
@@ -56,15 +56,16 @@ pub(crate) async fn put(
                               and (seen_at < clock_timestamp() - interval '1 hour' or (host = $2 and address = $4))
                               for update skip locked)
          )
-         insert into hookgate.processes
+         insert into hookgate.processes as p
                 (id, host, pid, address, roles, release, fingerprint, differences, step, sources, asks_for, intake_log,
-                 holds_requests, secret_marks)
-         values ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14)
+                 holds_requests, secret_marks, marks)
+         values ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15)
              on conflict (id) do update
             set release = excluded.release, fingerprint = excluded.fingerprint, differences = excluded.differences,
                 step = excluded.step, sources = excluded.sources, asks_for = excluded.asks_for,
                 holds_requests = excluded.holds_requests, secret_marks = excluded.secret_marks,
-                seen_at = clock_timestamp()";
+                marks = excluded.marks, seen_at = clock_timestamp(),
+                file_since = case when p.fingerprint = excluded.fingerprint then p.file_since else clock_timestamp() end";
     let ProcessRow { id, host, pid, address, roles, release, fingerprint, differences, step, .. } = process;
     sql!(
         query,
@@ -81,17 +82,19 @@ pub(crate) async fn put(
         asks_for,
         intake_log,
         holds_requests,
-        secret_marks
+        secret_marks,
+        marks
     )
     .run(conn)
     .await
 }
 
-/// Notes that a process still runs, and the state of its intake log. Returns no row if the process has none.
+/// Notes that a process still runs, and the state of its intake log. Returns whether it [was overruled](overrule), or
+/// no row if it has none.
 pub(crate) fn beating(id: Uuid, holds_requests: bool, intake_fault: Option<String>) -> Statement {
     let query = "\
          update hookgate.processes set seen_at = clock_timestamp(), holds_requests = $2, intake_fault = $3
-          where id = $1 returning true";
+          where id = $1 returning is_overruled";
     sql!(query, id, holds_requests, intake_fault)
 }
 
@@ -102,6 +105,51 @@ pub(crate) async fn intake_faults(conn: &mut PgConnection) -> sqlx::Result<Vec<(
           where {RUNNING} and intake_fault is not null group by 1, 2 order by 1, 2 limit 100"
     );
     sql!(AssertSqlSafe(query)).all(conn).await
+}
+
+/// Returns each mark `settings[i]` that no running process has, unless one that ranks above the process `id` has the mark
+/// `names[i]`.
+///
+/// Returns none while a process may run whose marks are unknown: one of an earlier release with another file, or one that
+/// has just declared its file and not stored its row yet.
+pub(crate) async fn unclaimed(
+    conn: &mut PgConnection,
+    id: Uuid,
+    settings: &[i64],
+    names: &[i64],
+) -> sqlx::Result<Vec<i64>> {
+    let query = format!(
+        "with running as materialized (select id, release, file_since, fingerprint, marks from hookgate.processes where {RUNNING}),
+         own as (select * from running where id = $1),
+         claimed as materialized (
+             select unnest(p.marks) as mark, (p.release, p.file_since, p.id) > (own.release, own.file_since, own.id) as is_above
+               from running p, own
+         )
+         select w.setting from unnest($2::bigint[], $3::bigint[]) as w(setting, name), own
+          where not exists (select from claimed where mark = w.setting)
+            and not exists (select from claimed where mark = w.name and is_above)
+            and not exists (select from running p where p.marks is null and p.fingerprint <> own.fingerprint)
+            and not exists (select from hookgate.workers
+                             where former_keys and leased_until is null
+                               and heartbeat_at > clock_timestamp() - interval '1 minute')
+            and not exists (select from hookgate.configuration
+                             where declared_at > clock_timestamp() - interval '15 seconds'
+                               and declared not in (select fingerprint from running))"
+    );
+    sql!(AssertSqlSafe(query), id, settings, names).values(conn).await
+}
+
+/// Notes in the rows of silent processes that settings with these marks are taken from them. They may only be cut off.
+pub(crate) async fn overrule(conn: &mut PgConnection, marks: &[i64]) -> sqlx::Result<()> {
+    let query = "\
+         update hookgate.processes set is_overruled = true
+          where id in (select id from (select id, unnest(marks) as mark from hookgate.processes) p
+                        where mark in (select unnest($1::bigint[])))";
+    sql!(query, marks).run(conn).await
+}
+
+pub(crate) async fn end_overruling(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<()> {
+    sql!("update hookgate.processes set is_overruled = false where id = $1", id).run(conn).await
 }
 
 pub(crate) async fn leave(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<()> {

@@ -178,6 +178,7 @@ pub(crate) fn may_be_held() -> String {
 }
 
 /// A tenant's hold also covers the sources that the file has taken from the tenant, so that no edit of the file ends it.
+/// Likewise, a source's hold covers its other names.
 fn under_a_hold(covers: &str) -> String {
     format!(
         "exists (select from (select coalesce(source, template) as source, event, ordering_key, ids, after, last, tenant
@@ -186,6 +187,11 @@ fn under_a_hold(covers: &str) -> String {
                               select s.id, l.event, l.ordering_key, l.ids, l.after, l.last, null
                                 from hookgate.legal_holds l join hookgate.sources s on l.tenant = any(s.former_tenants)
                                where l.released_at is null and s.former_tenants <> '{{}}'
-                                 and coalesce(l.source, l.template, s.id) = s.id) h where {covers})"
+                                 and coalesce(l.source, l.template, s.id) = s.id
+                               union all
+                              select s.id, l.event, l.ordering_key, l.ids, l.after, l.last, l.tenant
+                                from hookgate.legal_holds l
+                                join hookgate.sources s on coalesce(l.source, l.template) = any(s.aliases)
+                               where l.released_at is null and s.aliases <> '{{}}') h where {covers})"
     )
 }

@@ -19,6 +19,8 @@ pub(crate) enum Sign {
     /// A handler subscribes to messages.
     Takers,
     Replays,
+    /// Events may have missed a handler.
+    Gaps,
     Erasures,
     Restores,
     Repairs,
@@ -36,11 +38,12 @@ pub(crate) enum Sign {
 }
 
 impl Sign {
-    const ALL: [Self; 14] = [
+    const ALL: [Self; 15] = [
         Self::Jobs,
         Self::Messages,
         Self::Takers,
         Self::Replays,
+        Self::Gaps,
         Self::Erasures,
         Self::Restores,
         Self::Repairs,
@@ -70,6 +73,7 @@ impl Sign {
             Self::Messages => outbox::HAS_MESSAGES.to_owned(),
             Self::Takers => outbox::has_takers(),
             Self::Replays => running("bulk_replays"),
+            Self::Gaps => "exists (select from hookgate.selection_gaps)".to_owned(),
             Self::Erasures => running("erasures"),
             Self::Restores => running("restores"),
             Self::Repairs => "exists (select from hookgate.repair_sources where due_at <= now())".to_owned(),

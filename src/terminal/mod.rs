@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use reqwest::Url;
 use serde::de::DeserializeOwned;
 
-use crate::config::{ConfigError, LoadOptions, Mode, Settings, env_file};
+use crate::config::{ConfigError, LoadOptions, Mode, Rereader, Settings, env_file};
 
 pub(crate) use client::{Api, ApiResponse, Client};
 pub(crate) use exit::{Exit, Failure};
@@ -61,11 +61,8 @@ impl Invocation {
 
     /// Returns a function that loads the configuration, and reads the env file anew each time.
     pub(crate) fn reloader(&self, mode: Mode) -> impl Fn() -> Result<Settings, ConfigError> + Send + Sync + use<> {
-        let (options, env_file) = (LoadOptions { mode, ..self.options.clone() }, self.env_file.clone());
-        move || match &env_file {
-            Some(file) => Settings::load(&LoadOptions::of_process(options.file.clone(), mode).with_env_file(file)?),
-            None => Settings::load(&options),
-        }
+        let reader = Rereader::new(LoadOptions { mode, ..self.options.clone() }, self.env_file.clone());
+        move || reader.load()
     }
 
     pub(crate) fn config(&self, mode: Mode) -> Result<Settings, Failure> {

@@ -1,7 +1,10 @@
 //! One configuration is in force, and the database says which. These tests run the real program, as an operator does.
 
 mod checking;
+mod incomplete_files;
+mod renames;
 mod retention;
+mod rollbacks;
 mod routing;
 
 use std::fs::File;

@@ -15,8 +15,8 @@ options! {
     #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
     #[serde(deny_unknown_fields, expecting = "a table of settings")]
     pub struct Registry {
-        /// The release of this configuration. Raise the number when you deploy a change to sources, handlers or
-        /// retention. To go back to a lower one, run `hookgate reload --force`.
+        /// The release of this configuration. Raise it with a deploy, so that an old process that restarts meanwhile
+        /// changes nothing. A lower release comes back into force once no process runs the higher one.
         #[option(default = 0, reload)]
         pub release: i64,
     }

@@ -80,6 +80,9 @@ pub(crate) struct ErasurePlan {
     /// Whether proxies have stored responses or held requests. No filter selects those, so they are left to expire.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) leaves_proxied: bool,
+    /// The other names of the filter's source, from before or after a rename. Each needs an erasure of its own.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) leaves_sources: Vec<String>,
     /// When the oldest and the newest of the matching deliveries were received.
     pub(super) oldest: Option<Stamp>,
     pub(super) newest: Option<Stamp>,
@@ -125,6 +128,9 @@ pub(in crate::operations) struct Erasure {
     // Passed on as it is stored, because a gateway of another release may have written it.
     #[serde(flatten)]
     pub(super) request: Value,
+    /// The other names of the filter's source, from before or after a rename. Each needs an erasure of its own.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) leaves_sources: Vec<String>,
     /// The number of matching deliveries when the erasure started.
     pub(super) expected: i64,
     /// The number of deliveries erased so far. The next two fields count the deliveries that were skipped because of

@@ -11,7 +11,7 @@ use crate::database::begin;
 use crate::operations::batch::EXAMINED;
 use crate::receive::stored_keys;
 use crate::store::scope::Scope;
-use crate::store::{erase as content, ordering_keys};
+use crate::store::{erase as content, ordering_keys, renames};
 
 /// Counts what an erasure would affect. Returns `None` if that takes longer than `limit` in Postgres. The caller must
 /// hold no connection.
@@ -60,6 +60,7 @@ pub(crate) async fn plan(
     }
     plan.lanes = idle_lanes(&mut tx, scope).await?.len() as i64;
     plan.leaves_proxied = crate::store::proxy_keys::any(&mut tx).await?;
+    plan.leaves_sources = renames::other_names(&mut tx, scope.source).await?;
     tx.commit().await?;
     Ok(Some(plan))
 }

@@ -155,3 +155,38 @@ pub(crate) struct Handover {
     /// Whether more jobs remain to be moved. If true, repeat the request.
     pub(crate) more: bool,
 }
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub(crate) struct CatchUpRequest {
+    /// Take the events off the list without running them.
+    pub(crate) dismiss: bool,
+    /// Also run the `doubtful` events.
+    pub(crate) force: bool,
+    /// Only count the events.
+    pub(crate) dry_run: bool,
+}
+
+impl RequestBody for CatchUpRequest {
+    const EXAMPLE: &'static str = r#"{"dry_run": true}"#;
+}
+
+/// What became of the events that missed a handler while another file was in force.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct CaughtUp {
+    pub(crate) handler: String,
+    /// The number of events that got a job.
+    pub(crate) queued: i64,
+    pub(crate) dismissed: i64,
+    /// The number of events that can't run, because they have expired or were erased.
+    pub(crate) gone: i64,
+    /// The number of events that are still on the list.
+    pub(crate) left: i64,
+    /// How many of those may repeat an effect: commands, conflicts, and events that went to a handler which was added or
+    /// changed meanwhile.
+    pub(crate) doubtful: i64,
+    /// The oldest 20 deliveries that are still on the list.
+    pub(crate) deliveries: Vec<Uuid>,
+    /// Whether more events remain to be run. If true, repeat the request.
+    pub(crate) more: bool,
+}

@@ -1,6 +1,8 @@
 //! `handlers`: lists the handlers, retires one, or hands its jobs over to another.
 
-use super::api::{DeclaredHandler, Handler, Handover, RedriveRequest, RetireRequest, Retirement};
+use super::api::{
+    CatchUpRequest, CaughtUp, DeclaredHandler, Handler, Handover, RedriveRequest, RetireRequest, Retirement,
+};
 use crate::config::Name;
 use crate::plural::counted;
 use crate::terminal::format::text;
@@ -43,6 +45,22 @@ pub(crate) enum Command {
         #[command(flatten)]
         api: Api,
     },
+    /// Run or dismiss the events that missed a handler while another file was in force
+    CatchUp {
+        /// The handler's name
+        name: Name,
+        /// Take the events off the list without running them
+        #[arg(long, conflicts_with = "yes")]
+        dismiss: bool,
+        /// Also run those that may repeat an effect
+        #[arg(long)]
+        yes: bool,
+        /// Only show the events
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        api: Api,
+    },
 }
 
 impl Run for Command {
@@ -81,6 +99,23 @@ impl Run for Command {
                 screen.line(moved(&done));
                 screen.value(&done);
             }
+            Command::CatchUp { name, dismiss, yes, dry_run, api } => {
+                let client = Client::connect(invocation, api)?;
+                let path = format!("handlers/{name}/catch-up");
+                let request = CatchUpRequest { dismiss: *dismiss, force: *yes, dry_run: *dry_run };
+                let mut done = CaughtUp::clone(&*client.post(&path, &request).await?);
+                while done.more {
+                    let next = CaughtUp::clone(&*client.post(&path, &request).await?);
+                    done = CaughtUp { queued: done.queued + next.queued, gone: done.gone + next.gone, ..next };
+                }
+                for line in caught_up(&done) {
+                    screen.line(line);
+                }
+                screen.value(&done);
+                if done.left > 0 && !dry_run {
+                    return Ok(Exit::No);
+                }
+            }
         }
         Ok(Exit::Done)
     }
@@ -110,6 +145,26 @@ fn moved(done: &Handover) -> String {
         line += &format!(" {} are running and were not moved.", done.running);
     }
     line
+}
+
+fn caught_up(done: &CaughtUp) -> Vec<String> {
+    let counts = [
+        (done.queued, "queued"),
+        (done.dismissed, "dismissed"),
+        (done.gone, "expired or erased, and can't run"),
+        (done.left, "on the list"),
+        (
+            done.doubtful,
+            "in doubt: a command, a conflict, or given to a handler that may have stood in (--yes runs these)",
+        ),
+    ];
+    let line = |(count, what)| format!("{} {what}.", counted(count, "missed event is", "missed events are"));
+    let mut lines: Vec<String> = counts.into_iter().filter(|(count, _)| *count > 0).map(line).collect();
+    if lines.is_empty() {
+        lines.push(format!("No event is known to have missed {}, so nothing was changed.", text(&done.handler)));
+    }
+    lines.extend(done.deliveries.iter().map(|id| format!("  hookgate deliveries show {id}")));
+    lines
 }
 
 fn table(items: &[ApiResponse<Handler>]) -> Table {

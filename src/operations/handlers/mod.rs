@@ -1,6 +1,7 @@
 //! Lists handlers and workers, retires a handler, and moves its jobs to another.
 
 pub(crate) mod api;
+pub(crate) mod catch_up;
 mod cli;
 mod redrive;
 pub(crate) mod retire;

@@ -1,6 +1,8 @@
 //! `/handlers` and `/workers`. The lists are not paginated, because the configuration limits their size.
 
-use super::api::{DeclaredHandler, Handler, Handover, RedriveRequest, RetireRequest, Retirement, Worker};
+use super::api::{
+    CatchUpRequest, CaughtUp, DeclaredHandler, Handler, Handover, RedriveRequest, RetireRequest, Retirement, Worker,
+};
 use super::sql;
 use crate::api::confirmation::confirm_jobs;
 use crate::api::path::Path;
@@ -13,6 +15,7 @@ pub(super) fn table(routes: Routes) -> Routes {
         .get("/handlers", "Lists the handlers", &[], handlers)
         .post(Role::Operate, "/handlers/{name}/retire", "Ends a handler's subscriptions, and cancels its queued jobs", retire)
         .post(Role::Operate, "/handlers/{name}/redrive", "Moves a handler's queued and dead jobs to another one", redrive)
+        .post(Role::Operate, "/handlers/{name}/catch-up", "Runs or dismisses the events that missed a handler while another file was in force", catch_up)
         .get("/workers", "Lists the workers, the longest running first", &[], workers)
 }
 
@@ -42,6 +45,19 @@ async fn redrive(
     }
     let done = redrive(dry_run).await?;
     if done.made > 0 {
+        (operator.work_queued)();
+    }
+    Ok(Json(done))
+}
+
+async fn catch_up(
+    operator: OperatorState,
+    caller: Caller,
+    Path(name): Path<String>,
+    Body(asked): Body<CatchUpRequest>,
+) -> JsonResult<CaughtUp> {
+    let done = super::catch_up::catch_up(&operator.pool, &operator.data_keys, &name, &asked, &caller.name).await?;
+    if done.queued > 0 {
         (operator.work_queued)();
     }
     Ok(Json(done))

@@ -30,6 +30,9 @@ pub(super) struct LegalHold {
     pub(super) reason: String,
     // Passed on as it is stored, because a gateway of another release may have written it.
     pub(super) filter: Value,
+    /// The other names of the filter's source, from before or after a rename.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) also_covers: Vec<String>,
     pub(super) released_at: Option<Stamp>,
     pub(super) released_by: Option<String>,
 }

@@ -85,7 +85,8 @@ fn table<'a>(holds: impl IntoIterator<Item = &'a LegalHold>) -> Table {
     let mut table = Table::new(["HOLD", "FILTER", "MADE AT", "BY", "RELEASED AT", "REASON"]);
     for hold in holds {
         let filter = hold.filter.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
-        let filter: Vec<String> = filter.map(|(name, value)| format!("{name} {}", text(value))).collect();
+        let mut filter: Vec<String> = filter.map(|(name, value)| format!("{name} {}", text(value))).collect();
+        filter.extend(hold.also_covers.iter().map(|name| format!("also under its name {}", text(name))));
         table.row([
             text(&hold.id),
             filter.join(", "),

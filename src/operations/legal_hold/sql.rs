@@ -10,7 +10,10 @@ use crate::operations::numbered::Numbered;
 use crate::store::scope::Scope;
 use crate::store::statement::sql;
 
-const COLUMNS: &str = "id, made_at, made_by, reason, filter, released_at, released_by";
+const COLUMNS: &str = "id, made_at, made_by, reason, filter, released_at, released_by,
+    array(select s.name from hookgate.sources s
+           where s.aliases <> '{}' and coalesce(legal_holds.source, legal_holds.template) = any(s.aliases)
+           order by 1) as also_covers";
 
 impl Numbered for LegalHold {
     const TABLE: &str = "hookgate.legal_holds";

@@ -11,7 +11,7 @@ use super::api::{Only, ReplayRequest, Replayed};
 use crate::states::states;
 use crate::store::dead::{self, Requester};
 use crate::store::replays::{self, Queued, WorkState};
-use crate::store::{holds, lanes, restored, waiting};
+use crate::store::{holds, lanes, missed, restored, waiting};
 
 /// The reason shown when a replay skips a held job. Whoever replays a delivery was not shown why the job is held.
 const HELD: &str = "waits for a person, and a replay decides nothing: see `hookgate held list`";
@@ -150,6 +150,7 @@ pub(super) async fn apply(
         }
     }
 
+    missed::settle(&mut *tx, &mut queued).await?;
     for (subscription, deliveries) in &dead {
         restored::revive(&mut *tx, deliveries, *subscription).await?;
     }

@@ -16,6 +16,9 @@ use crate::store::pairing::{SecretRow, WindowRow};
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, FromRow, JsonSchema)]
 pub(crate) struct DeclaredSource {
     pub(crate) name: String,
+    /// The names that it had before a rename, or got by one. Legal holds cover all of them, other filters only one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) other_names: Vec<String>,
     /// Whether it is a template for endpoints, and receives nothing itself.
     #[serde(default)]
     pub(crate) template: bool,

@@ -2,6 +2,7 @@
 
 pub(crate) mod api;
 mod cli;
+pub(super) mod other_names;
 mod routes;
 mod sql;
 

@@ -45,6 +45,7 @@ fn described(rows: &str) -> AssertSqlSafe<String> {
                            where u.source = f.id and u.active and h.retired_at is null
                              and (u.paused or exists (select from hookgate.subscriptions o
                                                        where o.source = s.id and o.handler = h.id and o.paused))), '{{}}') as paused,
+                array(select a.name from hookgate.sources a where a.id = any(s.aliases) order by 1) as other_names,
                 s.paused_at, s.paused_by, s.paused_reason,
                 p.live as paired_secrets, p.newest as paired_at, w.closes_at as pairing_until
            from ({rows}) s join hookgate.sources f on f.id = coalesce(s.template, s.id)

@@ -114,6 +114,10 @@ pub(crate) struct CandidateSource {
     pub(crate) provider: String,
     pub(crate) tenant: Option<String>,
     pub(crate) is_template: bool,
+    /// Whether a file had it until recently, and no reload has given it up.
+    pub(crate) is_in_use: bool,
+    /// The id of its first name.
+    pub(crate) first: i32,
 }
 
 #[derive(Debug, FromRow)]
@@ -137,7 +141,13 @@ pub(crate) struct Link {
 }
 
 pub(crate) async fn candidates(conn: &mut PgConnection) -> sqlx::Result<Candidates> {
-    let sources = "select id, name, provider, tenant, is_template from hookgate.sources where template is null";
+    let sources = "\
+         select id, name, provider, tenant, is_template,
+                removed_at is null
+                and exists (select from hookgate.setting_digests d where d.kind = 'source' and d.name = s.name) as is_in_use,
+                case when aliases = '{}' then id
+                     else (select min(a.id) from hookgate.sources a where a.id = any(s.aliases || s.id)) end as first
+           from hookgate.sources s where template is null";
     let handlers = "select id, name, sources, release from hookgate.handlers where retired_at is null";
     let links = "\
          select u.id, u.source, u.handler,

@@ -6,7 +6,7 @@ use crate::support::eventually::eventually;
 use crate::support::postgres::database;
 use crate::support::rows::count;
 
-fn forward(name: &str, from: &str, events: &str, to: &str) -> String {
+pub(super) fn forward(name: &str, from: &str, events: &str, to: &str) -> String {
     format!(
         "[[forward]]\nname = '{name}'\nfrom = '{from}'\nevents = ['{events}']\nto = '{to}'\nsign = 'none'\nattempts = 1\n"
     )
@@ -20,6 +20,7 @@ async fn an_earlier_file_says_that_it_is_not_in_force_and_the_step_that_it_names
         |release, events| format!("registry.release = {release}\n{SHOP}{}", forward("app", "shop", events, &url));
     let gateway = Served::start(&database, &file(1, "*"));
     assert_eq!(gateway.reload(&file(2, "ping")).code, 0);
+    let later = Served::with_roles(&database, &file(2, "ping"), "worker");
     let back = gateway.reload(&file(1, "*"));
     assert_eq!(back.code, 1, "{back:?}");
     gateway.stop();
@@ -32,6 +33,7 @@ async fn an_earlier_file_says_that_it_is_not_in_force_and_the_step_that_it_names
     }
     assert_eq!(gateway.send("shop", "1", "push").await.outcome(), "unhandled");
     assert_eq!(gateway.json("reload --force")["in_force"], true);
+    later.stop();
     gateway.send("shop", "2", "push").await;
     assert_eq!(destination.next().await.header("x-github-delivery").as_deref(), Some("2"));
     gateway.stop();

@@ -1,0 +1,304 @@
+//! Queries for the events that missed a handler while another file was in force: the tables `former_selections`,
+//! `selection_gaps` and `missed_jobs`.
+
+use std::collections::HashMap;
+
+use chrono::{DateTime, TimeDelta, Utc};
+use serde::Deserialize;
+use serde_json::Value;
+use sqlx::types::Json;
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
+use uuid::Uuid;
+
+use super::partitions::first_id_at;
+use super::place::Place;
+use super::processes::RUNNING;
+use super::registry::HandlerRow;
+use super::replays::Queued;
+use super::search::scan::{self, Order, Range, takes};
+use super::search::{Stamp, like};
+use super::statement::sql;
+
+/// How long a former selection is remembered. A handler that gets its events back later was meant to miss them.
+const REMEMBERED: &str = "interval '7 days'";
+/// A process that returns within this time was only restarting. Kubernetes waits up to five minutes between restarts:
+/// <https://kubernetes.io/docs/concepts/workloads/pods/pod-lifecycle/#restart-policy>
+const RESTARTING: &str = "interval '10 minutes'";
+/// More than the id of a delivery that is not late can differ from the time of its recording.
+const SLACK: TimeDelta = TimeDelta::minutes(1);
+
+/// Remembers the selections that these handlers are about to replace, and opens a gap for each earlier one. The caller
+/// has locked the registry, and declares the handlers next.
+///
+/// A gap's events run by themselves if a process with the file `fingerprint` has been running all the time, or if the
+/// gap is the short wait of a process that was restarting. Otherwise only a person knows whether they were meant to be missed.
+pub(crate) async fn note_changes(
+    conn: &mut PgConnection,
+    handlers: &[HandlerRow],
+    (release, fingerprint): (i64, &str),
+    is_taken_back: bool,
+) -> sqlx::Result<()> {
+    let query = format!(
+        "with changed as materialized (
+             select * from (select h.id, h.retired_at,
+                                   jsonb_build_array(h.sources, h.patterns, h.routing -> 'when') as before,
+                                   jsonb_build_array(w.sources, w.patterns, w.routing -> 'when') as after
+                              from unnest($4::text[], $5::text[], $6::jsonb[], $7::jsonb[])
+                                   as w(name, sources, patterns, routing)
+                              join hookgate.handlers h on h.name = w.name and h.release <= $1) c
+              where retired_at is not null or before <> after
+         ), stamped as (
+             update hookgate.handlers set selected_at = now() where id in (select id from changed)
+         ), opened as (
+             insert into hookgate.selection_gaps (handler, before, after, began_at, ended_at, runs)
+             select *
+               from (select c.id, f.selection, c.after, f.ended_at as began_at, clock_timestamp(),
+                            c.retired_at is null
+                            and (f.is_taken_back and f.ended_at > now() - {RESTARTING}
+                                 or exists (select from hookgate.processes
+                                             where {RUNNING} and fingerprint = $2 and file_since < f.ended_at)) as runs
+                       from changed c join hookgate.former_selections f on f.handler = c.id
+                      union all
+                     select id, before, after, retired_at, clock_timestamp(), false from changed
+                      union all
+                     -- The file has waited for its turn since its process began, whether or not it was in force before.
+                     select c.id, c.after, c.after, p.since, clock_timestamp(), p.since > now() - {RESTARTING}
+                       from changed c, (select greatest(min(file_since), now() - {REMEMBERED} + interval '1 minute') as since
+                                          from hookgate.processes where {RUNNING} and fingerprint = $2 having count(*) > 0) p
+                      where $3 and not exists (select from hookgate.former_selections f
+                                                where f.handler = c.id and f.selection = c.after and f.ended_at > p.since)) g
+              where runs or began_at > now() - {REMEMBERED}
+              order by runs desc, began_at
+         ), forgotten as (
+             delete from hookgate.former_selections f using changed c
+              where f.handler = c.id and (f.selection = c.after or f.ended_at < now() - {REMEMBERED})
+         )
+         insert into hookgate.former_selections (handler, selection, ended_at, is_taken_back)
+         select id, before, coalesce(retired_at, now()), $3 from changed where before <> after"
+    );
+    sql!(AssertSqlSafe(query), release, fingerprint, is_taken_back)
+        .bind_column(handlers, |handler| handler.name.as_str())
+        .bind_column(handlers, |handler| handler.from.as_str())
+        .bind_column(handlers, |handler| Json(&handler.patterns))
+        .bind_column(handlers, |handler| Json(&handler.routing))
+        .run(conn)
+        .await
+}
+
+/// Which events a handler takes.
+#[derive(Debug, Clone, Deserialize)]
+pub(crate) struct Selection {
+    pub(crate) from: String,
+    pub(crate) events: Vec<String>,
+    pub(crate) when: Option<Value>,
+}
+
+/// A time in which a handler had neither the selection `before` nor `after`.
+#[derive(Debug, Clone, FromRow)]
+pub(crate) struct Gap {
+    id: i64,
+    handler_id: i32,
+    pub(crate) handler: String,
+    pub(crate) before: Json<Selection>,
+    pub(crate) after: Json<Selection>,
+    began_at: DateTime<Utc>,
+    ended_at: DateTime<Utc>,
+    pub(crate) runs: bool,
+    cursor: Uuid,
+}
+
+/// Locks the oldest gap that no other gateway is searching.
+pub(crate) async fn lock_gap(conn: &mut PgConnection) -> sqlx::Result<Option<Gap>> {
+    let query = "\
+         select id, handler as handler_id, (select name from hookgate.handlers where id = g.handler) as handler,
+                before, after, began_at, ended_at, runs, cursor
+           from hookgate.selection_gaps g order by id limit 1 for update skip locked";
+    sql!(query).optional(conn).await
+}
+
+/// Returns up to `limit` further deliveries that may have been recorded in a gap, and moves its cursor past them. The gap
+/// goes with the last of them.
+pub(crate) async fn advance(conn: &mut PgConnection, gap: &Gap, limit: i64) -> sqlx::Result<Vec<Uuid>> {
+    let (first, last) = (first_id_at(gap.began_at - SLACK), first_id_at(gap.ended_at + SLACK));
+    let (ids, cursor): (Vec<Uuid>, _) = if gap.cursor < first {
+        let query = "\
+             select delivery from hookgate.late_deliveries
+              where recorded_at between $1 and $2 and delivery > $3 and delivery <= $4 order by delivery limit $5";
+        let late: Vec<Uuid> = sql!(query, gap.began_at, gap.ended_at, gap.cursor, first, limit).values(conn).await?;
+        let cursor = late.last().copied().filter(|_| late.len() as i64 == limit).unwrap_or(first);
+        (late, Some(cursor))
+    } else {
+        let end = scan::nth(conn, Range { after: gap.cursor, last }, Order::OldestFirst, limit).await?;
+        let query = "select id from hookgate.deliveries where id > $1 and id <= $2";
+        (sql!(query, gap.cursor, end.unwrap_or(last)).values(conn).await?, end)
+    };
+    match cursor {
+        Some(id) => sql!("update hookgate.selection_gaps set cursor = $2 where id = $1", gap.id, id).run(conn).await?,
+        None => {
+            // A dismissed event is remembered for as long as a gap can find it again.
+            let query = format!(
+                "with searched as (delete from hookgate.selection_gaps where id = $1)
+                 delete from hookgate.missed_jobs where dismissed_at < now() - {REMEMBERED}"
+            );
+            sql!(AssertSqlSafe(query), gap.id).run(conn).await?;
+        }
+    }
+    Ok(ids)
+}
+
+/// A delivery that may have missed a gap's handler.
+#[derive(Debug, Clone, FromRow)]
+pub(crate) struct Candidate {
+    pub(crate) id: Uuid,
+    pub(crate) received_at: DateTime<Utc>,
+    /// The name of its source, or of that source's template.
+    pub(crate) declared: String,
+    /// Whether the handler gets that source's events now.
+    pub(crate) is_subscribed: bool,
+    /// Whether it is a command, has a conflict, or went to a handler that may have stood in for this one.
+    pub(crate) is_doubtful: bool,
+}
+
+/// Those of these deliveries that were recorded in a gap, and have an event of a type that both selections take. A
+/// delivery that is parked as a conflict is left to its own finding.
+pub(crate) async fn candidates(conn: &mut PgConnection, gap: &Gap, ids: &[Uuid]) -> sqlx::Result<Vec<Candidate>> {
+    let went_to = |handler: &str| {
+        format!(
+            "exists (select from (select subscription from hookgate.jobs where delivery = d.id
+                                   union all
+                                  select subscription from hookgate.attempts where retention = d.retention and delivery = d.id) x
+                       join hookgate.handlers h on h.id = (select handler from hookgate.subscriptions where id = x.subscription)
+                      where {handler})"
+        )
+    };
+    let has_type =
+        |patterns| format!("exists (select from unnest({patterns}::text[]) as p(type) where {})", takes("p.type"));
+    let query = format!(
+        "select d.id, d.received_at, t.name as declared, u.active as is_subscribed,
+                t.provider = 'api' or d.conflict_with is not null or {} as is_doubtful
+           from hookgate.deliveries d
+           join hookgate.sources t on t.id = (select coalesce(template, id) from hookgate.sources where id = d.source)
+           join hookgate.subscriptions u on u.source = t.id and u.handler = $2
+          where d.id = any($1) and d.recorded_at between $3 and $4 and d.erased_at is null and d.restored_at is null
+            and {} and {} and (d.events > 1 or not {}) and (d.conflict_with is null or d.events > 1 or {})",
+        went_to("h.id <> $2 and h.selected_at >= $3"),
+        has_type("$5"),
+        has_type("$6"),
+        went_to("h.id = $2"),
+        went_to("true")
+    );
+    let [before, after] = [&gap.before, &gap.after].map(|it| it.events.iter().map(|one| like(one)).collect::<Vec<_>>());
+    sql!(AssertSqlSafe(query), ids, gap.handler_id, gap.began_at, gap.ended_at, before, after).all(conn).await
+}
+
+/// Notes that these events missed a gap's handler.
+pub(crate) async fn add(conn: &mut PgConnection, gap: &Gap, events: &[(&Candidate, i32)]) -> sqlx::Result<()> {
+    let query = "\
+         insert into hookgate.missed_jobs (handler, delivery, event, received_at, is_doubtful)
+         select $1, * from unnest($2::uuid[], $3::int[], $4::timestamptz[], $5::bool[]) on conflict do nothing";
+    sql!(query, gap.handler_id)
+        .bind_column(events, |(delivery, _)| delivery.id)
+        .bind_column(events, |(_, event)| *event)
+        .bind_column(events, |(delivery, _)| delivery.received_at)
+        .bind_column(events, |(delivery, _)| delivery.is_doubtful)
+        .run(conn)
+        .await
+}
+
+/// SQL condition: the row is an open one of the handler named `$1`.
+const OPEN: &str = "handler = (select id from hookgate.handlers where name = $1) and dismissed_at is null";
+
+/// The oldest `limit` deliveries that missed a handler.
+pub(crate) async fn oldest(
+    conn: &mut PgConnection,
+    handler: &str,
+    with_doubtful: bool,
+    limit: i64,
+) -> sqlx::Result<Vec<Uuid>> {
+    let query = format!(
+        "select distinct delivery from hookgate.missed_jobs where {OPEN} and ($2 or not is_doubtful) order by 1 limit $3"
+    );
+    sql!(AssertSqlSafe(query), handler, with_doubtful, limit).values(conn).await
+}
+
+/// Takes these deliveries off a handler's list, and returns their events in order. The caller has locked them.
+pub(crate) async fn take(
+    conn: &mut PgConnection,
+    handler: &str,
+    ids: &[Uuid],
+) -> sqlx::Result<Vec<(Uuid, i32, DateTime<Utc>)>> {
+    let query = format!(
+        "with taken as (delete from hookgate.missed_jobs where {OPEN} and delivery = any($2)
+                        returning delivery, event, received_at)
+         select * from taken order by delivery, event"
+    );
+    sql!(AssertSqlSafe(query), handler, ids).all(conn).await
+}
+
+/// The place of a missed event's job: that of its receipt.
+pub(crate) fn place(received_at: DateTime<Utc>) -> Place {
+    Place { received_at, answered_at: received_at, is_unsure: true }
+}
+
+/// Takes the events of these new jobs off the list, and gives those that were on it their [`place`].
+pub(crate) async fn settle(conn: &mut PgConnection, jobs: &mut [Queued<'_>]) -> sqlx::Result<()> {
+    let mut events: Vec<(Uuid, i32, i32)> = Vec::new();
+    for Queued { job, .. } in jobs.iter().filter(|queued| queued.run == 0) {
+        let all = job.elements.iter().flatten().chain([&job.event]);
+        events.extend(all.map(|event| (job.delivery, *event, job.subscription)));
+    }
+    if events.is_empty() {
+        return Ok(());
+    }
+    let query = "\
+         delete from hookgate.missed_jobs m
+          using unnest($1::uuid[], $2::int[], $3::int[]) as j(delivery, event, subscription)
+          where (m.delivery, m.event) = (j.delivery, j.event)
+            and m.handler = (select handler from hookgate.subscriptions where id = j.subscription)
+         returning j.delivery, j.subscription, m.received_at";
+    let missed: Vec<(Uuid, i32, DateTime<Utc>)> = sql!(query)
+        .bind_column(&events, |event| event.0)
+        .bind_column(&events, |event| event.1)
+        .bind_column(&events, |event| event.2)
+        .all(conn)
+        .await?;
+    let missed: HashMap<_, _> = missed.into_iter().map(|(id, subscription, at)| ((id, subscription), at)).collect();
+    for queued in jobs.iter_mut().filter(|queued| queued.run == 0) {
+        queued.place = missed.get(&(queued.job.delivery, queued.job.subscription)).copied().map(place).or(queued.place);
+    }
+    Ok(())
+}
+
+/// Notes that a handler is not to get the events that it missed. Returns their number.
+pub(crate) async fn dismiss(conn: &mut PgConnection, handler: &str) -> sqlx::Result<u64> {
+    let query = format!("update hookgate.missed_jobs set dismissed_at = now() where {OPEN}");
+    sql!(AssertSqlSafe(query), handler).affected(conn).await
+}
+
+/// The events that one handler has missed.
+#[derive(Debug, Clone, FromRow)]
+pub(crate) struct Missed {
+    pub(crate) handler: String,
+    pub(crate) events: i64,
+    pub(crate) doubtful: i64,
+    pub(crate) oldest: Stamp,
+    pub(crate) newest: Stamp,
+}
+
+/// The missed events of each handler that is not retired.
+pub(crate) async fn by_handler(conn: &mut PgConnection) -> sqlx::Result<Vec<Missed>> {
+    let query = "\
+         select h.name as handler, count(*) as events, count(*) filter (where m.is_doubtful) as doubtful,
+                min(m.received_at) as oldest, max(m.received_at) as newest
+           from hookgate.missed_jobs m join hookgate.handlers h on h.id = m.handler
+          where m.dismissed_at is null and h.retired_at is null group by h.name order by h.name";
+    sql!(query).all(conn).await
+}
+
+/// The handlers whose gaps have waited for their search for more than a minute.
+pub(crate) async fn unsearched(conn: &mut PgConnection) -> sqlx::Result<Vec<String>> {
+    let query = "\
+         select distinct h.name from hookgate.selection_gaps g join hookgate.handlers h on h.id = g.handler
+          where g.ended_at < now() - interval '1 minute' order by 1";
+    sql!(query).values(conn).await
+}

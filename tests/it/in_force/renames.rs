@@ -1,0 +1,50 @@
+//! Whatever names a source follows it to a new name, or says that it does not.
+
+use super::routing::forward;
+use super::{SHOP, Served};
+use crate::support::destination::Destination;
+use crate::support::eventually::eventually;
+use crate::support::postgres::database;
+use crate::support::rows::count;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_legal_hold_follows_a_source_through_its_names_and_an_erasure_says_that_it_does_not() {
+    let (database, destination) = (database().await, Destination::answering(&[]).await);
+    let pool = database.pool().await;
+    let file = |source: &str| SHOP.replace("shop", source) + &forward("app", source, "push", &destination.url());
+    let mut gateway = Served::start(&database, &file("first"));
+    assert_eq!(gateway.ask("legal-holds add --source first --reason case").code, 0);
+    for name in ["second", "third"] {
+        gateway.stop();
+        gateway = Served::start(&database, &file(name));
+        gateway.send(name, "1", "push").await;
+        eventually("it is done", 0, async || count(&pool, "jobs").await).await;
+    }
+    assert!(gateway.ask("legal-holds list").text.contains("also under its name third"));
+    let said = gateway.ask("erase --source third");
+    assert!(said.text.contains("1 are under a legal hold") && said.text.contains("`--source second`"), "{said:?}");
+    for command in ["deliveries list", "replay --plan"] {
+        let said = gateway.ask(&format!("{command} --source third"));
+        assert!(said.code == 0 && said.text.contains("`--source first`"), "{said:?}");
+    }
+    assert!(!gateway.ask("status").text.contains("legal"));
+    gateway.ask("legal-holds release 1");
+    gateway.ask("erase --source third");
+    assert_eq!(count(&pool, "deliveries where erased_at is not null").await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hold_whose_source_goes_without_a_clear_heir_is_named_until_a_new_one_is_made() {
+    let (database, destination) = (database().await, Destination::answering(&[]).await);
+    let (app, new) = (forward("app", "*", "push", &destination.url()), SHOP.replace("shop", "store"));
+    let gateway = Served::start(&database, &format!("{SHOP}{app}"));
+    gateway.ask("legal-holds add --source shop --reason case");
+    gateway.reload(&format!("{SHOP}{new}{app}"));
+    assert_eq!(gateway.ask("status").code, 0);
+    let reloaded = gateway.reload(&format!("{new}{app}"));
+    for said in [reloaded, gateway.ask("status")] {
+        assert!(said.text.contains("legal holds") && said.text.contains("1 (source shop)"), "{said:?}");
+    }
+    gateway.ask("legal-holds add --source store --reason case");
+    assert_eq!(gateway.ask("status").code, 0);
+}

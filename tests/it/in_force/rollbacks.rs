@@ -1,0 +1,152 @@
+//! A release is rolled back: the other processes take the configuration back, and no event misses a handler unnoticed.
+
+use std::time::{Duration, Instant};
+
+use sqlx::PgPool;
+
+use super::routing::forward;
+use super::{SHOP, Served};
+use crate::support::destination::Destination;
+use crate::support::eventually::eventually;
+use crate::support::postgres::database;
+use crate::support::rows::count;
+use crate::support::work::execute;
+
+fn file(release: i64, events: &str, more: &str, to: &Destination) -> String {
+    format!("registry.release = {release}\n{SHOP}{}{more}\n", forward("app", "shop", events, &to.url()))
+}
+
+async fn next(destination: &mut Destination) -> String {
+    destination.next().await.header("x-github-delivery").unwrap()
+}
+
+/// Taking back waits for longer than [`eventually`] does.
+async fn until_taken_back(pool: &PgPool) {
+    let deadline = Instant::now() + Duration::from_secs(90);
+    while count(pool, "audit where action = 'config.take_back'").await == 0 {
+        assert!(Instant::now() < deadline, "nothing was taken back");
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+}
+
+async fn searched(pool: &PgPool) {
+    eventually("the gaps are searched", 0, async || count(pool, "selection_gaps").await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_newest_survivor_takes_over_from_a_killed_release_and_gets_what_it_missed_in_order_or_marked() {
+    let (database, mut destination) = (database().await, Destination::answering(&[]).await);
+    let pool = database.pool().await;
+    let ordered = "order = 'lane'\nordering_key = 'header:x-github-event'";
+    let oldest = Served::start(&database, &file(0, "issues", ordered, &destination));
+    let old = Served::start(&database, &file(1, "push", ordered, &destination));
+    let picky = format!(
+        "{ordered}\nwhen = [{{ json = '/n', equals = 'wanted' }}]\n[retention]\nlong = '365d'\nreceipts = '400d'"
+    );
+    let new = Served::start(&database, &file(2, "push", &picky, &destination));
+    assert_eq!(old.send("shop", "missed", "push").await.outcome(), "filtered");
+    assert_eq!(old.send("shop", "other", "fork").await.outcome(), "unhandled");
+    old.send("shop", "wanted", "push").await;
+    assert_eq!(next(&mut destination).await, "wanted");
+    eventually("it is done", 0, async || count(&pool, "jobs").await).await;
+    drop(new);
+    execute(&pool, "update hookgate.processes set seen_at = now() - interval '1 minute' where release = 2").await;
+
+    until_taken_back(&pool).await;
+    assert_eq!(next(&mut destination).await, "missed");
+    eventually("it is marked", 1, async || count(&pool, "attempts where out_of_order").await).await;
+    searched(&pool).await;
+    assert_eq!((count(&pool, "attempts").await, count(&pool, "missed_jobs").await), (2, 0));
+    assert_eq!(count(&pool, "handlers where release = 1 and patterns = '{push}'").await, 1);
+    assert!(!oldest.log().contains("config.taken_back"), "{}", oldest.log());
+
+    let shown = old.json("config show");
+    assert_eq!((&shown["release"], &shown["retention"]["long_seconds"]), (&1.into(), &(365 * 86_400).into()));
+    assert!(count(&pool, "announced_limits").await > 0);
+    assert_eq!(count(&pool, "announced_limits where due_at is not null").await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_process_that_was_only_frozen_gets_its_settings_and_its_events_back() {
+    use rustix::process::{Pid, Signal, kill_process};
+    let (database, mut destination) = (database().await, Destination::answering(&[]).await);
+    let pool = database.pool().await;
+    let old = Served::start(&database, &file(0, "push", "", &destination));
+    let new = Served::start(&database, &file(0, "*", "", &destination));
+    // No transaction of it may be open while it is frozen, or its locks would hold up the other process.
+    kill_process(Pid::from_child(&new.child), Signal::STOP).unwrap();
+    let others = "select pg_terminate_backend(pid) from pg_stat_activity
+                   where datname = current_database() and state like 'idle in%'";
+    execute(&pool, others).await;
+    let silence = "update hookgate.processes set seen_at = now() - interval '1 minute' where differences = '{}'";
+    eventually("the old one has compared", 1, async || count(&pool, "processes where differences = '{}'").await).await;
+    execute(&pool, others).await;
+    execute(&pool, silence).await;
+    until_taken_back(&pool).await;
+    assert_eq!(old.send("shop", "1", "issues").await.outcome(), "unhandled");
+    kill_process(Pid::from_child(&new.child), Signal::CONT).unwrap();
+    assert_eq!(next(&mut destination).await, "1");
+    assert_eq!(count(&pool, "handlers where patterns = '{*}'").await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_forced_reload_missed_events_run_unless_another_handler_may_have_stood_in() {
+    let (database, mut destination) = (database().await, Destination::answering(&[]).await);
+    let pool = database.pool().await;
+    let old = Served::start(&database, &file(0, "*", "", &destination));
+    let split = forward("split", "shop", "issues", &destination.url());
+    let new = Served::start(&database, &file(5, "ping", &split, &destination));
+    old.send("shop", "1", "push").await;
+    old.send("shop", "2", "issues").await;
+    assert_eq!(next(&mut destination).await, "2");
+    new.stop();
+    assert_eq!(old.json("reload --force")["in_force"], true);
+    assert_eq!(next(&mut destination).await, "1");
+    searched(&pool).await;
+    let status = old.ask("status");
+    assert!(status.code == 1 && status.text.contains("1 event missed handler app"), "{status:?}");
+    let left = old.ask("handlers catch-up app");
+    assert!(left.code == 1 && left.text.contains("--yes"), "{left:?}");
+    assert_eq!(old.json("handlers catch-up app --yes")["queued"], 1);
+    assert_eq!(next(&mut destination).await, "2");
+    assert!(!old.ask("status").text.contains("missed"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_restart_with_the_old_file_missed_events_are_named_until_they_are_replayed_or_dismissed() {
+    let (database, mut destination) = (database().await, Destination::answering(&[]).await);
+    let pool = database.pool().await;
+    let gateway = Served::start(&database, &file(0, "ping", "", &destination));
+    gateway.send("shop", "never wanted until then", "push").await;
+    gateway.reload(&file(0, "*", "", &destination));
+    gateway.reload(&file(0, "issues", "", &destination));
+    let replayed = gateway.send("shop", "1", "push").await.id().to_owned();
+    gateway.send("shop", "2", "push").await;
+    gateway.stop();
+
+    let gateway = Served::start(&database, &file(0, "*", "", &destination));
+    searched(&pool).await;
+    let status = gateway.ask("status");
+    assert!(status.code == 1 && status.text.contains("2 events missed handler app"), "{status:?}");
+    assert_eq!(gateway.json("handlers catch-up app --dry-run")["deliveries"][0], replayed);
+    assert_eq!(count(&pool, "jobs").await + count(&pool, "attempts").await, 0);
+    gateway.ask(&format!("replay {replayed}"));
+    assert_eq!(next(&mut destination).await, "1");
+    assert_eq!(gateway.json("handlers catch-up app --dismiss")["dismissed"], 1);
+    gateway.reload(&file(0, "p*", "", &destination));
+    searched(&pool).await;
+    assert_eq!(gateway.ask("status").code, 0);
+    assert!(gateway.ask("handlers catch-up app").text.contains("nothing was changed"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lower_release_that_starts_alone_comes_into_force_and_gets_what_it_has_received() {
+    let (database, mut destination) = (database().await, Destination::answering(&[]).await);
+    let pool = database.pool().await;
+    Served::start(&database, &file(2, "issues", "", &destination)).stop();
+    let gateway = Served::start(&database, &file(1, "push", "", &destination));
+    gateway.send("shop", "1", "push").await;
+    until_taken_back(&pool).await;
+    assert_eq!(next(&mut destination).await, "1");
+    eventually("all is well", 0, async || gateway.ask("status").code).await;
+}
