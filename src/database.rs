@@ -4,6 +4,7 @@
 
 mod client_timeouts;
 mod connections;
+mod continuity;
 mod error_text;
 mod handlers_pool;
 mod migrations;
@@ -13,6 +14,7 @@ mod replication;
 mod route;
 mod unchecked;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use sqlx::postgres::{PgPool, PgPoolOptions};
@@ -26,6 +28,7 @@ pub(crate) use connections::{
     KeptConnection, Single, acquire, begin, begin_on, begin_snapshot, begin_with, engine_session_names, is_pooled,
     query, single, single_on,
 };
+pub(crate) use continuity::{Continuity, Loss};
 pub(crate) use error_text::without_rows;
 pub(crate) use handlers_pool::{Ended, HandlersPool};
 pub(crate) use migrations::{migrate, pending, pending_on, refuse_other_schema, refuse_unwritable};
@@ -67,6 +70,10 @@ pub(crate) struct Pools {
     /// The tasks that carry the pools' connections, if a relay does.
     pub(crate) sessions: TaskTracker,
     pub(crate) replication: Replication,
+    /// Keeps all these pools from a database that was replaced.
+    pub(crate) continuity: Arc<Continuity>,
+    /// See [`Route::addresses`].
+    pub(crate) addresses: Vec<String>,
 }
 
 impl Pools {
@@ -78,7 +85,8 @@ impl Pools {
     /// Creates the pools. They connect at their first use.
     pub(crate) fn on(route: &Route, settings: &config::DatabaseSettings) -> Self {
         let to = |limits: &connections::SessionLimits| limits.of_sessions(route.options(), settings.pooler);
-        let pool = |connections, time_limit| route.kept_by(pool(connections, Duration::from_secs(time_limit)));
+        let continuity = Arc::<Continuity>::default();
+        let pool = |connections, time_limit| pool(route, &continuity, connections, Duration::from_secs(time_limit));
         // Connections for hookgate's own queries never expire, because a server at its connection limit might refuse to
         // open new ones.
         let kept = |connections, time_limit| pool(connections, time_limit).idle_timeout(None).max_lifetime(None);
@@ -88,8 +96,12 @@ impl Pools {
         if !settings.pooler {
             // Reset each connection when it returns to the pool. Otherwise a handler's SET command would affect the
             // next handler, and hookgate's own statements on that connection.
-            lent = lent.after_release(|connection, _| {
-                Box::pin(async move { Ok(with_timeout(SILENT, forget(connection)).await.unwrap_or(false)) })
+            let continuity = Arc::clone(&continuity);
+            lent = lent.after_release(move |connection, _| {
+                let is_broken = continuity.is_broken();
+                Box::pin(
+                    async move { Ok(!is_broken && with_timeout(SILENT, forget(connection)).await.unwrap_or(false)) },
+                )
             });
         }
         Self {
@@ -100,16 +112,34 @@ impl Pools {
             proxy: kept(PROXY, 2).connect_lazy_with(to(&connections::INGEST)),
             sessions: route.sessions(),
             replication: Replication::new(settings.replicated),
+            addresses: route.addresses.clone(),
+            continuity,
+        }
+    }
+
+    /// A pool that [`Self::continuity`] does not stop, with which a process puts back what a database has lost.
+    pub(crate) fn unguarded(route: &Route, settings: &config::DatabaseSettings) -> PgPool {
+        let options = connections::OPERATOR.of_sessions(route.options(), settings.pooler);
+        pool(route, &Arc::default(), 2, Duration::from_secs(3)).connect_lazy_with(options)
+    }
+
+    fn all(&self) -> [&PgPool; 5] {
+        [&self.ingest, &self.engine, &self.handlers, &self.operator, &self.proxy]
+    }
+
+    /// Closes the idle connections. Some callers take one without a check.
+    pub(crate) fn close_idle(&self) {
+        for pool in self.all() {
+            while let Some(idle) = pool.try_acquire() {
+                drop(idle.detach());
+            }
         }
     }
 
     /// Closes all connections, waiting up to `within` for those in use. A connection may never be returned if the
     /// database stopped responding or a handler blocks its thread. Such a connection closes when the process exits.
     pub(crate) async fn close(&self, within: Duration) {
-        let closed = async {
-            let pools = [&self.ingest, &self.engine, &self.handlers, &self.operator, &self.proxy];
-            futures_util::future::join_all(pools.map(PgPool::close)).await
-        };
+        let closed = futures_util::future::join_all(self.all().map(PgPool::close));
         if tokio::time::timeout(within, closed).await.is_err() {
             tracing::warn!("database.grace_over: some connections were still in use and are closed with the process");
         }
@@ -119,8 +149,18 @@ impl Pools {
     }
 }
 
-fn pool(connections: u32, time_limit: Duration) -> PgPoolOptions {
+fn pool(route: &Route, continuity: &Arc<Continuity>, connections: u32, time_limit: Duration) -> PgPoolOptions {
+    let [when_new, when_taken, when_returned] = [(); 3].map(|()| Arc::clone(continuity));
+    // The route must stay open as long as the pool lives. A hook is the only place where a pool holds something of ours.
+    let kept = route.kept_open();
     PgPoolOptions::new()
+        .after_connect(move |connection, _| {
+            let (_kept, continuity) = (&kept, Arc::clone(&when_new));
+            Box::pin(async move {
+                continuity.admit(connection).await;
+                Ok(())
+            })
+        })
         .max_connections(connections)
         .acquire_timeout(time_limit)
         // No warnings about slow acquires: a caller that gets no connection in time reports the error itself.
@@ -129,19 +169,23 @@ fn pool(connections: u32, time_limit: Duration) -> PgPoolOptions {
         // longer than `RESTED`. While idle, a connection may have broken, or its server may have become a standby. A
         // recently used connection may also be broken, so callers that must not fail have their own retries.
         .test_before_acquire(false)
-        .before_acquire(|connection, resting| {
+        .before_acquire(move |connection, resting| {
+            let continuity = Arc::clone(&when_taken);
             Box::pin(async move {
-                Ok(resting.idle_for <= RESTED || serves(connection, SILENT_AT_REST).await.unwrap_or(false))
+                Ok(resting.idle_for <= RESTED && !continuity.is_broken()
+                    || with_timeout(SILENT_AT_REST, continuity.serves(connection)).await.unwrap_or(false))
             })
         })
         // After this hook, sqlx pings the returned connection without a timeout. If the database host vanished, these
         // pings would hang and exhaust the pool. The hook prevents that: its check has a timeout, and a connection that
         // fails the check is closed. The hook also closes connections to a server that became a standby, even if they
         // are never idle long enough for `before_acquire` to check them.
-        .after_release(|connection, _| {
-            Box::pin(
-                async move { Ok(unchecked::is_vouched_for() || serves(connection, SILENT).await.unwrap_or(false)) },
-            )
+        .after_release(move |connection, _| {
+            let continuity = Arc::clone(&when_returned);
+            Box::pin(async move {
+                Ok(unchecked::is_vouched_for() && !continuity.is_broken()
+                    || with_timeout(SILENT, continuity.serves(connection)).await.unwrap_or(false))
+            })
         })
 }
 

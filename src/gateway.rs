@@ -7,7 +7,6 @@ use std::time::Duration;
 use sqlx::PgPool;
 
 use crate::Error;
-use crate::bucket::Bucket;
 use crate::config::{self, Config, ConfigError, Mode, Problem, ProcessRole, Settings, Severity};
 use crate::database::{self, Pools, Route};
 use crate::embedded::{Embedded, Options};
@@ -33,6 +32,7 @@ mod proxies;
 mod public_port;
 mod reload;
 mod running;
+mod stores;
 mod worker;
 
 use acceptance::AcceptedConfig;
@@ -200,16 +200,17 @@ impl Builder {
         let database = self.program.provided.open(&config).await?;
         let rewrapping = key_rotation::rewrap(&database.pools.operator, &config.secrets, forget);
         let rewrapped = watching_standbys(&database.pools, rewrapping).await;
+        let log = stores::bucket_log_once(&config, &database.pools).await;
         database.close(config.server.shutdown_grace).await;
         let rewrapped = rewrapped.map_err(Error::database("nothing could be sealed anew"))?;
-        let Some(url) = config.intake.bucket() else { return Ok((rewrapped, Resealed::default())) };
-        let keys = DataKeys::new(config.secrets.keys.clone(), false);
-        let resealed = async { reseal(Bucket::open(url, &config.s3)?, keys).await }.await.map_err(|why| {
+        let unsealed = |why: &dyn std::fmt::Display| {
             Error::contradiction(format!(
                 "the intake log is not sealed anew, so keep the old key and run this again: {why}"
             ))
-        })?;
-        Ok((rewrapped, resealed))
+        };
+        let Some(log) = log.map_err(|why| unsealed(&why))? else { return Ok((rewrapped, Resealed::default())) };
+        let keys = DataKeys::new(config.secrets.keys.clone(), false);
+        Ok((rewrapped, reseal(log, keys).await.map_err(|why| unsealed(&why))?))
     }
 
     /// The names of the sources and handlers that the database holds. Changes nothing, and needs no schema.
@@ -316,7 +317,10 @@ impl Database {
                 let mut options = Options::new(&settings.data);
                 options.pg_bin.clone_from(&settings.pg_bin);
                 let embedded = Embedded::start(&options).await.map_err(Error::embedded)?;
-                (Route::from(&embedded.connect_options()), Some(embedded))
+                let mut route = Route::from(&embedded.connect_options());
+                let folder = std::fs::canonicalize(&settings.data).unwrap_or_else(|_| settings.data.clone());
+                route.addresses = vec![folder.display().to_string()];
+                (route, Some(embedded))
             }
         };
         Ok(Self::on(route, settings, embedded))

@@ -68,6 +68,7 @@ mod mcp;
 mod operations;
 mod outbound;
 mod outbox;
+mod ownership;
 mod plural;
 mod proxy;
 mod proxy_keys;

@@ -219,7 +219,8 @@ impl ApiError {
                 kind: ProblemType::DatabaseUnavailable,
                 title: "The database did not answer",
                 status: StatusCode::SERVICE_UNAVAILABLE,
-                detail: "This gateway has been waiting for its database since it started.".to_owned(),
+                detail: "This gateway has been waiting for its database since it started, or since that was replaced."
+                    .to_owned(),
                 action: "Retry in a few seconds. The log line 'start.waiting' has the cause.",
             },
             Self::NoStandby { why, has_begun: false } => Problem {

@@ -26,6 +26,7 @@ use crate::bucket::{Bucket, BucketError};
 use crate::config::{BucketUrl, S3Settings, Settings};
 use crate::database::{query, single};
 use crate::lock::locked;
+use crate::ownership::Stores;
 use crate::sealing::SealingKeys;
 use crate::store::search::Stamp;
 use crate::telemetry::outage;
@@ -75,6 +76,12 @@ impl Archive {
         Self { pass: Some(token), ..self.clone() }
     }
 
+    /// The same archive, which is changed only while it belongs to this process's database.
+    pub(crate) fn among(self, stores: &Stores) -> Self {
+        let Some(ownership) = &stores.archive else { return self };
+        Self { bucket: self.bucket.guarded(ownership.standing()), earlier: Arc::default(), ..self }
+    }
+
     /// The bucket that new objects go to.
     pub(crate) fn bucket(&self) -> &Bucket {
         &self.bucket
@@ -109,7 +116,7 @@ impl Archive {
             let mut earlier = locked(&self.earlier);
             if !earlier.contains_key(url) {
                 let parsed: BucketUrl = url.parse().map_err(|_| ArchiveError::Url(url.to_owned()))?;
-                earlier.insert(url.to_owned(), Bucket::open(&parsed, &self.s3)?);
+                earlier.insert(url.to_owned(), Bucket::open(&parsed, &self.s3)?.guarded_like(&self.bucket));
             }
             places.extend(earlier.get(url).cloned());
         }

@@ -4,6 +4,7 @@
 //! `config::builtin_source::EVENTS` gives the kind its severity, and lets handlers subscribe to it by name.
 
 mod finding;
+mod of_continuity;
 mod of_database;
 mod of_endpoints;
 mod of_handlers;
@@ -40,6 +41,8 @@ pub(crate) async fn find(conn: &mut PgConnection, receiving: &Receiving) -> sqlx
     check!("privileges", of_database::privileges);
     check!("partitions", of_database::partitions);
     check!("maintenance", of_database::maintenance);
+    check!("restores", of_continuity::went_back);
+    check!("stores", of_continuity::foreign_stores);
     check!("ingest", of_process::no_ingest);
     check!("workers", of_process::stall);
     check!("configuration", of_process::configuration);

@@ -6,6 +6,7 @@ mod error;
 mod examine;
 mod listing;
 mod probe;
+mod standing;
 #[cfg(test)]
 mod tests;
 
@@ -26,6 +27,7 @@ use crate::config::{BucketUrl, S3Settings};
 pub(crate) use error::BucketError;
 use error::{Action, Place};
 pub(crate) use probe::Probe;
+pub(crate) use standing::{DEED, Standing};
 
 /// The time limit for one request with its answer.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -37,6 +39,7 @@ const DELETES_AT_ONCE: usize = 16;
 pub(crate) struct Bucket {
     store: Arc<dyn ObjectStore>,
     place: Arc<Place>,
+    guard: Option<standing::Guard>,
 }
 
 /// An object in a listing.
@@ -81,7 +84,7 @@ impl Bucket {
             signer: access.credentials.to_string(),
             asks_for_encryption: settings.encryption.is_some(),
         };
-        Ok(Self { store: Arc::new(store), place: Arc::new(place) })
+        Ok(Self { store: Arc::new(store), place: Arc::new(place), guard: None })
     }
 
     #[cfg(test)]
@@ -94,7 +97,7 @@ impl Bucket {
             signer: String::new(),
             asks_for_encryption: false,
         };
-        Self { store: Arc::new(object_store::memory::InMemory::new()), place: Arc::new(place) }
+        Self { store: Arc::new(object_store::memory::InMemory::new()), place: Arc::new(place), guard: None }
     }
 
     pub(crate) fn url(&self) -> &BucketUrl {
@@ -103,6 +106,7 @@ impl Bucket {
 
     /// Writes or replaces an object. After an error it may have been written all the same, even later.
     pub(crate) async fn put(&self, name: &str, bytes: Bytes) -> Result<(), BucketError> {
+        self.permit(name, true).await?;
         let put = self.store.put(&self.path(name)?, bytes.into()).await;
         put.map(drop).map_err(|error| self.place.explain(Action::Put, &error))
     }
@@ -133,6 +137,7 @@ impl Bucket {
     }
 
     async fn delete_one(&self, name: &str) -> Result<(), BucketError> {
+        self.permit(name, false).await?;
         match self.store.delete(&self.path(name)?).await {
             Err(error) if !error::is_missing(&error) => Err(self.place.explain(Action::Delete, &error)),
             _ => Ok(()),
@@ -144,7 +149,8 @@ impl Bucket {
     ///
     /// The objects of one folder come in name order. Between folders, SeaweedFS puts `a/b` before `a-b/c`.
     pub(crate) fn list(&self, folder: &str, after: Option<&str>) -> BoxStream<'static, Result<Listed, BucketError>> {
-        self.list_all(folder, after).try_filter(|it| std::future::ready(!examine::is_probe(&it.name))).boxed()
+        let is_shown = |name: &str| !examine::is_probe(name) && !name.starts_with(DEED);
+        self.list_all(folder, after).try_filter(move |it| std::future::ready(is_shown(&it.name))).boxed()
     }
 
     fn list_all(&self, folder: &str, after: Option<&str>) -> BoxStream<'static, Result<Listed, BucketError>> {

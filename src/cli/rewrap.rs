@@ -25,6 +25,9 @@ pub(super) async fn run(invocation: &Invocation, args: &Args, builder: Builder) 
     let (done, log) = builder.rewrap(args.forget).await.map_err(super::serve::refused)?;
     let screen = invocation.screen;
     screen.line(format!("Keys and secrets that are sealed under `secrets.sealing_key` now: {}", done.sealed));
+    screen.line(
+        "Keep a copy of the old key for as long as you keep earlier backups: no gateway starts on them without it.",
+    );
     for number in &done.forgotten {
         screen.line(format!("Data key {number} is deleted. Everything that was encrypted with it is unreadable now."));
     }

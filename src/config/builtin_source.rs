@@ -37,6 +37,8 @@ pub(crate) const EVENTS: &[(&str, &str)] = &[
     ("intake.stranded", "error"),
     ("check.failing", "error"),
     ("database.privilege", "critical"),
+    ("database.went_back", "critical"),
+    ("store.foreign", "error"),
     ("partitions.missing", "critical"),
     ("maintenance.failing", "error"),
     ("repair.missing", "error"),

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use secrecy::ExposeSecret;
-use sqlx::postgres::{PgConnectOptions, PgPoolOptions, PgSslMode};
+use sqlx::postgres::{PgConnectOptions, PgSslMode};
 use sqlx::{ConnectOptions, Connection};
 use tokio_util::task::TaskTracker;
 
@@ -51,13 +51,17 @@ pub(crate) struct Route {
     patience: Duration,
     /// The server, if sqlx connects by itself. Its errors don't say where it tried.
     place: Option<String>,
+    /// Each `HOST:PORT/NAME` at which the database is looked for.
+    pub(crate) addresses: Vec<String>,
     /// Warns of the encoding. A start may reach the database many times.
     warning: Once,
 }
 
 impl From<&PgConnectOptions> for Route {
     fn from(options: &PgConnectOptions) -> Self {
-        Self { options: options.clone(), relay: None, patience: PATIENCE, place: None, warning: Once::new() }
+        let host = options.get_socket().map_or(options.get_host().into(), |folder| folder.to_string_lossy());
+        let addresses = vec![format!("{host}:{}/{}", options.get_port(), options.get_database().unwrap_or_default())];
+        Self { options: options.clone(), relay: None, patience: PATIENCE, place: None, addresses, warning: Once::new() }
     }
 }
 
@@ -80,7 +84,8 @@ impl Route {
         // The search ends by itself and says why. This is only the limit for a name with very many addresses.
         let patience = 2 * target.connect_timeout + Duration::from_secs(30);
         let options = relay.leading_here(options);
-        Ok(Self { relay: Some(Arc::new(relay)), patience, ..Self::from(&options) })
+        let addresses = target.hosts.iter().map(|host| format!("{host}/{}", target.database)).collect();
+        Ok(Self { relay: Some(Arc::new(relay)), patience, addresses, ..Self::from(&options) })
     }
 
     /// Prepares the route to the database of a forward, which may be reached only at the `allowed` addresses.
@@ -112,13 +117,9 @@ impl Route {
         self.relay.as_ref().map(|relay| relay.sessions.clone()).unwrap_or_default()
     }
 
-    /// Keeps the route open as long as the pool lives. A hook is the only place where a pool holds something of ours.
-    pub(super) fn kept_by(&self, pool: PgPoolOptions) -> PgPoolOptions {
-        let relay = self.relay.clone();
-        pool.after_connect(move |_, _| {
-            let _kept = &relay;
-            Box::pin(async { Ok(()) })
-        })
+    /// Keeps the route open as long as the returned value lives.
+    pub(super) fn kept_open(&self) -> impl Send + Sync + use<> {
+        self.relay.clone()
     }
 
     /// Checks that the database is reachable by connecting once, without a pool. A pool would retry and then report a

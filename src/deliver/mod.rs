@@ -54,7 +54,7 @@ use uuid::Uuid;
 
 use crate::answers::Answers;
 use crate::breaker::{self, Breakers};
-use crate::database::{HandlersPool, Pools, Replication};
+use crate::database::{Continuity, HandlersPool, Pools, Replication};
 use crate::handler::{Handler, SharedState};
 use crate::registry::RoutingTable;
 use crate::sealing::DataKeys;
@@ -133,6 +133,7 @@ pub(crate) struct Worker {
     /// Begins and commits the transactions of `lent`.
     handlers_pool: Arc<HandlersPool>,
     replication: Replication,
+    continuity: Arc<Continuity>,
     pub(crate) settings: Settings,
     pub(crate) state: Arc<SharedState>,
     pub(crate) wake: Arc<Wake>,
@@ -184,6 +185,7 @@ impl Worker {
             lent: pools.handlers.clone(),
             handlers_pool: Arc::new(HandlersPool::new(&pools.handlers)),
             replication: pools.replication.clone(),
+            continuity: Arc::clone(&pools.continuity),
             settings,
             state,
             wake,
@@ -206,6 +208,11 @@ impl Worker {
         };
         worker.set_handlers(handlers, &BTreeSet::new(), worker.settings.release, worker.settings.config_hash.clone());
         worker
+    }
+
+    /// The handlers that the worker runs now.
+    pub(crate) fn definitions(&self) -> Vec<Handler> {
+        self.handlers.load().all.iter().map(|active| Handler::clone(&active.handler)).collect()
     }
 
     fn note_progress(&self) {

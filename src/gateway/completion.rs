@@ -1,6 +1,7 @@
 //! Completes a start: does the part that needs the database, and repeats it for as long as the database is away.
 //!
-//! Every step may run twice, because an outage can end a try anywhere.
+//! Every step may run twice, because an outage can end a try anywhere. A process whose database is replaced, or goes
+//! back in time, takes the same steps again. So it puts back whatever a start provides, with no list of its own.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -8,14 +9,15 @@ use std::time::{Duration, Instant};
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use sqlx::PgPool;
 
 use super::parts::{ProcessState, forget_former_breakers};
+use super::reload::Reload;
 use crate::Error;
-use crate::config::ProcessRole;
-use crate::database::{self, Route, begin, query, single};
-use crate::deliver::{self, Worker};
+use crate::config::Settings;
+use crate::database::{self, Loss, Pools, Route, begin, query, single};
+use crate::deliver;
 use crate::error::with_causes;
-use crate::handler::Handler;
 use crate::in_force::{self, FileSettings};
 use crate::maintenance::key_rotation::{self, Unusable};
 use crate::receive::directory::Directory;
@@ -23,7 +25,9 @@ use crate::receive::pairing_handshake::Pairing;
 use crate::receive::write::Writer;
 use crate::repair::scheduler;
 use crate::startup::Stage;
-use crate::store::configuration;
+use crate::store::marks::Incarnation;
+use crate::store::{configuration, registry};
+use crate::telemetry::outage;
 
 /// The pause between two tries.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -39,6 +43,9 @@ const REMINDER: Duration = Duration::from_secs(60);
 /// How long buffered requests wait for other processes to register their handlers.
 const FOR_WORKERS: Duration = Duration::from_secs(10);
 
+/// How often the process raises its mark. See [`database::Continuity`].
+const MARKING: Duration = Duration::from_secs(5);
+
 /// What a start has left to do when the roles are built.
 pub(super) struct Completion {
     pub(super) process: Arc<ProcessState>,
@@ -46,23 +53,57 @@ pub(super) struct Completion {
     pub(super) is_embedded: bool,
     /// Whether an outage is waited out. Otherwise it is an error like any other.
     pub(super) waits: bool,
-    pub(super) handlers: Vec<Handler>,
     pub(super) ingest: Option<(Arc<Writer>, Arc<Pairing>, Arc<Directory>)>,
-    pub(super) worker: Option<Arc<Worker>>,
+    /// Has the active configuration and the worker.
+    pub(super) reload: Arc<Reload>,
 }
 
 impl Completion {
-    /// Returns when the database may be used, or with a fault that waiting does not mend.
-    pub(super) async fn run(self) -> Result<(), Error> {
-        let (began, mut told) = (Instant::now(), None::<Instant>);
+    /// Completes the start, and repeats that whenever the database is replaced. Returns only with a fault of the first
+    /// start that waiting does not mend.
+    pub(super) async fn run(self) -> Error {
+        let ProcessState { pools, startup, .. } = &*self.process;
+        let mut is_again = false;
         loop {
-            let outage = match self.try_once().await {
+            if let Err(error) = self.complete(is_again).await {
+                return error;
+            }
+            startup.enter(Stage::Complete);
+            tokio::select! {
+                () = pools.continuity.broken() => {}
+                () = self.keep_marking() => {}
+            }
+            let why = "the database was replaced, or has gone back in time";
+            startup.enter(Stage::Waiting(why.into()));
+            pools.close_idle();
+            tracing::error!("database.replaced: {why}; until keys and the file are put back, {}", self.meanwhile());
+            is_again = true;
+        }
+    }
+
+    async fn keep_marking(&self) {
+        let ProcessState { pools: Pools { operator, continuity, .. }, wake, .. } = &*self.process;
+        loop {
+            tokio::time::sleep(MARKING).await;
+            let rows = wake.lookout.along_or_on(operator, || continuity.raising()).await;
+            outage::noted("mark", &rows.and_then(|rows| continuity.raised(&rows)));
+        }
+    }
+
+    /// Returns when the database may be used. If this `is_again`, every fault is waited out: a restore passes through many,
+    /// and the intake log must go on taking requests.
+    async fn complete(&self, is_again: bool) -> Result<(), Error> {
+        let (began, mut told) = (Instant::now(), None::<Instant>);
+        let mut last = String::new();
+        loop {
+            let tried = if is_again { self.watched(self.rejoin()).await } else { self.try_once().await };
+            let outage = match tried {
                 Ok(()) if self.has_waited() => {
                     tracing::info!(seconds = began.elapsed().as_secs(), "start.complete: the database is in use");
                     return Ok(());
                 }
                 Ok(()) => return Ok(()),
-                Err(error) if self.waits && error.is_outage() => with_causes(&error),
+                Err(error) if is_again || self.waits && error.is_outage() => with_causes(&error),
                 Err(error) => {
                     if self.has_waited() {
                         tracing::error!(error = with_causes(&error), "start.failed: the gateway stops");
@@ -70,6 +111,10 @@ impl Completion {
                     return Err(error);
                 }
             };
+            // What is left when a restore has ended may need a person.
+            if std::mem::replace(&mut last, outage.clone()) != outage && is_again {
+                told = None;
+            }
             if told.is_none_or(|told| told.elapsed() >= REMINDER) {
                 let (error, seconds) = (outage.as_str(), began.elapsed().as_secs());
                 match told.replace(Instant::now()) {
@@ -172,57 +217,108 @@ impl Completion {
         Ok(missing > 0)
     }
 
-    /// Checks the schema, puts the file in force, and gives each role what it needs from the database.
     async fn join(&self) -> Result<(), Error> {
-        let ProcessState { pools, own, .. } = &*self.process;
-        if !self.is_embedded {
-            database::refuse_other_schema(&pools.operator).await?;
-            database::partition_creation::ensure(&pools.operator)
-                .await
-                .map_err(Error::database("the day partitions can't be made"))?;
+        let pool = &self.process.pools.operator;
+        let approached = self.provide(pool, false).await?;
+        self.catch_up().await?;
+        self.open(pool, approached).await
+    }
+
+    /// Like [`Self::join`], while the roles are running. Their pools wait until the database has what they rely on.
+    async fn rejoin(&self) -> Result<(), Error> {
+        let ProcessState { config, pools, .. } = &*self.process;
+        if pools.continuity.is_broken() {
+            let pool = Pools::unguarded(&self.route, &config.database);
+            database::refuse_unwritable(&pool).await?;
+            let approached = self.provide(&pool, true).await?;
+            self.open(&pool, approached).await?;
+            let _ = tokio::time::timeout(PAUSE, pool.close()).await;
         }
-        self.open_payloads().await?;
-        self.declare(own.lock().await.file()).await?;
-        self.judge().await?;
-        let enrolled = query(&pools.operator, async |conn| scheduler::enrol(conn, &self.process.config, None).await);
+        self.catch_up().await
+    }
+
+    /// Checks the schema, and writes what the process relies on: partitions, its data key, its file and repair's schedule.
+    async fn provide(&self, pool: &PgPool, is_again: bool) -> Result<Incarnation, Error> {
+        let ProcessState { pools, own, .. } = &*self.process;
+        let approached = pools.continuity.approach(pool).await;
+        if !self.is_embedded || is_again {
+            database::refuse_other_schema(pool).await?;
+        }
+        let approached = approached.map_err(Error::database("the database can't be reached"))?.ok_or_else(|| {
+            Error::outage(
+                "a restore of the database has not finished: `pg_restore` is connected, or the trigger `stamp_commit` on \
+                 hookgate.outbox is missing. If the restore has failed, repeat it",
+            )
+        })?;
+        database::partition_creation::ensure(pool)
+            .await
+            .map_err(Error::database("the day partitions can't be made"))?;
+        let config = self.reload.config.lock().await;
+        self.open_payloads(pool).await?;
+        self.declare(pool, &config, own.lock().await.file(), is_again).await?;
+        let enrolled = query(pool, async |conn| scheduler::enrol(conn, &config, None).await);
         enrolled.await.map_err(Error::database("the sources' repair can't be scheduled"))?;
+        Ok(approached)
+    }
+
+    /// Lets the roles use the database.
+    async fn open(&self, pool: &PgPool, approached: Incarnation) -> Result<(), Error> {
+        let joined = self.process.pools.continuity.join(pool, approached).await;
+        if let Some(loss) = joined.map_err(Error::database("the database can't be reached"))? {
+            let lacks = if loss == Loss::Deliveries { "lacks" } else { "may lack" };
+            tracing::error!("database.went_back: it {lacks} deliveries that were acknowledged; see `hookgate status`");
+        }
+        Ok(())
+    }
+
+    /// Gives each role what it needs from the database.
+    async fn catch_up(&self) -> Result<(), Error> {
+        self.judge().await?;
         if let Some((writer, pairing, directory)) = &self.ingest {
             writer.catch_up().await.map_err(Error::database("the database can't be reached"))?;
             pairing.refresh().await.map_err(Error::database("the database can't be reached"))?;
             directory.read().await.map_err(Error::database("the endpoints can't be read"))?;
         }
-        if let Some(worker) = &self.worker {
-            let introduced = deliver::introduce(worker, &pools.operator).await;
+        if let Some(worker) = &self.reload.worker {
+            let introduced = deliver::introduce(worker, &self.process.pools.operator).await;
             introduced.map_err(Error::database("the worker can't be registered"))?;
         }
         Ok(())
     }
 
     /// Loads the keys that encrypt payloads. Fails if the configured keys can't decrypt the stored payloads.
-    async fn open_payloads(&self) -> Result<(), Error> {
-        let ProcessState { config, pools, data_keys, .. } = &*self.process;
-        let limits = async { configuration::limits(&mut *single(&pools.operator).await?).await };
+    async fn open_payloads(&self, pool: &PgPool) -> Result<(), Error> {
+        let ProcessState { config, data_keys, .. } = &*self.process;
+        let limits = async { configuration::limits(&mut *single(pool).await?).await };
         let limits = limits.await.map_err(Error::database("the configuration in force can't be read"))?;
         let kept = if limits.are_set() { limits.retention() } else { config.retention.frozen.clone() };
         let longest = kept.short.max(kept.standard).max(kept.long);
-        key_rotation::start(data_keys, &pools.operator, longest).await.map_err(|why| match why {
+        key_rotation::start(data_keys, pool, longest).await.map_err(|why| match why {
             Unusable::Database(error) => Error::database("the data keys can't be read")(error),
             Unusable::Unreadable { .. } => Error::contradiction(why.to_string()),
         })
     }
 
     /// Registers the sources if this process has the ingest role, and the handlers if it has the worker role.
-    async fn declare(&self, file: &FileSettings) -> Result<(), Error> {
-        let ProcessState { config, pools, .. } = &*self.process;
-        if config.server.roles.contains(&ProcessRole::Worker) && !config.forwards.is_empty() {
-            let forgotten =
-                query(&pools.operator, async |conn| forget_former_breakers(conn, config, &self.handlers).await);
+    async fn declare(
+        &self,
+        pool: &PgPool,
+        config: &Settings,
+        file: &FileSettings,
+        is_again: bool,
+    ) -> Result<(), Error> {
+        if let Some(worker) = self.reload.worker.as_ref().filter(|_| !config.forwards.is_empty()) {
+            let handlers = worker.definitions();
+            let forgotten = query(pool, async |conn| forget_former_breakers(conn, config, &handlers).await);
             forgotten.await.map_err(Error::database("the breakers of former destinations can't be deleted"))?;
         }
         // Transaction: the sources, handlers and limits commit together.
         let declared = async {
-            let mut tx = begin(&pools.operator).await?;
+            let mut tx = begin(pool).await?;
             in_force::put(&mut tx, file, false).await?;
+            if is_again {
+                registry::raise_beyond_all(&mut tx).await?;
+            }
             tx.commit().await
         };
         declared.await.map_err(Error::database("sources and handlers can't be declared"))
@@ -234,7 +330,7 @@ impl Completion {
     /// outage do that about now. So a process without a worker gives them time, before it records all that it buffered.
     async fn judge(&self) -> Result<(), Error> {
         let ProcessState { config, own, .. } = &*self.process;
-        let is_patient = self.has_waited() && super::buffers(config) && self.worker.is_none();
+        let is_patient = self.has_waited() && super::buffers(config) && self.reload.worker.is_none();
         let began = Instant::now();
         loop {
             let verdict = own.judge(&mut *own.lock().await).await;

@@ -10,7 +10,6 @@ use tokio::task::JoinSet;
 use super::operator_role::IngestState;
 use super::parts::ProcessState;
 use super::running::Running;
-use crate::bucket::Bucket;
 use crate::config::IntakeLog;
 use crate::receive::body::BodyLimits;
 use crate::receive::command::Commands;
@@ -126,7 +125,8 @@ async fn ingest(
         Arc::clone(wake),
         Arc::clone(data_keys),
     );
-    let writer = Arc::new(writer.confirmed_by(pools.replication.clone()).during(startup.clone()));
+    let writer =
+        Arc::new(writer.confirmed_by(pools.replication.clone()).during(startup.clone(), Arc::clone(&pools.continuity)));
     let settings = Settings {
         batch: config.recorder.batch,
         batch_bytes: config.recorder.batch_bytes,
@@ -176,7 +176,7 @@ async fn ingest(
 /// Builds the component that stores verified requests. Its background tasks are added to `tasks`, and exit when the
 /// component is dropped.
 async fn intake(
-    ProcessState { config, sources, pools, open_logs, .. }: &ProcessState,
+    process @ ProcessState { config, sources, pools, open_logs, stores, .. }: &ProcessState,
     recorder: Recorder,
     writer: Arc<Writer>,
     tasks: &mut JoinSet<()>,
@@ -187,23 +187,22 @@ async fn intake(
         timeout: config.recorder.timeout,
         batch: (config.recorder.batch, config.recorder.batch_bytes),
     };
-    if let Some(url) = config.intake.bucket() {
+    if let Some(bucket) = super::stores::bucket_log(config, stores)? {
         let unusable = |why: &dyn std::fmt::Display| Error::contradiction(format!("`intake.url`: {why}"));
-        let log = (Bucket::open(url, &config.s3).map_err(|error| unusable(&error))?, pools.operator.clone());
+        let log = (bucket, pools.operator.clone());
         let with_bucket = Intake::with_bucket(recorder, writer, log, Arc::clone(sources), settings, tasks);
         return with_bucket.await.map_err(|error| unusable(&error));
     }
-    let folder = match config.intake.log {
-        IntakeLog::Off => return Ok(Intake::without_log(recorder)),
-        IntakeLog::Local => config.intake.folder.clone(),
+    let Some(folder) = super::intake_logs::folder(process).filter(|_| config.intake.log == IntakeLog::Local) else {
+        return Ok(Intake::without_log(recorder));
     };
     let unusable = |why: &dyn std::fmt::Display| {
         Error::contradiction(format!("the intake log in {} can't be used: {why}", config.intake.folder.display()))
     };
     // Use a blocking thread, because opening the log after a crash reads the whole file.
-    let token = open_logs.token();
-    let opened = tokio::task::spawn_blocking(move || Local::open(&folder, token)).await;
+    let (path, token) = (folder.path.clone(), open_logs.token());
+    let opened = tokio::task::spawn_blocking(move || Local::open(&path, token)).await;
     let log = opened.map_err(|error| unusable(&error))?.map_err(|error| unusable(&error))?;
-    let with_log = Intake::with_log(recorder, writer, Arc::new(log), Arc::clone(sources), settings, tasks);
+    let with_log = Intake::with_log(recorder, writer, (Arc::new(log), folder), Arc::clone(sources), settings, tasks);
     with_log.await.map_err(|error| unusable(&error))
 }

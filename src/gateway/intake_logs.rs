@@ -5,10 +5,9 @@ use std::sync::Arc;
 use super::parts::ProcessState;
 use super::running::Running;
 use crate::Error;
-use crate::bucket::Bucket;
 use crate::config::IntakeLog;
 use crate::receive::intake::bucket::Inspector;
-use crate::receive::intake::{Leftover, Occupancy};
+use crate::receive::intake::{Folder, Leftover, Occupancy};
 use crate::receive::write::Writer;
 
 /// Starts watching the bucket log, if there is one.
@@ -17,18 +16,22 @@ pub(super) fn inspect(
     running: &mut Running,
     own: Option<Arc<Occupancy>>,
 ) -> Result<Option<Arc<Inspector>>, Error> {
-    let ProcessState { config, data_keys, sources, .. } = process;
-    let Some(url) = config.intake.bucket() else { return Ok(None) };
-    let bucket = Bucket::open(url, &config.s3).map_err(|why| Error::contradiction(format!("`intake.url`: {why}")))?;
+    let ProcessState { config, data_keys, sources, stores, .. } = process;
+    let Some(bucket) = super::stores::bucket_log(config, stores)? else { return Ok(None) };
     let limit = config.intake.size as u64;
     let inspector = Arc::new(Inspector::new(bucket, Arc::clone(data_keys), Arc::clone(sources), limit));
     running.at_once(Arc::clone(&inspector).watch(own));
     Ok(Some(inspector))
 }
 
+/// `intake.folder`, if the process has the ingest role.
+pub(super) fn folder(ProcessState { config, stores, .. }: &ProcessState) -> Option<Folder> {
+    Some(Folder { path: config.intake.folder.clone(), ownership: stores.folder.clone()? })
+}
+
 /// Starts recording what `intake.folder` still holds, unless that is the log in use.
 pub(super) async fn empty_leftover(
-    ProcessState { config, sources, open_logs, .. }: &ProcessState,
+    process @ ProcessState { config, sources, open_logs, .. }: &ProcessState,
     running: &mut Running,
     writer: &Arc<Writer>,
 ) -> Option<Arc<Leftover>> {
@@ -38,7 +41,7 @@ pub(super) async fn empty_leftover(
     let batch = (config.recorder.batch, config.recorder.batch_bytes);
     // A gateway without any log may merely share its working directory with one that has a local log.
     let successor = config.intake.bucket().is_some();
-    let finding = Leftover::find(&config.intake.folder, open_logs.clone(), (writer, sources), batch, successor);
+    let finding = Leftover::find(folder(process)?, open_logs.clone(), (writer, sources), batch, successor);
     let (leftover, emptying) = finding.await?;
     running.background(emptying);
     Some(leftover)

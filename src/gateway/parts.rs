@@ -27,6 +27,7 @@ use crate::maintenance::key_rotation;
 use crate::operations::status::health::Vitals;
 use crate::operations::{bulk_replay, erasure};
 use crate::outbound::Resolver;
+use crate::ownership::Stores;
 use crate::proxy::Proxy;
 use crate::receive::keys::TestServer;
 use crate::receive::readiness::Recording;
@@ -53,6 +54,7 @@ pub(super) struct ProcessState {
     pub(super) own: Arc<OwnProcess>,
     /// The archive that this process's file names.
     pub(super) archive: Option<Archive>,
+    pub(super) stores: Stores,
     /// The operator API's settings. A reload replaces them.
     pub(super) api_settings: Arc<ArcSwap<admin::Settings>>,
     /// The sources and templates of the file. A reload replaces them. Used only if this process has the ingest role.
@@ -98,6 +100,8 @@ pub(super) async fn start(
     if let Some(watch) = watch {
         running.background(watch);
     }
+    let stores = super::stores::start(&config, &pools, archive.as_ref(), &mut running)?;
+    let archive = archive.map(|archive| archive.among(&stores));
     let wake = Arc::<Wake>::default();
     let lookout = wake.lookout.clone();
     running.background(lookout.clone().run(pools.operator.clone(), config.worker.lease));
@@ -125,6 +129,7 @@ pub(super) async fn start(
         data_keys,
         own,
         archive,
+        stores,
         api_settings,
         sources,
         proxies,
@@ -145,6 +150,7 @@ pub(super) async fn start(
     });
     let inspector = super::intake_logs::inspect(&process, &mut running, ingest_state.intake.clone())?;
     ingest_state.receiving.logs.bucket.clone_from(&inspector);
+    ingest_state.receiving.stores.clone_from(&process.stores);
     process.own.logs.get_or_init(|| ingest_state.receiving.logs.clone());
     let vitals = Vitals {
         pool: process.pools.operator.clone(),
@@ -154,19 +160,18 @@ pub(super) async fn start(
         worker_lease: runs(ProcessRole::Worker).then_some(process.config.worker.lease),
         startup: process.startup.clone(),
     };
-    let worker = runs(ProcessRole::Worker).then(|| worker::start(&process, &mut running, handlers.clone(), state));
+    let worker = runs(ProcessRole::Worker).then(|| worker::start(&process, &mut running, handlers, state));
+    let config = Mutex::new(Arc::clone(&process.config));
+    let reload = Arc::new(Reload { program, config, process: Arc::clone(&process), worker });
+    running.reload = Some(Arc::clone(&reload));
     running.complete(Completion {
         process: Arc::clone(&process),
         route,
         is_embedded,
         waits,
-        handlers,
         ingest: receiver.as_ref().map(|receiver| receiver.unfinished.clone()),
-        worker: worker.clone(),
+        reload: Arc::clone(&reload),
     });
-    let config = Mutex::new(Arc::clone(&process.config));
-    let reload = Arc::new(Reload { program, config, process: Arc::clone(&process), worker });
-    running.reload = Some(Arc::clone(&reload));
     running.background(maintenance::incidents::watch(
         process.pools.operator.clone(),
         ingest_state.receiving.clone(),
@@ -222,7 +227,7 @@ pub(super) async fn start(
     if config.database.replicated {
         running.background(maintenance::watch_standbys(pools.clone()));
     }
-    running.background(key_rotation::keep(Arc::clone(data_keys), pool.clone()));
+    running.background(key_rotation::keep(Arc::clone(data_keys), pool.clone(), Arc::clone(&pools.continuity)));
     let config::Worker { lease, rescues, .. } = *config.worker;
     let retention_changed = Arc::clone(&own.retention_changed);
     let archive = process.archive.clone();

@@ -17,7 +17,7 @@ use super::parts::{ProcessState, forget_former_breakers, written};
 use super::{Loader, Program, worker};
 use crate::admin::{ReloadRequest, Reloaded};
 use crate::config::{Changes, ProcessRole, Settings};
-use crate::database::{begin, single, with_timeout};
+use crate::database::{begin, polled, single, with_timeout};
 use crate::deliver::Worker;
 use crate::handler::Handler;
 use crate::in_force::report::{self, Notice};
@@ -105,6 +105,8 @@ impl Reload {
             }
             own.replace(file);
             *config = Arc::new(next);
+            // If this fails, the next mark follows within seconds.
+            let _ = polled(self.process.pools.continuity.raise(&self.process.pools.operator)).await;
         }
         for warning in &warnings {
             tracing::warn!(by = actor, "config.consequence: {warning}");

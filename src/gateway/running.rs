@@ -97,15 +97,16 @@ impl Running {
         self.background.spawn(task);
     }
 
-    /// Completes the start in a task. If that fails, the gateway takes no more webhooks, and counts as stopped.
+    /// Completes the start in a task, and again whenever the database is replaced. If the start fails, the gateway takes
+    /// no more webhooks, and counts as stopped.
     pub(super) fn complete(&mut self, completion: Completion) {
         let (startup, stop, stopped) = (self.startup.clone(), self.stop_ingest.clone(), self.stopped.clone());
         // In a task of its own, a panic ends the start too. The task ends with the gateway, which cancels `stop`.
         let completing = tokio::spawn(stop.clone().run_until_cancelled_owned(completion.run()));
         tokio::spawn(async move {
             let error = match completing.await {
-                Ok(Some(Ok(()))) => return startup.enter(Stage::Complete),
-                Ok(Some(Err(error))) => error,
+                Ok(None) if startup.is_complete() => return,
+                Ok(Some(error)) => error,
                 Ok(None) => Error::outage("the gateway was stopped before its start was complete"),
                 Err(panicked) => Error::database("the start has crashed, which is a bug in hookgate")(panicked),
             };

@@ -11,9 +11,9 @@ use sqlx::PgPool;
 use tokio::time::Instant;
 
 use crate::config::Secrets;
-use crate::database::{begin, single};
+use crate::database::{Continuity, begin, query, single};
 use crate::endpoint::Credentials;
-use crate::sealing::{DataKeys, KeyAge, SealingKeys, Unopened};
+use crate::sealing::{DataKey, DataKeys, KeyAge, SealingKeys, Unopened};
 use crate::store::audit::audit;
 use crate::store::data_keys as store;
 use crate::store::{endpoints, pairing};
@@ -28,8 +28,8 @@ const POLL: Duration = Duration::from_secs(600);
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Unusable {
     #[error(
-        "this gateway can't decrypt the payloads stored with data key {number}: {why}. If the sealing key is lost, \
-         `hookgate rewrap --forget` lets the gateway start, but those payloads are then lost"
+        "this gateway can't decrypt the payloads stored with data key {number}: {why}. A restored backup needs the \
+         key of its time. If the sealing key is lost, `hookgate rewrap --forget` lets the gateway start, but those payloads are then lost"
     )]
     Unreadable { number: i32, why: Unopened },
     #[error("the data keys can't be read")]
@@ -39,37 +39,45 @@ pub(crate) enum Unusable {
 /// Decrypts the data keys of all payloads that are younger than `kept_for`, the longest retention time. Then chooses
 /// the key for new payloads. Fails if a key can't be decrypted, because the jobs that need that key would wait for
 /// ever.
+///
+/// First puts back the key that the process has sealed with so far, which a restored database may lack. Requests that
+/// are on their way to the database may be sealed with it.
 pub(crate) async fn start(keys: &DataKeys, pool: &PgPool, kept_for: Duration) -> Result<(), Unusable> {
+    if let Some(row) = keys.in_use() {
+        query(pool, async |conn| store::put_back(conn, &row).await).await?;
+    }
+    keys.forget_numbers();
     for row in store::made(&mut *single(pool).await?, Some(kept_for + 2 * DAY)).await? {
         keys.learn(&row).map_err(|why| Unusable::Unreadable { number: row.number, why })?;
     }
-    Ok(renew(keys, pool).await?)
+    if keys.seals() {
+        keys.seal_with(newest(keys, pool).await?).map_err(sqlx::Error::from)?;
+    }
+    Ok(())
 }
 
-/// Selects the data key for new payloads: the newest key if it is less than a day old, or else a new key. It is
-/// harmless if two gateways each create a key at the same time.
-///
-/// Before that, writes the current key to the database again, in case a failover lost the key's row. Such a key can
-/// only be restored by a process that still has it in memory.
-async fn renew(keys: &DataKeys, pool: &PgPool) -> sqlx::Result<()> {
-    if !keys.seals() {
-        return Ok(());
+/// Returns the newest data key if it is less than a day old, or else a new key. Either is committed. It is harmless if
+/// two gateways each create a key at the same time.
+async fn newest(keys: &DataKeys, pool: &PgPool) -> sqlx::Result<DataKey> {
+    query(pool, async |conn| match store::made(conn, Some(DAY)).await?.pop() {
+        Some(newest) => Ok(newest),
+        None => store::insert(conn, &keys.make()?).await,
+    })
+    .await
+}
+
+/// Goes on to the newest key, once it is certain that the loss of its row would be noticed.
+async fn renew(keys: &DataKeys, pool: &PgPool, continuity: &Continuity) -> sqlx::Result<()> {
+    let newest = newest(keys, pool).await?;
+    if keys.in_use().as_ref() != Some(&newest) {
+        continuity.raise(pool).await?;
+        keys.seal_with(newest)?;
     }
-    let mut conn = single(pool).await?;
-    if let Some(row) = keys.in_use() {
-        store::put_back(&mut conn, &row).await?;
-    }
-    let newest = match store::made(&mut conn, Some(DAY)).await?.pop() {
-        Some(newest) => newest,
-        None => store::insert(&mut conn, &keys.make()?).await?,
-    };
-    // Commit the key before using it. If the key were lost, the payloads encrypted with it could never be read.
-    conn.done().await?;
-    Ok(keys.seal_with(newest)?)
+    Ok(())
 }
 
 /// Creates a new data key each day, until the future is dropped.
-pub(crate) async fn keep(keys: Arc<DataKeys>, pool: PgPool) {
+pub(crate) async fn keep(keys: Arc<DataKeys>, pool: PgPool, continuity: Arc<Continuity>) {
     if !keys.seals() {
         return;
     }
@@ -78,7 +86,7 @@ pub(crate) async fn keep(keys: Arc<DataKeys>, pool: PgPool) {
     loop {
         tick.tick().await;
         // If creating a new data key fails, the previous key stays in use.
-        outage::noted("data_keys", &renew(&keys, &pool).await);
+        outage::noted("data_keys", &renew(&keys, &pool, &continuity).await);
     }
 }
 
@@ -158,7 +166,7 @@ mod tests {
     use crate::sealing::SealingKey;
 
     #[tokio::test]
-    async fn a_key_that_a_failover_lost_is_put_back_by_who_seals_with_it() {
+    async fn a_lost_key_is_put_back_by_who_seals_with_it_and_its_number_is_not_given_again() {
         let pool = database().await.pool().await;
         let sealing = || SealingKeys::new(SealingKey::parse(&format!("{}=", "A".repeat(43))).ok(), Vec::new());
         let (keys, after_a_restart) = (DataKeys::new(sealing(), true), DataKeys::new(sealing(), true));
@@ -168,11 +176,13 @@ mod tests {
         sqlx::query("delete from hookgate.data_keys").execute(&pool).await.unwrap();
         // Restart the sequence of key numbers, to simulate a failover that lost the sequence's latest value.
         sqlx::query("alter table hookgate.data_keys alter number restart").execute(&pool).await.unwrap();
-        renew(&keys, &pool).await.unwrap();
+        // A gateway that starts first makes a key of its own.
+        start(&after_a_restart, &pool, DAY).await.unwrap();
+        start(&keys, &pool, DAY).await.unwrap();
 
         let mut conn = pool.acquire().await.unwrap();
         let cipher = store::cipher(&mut conn, &after_a_restart, number).await.unwrap();
         assert_eq!(cipher.open(&sealed, "a row").unwrap(), b"a payload");
-        assert_eq!(store::insert(&mut conn, &keys.make().unwrap()).await.unwrap().number, number + 1);
+        assert_ne!(after_a_restart.current().unwrap().0, number);
     }
 }

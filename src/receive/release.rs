@@ -48,6 +48,7 @@ pub struct Receiving {
     explaining: Arc<Mutex<()>>,
     /// A process knows of the bucket log also if it does not receive webhooks.
     pub(crate) logs: Logs,
+    pub(crate) stores: crate::ownership::Stores,
 }
 
 /// The result of releasing a refused request.

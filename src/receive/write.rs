@@ -20,7 +20,7 @@ use super::pending::{NotDurable, Pending};
 use super::readiness::Recording;
 use super::write_error::{WriteError, classify};
 use crate::config::Retention;
-use crate::database::{Replication, acquire, partition_creation, single_on, without_rows};
+use crate::database::{Continuity, Replication, acquire, partition_creation, single_on, without_rows};
 use crate::registry::{self, RoutingTable};
 use crate::sealing::DataKeys;
 use crate::startup::Startup;
@@ -42,6 +42,7 @@ pub(crate) struct Writer {
     pub(crate) data_keys: Arc<DataKeys>,
     /// Confirms each transaction before a sender is told of it.
     pub(super) replication: Replication,
+    continuity: Arc<Continuity>,
     /// Until the start is complete, nothing is written, and an arrival must not be prepared: it would stay unsealed.
     pub(crate) startup: Startup,
     table: RwLock<Arc<RoutingTable>>,
@@ -70,6 +71,7 @@ impl Writer {
             recording,
             data_keys,
             replication,
+            continuity: Arc::default(),
             startup,
             table,
             endpoint_ids: Arc::default(),
@@ -82,9 +84,10 @@ impl Writer {
         Self { recording: Arc::new(Recording::new(replication.clone())), replication, ..self }
     }
 
-    /// Makes the writer part of a start, which calls [`Writer::catch_up`] before it is complete.
-    pub(crate) fn during(self, startup: Startup) -> Self {
-        Self { startup, ..self }
+    /// Makes the writer part of a start, which calls [`Writer::catch_up`] before it is complete. `continuity`
+    /// takes the process back to that start if the database is replaced.
+    pub(crate) fn during(self, startup: Startup, continuity: Arc<Continuity>) -> Self {
+        Self { startup, continuity, ..self }
     }
 
     /// Replaces the guessed routing table and time with those of the database.
@@ -117,6 +120,8 @@ impl Writer {
 
     pub(super) async fn reload_routing_table(&self) -> sqlx::Result<()> {
         let table = with_ingest_timeout(registry::load(&self.pool)).await?;
+        // The generation may have changed because the database is another.
+        with_ingest_timeout(self.continuity.require(&self.pool)).await?;
         *self.table.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(table);
         Ok(())
     }
@@ -231,6 +236,7 @@ impl Writer {
             metrics::histogram!(telemetry::RECORD_SECONDS).record(started.elapsed());
             self.clock.correct(written.at, started.elapsed());
             if written.generation == table.generation {
+                written.stored.last().into_iter().for_each(|delivery| self.continuity.note_recorded(*delivery));
                 self.wake.hint(batch.jobs.iter().map(store::NewJob::queue));
                 return Ok(written);
             }

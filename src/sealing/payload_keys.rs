@@ -83,6 +83,11 @@ impl DataKeys {
         Ok(())
     }
 
+    /// Forgets which numbers stand for which keys, because the database may be another.
+    pub(crate) fn forget_numbers(&self) {
+        self.known.write().unwrap_or_else(PoisonError::into_inner).clear();
+    }
+
     /// Returns the database row of the data key that encrypts new payloads.
     pub(crate) fn in_use(&self) -> Option<DataKey> {
         self.current.read().unwrap_or_else(PoisonError::into_inner).as_ref().map(|(row, _)| row.clone())

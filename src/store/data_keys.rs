@@ -20,7 +20,7 @@ pub(crate) async fn made(conn: &mut PgConnection, within: Option<Duration>) -> s
     let query = "\
          select number, key_id, sealed from hookgate.data_keys
           where $1::float8 is null or made_at > now() - $1 * interval '1 second'
-          order by number";
+          order by made_at, number";
     sql!(query, within.map(|within| within.as_secs_f64())).all(conn).await
 }
 
@@ -45,15 +45,18 @@ pub(crate) async fn open_text(conn: &mut PgConnection, keys: &DataKeys, delivery
     *text = Some(opened.unwrap_or_else(|why: sqlx::Error| format!("(sealed: {why})")));
 }
 
+/// Draws the number of a new key. A sequence would go back with a restored database, and give one number to two keys.
+/// The numbers below these are those that a sequence gave.
+pub(crate) fn new_number() -> i32 {
+    rand::random_range(1_000_000..=i32::MAX)
+}
+
 pub(crate) async fn insert(conn: &mut PgConnection, key: &Sealed) -> sqlx::Result<DataKey> {
     loop {
         let query = "\
-             insert into hookgate.data_keys (key_id, sealed) values ($1, $2)
+             insert into hookgate.data_keys (number, key_id, sealed) overriding system value values ($1, $2, $3)
              on conflict do nothing returning number, key_id, sealed";
-        let inserted = sql!(query, key.key.as_slice(), &key.bytes).optional(conn).await?;
-        // If nothing was inserted, the key number is already in use, so retry with the next number. This can happen if
-        // a failover lost a key and `put_back` restored it: the sequence may then return that key's number again.
-        if let Some(row) = inserted {
+        if let Some(row) = sql!(query, new_number(), key.key.as_slice(), &key.bytes).optional(conn).await? {
             return Ok(row);
         }
     }

@@ -44,6 +44,7 @@ pub(crate) mod jobs;
 pub(crate) mod lane_actions;
 pub(crate) mod lanes;
 pub(crate) mod logouts;
+pub(crate) mod marks;
 pub(crate) mod missed;
 pub(crate) mod missing;
 pub(crate) mod newest;

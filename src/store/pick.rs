@@ -129,9 +129,11 @@ pub(crate) async fn pick(conn: &mut PgConnection, groups: &[&Group], terms: Term
         scans.extend(&group.scans);
         last.push(scans.len() as i32);
     }
-    let query = "\
-         with terms as materialized (
-         select from hookgate.registry where generation = $10 and clock_timestamp() < now() + $11 limit 1
+    let query = concat!(
+        "with terms as materialized (
+         select from hookgate.registry where ",
+        super::registry::generation_sql!(),
+        " = $10 and clock_timestamp() < now() + $11 limit 1
          ), picked as materialized (
          select p.*, row_number() over () as n
            from unnest($1::bigint[], $2::int[], $3::int[], $8::int[]) as w(slots, first, last, rescues_below)
@@ -193,7 +195,8 @@ pub(crate) async fn pick(conn: &mut PgConnection, groups: &[&Group], terms: Term
                   union all
                  select 0, null, null, null, null, null, null from terms) p
            full join taken t using (n)
-           full join payloads d on d.id = t.delivery";
+           full join payloads d on d.id = t.delivery"
+    );
     let Terms { token, generation, within, payloads } = terms;
     let mut rows = sql!(query)
         .bind_column(groups, |group| group.slots)

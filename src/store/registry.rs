@@ -94,19 +94,37 @@ pub(crate) struct SubscriptionRow {
     pub(crate) active: bool,
 }
 
-/// Locks the registry, so that only one transaction at a time changes it. Returns the generation.
+/// SQL for the generation, on the table `registry`. A restored database counts through the same numbers again. So the
+/// stored number is combined with the [incarnation](super::marks::Incarnation), and a copy of the registry is outdated
+/// after any restart, failover or restore.
+macro_rules! generation_sql {
+    () => {
+        "(generation + ((hashtext(extract(epoch from pg_postmaster_start_time()) || pg_relation_filepath(tableoid))
+                         & 1073741823)::bigint << 32))"
+    };
+}
+pub(super) use generation_sql;
+
+/// Locks the registry, so that only one transaction at a time changes it.
 ///
 /// The lock on the table waits for the holders of [`lock_shared`]. Table locks are granted in request order, so this
 /// gets its turn on a busy gateway too.
-pub(crate) async fn lock(conn: &mut PgConnection) -> sqlx::Result<i64> {
+pub(crate) async fn lock(conn: &mut PgConnection) -> sqlx::Result<()> {
     sql!("lock table hookgate.registry in exclusive mode").run(conn).await?;
-    sql!("select generation from hookgate.registry for update").value(conn).await
+    sql!("select from hookgate.registry for update").run(conn).await
 }
 
 /// Increments the registry's generation. After the commit, recording refuses any batch of deliveries that was prepared
 /// for the old generation. The gateway then decides again which jobs to create for that batch.
 pub(crate) async fn raise(conn: &mut PgConnection) -> sqlx::Result<()> {
     sql!("update hookgate.registry set generation = generation + 1").run(conn).await
+}
+
+/// Like [`raise`], to a number that the database had in no state that it has lost.
+pub(crate) async fn raise_beyond_all(conn: &mut PgConnection) -> sqlx::Result<()> {
+    let query = "\
+         update hookgate.registry set generation = greatest(generation + 1, extract(epoch from clock_timestamp()) * 1000)";
+    sql!(query).run(conn).await
 }
 
 /// The `from` patterns of the handlers that get a source's events.
@@ -263,7 +281,7 @@ pub(crate) async fn known(conn: &mut PgConnection, handler: &str, source: &str) 
 
 /// The registry's generation.
 pub(crate) async fn generation(conn: &mut PgConnection) -> sqlx::Result<i64> {
-    sql!("select generation from hookgate.registry").value(conn).await
+    sql!(concat!("select ", generation_sql!(), " from hookgate.registry")).value(conn).await
 }
 
 /// The names of all sources and handlers, or none if the database was never migrated.

@@ -12,7 +12,7 @@ use super::derived_keys::derived;
 use super::statement::sql;
 use crate::lock::locked;
 
-/// How often a script in use is written again. That renews `used_at`, and restores a row that a failover lost.
+/// How often a script in use is written again. That renews `used_at`.
 const RENEWAL: Duration = Duration::from_secs(600);
 
 /// A row of `scripts`, as a forward holds it.
@@ -35,9 +35,9 @@ impl ScriptRow {
         Self { id: derived("hookgate script 1", &[definition.as_bytes()]), definition, written_at: Mutex::default() }
     }
 
-    /// Whether the row must be written before an attempt names it.
-    pub(crate) fn is_due(&self) -> bool {
-        locked(&self.written_at).is_none_or(|at| at.elapsed() >= RENEWAL)
+    /// Whether the row must be written before an attempt names it. What was written before `joined_at` may be gone.
+    pub(crate) fn is_due(&self, joined_at: Option<Instant>) -> bool {
+        locked(&self.written_at).is_none_or(|at| at.elapsed() >= RENEWAL || Some(at) < joined_at)
     }
 
     pub(crate) fn note_written(&self) {

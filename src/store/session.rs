@@ -55,7 +55,7 @@ pub(crate) async fn notify(pool: &PgPool, channel: &str, payload: &str) -> sqlx:
 /// detected by comparing timestamps: in the simple query protocol, `transaction_timestamp()` equals
 /// `statement_timestamp()` only in a transaction's first message.
 /// <https://www.postgresql.org/docs/current/functions-datetime.html#FUNCTIONS-DATETIME-CURRENT>
-const IS_USABLE: &str =
+pub(super) const IS_USABLE: &str =
     "select current_setting('transaction_read_only') = 'off' and transaction_timestamp() = statement_timestamp()";
 
 /// Whether this session's server accepts writes.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
+use super::registry::generation_sql;
 use super::statement::sql;
 use super::{endpoints, incidents, outbox, unserved};
 use crate::config::builtin_source;
@@ -159,10 +160,11 @@ pub(crate) async fn look(conn: &mut PgConnection, asked: Signs, lease: Duration)
     });
     let query = format!(
         "select clock_timestamp() as now, current_setting('transaction_read_only') = 'off' as may_write,
-                (select generation from hookgate.registry) as generation, {shown} as shown,
+                (select {generation} from hookgate.registry) as generation, {shown} as shown,
                 case when $3 then (select {history} from hookgate.endpoint_changes) end as history,
                 case when $3 then (select version from hookgate.endpoint_changes) end as version",
         shown = shown.collect::<Vec<_>>().join(" + "),
+        generation = generation_sql!(),
         history = endpoints::HISTORY
     );
     sql!(AssertSqlSafe(query), lease.as_millis() as f64, asked.0, asked.has(Sign::Endpoints)).one(conn).await

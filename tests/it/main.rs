@@ -61,6 +61,7 @@ mod receive;
 mod record;
 mod reload;
 mod repair;
+mod replaced;
 mod replay;
 mod replays;
 mod replicated;

@@ -142,8 +142,22 @@ impl Database {
     }
 
     pub(crate) fn restore(&mut self) {
-        self.execute("drop schema hookgate cascade");
+        // A deadlock with a running gateway may end a try.
+        let dropping = |_| RUNTIME.block_on(self.connection.execute("drop schema hookgate cascade"));
+        assert!((0..10).map(dropping).any(|dropped| dropped.is_ok()), "the schema can't be dropped");
         self.tool("pg_restore", &["--single-transaction", "backup"]);
+    }
+
+    /// Makes this a copy of `other`.
+    pub(crate) fn load(&mut self, other: &mut Self) {
+        let file = format!("--file={}", self.folder.join("backup").display());
+        other.tool("pg_dump", &["--schema=hookgate", "--format=custom", &file]);
+        self.restore();
+    }
+
+    /// Lets the hour pass for which lost deliveries need attention.
+    pub(crate) fn outwait_going_back(&mut self) {
+        self.execute("update hookgate.marks set went_back_at = went_back_at - interval '2 hours'");
     }
 
     fn tool(&mut self, name: &str, arguments: &[&str]) {

@@ -21,7 +21,7 @@ pub(crate) struct File {
     pub(crate) script: &'static str,
     /// Whether the handlers `app`, `books`, `mirror` and `digest` take many events at once.
     pub(crate) has_batches: bool,
-    /// The shop's `repair.method`, or `off`. `None` in histories without a provider.
+    /// The shop's `repair.method`, or `off`, or `drill` for none under any name. `None` in histories without a provider.
     pub(crate) method: Option<&'static str>,
     /// `retention.standard` in days. `None` leaves the whole section out.
     pub(crate) retention: Option<u64>,
@@ -57,6 +57,7 @@ impl File {
     /// first has `repair` is promised neither a repair nor its old key.
     pub(crate) fn repair(&self) -> Option<&'static str> {
         match self.method.filter(|_| !self.is_bare)? {
+            "drill" => None,
             "off" => (self.shop != "shop").then_some("auto"),
             method => Some(method),
         }

@@ -165,6 +165,10 @@ impl Gateway {
         })
     }
 
+    pub(crate) fn pid(&self) -> Option<u32> {
+        self.process.as_ref().map(|process| process.child.id())
+    }
+
     pub(crate) fn kill(&mut self) {
         self.process = None;
     }

@@ -31,7 +31,7 @@ pub(crate) struct Ran {
 impl History {
     /// Each seed leaves out a part of the actions. The others then meet more often, and a frequent fault does not hide
     /// the rare ones. Actions and values that `without` names are never drawn. Even seeds use buckets, and
-    /// every other pair of seeds has repair.
+    /// every other pair of seeds has repair. Every third seals payloads.
     pub(crate) fn draw(seed: u64, steps: usize, without: &[&str]) -> Self {
         let mut dice = Dice(seed);
         let has_buckets = seed.is_multiple_of(2) && !without.contains(&"buckets");
@@ -53,6 +53,9 @@ impl History {
         // A history fetches until a step says otherwise, so resends would be rare.
         if has_repair && seed % 8 >= 4 && !without.contains(&"resend") {
             steps.splice(..0, Self::parse("method resend").0);
+        }
+        if seed.is_multiple_of(3) && !without.contains(&"seal") {
+            steps.splice(..0, Self::parse("seal; dump overnight").0);
         }
         if has_buckets {
             steps.splice(..0, Self::parse("buckets").0);
@@ -89,7 +92,7 @@ impl History {
             world.await_rest()?;
             for step in &self.0 {
                 (step.action.run)(&mut world, &step.values)?;
-                world.settle()?;
+                world.end_step()?;
                 world.note("steps");
                 at += 1;
             }

@@ -51,6 +51,10 @@ fn rows(world: &mut World) -> Checked {
 
 /// Checks the handlers' new calls, and enters them in the ledger.
 fn calls(world: &mut World) -> Checked {
+    if world.may_catch_up() {
+        let of_shop = world.ledger.recorded.keys().filter(|event| world.events[**event].source == Source::Shop);
+        world.ledger.missed.extend(of_shop);
+    }
     for call in world.destination.take() {
         Rule::Reached.forbid(call.events.is_empty(), "a handler gets an event without its content", &call.text)?;
         if call.handler == "listen" {
@@ -59,6 +63,9 @@ fn calls(world: &mut World) -> Checked {
             continue;
         }
         for event in &call.events {
+            if call.handler == "app" && !world.ledger.in_force.is_narrow && world.ledger.missed.contains(event) {
+                world.ledger.work.entry((*event, "app")).or_default();
+            }
             let handler = is_expected(world, &call, *event)?;
             one_key(world, &call, handler)?;
             if matches!(call.fate, Fate::Ok | Fate::Lost) {

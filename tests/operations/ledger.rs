@@ -172,6 +172,9 @@ pub(crate) struct Ledger {
     pub(crate) days_announced: Option<u64>,
     /// For each name of the shop, the number of the first event since the database has known it.
     pub(crate) first_events: BTreeMap<&'static str, usize>,
+    /// The events that `app` may get late, if it has missed them: a running gateway's file has wanted them, or a file
+    /// was taken back.
+    pub(crate) missed: BTreeSet<usize>,
     /// Each time that data was aged: how many events there were, and the hours.
     pub(crate) ageings: Vec<(usize, u64)>,
 }

@@ -88,6 +88,16 @@ const WRITTEN: &[(&str, &str, &[&str])] = &[
         &["restored", "renamed", "sent to the old name", "released", "rows outlived a restore"],
     ),
     (
+        "a running gateway puts its key and its file back into a restored database",
+        "seal; reload events; dump overnight; reload events; restore away; send cus_1 acct_1 ok invoice.created; restore open",
+        &["new data key", "restored under a gateway", "spooled", "restarted after a restore"],
+    ),
+    (
+        "a copy of the database takes nothing, and a rolled back release stays nowhere in force",
+        "seal; drill; rollout raised stopped",
+        &["drilled", "taken back", "rolled back under a gateway"],
+    ),
+    (
         "a committed message arrives once, through a restart, a restore and an erasure",
         "publish cus_1 ok rollback; publish cus_2 rejected stopped; dump; publish; restore; publish; duplicate; erase cus_1; duplicate",
         &["publishing rolled back", "published", "published again", "restored", "erased"],

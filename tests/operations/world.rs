@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::bucket::Bucket;
 use crate::completeness;
@@ -66,6 +66,7 @@ pub(crate) struct World {
     /// When the shop's comparison was last asked for, by a start or a reload.
     pub(crate) compared_by: DateTime<Utc>,
     pub(crate) hours_passed: u64,
+    pub(crate) is_sealed: bool,
     pub(crate) patience: Duration,
     pub(crate) tally: Tally,
     pub(crate) folder: tempfile::TempDir,
@@ -95,6 +96,7 @@ impl World {
             recorded_by: 0,
             compared_by: Utc::now(),
             hours_passed: 0,
+            is_sealed: false,
             patience,
             tally: Tally::new(),
             folder,
@@ -109,8 +111,13 @@ impl World {
     }
 
     pub(crate) fn install(&self, gateway: &Gateway, file: &File) {
+        self.install_on(&self.database, gateway, file);
+    }
+
+    pub(crate) fn install_on(&self, database: &Database, gateway: &Gateway, file: &File) {
         let provider = self.provider.as_ref().map(|provider| provider.address);
-        let text = file.text(&self.database.url(), self.destination.address, provider, self.bucket.as_ref());
+        let text = file.text(&database.url(), self.destination.address, provider, self.bucket.as_ref());
+        let text = text.replace("# SEALING", if self.is_sealed { "seal_payloads = true" } else { "" });
         gateway.write("hookgate.toml", &text);
         gateway.write("spare-secret", SPARE_SECRET);
     }
@@ -140,12 +147,45 @@ impl World {
     }
 
     pub(crate) fn stop_second(&mut self) -> Checked {
+        self.end_second()?;
+        self.await_taking_back()
+    }
+
+    /// If no running process has the file in force, waits until one has put its own there.
+    fn await_taking_back(&mut self) -> Checked {
+        let routing = |file: &File| (file.release, file.is_narrow, file.shop, file.has_batches, file.is_bare);
+        if self.gateways().any(|gateway| routing(&gateway.file) == routing(&self.ledger.in_force)) {
+            return Ok(());
+        }
+        // Only a worker puts handlers in force by itself, and of two files each may take back a part.
+        if self.gateway.roles != ALL_ROLES || self.second.as_ref().is_some_and(|second| !second.file.is_bare) {
+            return crate::actions::put_in_force(self);
+        }
+        eventually(self.patience, || {
+            let shown = self.gateway.get("configuration");
+            let is_own = |process: &&Value| process["pid"] == json!(self.gateway.pid());
+            let own = shown.json["processes"].as_array().into_iter().flatten().find(is_own);
+            let is_back = own.is_some_and(|own| own["differences"] == json!([]))
+                && shown.json["release"] == self.gateway.file.release;
+            Rule::Said.forbid(!is_back, "a file that no process has stays in force", shown)
+        })?;
+        self.ledger.adopt(&self.gateway.file);
+        self.note("taken back");
+        Ok(())
+    }
+
+    /// Whether `app` may later get an event that the file in force leaves out now.
+    pub(crate) fn may_catch_up(&self) -> bool {
+        self.tally.contains_key("taken back") || self.gateways().any(|it| !it.file.is_narrow && !it.file.is_bare)
+    }
+
+    fn end_second(&mut self) -> Checked {
         self.second.take().map_or(Ok(()), |mut second| second.stop())
     }
 
     pub(crate) fn stop_all(&mut self) -> Checked {
         self.listener = None;
-        self.stop_second()?;
+        self.end_second()?;
         self.gateway.stop()?;
         if self.bucket.is_some() {
             self.database.outwait_archiving();
@@ -159,6 +199,12 @@ impl World {
 
     pub(crate) fn worker(&self) -> Option<&Gateway> {
         self.gateways().find(|gateway| gateway.roles.contains("worker"))
+    }
+
+    /// What follows each step. A step may itself have left a file that is not in force, and has then checked what is said.
+    pub(crate) fn end_step(&mut self) -> Checked {
+        self.await_taking_back()?;
+        self.settle()
     }
 
     pub(crate) fn logs(&self) -> String {
@@ -189,6 +235,9 @@ impl World {
             }
         }
         completeness::is_at_rest(self)?;
+        if !self.database.look("select 'gap' from hookgate.selection_gaps").is_ok_and(|gaps| gaps.is_empty()) {
+            return Err(busy("the search for events that missed a handler".to_owned()));
+        }
         if self.worker().is_none() {
             return Ok(());
         }

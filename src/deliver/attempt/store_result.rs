@@ -136,7 +136,9 @@ impl Attempt<'_> {
         transaction: Option<Transaction<'static, Postgres>>,
     ) -> Result<Applied, NotStored> {
         let Self { worker, claim, job, .. } = *self;
-        if let Some(Transformed { script, .. }) = result.transformed.as_ref().filter(|it| it.script.is_due()) {
+        if let Some(Transformed { script, .. }) =
+            result.transformed.as_ref().filter(|it| it.script.is_due(self.worker.continuity.joined_at()))
+        {
             Box::pin(self.keep_script(script)).await?;
         }
         let update = self.update(result, transition, next);

@@ -73,7 +73,7 @@ fn archive_of(operator: &Operator) -> Result<Archive, ApiError> {
     let missing = || {
         ApiError::Conflict("this gateway has no archive: set `archive.url`, or ask a gateway that has it".to_owned())
     };
-    operator.settings().configured.archive.clone().ok_or_else(missing)
+    Ok(operator.settings().configured.archive.clone().ok_or_else(missing)?.among(&operator.receiving.stores))
 }
 
 impl RestoreRequest {

@@ -284,8 +284,8 @@ pub(super) async fn discard_lesser_versions(tx: &mut PgConnection, id: i64) -> s
 /// that it seals no new ones.
 pub(super) async fn import_key(tx: &mut PgConnection, key: &DataKey, day: NaiveDate) -> sqlx::Result<()> {
     let query = "\
-         insert into hookgate.data_keys (key_id, sealed, made_at)
-         select $1, $2, least($3::date::timestamptz, now() - interval '2 days')
+         insert into hookgate.data_keys (number, key_id, sealed, made_at) overriding system value
+         select $4, $1, $2, least($3::date::timestamptz, now() - interval '2 days')
           where not exists (select from hookgate.data_keys where sealed = $2)";
-    sql!(query, &key.key_id, &key.sealed, day).run(tx).await
+    sql!(query, &key.key_id, &key.sealed, day, crate::store::data_keys::new_number()).run(tx).await
 }

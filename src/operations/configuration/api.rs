@@ -36,6 +36,24 @@ pub(crate) struct KeptLimits {
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+pub(crate) struct TakeOverRequest {
+    /// Only list what would be taken over.
+    pub(crate) plan: bool,
+}
+
+impl RequestBody for TakeOverRequest {
+    const EXAMPLE: &'static str = r#"{"plan": true}"#;
+}
+
+/// The intake logs and the archive of this process that belonged to another database.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct TakenOver {
+    /// A sentence for each, which says whose it was.
+    pub(crate) stores: Vec<String>,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
 pub(crate) struct ConfirmRequest {
     /// The `code` of the announcement, from `GET /api/v1/configuration`.
     pub(crate) code: String,

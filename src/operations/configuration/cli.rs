@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::api::{Configuration, ConfirmRequest};
+use super::api::{Configuration, ConfirmRequest, TakeOverRequest, TakenOver};
 use crate::config::{show_duration, show_size};
 use crate::in_force::announcement::Announcement;
 use crate::terminal::format::text;
@@ -24,6 +24,14 @@ pub(crate) enum Command {
         #[command(flatten)]
         api: Api,
     },
+    /// Give this database the intake log and the archive of one that it has replaced; never do this for a copy
+    TakeOver {
+        /// Do it; without this, only list what would be taken over
+        #[arg(long)]
+        yes: bool,
+        #[command(flatten)]
+        api: Api,
+    },
 }
 
 impl Run for Command {
@@ -42,6 +50,23 @@ impl Run for Command {
                 screen.table(&changes(&done));
                 screen.line("These limits are in force. What is past them is being deleted.");
                 screen.value(&done);
+            }
+            Command::TakeOver { yes, api } => {
+                let (client, request) = (Client::connect(invocation, api)?, TakeOverRequest { plan: !yes });
+                let done = client.post::<TakenOver>("configuration/take-over", &request).await?;
+                done.stores.iter().for_each(|sentence| screen.line(format!("- {}", text(sentence))));
+                screen.line(match (done.stores.is_empty(), yes) {
+                    (true, _) => "Nothing was changed: this gateway has no intake log or archive of another database.",
+                    (false, true) => "That is over: this database has them now.",
+                    (false, false) => {
+                        "Nothing was changed. If the other database is still in use, taking over loses its spooled \
+                         requests. If it is gone for good, add --yes."
+                    }
+                });
+                screen.value(&done);
+                if !yes && !done.stores.is_empty() {
+                    return Ok(Exit::No);
+                }
             }
         }
         Ok(Exit::Done)

@@ -1,9 +1,12 @@
 //! `/configuration`: shows which configuration is in force, and confirms a shorter retention.
 
-use super::api::{Configuration, ConfirmRequest, KeptLimits};
+use super::api::{Configuration, ConfirmRequest, KeptLimits, TakeOverRequest, TakenOver};
 use crate::api::{ApiError, Body, Caller, Json, JsonResult, OperatorState, Role, Routes};
+use crate::database::begin;
 use crate::in_force::announcement::{self, Announcement};
 use crate::in_force::report::{self, Notice};
+use crate::ownership::NotTaken;
+use crate::store::audit::audit;
 use crate::store::configuration as store;
 use crate::store::processes;
 
@@ -12,6 +15,27 @@ pub(super) fn table(routes: Routes) -> Routes {
     routes
         .get("/configuration", "Shows the configuration in force, and whether each process's file agrees", &[], show)
         .post(Role::Admin, "/configuration/confirm", "Puts an announced shorter retention in force", confirm)
+        .post(Role::Admin, "/configuration/take-over", "Gives this database the intake log and archive of another", take_over)
+}
+
+/// A store has no transactions, so each audit record follows its change.
+async fn take_over(
+    operator: OperatorState,
+    caller: Caller,
+    Body(asked): Body<TakeOverRequest>,
+) -> JsonResult<TakenOver> {
+    let foreign: Vec<_> = operator.receiving.stores.foreign().collect();
+    for (store, sentence) in foreign.iter().filter(|_| !asked.plan) {
+        store.take_over().await.map_err(|why| match why {
+            NotTaken::Database(error) => error.into(),
+            NotTaken::Store(error) => ApiError::Conflict(format!("`{}` was not taken over: {error}", store.option)),
+        })?;
+        let mut tx = begin(&operator.pool).await?;
+        audit(&mut tx, &caller.name, "config.take_over", store.option, &serde_json::json!({ "was": **sentence }))
+            .await?;
+        tx.commit().await?;
+    }
+    Ok(Json(TakenOver { stores: foreign.iter().map(|(_, sentence)| sentence.to_string()).collect() }))
 }
 
 async fn show(operator: OperatorState) -> JsonResult<Configuration> {

@@ -1,5 +1,6 @@
 //! Moves requests from a local log into the database, in order, as soon as the database accepts writes.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use super::counts::Counts;
 use super::log::{Entry, Log, Position, SetAside, StoredEntry};
 use super::transfer::{BatchLimit, EntryOutcome, Transfer};
 use crate::database::query;
+use crate::ownership::{Ownership, Shelf};
 use crate::receive::arrival::Arrival;
 use crate::receive::database_timeouts::with_ingest_timeout;
 use crate::store::{erase, missing, partitions};
@@ -22,6 +24,13 @@ const RETRY: Duration = Duration::from_secs(30);
 /// scrub holds up appends.
 const QUIET: Duration = Duration::from_millis(200);
 
+/// Where a local log is, and whose.
+#[derive(Debug, Clone)]
+pub(crate) struct Folder {
+    pub(crate) path: PathBuf,
+    pub(crate) ownership: Arc<Ownership>,
+}
+
 /// The task that empties the log.
 #[derive(Debug)]
 pub(super) struct Drain {
@@ -31,15 +40,29 @@ pub(super) struct Drain {
     /// Notified after each append.
     pub(super) appended: Arc<Notify>,
     pub(super) batch: (usize, usize),
+    pub(super) folder: Folder,
 }
 
 impl Drain {
     /// Moves log entries into the database until the future is dropped. Interrupted work is repeated when the gateway
     /// next starts.
     pub(super) async fn run(self) {
+        let Folder { path, ownership } = &self.folder;
+        let is_empty = || {
+            let status = self.counts.status();
+            status.deliveries + status.set_aside == 0
+        };
+        tokio::select! {
+            () = ownership.keep(Shelf::Folder(path.clone()), is_empty) => {}
+            () = self.empty() => {}
+        }
+    }
+
+    async fn empty(&self) {
         if !self.transfer.writer.startup.completed().await {
             return;
         }
+        self.folder.ownership.owned().await;
         // Entries up to this position are already in the database but could not be deleted from the log. On a full
         // disk, even deleting fails.
         let mut after = None;

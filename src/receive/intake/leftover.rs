@@ -1,7 +1,7 @@
 //! Empties the folder of a local log that `intake.log` no longer names. Its requests were acknowledged, and may exist
 //! nowhere else.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::LogStatus;
 use super::counts::Counts;
-use super::drain::Drain;
+use super::drain::{Drain, Folder};
 use super::local::{Local, Unopened};
 use super::log::Log;
 use super::transfer::Transfer;
@@ -36,14 +36,14 @@ impl Leftover {
     /// Looks into `folder`. Returns `None` unless it has a log. The future records the log's requests, and then closes
     /// it. A log that another process uses is left alone, unless this one is its `successor` and so waits for it.
     pub(crate) async fn find(
-        folder: &Path,
+        folder: Folder,
         open_logs: TaskTracker,
         (writer, sources): (&Arc<Writer>, &Arc<Sources>),
         batch: (usize, usize),
         successor: bool,
     ) -> Option<(Arc<Self>, impl Future<Output = ()> + use<>)> {
-        let folder = Some(folder.to_owned()).filter(|folder| Local::is_in(folder))?;
-        let leftover = Arc::new(Self { folder, counts: OnceLock::new(), open_logs });
+        let path = Some(folder.path.clone()).filter(|path| Local::is_in(path))?;
+        let leftover = Arc::new(Self { folder: path, counts: OnceLock::new(), open_logs });
         let mut opened = leftover.take().await;
         if opened.is_none() && !successor {
             return None;
@@ -57,8 +57,14 @@ impl Leftover {
                 opened = watched.take().await;
             }
             let Some(Ok((log, counts))) = opened else { return };
-            let drain =
-                Drain { log: Arc::clone(&log), counts: Arc::clone(&counts), transfer, appended: Arc::default(), batch };
+            let drain = Drain {
+                log: Arc::clone(&log),
+                counts: Arc::clone(&counts),
+                transfer,
+                appended: Arc::default(),
+                batch,
+                folder,
+            };
             tokio::select! {
                 () = drain.run() => {}
                 () = emptied(&counts) => {}

@@ -44,6 +44,7 @@ use drain::Drain;
 use occupancy::Kind;
 use transfer::Transfer;
 
+pub(crate) use drain::Folder;
 pub(crate) use leftover::Leftover;
 pub(crate) use local::Local;
 pub(crate) use log::{Entry, Log, LogError, StoredEntry};
@@ -134,7 +135,7 @@ impl Intake {
     pub(crate) async fn with_log(
         recorder: Recorder,
         writer: Arc<Writer>,
-        log: Arc<dyn Log>,
+        (log, folder): (Arc<dyn Log>, Folder),
         sources: Arc<Sources>,
         settings: Settings,
         tasks: &mut JoinSet<()>,
@@ -143,8 +144,14 @@ impl Intake {
         let appended = Arc::new(Notify::new());
         let appender = Appender::start(Arc::clone(&log), Arc::clone(&counts), Arc::clone(&appended), tasks);
         let transfer = Transfer { writer: Arc::clone(&writer), sources };
-        let drain =
-            Drain { log: Arc::clone(&log), counts: Arc::clone(&counts), transfer, appended, batch: settings.batch };
+        let drain = Drain {
+            log: Arc::clone(&log),
+            counts: Arc::clone(&counts),
+            transfer,
+            appended,
+            batch: settings.batch,
+            folder,
+        };
         let end = CancellationToken::new();
         let _end = end.clone().drop_guard();
         let examined = Arc::clone(&counts);

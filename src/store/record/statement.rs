@@ -19,7 +19,10 @@ use super::OTHER_IDS;
 use crate::store::deliveries::NOTE_LATE;
 use crate::store::place::{self, FIRST};
 use crate::store::receipts::origins::NO_FORMER_WORKER;
+use crate::store::registry::generation_sql;
 use crate::store::repeats::{self, Clauses};
+
+const GENERATION: &str = generation_sql!();
 
 /// The optional parts of the statement. Postgres sets up every part at each execution, even one that gets no rows.
 #[derive(Debug, Clone, Copy)]
@@ -53,14 +56,14 @@ fn unless_other_ids(first: usize) -> String {
                                        as e(id, source, parent)
                             where (select u.source = e.source and u.parent = e.parent
                                      from hookgate.subscriptions u where u.id = e.id) is not true)
-              then {OTHER_IDS} else generation end"
+              then {OTHER_IDS} else {GENERATION} end"
     )
 }
 
 fn statement(needs: Needs) -> String {
     let (clauses, next_parameter) = if needs.repeats { (repeats::CLAUSES, 46) } else { (Clauses::default(), 43) };
     let Clauses { again, columns, values, not_held, found } = clauses;
-    let generation = if needs.endpoints { unless_other_ids(next_parameter) } else { "generation".to_owned() };
+    let generation = if needs.endpoints { unless_other_ids(next_parameter) } else { GENERATION.to_owned() };
     let whole = if needs.whole { WHOLE } else { "" };
     let (lanes, last) = if needs.lanes { (in_lanes(), "ordered") } else { (String::new(), "unordered") };
     format!(

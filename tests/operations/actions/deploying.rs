@@ -1,9 +1,9 @@
-//! Changes to files, processes and the database as a whole.
+//! Changes to files and processes, and the passing of time.
 
 use chrono::Utc;
 use serde_json::json;
 
-use super::{Values, sending};
+use super::Values;
 use crate::fault::{Checked, Rule, eventually};
 use crate::file::{File, RECEIPT_DAYS};
 use crate::gateway::Gateway;
@@ -59,10 +59,14 @@ fn finish_deploy(world: &mut World) -> Checked {
 /// Puts the first gateway's file in force, if it is not.
 pub(super) fn insist(world: &mut World, _: Values) -> Checked {
     if world.gateway.file != world.ledger.in_force || world.gateway.roles != ALL_ROLES {
-        let is_read = read_again(world, &["--force", "--yes"])?;
-        Rule::Said.forbid(!is_read, "a file can't be put in force", world.gateway.last_words())?;
+        put_in_force(world)?;
     }
     Ok(())
+}
+
+pub(crate) fn put_in_force(world: &mut World) -> Checked {
+    let is_read = read_again(world, &["--force", "--yes"])?;
+    Rule::Said.forbid(!is_read, "a file can't be put in force", world.gateway.last_words())
 }
 
 fn change(world: &mut World, release: &str, edit: impl FnOnce(&mut File)) -> Checked {
@@ -227,10 +231,11 @@ pub(super) fn age(world: &mut World, values: Values) -> Checked {
 }
 
 /// Stops hookgate and ages its data, or returns `false`. What is in the archive can't be aged, nor can the time in a
-/// provider's signature, which a release checks.
+/// provider's signature, which a release checks, or what is sealed.
 pub(super) fn let_time_pass(world: &mut World, hours: u64) -> Checked<bool> {
     let has_signed_time = world.provider.is_some() && !world.ledger.indexes(Place::Quarantined).is_empty();
-    if world.hours_passed + hours >= RECEIPT_DAYS * 24 || !world.archive().is_empty() || has_signed_time {
+    let is_fixed = !world.archive().is_empty() || has_signed_time || world.is_sealed;
+    if world.hours_passed + hours >= RECEIPT_DAYS * 24 || is_fixed {
         return Ok(false);
     }
     world.stop_all()?;
@@ -254,30 +259,4 @@ pub(super) fn let_time_pass(world: &mut World, hours: u64) -> Checked<bool> {
     }
     world.note("aged");
     Ok(true)
-}
-
-pub(super) fn dump(world: &mut World, _: Values) -> Checked {
-    world.database.dump();
-    world.backup = Some((world.ledger.clone(), world.archive()));
-    Ok(())
-}
-
-/// Restores the last backup, unless the archive has changed since. As the manual advises, senders then send again what
-/// they have sent since. What a provider lists is left to repair.
-pub(super) fn restore(world: &mut World, _: Values) -> Checked {
-    let Some((backup, _)) = world.backup.clone().filter(|(_, archive)| *archive == world.archive()) else {
-        return Ok(());
-    };
-    world.stop_all()?;
-    world.database.restore();
-    let lost = std::mem::replace(&mut world.ledger, backup);
-    world.note("restored");
-    start(world)?;
-    for request in lost.requests.iter().filter(|request| request.place == Place::Stored) {
-        let is_lost = |event: &usize| !world.ledger.recorded.contains_key(event) && !world.events[*event].is_listed;
-        if request.events.iter().any(is_lost) {
-            sending::deliver(world, &request.events)?;
-        }
-    }
-    Ok(())
 }

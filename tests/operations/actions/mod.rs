@@ -9,12 +9,14 @@ mod erasing;
 mod proxying;
 mod publishing;
 mod repairing;
+mod replacing;
 mod sending;
 mod steering;
 
 use crate::fault::{Checked, Rule, eventually};
 use crate::ledger::Place;
 use crate::world::World;
+pub(crate) use deploying::put_in_force;
 
 /// One value for each argument of an action.
 type Values<'a> = &'a [&'static str];
@@ -65,8 +67,10 @@ pub(crate) static ACTIONS: &[Action] = &[
     action("second", 3, &[&["bare", "older", "rival", "twin", "none"]], deploying::second),
     action("worker", 1, &[&["on", "off"]], deploying::worker),
     action("age", 4, &[&["3h", "10d", "40d"]], deploying::age),
-    action("dump", 2, &[], deploying::dump),
-    action("restore", 2, &[], deploying::restore),
+    action("seal", 0, &[], replacing::seal),
+    action("dump", 3, &[&["now", "overnight"]], replacing::dump),
+    action("restore", 3, &[&["stopped", "away", "open"]], replacing::restore),
+    action("rollout", 1, &[&["equal", "raised"], &["stopped", "killed"]], replacing::rollout),
     action("erase", 4, &[ANY_KEYS, &["finished", "unfinished"]], erasing::erase),
     action("delete-tenant", 2, &[&["tenant:a", "tenant:b"], &["erase", "keep"]], erasing::delete_tenant),
     action("hold", 2, &[ANY_KEYS], erasing::hold),
@@ -87,6 +91,7 @@ pub(crate) static ACTIONS: &[Action] = &[
 pub(crate) static BUCKET_ACTIONS: &[Action] = &[
     action("buckets", 0, &[], buckets::adopt),
     action("failover", 4, &[KEYS, &["calm", "lost", "replaced"]], buckets::failover),
+    action("drill", 2, &[], replacing::drill),
     action("bucket-away", 2, &[&["stopped", "frozen"], &["calm", "restart", "both"]], buckets::bucket_away),
     action("expire", 4, &[&["calm", "refused", "crash-object", "crash-manifest"]], buckets::expire),
     action("restore-day", 5, &[WHICH], buckets::restore_day),
@@ -131,6 +136,12 @@ pub(crate) fn mend(world: &mut World, _: Values) -> Checked {
     let (open, quarantined) = (world.ledger.open(&world.events), world.ledger.indexes(Place::Quarantined));
     Rule::Reached.forbid(!open.is_empty(), "no command brings an event to its handler", format!("{open:?}"))?;
     Rule::Reached.forbid(!quarantined.is_empty(), "a request can't be released", format!("{quarantined:?}"))?;
+    // Events that a narrower file left out are named once a wider one is back. They were not owed.
+    world.settle()?;
+    if world.gateway.cli(&["status"]).text.contains("handlers catch-up") {
+        world.gateway.cli(&["handlers", "catch-up", "app", "--dismiss"]);
+        world.note("missed events dismissed");
+    }
     // A restart can drop a source. `status` then asks whether that was meant.
     if world.gateway.cli(&["status"]).to_string().contains("if they were removed on purpose") {
         deploying::read_again(world, &["--force", "--yes"])?;

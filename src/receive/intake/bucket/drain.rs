@@ -104,7 +104,7 @@ impl Drain {
     /// Learns what other gateways have recorded, and records the next objects unless one of them is at work.
     async fn take_turn(&mut self) -> Result<Turn, Halt> {
         let due: Vec<_> = self.log.look(|known| known.sight.due().take(FOLLOWING.1).map(|(name, _)| name).collect());
-        if due.is_empty() {
+        if due.is_empty() || !self.log.store.bucket.is_own() {
             self.fetches.clear();
             return Ok(Turn::NothingDue);
         }

@@ -52,6 +52,9 @@ impl Keeper {
     }
 
     async fn round(&mut self) -> Result<(), Halt> {
+        if !self.log.store.bucket.is_own() {
+            return Err(Halt::LeftToOthers);
+        }
         self.move_foreign().await?;
         let mut aside = Vec::new();
         self.log.store.list(ASIDE, |listed| aside.push(listed)).await?;

@@ -139,8 +139,10 @@ impl S3 {
     }
 
     /// The names that begin with `prefix`, in order. Like the next three, it works while the server is stopped.
+    /// Leaves out the objects that say whose the others are.
     pub(crate) fn names(&self, prefix: &str) -> Vec<String> {
-        self.state().objects.keys().filter(|name| name.starts_with(prefix)).cloned().collect()
+        let is_meant = |name: &&String| name.starts_with(prefix) && !name.contains("/_hookgate-owner");
+        self.state().objects.keys().filter(is_meant).cloned().collect()
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<Bytes> {

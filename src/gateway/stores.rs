@@ -1,0 +1,72 @@
+//! Starts to find out whether the intake log and the archive belong to this process's database.
+
+use std::time::Duration;
+
+use super::running::Running;
+use crate::Error;
+use crate::archive::{Archive, catalog};
+use crate::bucket::{Bucket, DEED};
+use crate::config::{BucketUrl, ProcessRole, Settings};
+use crate::database::{Pools, polled, query};
+use crate::ownership::{Ownership, Shelf, Stores};
+
+/// The pause after the database could not be asked for its id.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// Whoever opens the folder of a local log follows its deed.
+pub(super) fn start(
+    config: &Settings,
+    pools: &Pools,
+    archive: Option<&Archive>,
+    running: &mut Running,
+) -> Result<Stores, Error> {
+    let mut stores = Stores::default();
+    if config.server.roles.contains(&ProcessRole::Ingest) {
+        let name = format!("the intake log in {}", config.intake.folder.display());
+        stores.folder = Some(Ownership::new("intake.folder", name, pools));
+    }
+    if let Some(url) = config.intake.bucket() {
+        let (ownership, bucket) = (of_bucket_log(url, pools), open(url, config)?);
+        stores.bucket = Some(ownership.clone());
+        running.at_once(async move { ownership.keep(Shelf::Bucket(bucket, DEED.to_owned()), || false).await });
+    }
+    if let Some(bucket) = archive.map(|archive| archive.bucket().clone()) {
+        let ownership = Ownership::new("archive.url", format!("the archive {}", bucket.url()), pools);
+        stores.archive = Some(ownership.clone());
+        let pool = pools.operator.clone();
+        running.background(async move {
+            // Unrelated databases may share a prefix. Each has its own objects there, and so its own deed.
+            let deployment = loop {
+                match polled(query(&pool, async |conn| catalog::deployment(conn).await)).await {
+                    Ok(deployment) => break deployment,
+                    Err(_) => tokio::time::sleep(PAUSE).await,
+                }
+            };
+            ownership.keep(Shelf::Bucket(bucket, format!("{DEED}-{deployment}")), || false).await;
+        });
+    }
+    Ok(stores)
+}
+
+fn of_bucket_log(url: &BucketUrl, pools: &Pools) -> std::sync::Arc<Ownership> {
+    Ownership::new("intake.url", format!("the intake log {url}"), pools)
+}
+
+fn open(url: &BucketUrl, config: &Settings) -> Result<Bucket, Error> {
+    Bucket::open(url, &config.s3).map_err(|why| Error::contradiction(format!("`intake.url`: {why}")))
+}
+
+/// Opens the bucket of the intake log, if there is one.
+pub(super) fn bucket_log(config: &Settings, stores: &Stores) -> Result<Option<Bucket>, Error> {
+    let Some((url, ownership)) = config.intake.bucket().zip(stores.bucket.as_ref()) else { return Ok(None) };
+    Ok(Some(open(url, config)?.guarded_log(ownership.standing())))
+}
+
+/// Like [`bucket_log`], for a command that runs no gateway.
+pub(super) async fn bucket_log_once(config: &Settings, pools: &Pools) -> Result<Option<Bucket>, Error> {
+    let Some(url) = config.intake.bucket() else { return Ok(None) };
+    let (ownership, bucket) = (of_bucket_log(url, pools), open(url, config)?);
+    let judged = ownership.glance(&Shelf::Bucket(bucket.clone(), DEED.to_owned())).await;
+    judged.map_err(|why| Error::contradiction(why.to_string()))?;
+    Ok(Some(bucket.guarded(ownership.standing())))
+}
