@@ -22,7 +22,7 @@ fn handler() -> Handler {
         sqlx::query("insert into booked default values").execute(cx.tx().await?).await?;
         Ok(())
     }
-    on("github", "*").name("book").run(book)
+    on("github", &["*"]).name("book").run(book)
 }
 
 impl Scene {
