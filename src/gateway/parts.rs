@@ -232,7 +232,7 @@ pub(super) async fn start(
     let retention_changed = Arc::clone(&own.retention_changed);
     let archive = process.archive.clone();
     running.background(maintenance::run(
-        pool.clone(),
+        pools.clone(),
         lookout,
         (lease, rescues),
         Arc::clone(data_keys),

@@ -43,7 +43,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(60);
 /// recovery runs four times per lease, so that lost jobs are requeued promptly. Slow tasks run concurrently and do not
 /// delay it.
 pub(crate) async fn run(
-    pool: PgPool,
+    pools: Pools,
     lookout: Lookout,
     (lease, rescues): (Duration, u32),
     data_keys: Arc<DataKeys>,
@@ -51,7 +51,7 @@ pub(crate) async fn run(
     archive: Option<Archive>,
     startup: Startup,
 ) {
-    let (pool, archiving_due) = (&pool, Notify::new());
+    let (pool, archiving_due) = (&pools.operator, Notify::new());
     let rescuing = async {
         let mut contact = Contact::new(startup.has_waited());
         loop {
@@ -80,7 +80,7 @@ pub(crate) async fn run(
         every(lease / 4, (&lookout, &[Sign::Unserved]), "handlers", || report_unserved(pool, lease)),
         following_clock,
         sparing(search::run_forever(pool)),
-        sparing(round::run_forever(pool, &data_keys, &retention_changed, (archive.is_some(), &archiving_due))),
+        sparing(round::run_forever(&pools, &data_keys, &retention_changed, (archive.is_some(), &archiving_due))),
         archiving::run_forever(pool, archive.as_ref(), &data_keys, lease, &archiving_due),
         archiving::unadopted::watch(pool, archive.as_ref()),
         archiving::probing::watch(pool, archive.as_ref()),

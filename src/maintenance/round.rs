@@ -12,7 +12,7 @@ use super::expired_rows::ExpiredRows;
 use super::removed_sources::RemovedSources;
 use super::{TIME_LIMIT, archiving, held_days, kept_days, noted, retention};
 use crate::config::Retention;
-use crate::database::{begin, partition_creation, query, single, with_timeout, without_rows};
+use crate::database::{Pools, begin, partition_creation, query, single, with_timeout, without_rows};
 use crate::sealing::DataKeys;
 use crate::sqlstate::ErrorClass;
 use crate::store::failing_steps::{self, FailingStep};
@@ -80,7 +80,7 @@ impl Round {
 /// Runs a round at each tick, and whenever the retention in force has changed. While there is an archive, it leaves
 /// the days to whoever waits for `archiving_due`.
 pub(super) async fn run_forever(
-    pool: &PgPool,
+    Pools { operator: pool, continuity, .. }: &Pools,
     data_keys: &Arc<DataKeys>,
     retention_changed: &Notify,
     (has_archive, archiving_due): (bool, &Notify),
@@ -98,6 +98,8 @@ pub(super) async fn run_forever(
             _ = tick.tick() => {}
             () = retention_changed.notified() => rounds = 0,
         }
+        // A round takes its connections unchecked, and must not delete by the limits of a backup.
+        let _ = with_timeout(TIME_LIMIT, continuity.require(pool)).await;
         let mut round = Round::default();
         if !rounds.is_multiple_of(THOROUGH) {
             let empty = async { pages::empty_tables(&mut *single(pool).await?).await };
