@@ -39,7 +39,8 @@ services:
     volumes:
       - postgres:/var/lib/postgresql/data
     healthcheck:
-      test: ["CMD-SHELL", "pg_isready --username hookgate --dbname hookgate"]
+      # Over TCP, because the server that sets up a new volume listens only on a socket, and is then stopped.
+      test: ["CMD-SHELL", "pg_isready --host 127.0.0.1 --username hookgate --dbname hookgate"]
       interval: 2s
       timeout: 3s
       retries: 30
@@ -71,8 +72,8 @@ services:
         condition: service_completed_successfully
     ports:
       - "8080:8080"
-    # Longer than server.shutdown_grace, or the container is killed before handlers have ended.
-    stop_grace_period: 45s
+    # A gateway waits server.shutdown_grace (30 s) for requests and again for handlers, and then signs off.
+    stop_grace_period: 90s
     restart: unless-stopped
 
 volumes:

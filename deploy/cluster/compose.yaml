@@ -48,8 +48,8 @@ x-gateway: &gateway
   depends_on:
     migrate: { condition: service_completed_successfully }
     create-bucket: { condition: service_completed_successfully }
-  # Longer than server.shutdown_grace, or the container is killed before handlers have ended.
-  stop_grace_period: 45s
+  # A gateway waits server.shutdown_grace (30 s) for requests and again for handlers, and then signs off.
+  stop_grace_period: 90s
   restart: unless-stopped
 
 services:

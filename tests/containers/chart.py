@@ -90,6 +90,12 @@ def workloads(cluster: Cluster) -> list[Any]:
     return cluster.all("statefulsets,deployments")
 
 
+def files(cluster: Cluster) -> dict[str, str]:
+    """The configuration in each ConfigMap of the gateways."""
+    ours = [one for one in cluster.all("configmaps") if one["metadata"]["name"].startswith("hookgate-config-")]
+    return {one["metadata"]["name"]: one["data"]["hookgate.toml"] for one in ours}
+
+
 def release(cluster: Cluster, claim: str, *arguments: str | Path) -> None:
     has_succeeded, log = cluster.helm(*arguments)
     expect(has_succeeded and "schema is up to date" in log, claim, log)
@@ -97,7 +103,7 @@ def release(cluster: Cluster, claim: str, *arguments: str | Path) -> None:
 
 def check_all_roles(cluster: Cluster, postgres: Postgres) -> None:
     [gateway] = workloads(cluster)
-    text = cluster.get("configmap", "hookgate")["data"]["hookgate.toml"]
+    [text] = files(cluster).values()
     expect(text == PLAIN, "the configuration arrives unchanged", text)
     pod = cluster.pod(gateway, "hookgate")
     with pod.container.start(pod.command) as process:
@@ -176,16 +182,22 @@ def check_release(cluster: Cluster, postgres: Postgres) -> None:
 
     has_succeeded, log = cluster.helm(*upgrade({"config": PLAIN.replace("GITHUB_SECRET", "MISSING")}))
     expect(not has_succeeded and "MISSING" in log, "a wrong configuration fails the upgrade", log)
-    text = cluster.get("configmap", "hookgate")["data"]["hookgate.toml"]
-    expect(templates() == first and text == PLAIN, "and changes no pod")
+    expect(templates() == first and list(files(cluster).values()) == [PLAIN], "and changes no pod")
     jobs = cluster.all("jobs")
     selectors = [cluster.get("service", "hookgate")["spec"]["selector"]]
     selectors += [budget["spec"]["selector"]["matchLabels"] for budget in cluster.all("pdb")]
     expect(jobs and not any(selected(one, jobs) for one in selectors), "no service or budget selects the job's pod")
 
+    # No controller runs here, so the pod of a stuck rollout is made by hand.
+    [old_file] = files(cluster)
+    old_pod = first[0] | {"metadata": first[0]["metadata"] | {"name": "old"}}
+    cluster.create({"apiVersion": "v1", "kind": "Pod"} | old_pod)
     release(cluster, "it upgrades", *upgrade({"config": PLAIN + "concurrency = 3\n"}))
     expect(templates() != first, "a changed configuration replaces the pods")
+    expect(files(cluster).get(old_file) == PLAIN and len(files(cluster)) == 2, "an old pod keeps its file")
+    cluster.kubectl("delete", "pod", "old")
     release(cluster, "it upgrades to split roles and an intake log", *upgrade(SPLIT))
+    expect(len(files(cluster)) == 1, "files that no pod uses are removed", list(files(cluster)))
     check_split_roles(cluster, postgres)
     release(cluster, "it upgrades those", *upgrade(SPLIT | {"image": {"tag": "next"}}))
 

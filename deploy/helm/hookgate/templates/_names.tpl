@@ -21,6 +21,11 @@ app.kubernetes.io/version: {{ .root.Chart.AppVersion | replace "+" "_" | quote }
 app.kubernetes.io/managed-by: {{ .root.Release.Service }}
 {{- end }}
 
+{{/* Each configuration has a ConfigMap of its own, so that a pod always reads the file that it was made for. */}}
+{{- define "hookgate.configMap" -}}
+{{ include "hookgate.name" . }}-config-{{ sha256sum .Values.config | trunc 10 }}
+{{- end }}
+
 {{/* The component that receives webhooks. */}}
 {{- define "hookgate.receiver" -}}
 {{ .Values.splitRoles | ternary "ingest" "gateway" }}

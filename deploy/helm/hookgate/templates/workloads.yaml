@@ -66,7 +66,7 @@ spec:
             matchLabels:
               {{- include "hookgate.selector" $of | nindent 14 }}
         {{- end }}
-      {{- include "hookgate.pod" (dict "root" $ "configMap" (include "hookgate.name" $)) | nindent 6 }}
+      {{- include "hookgate.pod" (dict "root" $ "configMap" (include "hookgate.configMap" $)) | nindent 6 }}
       containers:
         - name: hookgate
           args: [serve, --roles, {{ join "," $roles | quote }}]
