@@ -213,8 +213,8 @@ impl Builder {
         Ok((rewrapped, reseal(log, keys).await.map_err(|why| unsealed(&why))?))
     }
 
-    /// The names of the sources and handlers that the database holds. Changes nothing, and needs no schema.
-    pub(crate) async fn registered(&self) -> Result<Vec<String>, Error> {
+    /// The names of the sources and handlers that the database holds. Changes nothing. `None` without a schema.
+    pub(crate) async fn registered(&self) -> Result<Option<Vec<String>>, Error> {
         let config = self.complete_settings()?;
         let database = self.program.provided.open(&config).await?;
         let names = async { registry::names(&mut *database::single(&database.pools.operator).await?).await }.await;

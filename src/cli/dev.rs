@@ -18,7 +18,8 @@ pub(super) struct Args {
     /// Exit after the demo; the exit code is 0 only if every step had the expected result
     #[arg(long, requires = "demo")]
     exit: bool,
-    /// Run the demo in this empty database, and start no Postgres [default: $HOOKGATE__DATABASE__URL]
+    /// Run the demo in this empty database, and start no Postgres [default: $HOOKGATE__DATABASE__URL, unless
+    /// that is a gateway's]
     #[arg(long, requires = "demo", value_name = "URL")]
     database: Option<String>,
 }

@@ -284,14 +284,14 @@ pub(crate) async fn generation(conn: &mut PgConnection) -> sqlx::Result<i64> {
     sql!(concat!("select ", generation_sql!(), " from hookgate.registry")).value(conn).await
 }
 
-/// The names of all sources and handlers, or none if the database was never migrated.
-pub(crate) async fn names(conn: &mut PgConnection) -> sqlx::Result<Vec<String>> {
+/// The names of all sources and handlers, or `None` if the database was never migrated.
+pub(crate) async fn names(conn: &mut PgConnection) -> sqlx::Result<Option<Vec<String>>> {
     let there: bool = sql!("select to_regclass('hookgate.handlers') is not null").value(conn).await?;
     if !there {
-        return Ok(Vec::new());
+        return Ok(None);
     }
     // Only an endpoint's name has a dot. The column `template` may not exist yet.
     let query =
         "select name from hookgate.sources where name not like '%.%' union all select name from hookgate.handlers";
-    sql!(query).values(conn).await
+    sql!(query).values(conn).await.map(Some)
 }

@@ -88,10 +88,15 @@ pub(super) fn handlers() -> [Handler; 2] {
     [on("*", &["*"]).name(ARCHIVE).run(archive), on(BILLED, &["*"]).name(FAILS_ONCE).backoff(soon, 1, soon).run(bill)]
 }
 
-/// Whether a database with sources and handlers of these names is new, or has been used by the demo alone.
-pub(super) fn is_at_home(registered: &[String]) -> bool {
+/// Whether no gateway has declared anything in a database with sources and handlers of these names.
+pub(super) fn is_unused(registered: &[String]) -> bool {
+    registered.iter().all(|name| BUILT_IN.contains(&name.as_str()))
+}
+
+/// Whether a database with sources and handlers of these names has been used by the demo alone.
+pub(super) fn is_its_own(registered: &[String]) -> bool {
     let names: BTreeSet<&str> = registered.iter().map(String::as_str).filter(|name| !BUILT_IN.contains(name)).collect();
-    names.is_empty() || names == PROVIDERS.into_iter().chain([DESCRIBED, ARCHIVE, FAILS_ONCE]).collect()
+    names == PROVIDERS.into_iter().chain([DESCRIBED, ARCHIVE, FAILS_ONCE]).collect()
 }
 
 async fn archive(_: Raw, _: &mut Context) -> Result<(), HandlerError> {

@@ -30,11 +30,15 @@ const LEFT: &str = "./hookgate-data/demo.toml";
 
 pub(super) async fn run(invocation: &Invocation, exit: bool, database: Option<&str>) -> Result<Exit, Failure> {
     let screen = invocation.screen;
-    let stop = Stop::listen()?;
-    let stage = Stage::new(&invocation.options, database)?;
+    let mut stopped = std::pin::pin!(Stop::listen()?.signalled());
+    let mut stage = Stage::new(&invocation.options, database)?;
     let provider =
         StandIn::start().await.map_err(|error| Failure::no(format!("no port is free on loopback: {error}")))?;
     let sources = cast::sources(&cast::fresh_secrets()) + &provider.repair();
+    tokio::select! {
+        chosen = choose_database(screen, &mut stage, &sources) => chosen?,
+        () = &mut stopped => return Ok(Exit::Done),
+    }
     let config = stage.resolve(&(stage.configuration(stage.free_addresses()) + &sources))?;
     let senders = cast::senders(&config);
     serve::log(&config)?;
@@ -43,7 +47,7 @@ pub(super) async fn run(invocation: &Invocation, exit: bool, database: Option<&s
     let builder = handlers.fold(Gateway::builder(), |builder, handler| builder.handler(handler)).settings(config);
     let running = tokio::select! {
         started = start(screen, builder, &stage) => started?,
-        () = stop.signalled() => return Ok(Exit::Done),
+        () = &mut stopped => return Ok(Exit::Done),
     };
     let stop = Stop::listen()?;
     let show = async {
@@ -67,13 +71,33 @@ pub(super) async fn run(invocation: &Invocation, exit: bool, database: Option<&s
     told
 }
 
+/// Keeps the demo out of a gateway's database: it would put its sources in force, and its handlers would take real events.
+async fn choose_database(screen: Screen, stage: &mut Stage, sources: &str) -> Result<(), Failure> {
+    if !stage.is_guest() {
+        return Ok(());
+    }
+    let asking = async {
+        let config = stage.resolve(&(stage.configuration(stage.free_addresses()) + sources))?;
+        Gateway::builder().settings(config).registered().await.map_err(serve::refused)
+    };
+    let registered = asking.await;
+    let why = match &registered {
+        Ok(None) => return Ok(()),
+        Ok(Some(names)) if cast::is_its_own(names) => return Ok(()),
+        Ok(Some(_)) => "belongs to a gateway",
+        Err(_) => "can't be examined",
+    };
+    if stage.use_own_postgres() {
+        screen.line(format!("The database in your environment {why}, so the demo leaves it alone."));
+    } else if !registered?.iter().all(|names| cast::is_unused(names)) {
+        return Err(Failure::no("this database belongs to a gateway, whose sources the demo would replace")
+            .advise("name an empty database with --database URL"));
+    }
+    Ok(())
+}
+
 async fn start(screen: Screen, builder: Builder, stage: &Stage) -> Result<Running, Failure> {
     if stage.is_guest() {
-        // The demo would put its sources in force, and its handlers would take real events.
-        if !cast::is_at_home(&builder.registered().await.map_err(serve::refused)?) {
-            return Err(Failure::no("this database belongs to a gateway, whose sources the demo would replace")
-                .advise("name an empty database with --database URL"));
-        }
         screen.line("Starting a gateway in your database. Before real use, drop the schema `hookgate` that it leaves.");
         builder.migrate().await.map_err(serve::refused)?;
     } else {

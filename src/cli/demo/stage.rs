@@ -11,6 +11,8 @@ use crate::terminal::exit::Failure;
 /// database after the demo ends. In a shared database, they would keep getting jobs that no worker can run.
 const DATA: &str = "./hookgate-data/demo";
 const INTAKE: &str = "./hookgate-data/demo-intake";
+/// The variables of `[database]` that apply to the demo's own Postgres.
+const OF_OWN_POSTGRES: [&str; 2] = ["HOOKGATE__DATABASE__OWN_POSTGRES", "HOOKGATE__DATABASE__PG_BIN"];
 
 #[derive(Debug)]
 pub(super) struct Stage {
@@ -20,6 +22,8 @@ pub(super) struct Stage {
     pub(super) token: Option<String>,
     platform: bool,
     database: DatabaseSettings,
+    /// The demo's own Postgres, if it may take the place of a database that only a variable names.
+    instead: Option<DatabaseSettings>,
 }
 
 impl Stage {
@@ -34,19 +38,37 @@ impl Stage {
         let mut env = options.env.clone();
         env.retain(|name, _| !name.starts_with("HOOKGATE__") || name.starts_with("HOOKGATE__DATABASE__"));
         env.extend(database.map(|url| ("HOOKGATE__DATABASE__URL".to_owned(), url.to_owned())));
-        let mut database = Settings::database_of_variables(&env)?;
-        database.data = DATA.into();
-        if database.url.is_none() && (server.platform || !database.own_postgres) {
-            return Err(Failure::no("the demo needs a database, and hookgate runs no Postgres of its own here")
-                .advise("name an empty one with --database postgres://USER:PASSWORD@HOST/NAME"));
+        let named = Settings::database_of_variables(&env);
+        // The other variables describe a gateway's database, such as that it is behind a pooler.
+        env.retain(|name, _| !name.starts_with("HOOKGATE__") || OF_OWN_POSTGRES.contains(&name.as_str()));
+        let own =
+            if database.is_none() && !server.platform { Some(Settings::database_of_variables(&env)?) } else { None };
+        let mut own = own.filter(|own| own.own_postgres);
+        if let Some(own) = &mut own {
+            own.data = DATA.into();
         }
+        let (database, instead) = match (named, own) {
+            (Ok(named), own) if named.url.is_some() => (named, own),
+            (_, Some(own)) => (own, None),
+            (Err(error), None) => return Err(error.into()),
+            (Ok(_), None) => {
+                return Err(Failure::no("the demo needs a database, and hookgate runs no Postgres of its own here")
+                    .advise("name an empty one with --database postgres://USER:PASSWORD@HOST/NAME"));
+            }
+        };
         let is_exposed = server.platform || !server.operator.ip().is_loopback();
         Ok(Self {
             wanted: [ingest, server.operator_address()],
             token: is_exposed.then(|| hex::encode(rand::random::<[u8; 16]>())),
             platform: server.platform,
             database,
+            instead,
         })
+    }
+
+    /// Turns from the named database to a Postgres of the demo's own. Returns `false` if it may not.
+    pub(super) fn use_own_postgres(&mut self) -> bool {
+        self.instead.take().map(|own| self.database = own).is_some()
     }
 
     /// Whether the demo runs in a database of the user's. It then needs no writable folder.
