@@ -17,6 +17,8 @@ pub(super) enum Fault {
     Unfit(String),
     /// The table has only `payload`, which can't hold a row's body.
     NotJson,
+    /// The table's columns are no longer those that the statement was made for. Nothing was committed.
+    Altered,
     Late,
 }
 
@@ -53,6 +55,11 @@ impl Fault {
                 );
                 Failure::refused(422, why, &forward.permanent)
             }
+            Self::Altered => Failure::refused(
+                503,
+                format!("{table} was altered again and again during the write"),
+                &forward.permanent,
+            ),
             Self::Unfit(why) => Failure::refused(503, why.clone(), &forward.permanent),
             Self::Writing(error) | Self::Committing(error) => match (ErrorClass::of(error), self) {
                 // A server or pooler that ends the session may do so after the commit.

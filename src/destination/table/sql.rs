@@ -148,7 +148,8 @@ pub(super) async fn columns(conn: &mut PgConnection, table: &TableName) -> sqlx:
          select a.attname::text, format_type(a.atttypid, null)
            from pg_attribute a join pg_class c on c.oid = a.attrelid join pg_namespace n on n.oid = c.relnamespace
           where n.nspname = $1::name and c.relname = $2::name and a.attnum > 0 and not a.attisdropped
-            and a.attgenerated = ''";
+            and a.attgenerated = ''
+          order by a.attnum";
     sql!(query, table.schema.as_deref(), table.name.as_str()).unnamed().all(conn).await
 }
 

@@ -20,6 +20,8 @@ use crate::sqlstate::ErrorClass;
 const PART: f64 = 0.9;
 /// The age at which a connection is replaced, so that it follows a name that has moved.
 const LIFETIME: Duration = Duration::from_secs(300);
+/// How often rows are written anew because the table was altered. A migration may have several statements.
+const ANEW: usize = 3;
 
 /// Where a forward writes.
 pub(super) struct Place {
@@ -33,6 +35,8 @@ pub(super) struct Writer {
     options: PgConnectOptions,
     /// The table, with its schema once that is known.
     table: TableName,
+    /// The name and type of each of its columns, as last read.
+    columns: Vec<(String, String)>,
     /// Only a session that has ended its last transaction in order is kept.
     session: Option<Session>,
 }
@@ -48,7 +52,8 @@ impl Writer {
     pub(super) fn new(place: Arc<Place>, options: &PgConnectOptions) -> Self {
         // Poolers refuse `extra_float_digits`.
         let options = options.clone().application_name("hookgate table").extra_float_digits(None);
-        Self { table: place.table.clone(), place, options: options.disable_statement_logging(), session: None }
+        let options = options.disable_statement_logging();
+        Self { table: place.table.clone(), columns: Vec::new(), place, options, session: None }
     }
 
     pub(super) fn explain(&self, fault: &Fault) -> Failure {
@@ -66,8 +71,34 @@ impl Writer {
         }
     }
 
-    /// Transaction: the rows commit together. Either all of them replace earlier ones, or none.
+    /// Writes the rows into the columns that the table has when they commit.
     pub(super) async fn write(&mut self, rows: &[&Row], deadline: Instant) -> Result<(), Fault> {
+        for _ in 0..ANEW {
+            let written = self.write_once(rows, deadline).await;
+            let is_altered = match &written {
+                Err(Fault::Altered) => true,
+                Err(Fault::NotJson | Fault::Writing(sqlx::Error::Database(_))) => self.is_altered(deadline).await,
+                _ => false,
+            };
+            if !is_altered {
+                return written;
+            }
+        }
+        self.write_once(rows, deadline).await
+    }
+
+    /// Whether the columns are known to have changed since they were read.
+    async fn is_altered(&mut self, deadline: Instant) -> bool {
+        let Ok(mut session) = self.begin(deadline).await else { return false };
+        let Ok(Ok(found)) = timeout_at(deadline, sql::columns(&mut session.conn, &self.table)).await else {
+            return false;
+        };
+        self.roll_back(session, deadline).await;
+        found != self.columns
+    }
+
+    /// Transaction: the rows commit together. Either all of them replace earlier ones, or none.
+    async fn write_once(&mut self, rows: &[&Row], deadline: Instant) -> Result<(), Fault> {
         let mut session = self.begin(deadline).await?;
         let written = async {
             let layout = match &mut session.layout {
@@ -78,12 +109,19 @@ impl Writer {
                 return Err(Fault::NotJson);
             }
             layout.write(&mut session.conn, rows, rows.iter().any(|row| row.replaces)).await?;
+            // Only now, because the insert's lock keeps `alter table` out until the commit:
+            // <https://www.postgresql.org/docs/current/explicit-locking.html#LOCKING-TABLES>
+            if sql::columns(&mut session.conn, &self.table).await? != self.columns {
+                return Err(Fault::Altered);
+            }
             run(&mut session.conn, "commit".to_owned()).await.map_err(Fault::Committing)
         };
         let written = timeout_at(deadline, written).await.unwrap_or(Err(Fault::Late));
         match &written {
             Ok(()) => self.session = Some(session),
-            Err(fault) if fault.may_be_of_a_row() => self.roll_back(session, deadline).await,
+            Err(fault) if fault.may_be_of_a_row() || matches!(fault, Fault::Altered) => {
+                self.roll_back(session, deadline).await
+            }
             Err(_) => {}
         }
         written
@@ -146,7 +184,8 @@ impl Writer {
             run(conn, format!("commit; {}", beginning(deadline))).await?;
             columns = sql::columns(conn, &self.table).await?;
         }
-        Layout::of(&self.table, &columns).map_err(|why| Fault::Unfit(format!("{} {why}", self.table)))
+        self.columns = columns;
+        Layout::of(&self.table, &self.columns).map_err(|why| Fault::Unfit(format!("{} {why}", self.table)))
     }
 
     async fn create(&self, conn: &mut PgConnection) -> Result<(), Fault> {

@@ -249,3 +249,23 @@ fn a_forward_that_cannot_work_is_refused_without_its_password() {
         assert!(refused.contains(expected) && !refused.contains("hunter2"), "{refused}");
     }
 }
+
+#[tokio::test]
+async fn the_next_write_heeds_a_column_that_was_added_dropped_or_retyped() {
+    let stage = Stage::<Table>::with(Fault::None, &format!("{PATIENT}\nconcurrency = 1")).await.unwrap();
+    let changes = [
+        "create table public.events (webhook_id text primary key, payload jsonb, tenant text)",
+        "alter table events add event_id text",
+        "alter table events drop tenant",
+        "alter table events alter webhook_id type uuid using webhook_id::uuid",
+        "alter table events add source text not null default ''; alter table events alter source drop default",
+    ];
+    for (n, change) in changes.into_iter().enumerate() {
+        execute(&stage.server.pool, change).await;
+        stage.send(&format!("evt_{n}")).await;
+        eventually(change, vec![(1, "ok".to_owned()); n + 1], async || attempts(&stage.pool).await).await;
+    }
+    let filled = texts(&stage.server.pool, "select event_id from events order by payload->>'id'").await;
+    assert_eq!(filled.iter().map(Option::is_some).collect::<Vec<_>>(), [false, true, true, true, true]);
+    stage.gateway.shutdown().await;
+}
