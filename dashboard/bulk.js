@@ -5,10 +5,12 @@ import { h } from './dom.js';
 import { count, duration, many, when } from './format.js';
 import { badge, table } from './parts.js';
 import { refresh } from './refresh.js';
+import { to } from './route.js';
 
 /**
  * @typedef {{filter: Record<string, unknown>, force?: boolean, reason?: string}} Request
  * @typedef {{deliveries: number, done: number, unguarded: number, oldest: string, newest: string, seconds: number,
+ *   uncertain: number, uncertain_ids?: string[],
  *   handlers: {handler: string, state: string, deliveries: number, replayed: boolean}[]}} Plan
  */
 
@@ -23,7 +25,7 @@ export async function planReplay(request, started) {
   await attempt(async () => {
     /** @type {Plan} */
     const plan = await post('replays', { ...request, plan: true });
-    const isOver = request.filter.ids && !request.force && plan.deliveries === 0 && plan.done > 0;
+    const isOver = request.filter.ids && !request.force && plan.deliveries === 0 && plan.done > 0 && !plan.uncertain;
     if (isOver) await planReplay({ ...request, force: true }, started);
     else offer(request, plan, started);
   });
@@ -40,8 +42,11 @@ function offer(request, plan, started) {
     `The guards of ${many(plan.unguarded, 'restored delivery', 'restored deliveries')} have expired, so handlers may repeat their effects.${
       request.force ? '' : ' These run only with “Also run finished handlers again”.'
     }`;
+  const uncertain =
+    plan.uncertain > 0 &&
+    `${many(plan.uncertain, 'delivery has', 'deliveries have')} a dead job that may have had its effect. Such jobs stay: check each, and replay it from its page.`;
   if (plan.deliveries === 0) {
-    notify(unguarded || 'No delivery has anything to run again.');
+    notify(uncertain || unguarded || 'No delivery has anything to run again.');
     return;
   }
   const rows = plan.handlers.map(({ handler, state, deliveries, replayed }) => [
@@ -62,6 +67,13 @@ function offer(request, plan, started) {
     ),
     request.force && h('p', null, 'Handlers that have finished run again too.'),
     unguarded && h('p', null, unguarded),
+    uncertain && h('p', null, uncertain),
+    uncertain &&
+      h(
+        'ul',
+        null,
+        (plan.uncertain_ids ?? []).map((id) => h('li', null, h('a', { href: to('deliveries', id), target: '_blank' }, id))),
+      ),
     table('Plan', ['Handler', 'Now', '>Deliveries', 'In the replay'], rows),
     h(
       'label',

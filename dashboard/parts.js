@@ -62,6 +62,7 @@ const TONES = {
   enabled: 'good',
   disabled: 'warn',
   dead: 'bad',
+  uncertain: 'warn',
   failed: 'bad',
   timeout: 'bad',
   panic: 'bad',

@@ -34,7 +34,12 @@ function ask({ id, jobs, unguarded }) {
   const finished = latest.filter(({ state }) => ['done', 'filtered', 'skipped'].includes(state));
   // If all jobs are finished, a replay without `force` would do nothing. So the dialog then always sends `force`.
   const isOver = latest.length > 0 && finished.length === latest.length;
-  const plan = (state) => (isOver ? 'is finished, and runs again' : (PLANS[state] ?? `ended as ${state}`));
+  const isUncertain = (handler) =>
+    jobs.some((job) => job.handler === handler && job.state === 'dead' && ['poison', 'transaction_escaped'].includes(job.reason));
+  const plan = (handler, state) => {
+    if (isUncertain(handler)) return 'may have had its effect, which running it again can repeat';
+    return isOver ? 'is finished, and runs again' : (PLANS[state] ?? `ended as ${state}`);
+  };
   const content = [
     latest.length > 0
       ? h(
@@ -49,7 +54,7 @@ function ask({ id, jobs, unguarded }) {
                 null,
                 h('input', { type: 'checkbox', name: 'handler', value: handler, checked: true }),
                 h('b', null, handler),
-                h('span', { class: 'faint' }, plan(state)),
+                h('span', { class: 'faint' }, plan(handler, state)),
               ),
             ),
           ),
@@ -81,6 +86,9 @@ function said({ queued, redriven, hastened, skipped }) {
   const names = [...new Set([...queued, ...redriven, ...hastened])];
   const held = skipped.find(({ why }) => why.startsWith('waits for a person'));
   if (held && names.length === 0) return `${held.handler} waits for a person: decide on the page Held.`;
-  if (names.length > 0) return `Running again: ${names.join(', ')}`;
+  const uncertain = skipped.find(({ why }) => why.includes('may have had its effect'));
+  const left = uncertain ? `${uncertain.handler} is left alone: ${uncertain.why}.` : '';
+  if (names.length > 0) return `Running again: ${names.join(', ')}${left && `. ${left}`}`;
+  if (left) return left;
   return `Nothing was left to run.${session.tenant ? '' : ' Choose to run finished handlers again.'}`;
 }

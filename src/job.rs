@@ -17,7 +17,7 @@
 //! running → dead      no retries or time left, permanent error, undecodable, or the handler ended its transaction
 //! running → ready     returned to the queue before it ran
 //! running → ready     its worker stopped sending heartbeats, or interrupted it to shut down
-//! running → dead      poison: too many workers crashed while running it
+//! running → dead      poison: too many workers crashed while running it, or one gateway after another cut it off
 //! ready   → superseded   a newer version of its key starts
 //! waiting → superseded   a newer version of its key starts
 //! ready   → stale     a newer version of its key was handled
@@ -180,7 +180,7 @@ pub(crate) enum Death {
     GivenUp { after: Duration },
     /// The handler returned a permanent error, so the job was not retried.
     Permanent,
-    /// Workers crashed too often while running the job.
+    /// Workers crashed or stopped too often while running the job. Each of those runs may have had its effect.
     Poison,
     /// The handler committed or rolled back the job's transaction itself. A retry could repeat the handler's writes.
     TransactionEscaped,
@@ -344,6 +344,12 @@ pub(crate) fn decide_lane(transition: Transition, latest: bool, on_failure: OnFa
 /// crashes.
 pub(crate) fn decide_rescue(rescues_before: u32, policy_rescues: u32) -> Transition {
     if rescues_before + 1 >= policy_rescues { Transition::Dead(Death::Poison) } else { Transition::Rescued }
+}
+
+/// After how many runs in a row that were cut off a job is dead as `poison`. Its handler may be what stops the gateway.
+/// Even with `attempts = 1`, a job outlives a deploy and its rollback.
+pub(crate) fn most_cut_off(attempts: u32, policy_rescues: u32) -> u32 {
+    attempts.clamp(3, 5).max(policy_rescues)
 }
 
 /// Decides what happens after a failure. A snooze that would exceed `snooze_limit` also counts as a failure.

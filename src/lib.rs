@@ -87,6 +87,7 @@ pub mod telemetry;
 mod terminal;
 pub mod testing;
 mod transform;
+mod unpack;
 mod wake;
 
 #[cfg(fuzzing)]

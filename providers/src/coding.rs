@@ -1,7 +1,7 @@
 //! Decompresses bodies as their `Content-Encoding` says.
 
 use std::borrow::Cow;
-use std::io::{self, ErrorKind, Read};
+use std::io::{self, ErrorKind, Read, Write};
 
 use brotli_decompressor::{BrotliDecompressStream, BrotliResult, BrotliState, StandardAlloc};
 use flate2::bufread::{DeflateDecoder, GzDecoder, ZlibDecoder};
@@ -78,23 +78,52 @@ impl Coding {
         }
     }
 
+    /// How many bytes the body decodes to, without keeping them. Counting ends at `most`, or where the body is damaged.
+    pub fn decoded_len(self, body: &[u8], most: usize) -> usize {
+        let mut counter = Counter(0);
+        self.copy(body, most, &mut counter);
+        counter.0.min(most)
+    }
+
     /// Decompresses up to `most` bytes. Returns the output and whether it is complete.
     fn read(self, body: &[u8], most: usize) -> (Vec<u8>, bool) {
+        let mut plain = Vec::new();
+        let is_whole = self.copy(body, most, &mut plain);
+        plain.truncate(most);
+        (plain, is_whole)
+    }
+
+    /// Writes up to one byte more than `most` to `out`. Returns whether that is the whole body, within the limit.
+    fn copy(self, body: &[u8], most: usize, out: &mut impl Write) -> bool {
         match self {
-            Self::Identity => (body.to_vec(), true),
-            Self::Gzip => read(GzDecoder::new(body), most, GzDecoder::into_inner),
+            Self::Identity => copy(body, most, out, |rest| rest),
+            Self::Gzip => copy(GzDecoder::new(body), most, out, GzDecoder::into_inner),
             // Distinguish zlib from raw deflate by the first byte. A zlib stream starts with a byte that means
             // "deflate, with a window of up to 32 kB".
             Self::Deflate if body.first().is_some_and(|first| first & 0x8f == 8) => {
-                read(ZlibDecoder::new(body), most, ZlibDecoder::into_inner)
+                copy(ZlibDecoder::new(body), most, out, ZlibDecoder::into_inner)
             }
-            Self::Deflate => read(DeflateDecoder::new(body), most, DeflateDecoder::into_inner),
-            Self::Brotli => read(Brotli::new(body), most, |decoder| &body[decoder.at..]),
+            Self::Deflate => copy(DeflateDecoder::new(body), most, out, DeflateDecoder::into_inner),
+            Self::Brotli => copy(Brotli::new(body), most, out, |decoder| &body[decoder.at..]),
             Self::Zstd => match StreamingDecoder::new_with_max_window_size(body, ZSTD_WINDOW) {
-                Ok(decoder) => read(decoder, most, StreamingDecoder::into_inner),
-                Err(_) => (Vec::new(), false),
+                Ok(decoder) => copy(decoder, most, out, StreamingDecoder::into_inner),
+                Err(_) => false,
             },
         }
+    }
+}
+
+/// Counts the bytes that are written to it.
+struct Counter(usize);
+
+impl Write for Counter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0 += bytes.len();
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 
@@ -138,15 +167,12 @@ fn is_none(name: &[u8]) -> bool {
     matches!(name, b"" | b"identity" | b"utf-8" | b"utf8")
 }
 
-/// Reads up to `most` bytes from `decoder`. The returned flag is true if the stream ended within the limit and has no
+/// Copies what `decoder` gives, up to one byte more than `most`. Returns true if the stream ended within the limit and has no
 /// trailing data. Trailing data is rejected because decoders disagree on how to handle it, so two programs could read
 /// different content from the same body.
-fn read<'b, D: Read>(mut decoder: D, most: usize, rest: impl FnOnce(D) -> &'b [u8]) -> (Vec<u8>, bool) {
-    let mut plain = Vec::new();
-    let ended = decoder.by_ref().take(most as u64 + 1).read_to_end(&mut plain).is_ok();
-    let is_whole = ended && plain.len() <= most && rest(decoder).is_empty();
-    plain.truncate(most);
-    (plain, is_whole)
+fn copy<'b, D: Read>(mut decoder: D, most: usize, out: &mut impl Write, rest: impl FnOnce(D) -> &'b [u8]) -> bool {
+    let copied = io::copy(&mut decoder.by_ref().take((most as u64).saturating_add(1)), out);
+    copied.is_ok_and(|bytes| bytes <= most as u64) && rest(decoder).is_empty()
 }
 
 /// Returns the decompressed body, or the body as received if it can't be decompressed.

@@ -57,7 +57,7 @@ mod warning;
 
 pub use authenticate::authenticate;
 pub use catalogue::{ALL, find};
-pub use coding::{Coding, SignedForm, decoded};
+pub use coding::{Coding, MAX_DECODED, SignedForm, decoded};
 pub use custom::{CustomError, CustomHmac, custom};
 pub use event::{Event, MAX_EVENTS, document, element, elements, values, without_repeated_keys};
 pub use explain::{BodyChange, Finding, JsonStyle, Refused, SecretReading, UrlPart, explain};

@@ -20,6 +20,7 @@ use crate::store::deliveries::PayloadRow;
 use crate::store::open_calls::{self as store, Abandoned};
 use crate::store::{Token, compensations, durable_steps};
 use crate::telemetry::outage;
+use crate::unpack::polled_aside;
 
 /// The interval between searches, in a process with Rust handlers and in one without.
 const POLL: Duration = Duration::from_secs(2);
@@ -86,14 +87,15 @@ async fn check(worker: &Worker, handler: Option<&Handler>, call: &Abandoned) -> 
         return impossible("the process ended while it checked the call");
     }
     let Some(handler) = handler else { return impossible("the handler is paused, or no process runs it") };
-    let (stored, _memory) = payload::open_or_load(worker, &call.job, None::<PayloadRow>).await?;
+    let (stored, _memory) = payload::open_or_load(worker, &call.job, handler, None::<PayloadRow>).await?;
+    let is_packed = payload::packed(&stored).is_some();
     let delivery = Arc::new(event::delivery(stored.map_err(HandlerError::permanent)?, &call.job, handler));
     let token = Token { worker: worker.id, n: 0 };
     let parts = worker.context_parts(handler, &call.job, token, delivery, handler.timeout.min(LONGEST));
     // The job has ended, so its handler must not write.
     let cx = Context::new(ContextParts { pool: None, breakers: None, ..parts });
     let span = tracing::error_span!("check", delivery = %call.job.delivery, handler = %handler.name);
-    check_call(handler, cx, call.step, call.quiet).instrument(span).await
+    polled_aside(is_packed, std::pin::pin!(check_call(handler, cx, call.step, call.quiet).instrument(span))).await
 }
 
 /// Stores what a check has found. Transaction: the step's result, its compensation, the note in the job's error and

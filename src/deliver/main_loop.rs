@@ -171,7 +171,7 @@ impl Worker {
 
     /// Spawns the task that runs a claim's jobs.
     pub(super) fn start(self: &Arc<Self>, mut claim: Claim) -> JoinHandle<()> {
-        let (worker, target, token) = (Arc::clone(self), claim.target, claim.token);
+        let worker = Arc::clone(self);
         self.running.spawn(async move {
             let lane = claim.jobs.front().and_then(Job::queue_of_lane);
             let overtime = claim.active.handler.runner.overtime();
@@ -187,9 +187,9 @@ impl Worker {
                 () = attempt::run_claim(&worker, &mut claim) => {}
                 () = aborted => {
                     if claim.active.handler.batching.is_some() {
-                        Box::pin(unclaim_stretch(&worker, target, token)).await;
+                        Box::pin(unclaim_stretch(&worker, &claim)).await;
                     }
-                    Box::pin(unclaim_stopped(&worker, target, token, None)).await;
+                    Box::pin(unclaim_stopped(&worker, &claim, None)).await;
                 }
             }
             // Drop the claim before waking the worker, so that the next search sees the free slot.

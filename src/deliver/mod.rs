@@ -16,6 +16,7 @@ mod bucket;
 mod claim;
 mod claim_request;
 mod claiming;
+mod cut_off;
 pub(crate) mod dead_calls;
 mod event;
 mod heartbeat;

@@ -1,6 +1,6 @@
 //! Provides the payload of a started job. A small payload comes with the statement that started the job. A large one is
 //! read when its job runs, and only while there is memory for it. Jobs that wait for a batch reserve memory for small
-//! payloads too, because there can be thousands of them.
+//! payloads too, because there can be thousands of them. If the handler unpacks a payload, that size counts as well.
 
 use std::borrow::Borrow;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use super::Worker;
 use crate::database::{single, with_timeout};
-use crate::handler::HandlerError;
+use crate::handler::{Handler, HandlerError};
 use crate::sealing;
 use crate::sqlstate::ErrorClass;
 use crate::store::deliveries::{self, PayloadRow, Stored};
@@ -18,6 +18,7 @@ use crate::store::jobs::Job;
 use crate::store::pick::PayloadRoom;
 use crate::store::receipts::origins;
 use crate::telemetry::outage;
+use crate::unpack::{Packed, Turns};
 
 /// The largest payload that counts as small, in bytes.
 pub(super) const SMALL: usize = 32 * 1024;
@@ -48,6 +49,7 @@ pub(super) struct Memory {
     waiting: watch::Sender<usize>,
     /// Each claim whose payload is in a batch holds a clone.
     in_batches: Arc<()>,
+    weighing: Turns,
 }
 
 /// Memory for payloads in a batch.
@@ -70,7 +72,7 @@ impl Memory {
     pub(super) fn new(bytes: usize) -> Self {
         let all = u32::try_from(bytes / 1024).unwrap_or(u32::MAX).max(1);
         let (free, waiting) = (Arc::new(Semaphore::new(all as usize)), watch::Sender::new(0));
-        Self { all, free, waiting, in_batches: Arc::default() }
+        Self { all, free, waiting, in_batches: Arc::default(), weighing: Turns::shared() }
     }
 
     /// Waits for memory and reserves `bytes` of it. A request larger than the whole budget reserves the whole budget.
@@ -118,12 +120,49 @@ pub(super) fn largest(worker: &Worker, new_claims: usize) -> i32 {
     room(worker).largest(new_claims)
 }
 
-/// Decrypts the payload in `row`, which was read when the job was started. If there is no row or it can't be decrypted,
-/// reads the payload with [`load`].
+/// The job's payload, with memory for all that `handler` makes of it. `row` was read when the job was started.
 pub(super) async fn open_or_load(
     worker: &Worker,
     job: &Job,
+    handler: &Handler,
     row: Option<impl Borrow<PayloadRow>>,
+) -> sqlx::Result<Loaded> {
+    let loaded = as_stored(worker, job, row, 0).await?;
+    let is_read = handler.runner.reads_body() || handler.placement.is_some();
+    if is_read && packed(&loaded.0).is_some() {
+        Box::pin(with_room_to_unpack(worker, job, loaded)).await
+    } else {
+        Ok(loaded)
+    }
+}
+
+pub(super) fn packed(payload: &Payload) -> Option<Packed<'_>> {
+    payload.as_ref().ok().and_then(|stored| Packed::of_stored(&stored.headers, &stored.body))
+}
+
+/// Adds the memory for the unpacked payload.
+async fn with_room_to_unpack(worker: &Worker, job: &Job, (payload, reserved): Loaded) -> sqlx::Result<Loaded> {
+    let size = match packed(&payload) {
+        Some(packed) => packed.weigh(&[&worker.memory.weighing]).await.0,
+        None => 0,
+    };
+    if size <= SMALL {
+        return Ok((payload, reserved));
+    }
+    if reserved.is_none() {
+        return Ok((payload, worker.memory.reserve(SMALL + size).await));
+    }
+    // Nothing waits for memory while it holds some.
+    drop((payload, reserved));
+    as_stored(worker, job, None::<PayloadRow>, size).await
+}
+
+/// Decrypts the payload in `row`. If there is no row or it can't be decrypted, reads the payload with [`load`].
+async fn as_stored(
+    worker: &Worker,
+    job: &Job,
+    row: Option<impl Borrow<PayloadRow>>,
+    unpacked: usize,
 ) -> sqlx::Result<Loaded> {
     // `and_then` consumes `row`, so that it is not kept while `load` waits for memory. A row keeps its connection's
     // read buffer allocated, and that buffer can be large.
@@ -135,7 +174,7 @@ pub(super) async fn open_or_load(
     let loaded = Box::pin(async {
         let mut loaded = match opened {
             Some(stored) => (Ok(stored), None),
-            None => load(worker, job).await?,
+            None => load(worker, job, unpacked).await?,
         };
         if !is_first && let Ok(stored) = &mut loaded.0 {
             keep_first_key(worker, job, stored).await?;
@@ -163,9 +202,9 @@ pub(super) async fn keep_first_key(worker: &Worker, job: &Job, stored: &mut Stor
 
 /// Reads a job's payload, and reserves memory if the payload is large. Holds no connection while waiting for memory. An
 /// outer `Err` means that the payload itself is not at fault, so the error does not count against the job.
-async fn load(worker: &Worker, job: &Job) -> sqlx::Result<Loaded> {
+async fn load(worker: &Worker, job: &Job, unpacked: usize) -> sqlx::Result<Loaded> {
     let measured = async { deliveries::size(&mut *single(&worker.pool).await?, job.delivery, &job.retention).await };
-    let size = read_in_turn(worker, measured).await?.unwrap_or_default().unsigned_abs() as usize;
+    let size = read_in_turn(worker, measured).await?.unwrap_or_default().unsigned_abs() as usize + unpacked;
     let reserved = if size > SMALL { worker.memory.reserve(size).await } else { None };
     let loading = async {
         let mut conn = single(&worker.pool).await?;

@@ -30,6 +30,7 @@ use crate::store::outbox::Message;
 use crate::store::pulled::{self, Leased};
 use crate::store::workers::{self, Lease};
 use crate::store::{JobKey, Token, deliveries, holds};
+use crate::unpack::aside;
 
 /// The limit on a claim's total payload size. Jobs beyond it are requeued, but the first job is always included.
 const MOST_BYTES: usize = 8 << 20;
@@ -197,7 +198,11 @@ impl Worker {
         let small = self.query(async |conn| deliveries::small_payloads(conn, &wanted, largest).await).await?;
         for leased in leased {
             let (job, token) = (&leased.job, Token { worker, n: leased.claim });
-            let (payload, _memory) = match payload::open_or_load(self, job, small.get(&job.delivery)).await {
+            if bytes >= MOST_BYTES {
+                unclaim(self, job.target(), token, UnclaimReason::NotStarted(Duration::ZERO)).await;
+                continue;
+            }
+            let (payload, _memory) = match payload::open_or_load(self, job, handler, small.get(&job.delivery)).await {
                 Ok(loaded) => loaded,
                 // The connection probably failed, so the other reads would fail too. Fail the whole request. The worker
                 // receives the same jobs when it retries.
@@ -209,9 +214,10 @@ impl Worker {
                     continue;
                 }
             };
+            let is_packed = payload::packed(&payload).is_some();
             let event = event::for_handler(payload, job, handler)
-                .and_then(|event| Pulled::of(active.under_hold_in_force(event), &handler.name));
-            if event.as_ref().is_ok_and(|event| handler.needs_approval(&event.delivery))
+                .and_then(|event| aside(is_packed, || Pulled::of(active.under_hold_in_force(event), &handler.name)));
+            if event.as_ref().is_ok_and(|event| aside(is_packed, || handler.needs_approval(&event.delivery)))
                 && !self.query(async |conn| holds::is_approved(conn, job.key()).await).await?
             {
                 self.conclude(active, &leased, token, HandlerError::unapproved().into()).await?;
@@ -272,7 +278,7 @@ impl Worker {
         if drafts.is_empty() {
             return Ok(Ok(Vec::new()));
         }
-        let (payload, _memory) = payload::open_or_load(self, job, None::<PayloadRow>).await?;
+        let (payload, _memory) = payload::open_or_load(self, job, &active.handler, None::<PayloadRow>).await?;
         let cause = event::for_handler(payload, job, &active.handler);
         Ok(cause.and_then(|cause| Draft::all(drafts, &cause, &active.handler.name)))
     }

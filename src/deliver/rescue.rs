@@ -10,12 +10,13 @@ use chrono::{DateTime, Utc};
 use sqlx::{Connection, PgConnection, PgPool, Postgres, Transaction};
 use uuid::Uuid;
 
-use super::{IDLE_AT_MOST, query_timeout, savepoints};
+use super::{IDLE_AT_MOST, cut_off, query_timeout, savepoints};
 use crate::database::{begin, engine_session_names, query, single, with_timeout, without_rows};
 use crate::job::{self, LaneTransition, Transition};
 use crate::store::job_updates::{AttemptRow, JobUpdate};
 use crate::store::jobs::{self, Lost};
-use crate::store::{ClaimTarget, JobKey, LaneKey, Token, compensations, lanes, partitions, session, workers};
+use crate::store::{ClaimTarget, JobKey, LaneKey, Token};
+use crate::store::{attempts, compensations, lanes, partitions, session, stretches, workers};
 use crate::telemetry::{self, outage};
 
 /// The maximum number of lanes, and separately of single jobs, that one transaction recovers.
@@ -151,15 +152,15 @@ async fn rescue_from(pool: &PgPool, worker: Uuid, lease: Duration, rescues: u32)
     Ok(taken)
 }
 
-/// Applies these updates, and publishes the compensations of the jobs that they mark dead.
-async fn requeue(savepoint: &mut PgConnection, updates: &[&JobUpdate]) -> sqlx::Result<()> {
-    savepoints::apply(&mut *savepoint, updates).await?;
+/// Applies these updates, and publishes the compensations of the jobs that they mark dead. Returns how many applied.
+pub(super) async fn requeue(savepoint: &mut PgConnection, updates: &[&JobUpdate]) -> sqlx::Result<usize> {
+    let applied = savepoints::apply(&mut *savepoint, updates).await?.iter().flatten().count();
     let jobs = updates.iter().filter_map(|update| update.job);
     let dead: Vec<JobKey> = jobs.filter(|(_, to)| matches!(to, Transition::Dead(_))).map(|(key, _)| key).collect();
     if !dead.is_empty() {
         compensations::publish(savepoint, &dead).await?;
     }
-    Ok(())
+    Ok(applied)
 }
 
 /// Commits the savepoint, or rolls it back if `moved` shows that Postgres refused the update. Returns whether the
@@ -180,15 +181,34 @@ async fn revocations(tx: &mut PgConnection, worker: Uuid, rescues: u32) -> sqlx:
     let orphans = lanes::lock_orphans(&mut *tx, worker, BATCH).await?;
     let keys: Vec<LaneKey> = orphans.iter().map(|orphan| orphan.lane).collect();
     let running = if keys.is_empty() { Vec::new() } else { jobs::running_in(&mut *tx, &keys).await? };
+    let singles = jobs::lock_orphans(&mut *tx, worker, BATCH).await?;
+    // `rescues` limits the crashes of all other jobs. This process may not know the forwards' `attempts`.
+    let forwarded: Vec<JobKey> =
+        running.iter().chain(&singles).filter(|one| one.forwarded).map(|one| one.key).collect();
+    let endless =
+        attempts::cut_off_too_often(&mut *tx, &forwarded, worker, job::most_cut_off(u32::MAX, rescues)).await?;
     let lanes = orphans.iter().map(|orphan| {
         let lost = running.iter().find(|lost| lost.lane == Some(orphan.lane));
-        rescued(ClaimTarget::Lane(orphan.lane), Token { worker, n: orphan.claim }, lost, rescues, orphan.halts)
+        let token = Token { worker, n: orphan.claim };
+        let mut update = rescued(ClaimTarget::Lane(orphan.lane), token, lost, rescues, orphan.halts);
+        if lost.is_some_and(|lost| endless.contains(&lost.key)) {
+            cut_off::give_up(&mut update, orphan.halts);
+        }
+        update
     });
     let mut updates: Vec<JobUpdate> = lanes.collect();
-    for lost in jobs::lock_orphans(tx, worker, BATCH).await? {
+    for lost in singles {
         // A job in a stretch (`store/stretches.rs`) has a claim besides its lane's, and is requeued only once.
         if let Some(n) = lost.claim.filter(|_| running.iter().all(|first| first.key != lost.key)) {
-            updates.push(rescued(ClaimTarget::Job(lost.key), Token { worker, n }, Some(&lost), rescues, false));
+            let mut update = rescued(ClaimTarget::Job(lost.key), Token { worker, n }, Some(&lost), rescues, false);
+            // A job leaves its lane only while that is locked.
+            if endless.contains(&lost.key) && lost.lane.is_none_or(|lane| keys.contains(&lane)) {
+                if let Some(lane) = &lost.lane {
+                    stretches::leave(&mut *tx, lane, &[lost.key], true).await?;
+                }
+                cut_off::give_up(&mut update, false);
+            }
+            updates.push(update);
         }
     }
     Ok(updates)

@@ -5,7 +5,7 @@
 //! once and concurrently, until they become suspects. Suspects run one at a time, so the next crash counts against only
 //! one of them. That way, only the job that causes the crashes is marked dead.
 //!
-//! A forward runs only hookgate's own code, which can't crash the process, so its jobs are never suspects or `poison`.
+//! A forward runs only hookgate's own code, which can't crash the process, so its jobs are never suspects.
 //! A pull handler's jobs run in other processes, so the limit there is one suspect in each claim request.
 
 use std::sync::Arc;

@@ -3,13 +3,15 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use sqlx::PgPool;
+use sqlx::{PgConnection, PgPool};
 
-use super::{Worker, savepoints};
+use super::claim::Claim;
+use super::{Worker, cut_off, rescue};
+use crate::config::OnFailure;
 use crate::database::{begin, single, with_timeout};
-use crate::job::{LaneTransition, Transition};
+use crate::job::{self, LaneTransition, Policy, Transition};
 use crate::store::job_updates::{AttemptRow, JobUpdate};
-use crate::store::{ClaimTarget, JobKey, Token, jobs, lanes, stretches, workers};
+use crate::store::{ClaimTarget, JobKey, Token, attempts, jobs, lanes, stretches, workers};
 use crate::telemetry::outage;
 
 const STOPPED: &str = "its worker stopped before it ended";
@@ -47,30 +49,51 @@ pub(super) async fn unclaim(worker: &Worker, target: ClaimTarget, token: Token, 
     }
 }
 
+/// A job that its worker has stopped.
+struct Stopped<'a> {
+    policy: &'a Policy,
+    /// What its program printed, in the stored form.
+    output: Option<String>,
+}
+
 /// Tries once to end a claim whose job was stopped. `output` is what its program printed, in the stored form. Returns
 /// whether the worker still had the claim, or `None` after a failure.
-pub(super) async fn unclaim_stopped(
-    worker: &Worker,
-    target: ClaimTarget,
-    token: Token,
-    output: Option<String>,
-) -> Option<bool> {
-    let reason = UnclaimReason::Interrupted(STOPPED);
-    let ended = with_timeout(worker.timeout(), try_unclaim(&worker.pool, target, token, reason, output)).await;
+pub(super) async fn unclaim_stopped(worker: &Worker, claim: &Claim, output: Option<String>) -> Option<bool> {
+    let (reason, stopped) =
+        (UnclaimReason::Interrupted(STOPPED), Stopped { policy: &claim.active.handler.policy, output });
+    let ending = try_unclaim(&worker.pool, claim.target, claim.token, reason, Some(stopped));
+    let ended = with_timeout(worker.timeout(), ending).await;
     ended.inspect_err(|error| outage::failed("hand_back", error)).ok()
 }
 
-/// Tries once to requeue the jobs of a lane's batch that was stopped. The lane stays claimed.
-pub(super) async fn unclaim_stretch(worker: &Worker, target: ClaimTarget, token: Token) {
-    let ClaimTarget::Lane(lane) = target else { return };
+/// Tries once to requeue the jobs of a lane's batch that was stopped. The lane stays claimed. If its first job is to be
+/// given up, that is left to [`unclaim_stopped`], which also decides about the lane.
+pub(super) async fn unclaim_stretch(worker: &Worker, claim: &Claim) {
+    let (ClaimTarget::Lane(lane), token) = (claim.target, claim.token) else { return };
     let requeuing = async {
         let mut tx = begin(&worker.pool).await?;
         // The jobs have their own claims, so they return even if the lane's is lost.
-        let _is_held = lanes::lock_held(&mut tx, &lane, token).await?;
-        let stop = |key: JobKey| UnclaimReason::Interrupted(STOPPED).update(ClaimTarget::Job(key), token, Some(key));
-        let updates: Vec<JobUpdate> = stretches::running(&mut tx, &lane, token).await?.into_iter().map(stop).collect();
+        let is_held = lanes::lock_held(&mut tx, &lane, token).await?;
+        let mut running = stretches::running(&mut tx, &lane, token).await?;
+        let mut endless =
+            if is_held { endless(&mut tx, &running, token, &claim.active.handler.policy).await? } else { Vec::new() };
+        if running.first().is_some_and(|first| endless.contains(first)) {
+            let first = running.remove(0);
+            endless.retain(|key| *key != first);
+        }
+        if !endless.is_empty() {
+            stretches::leave(&mut tx, &lane, &endless, true).await?;
+        }
+        let stop = |key: JobKey| {
+            let mut update = UnclaimReason::Interrupted(STOPPED).update(ClaimTarget::Job(key), token, Some(key));
+            if endless.contains(&key) {
+                cut_off::give_up(&mut update, false);
+            }
+            update
+        };
+        let updates: Vec<JobUpdate> = running.into_iter().map(stop).collect();
         if !updates.is_empty() {
-            savepoints::apply(&mut tx, &updates.iter().collect::<Vec<_>>()).await?;
+            rescue::requeue(&mut tx, &updates.iter().collect::<Vec<_>>()).await?;
         }
         tx.commit().await
     };
@@ -80,6 +103,11 @@ pub(super) async fn unclaim_stretch(worker: &Worker, target: ClaimTarget, token:
     }
 }
 
+/// Those of these stopped jobs that are given up (see `cut_off.rs`).
+async fn endless(tx: &mut PgConnection, jobs: &[JobKey], token: Token, policy: &Policy) -> sqlx::Result<Vec<JobKey>> {
+    attempts::cut_off_too_often(tx, jobs, token.worker, job::most_cut_off(policy.attempts, policy.rescues)).await
+}
+
 /// Ends a claim and requeues its running job, if there is one. Returns `false` if the claim was already lost.
 /// Transaction: the ended claim and the requeued job commit together.
 async fn try_unclaim(
@@ -87,7 +115,7 @@ async fn try_unclaim(
     target: ClaimTarget,
     token: Token,
     reason: UnclaimReason,
-    output: Option<String>,
+    stopped: Option<Stopped<'_>>,
 ) -> sqlx::Result<bool> {
     let mut tx = begin(pool).await?;
     let running = match target {
@@ -98,11 +126,19 @@ async fn try_unclaim(
         ClaimTarget::Lane(lane) => jobs::running_in(&mut tx, &[lane]).await?.pop().map(|running| running.key),
     };
     let mut update = reason.update(target, token, running);
-    if let Some(attempt) = &mut update.attempt {
-        attempt.output = output;
+    if let Some(Stopped { policy, output }) = stopped {
+        if let Some(attempt) = &mut update.attempt {
+            attempt.output = output;
+        }
+        if !endless(&mut tx, running.as_slice(), token, policy).await?.is_empty() {
+            cut_off::give_up(&mut update, policy.on_failure == OnFailure::Halt);
+        }
     }
-    let applied = savepoints::apply(&mut tx, &[&update]).await?;
-    tx.commit().await.map(|()| applied[0].is_some())
+    // Without the claim, no compensation may be published either.
+    if rescue::requeue(&mut tx, &[&update]).await? == 0 {
+        return tx.rollback().await.map(|()| false);
+    }
+    tx.commit().await.map(|()| true)
 }
 
 /// Ends orphaned claims, which the database assigns to this worker although no task is running them. Crash recovery

@@ -302,6 +302,10 @@ impl Run for Forwarder {
         self.destination.overtime()
     }
 
+    fn reads_body(&self) -> bool {
+        self.composer.is_per_event() || self.settings.hold_when.is_some()
+    }
+
     fn time_for_script(&self) -> Duration {
         // The attempt then still has the time to say why it sent nothing.
         if self.script.is_some() { 2 * FOR_A_VERDICT } else { Duration::ZERO }

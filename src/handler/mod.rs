@@ -69,6 +69,11 @@ pub(crate) trait Run: Send + Sync {
         std::time::Duration::ZERO
     }
 
+    /// Whether the handler reads the body, and so needs memory for unpacking a compressed one.
+    fn reads_body(&self) -> bool {
+        true
+    }
+
     /// How much longer still the future may wait for a script's verdict. Such a handler keeps its deadline itself in all
     /// else.
     fn time_for_script(&self) -> std::time::Duration {

@@ -1,6 +1,7 @@
 //! A changing request with a key: reads it, finds its key, and claims that.
 
 use std::borrow::Cow;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +20,8 @@ use super::{Answer, AskApproval, DerivedKey, Matched, Outcome, Proxy, Shared, me
 use crate::config::{KeyField, RouteSettings};
 use crate::fields::Fields;
 use crate::proxy_keys::{Found, Request, Resend};
+use crate::receive::body::BodyError;
+use crate::unpack::{Packed, polled_aside};
 
 /// How much longer a lease is than the calls to the API, so that their result can be stored.
 const TO_STORE: Duration = Duration::from_secs(10);
@@ -44,8 +47,16 @@ pub(super) async fn answer(
         let _memory = memory;
         let route = proxy.route(matched.as_ref());
         let values = matched.map(|(_, values)| values).unwrap_or_default();
-        match prepare(&proxy, route, &values, &parts, body) {
-            Ok((request, attempt)) => claim(&in_task, &request, attempt).await,
+        let preparing = || prepare(&proxy, route, &values, &parts, body.clone());
+        let (prepared, unpacked) = match Packed::of_map(&parts.headers, &body) {
+            None => (preparing(), None),
+            Some(packed) => match in_task.limits.unpacking(packed, &proxy.unpacking, preparing).await {
+                Ok((prepared, memory)) => (prepared, Some(memory)),
+                Err(_) => return outcome::unread(BodyError::NoMemory, proxy.max_body),
+            },
+        };
+        match prepared {
+            Ok((request, attempt)) => polled_aside(unpacked.is_some(), pin!(claim(&in_task, &request, attempt))).await,
             Err(refused) => *refused,
         }
     });

@@ -36,6 +36,7 @@ use crate::lock::locked;
 use crate::proxy_keys::ProxyKeys;
 use crate::receive::body::BodyLimits;
 use crate::serve::Line;
+use crate::unpack::Turns;
 use crate::{hops, telemetry};
 pub(crate) use outcome::Outcome;
 
@@ -58,6 +59,7 @@ pub(crate) struct Proxy {
     settings: ApiProxySettings,
     max_body: usize,
     upstream: Upstream,
+    unpacking: Turns,
     no_answer: Warning,
     other_caller: Warning,
     /// The counter of the most frequent outcome, so that a read need not look it up.
@@ -94,7 +96,16 @@ pub(crate) fn configured(config: &Settings, dialer: &Dialer) -> Result<BTreeMap<
         let (no_answer, other_caller, passed) = Default::default();
         Ok((
             name.clone(),
-            Arc::new(Proxy { name: name.clone(), settings, max_body, upstream, no_answer, other_caller, passed }),
+            Arc::new(Proxy {
+                name: name.clone(),
+                settings,
+                max_body,
+                upstream,
+                unpacking: Turns::single(),
+                no_answer,
+                other_caller,
+                passed,
+            }),
         ))
     });
     each.collect()

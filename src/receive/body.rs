@@ -12,11 +12,15 @@ use memmap2::{MmapMut, MmapOptions};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
+use crate::unpack::{self, Packed, Turns};
+
 /// The memory budget is a semaphore with one permit per page of this many bytes. With one permit per byte, a large
 /// budget would exceed the maximum number of permits.
 const PAGE: usize = 1024;
 /// Bodies larger than this many bytes are buffered in a memory map instead of on the heap.
 const LARGE: usize = 256 << 10;
+/// How long a compressed body waits for others to be unpacked. After that, the sender is asked to retry.
+const UNPACKING_WAIT: Duration = Duration::from_secs(5);
 
 /// Why a body was not read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,11 +57,13 @@ pub(crate) struct BodyLimits {
     /// The longest wait between two parts of a body.
     stall_timeout: Duration,
     memory: Arc<Semaphore>,
+    unpacking: Arc<Turns>,
 }
 
 impl BodyLimits {
     pub(crate) fn new(bytes_in_flight: usize, timeout: Duration, stall_timeout: Duration) -> Self {
-        Self { timeout, stall_timeout, memory: Arc::new(Semaphore::new(bytes_in_flight.div_ceil(PAGE))) }
+        let memory = Arc::new(Semaphore::new(bytes_in_flight.div_ceil(PAGE)));
+        Self { timeout, stall_timeout, memory, unpacking: Arc::new(Turns::shared()) }
     }
 
     /// Reads a body of at most `limit` bytes.
@@ -90,6 +96,20 @@ impl BodyLimits {
         };
         let bytes = timeout(self.timeout, read).await.map_err(|_| BodyError::TooSlow)??;
         Ok((bytes, Arc::new(permit)))
+    }
+
+    /// Runs `work`, which unpacks the body, when the sender has a turn among its `own` bodies and all others. First
+    /// reserves the unpacked size. Keep that memory for as long as the body may be unpacked again.
+    pub(crate) async fn unpacking<T>(
+        &self,
+        packed: Packed<'_>,
+        own: &Turns,
+        work: impl FnOnce() -> T,
+    ) -> Result<(T, Memory), BodyError> {
+        let turns = [own, &*self.unpacking];
+        let (size, _turn) = timeout(UNPACKING_WAIT, packed.weigh(&turns)).await.map_err(|_| BodyError::TooSlow)?;
+        let memory = Arc::new(self.reserve(size, 0)?);
+        Ok((unpack::aside(true, work), memory))
     }
 
     /// Reserves memory for a body that did not come from a connection: a quarantined request, or an event that hookgate

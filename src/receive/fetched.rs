@@ -119,7 +119,9 @@ async fn arrival(
         Some(_) => match ingest.verify_with_secrets(source, &request, now, Instant::now()).await {
             Ok(Authentic::Delivery { verified, secret, .. }) => (verified.into_events(), secret),
             Ok(Authentic::Handshake(_)) => return Ok(Err(Admission::Handshake)),
-            Err(NotAccepted::KeyUnavailable | NotAccepted::NotOpened | NotAccepted::Starting) => {
+            Err(
+                NotAccepted::KeyUnavailable | NotAccepted::NotOpened | NotAccepted::NoMemory | NotAccepted::Starting,
+            ) => {
                 return Err(NotDurable::Busy);
             }
             Err(why) => return Ok(Err(Admission::Refused(format!("the source refuses it as `{}`", why.as_str())))),

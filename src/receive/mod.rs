@@ -16,7 +16,6 @@ pub(crate) mod builtin_events;
 pub(crate) mod command;
 pub(crate) mod database_clock;
 mod database_timeouts;
-mod decompress;
 pub(crate) mod directory;
 mod duplicates;
 mod endpoint_ids;

@@ -125,12 +125,12 @@ impl Receiving {
         let received = headers::decode(&refusal.headers);
         let url = url(ingest, &source, &refusal).await;
         let request = Request { method: &refusal.method, url: &url, headers: &received, body: &refusal.body };
-        let (verified, secret) =
+        let (verified, secret, unpacked) =
             match ingest.verify_with_secrets(&source, &request, refusal.received_at, Instant::now()).await {
                 Ok(Authentic::Delivery { .. }) if hops::so_far(received.iter()) >= hops::MOST => {
                     return Ok(Released::Refused("circle"));
                 }
-                Ok(Authentic::Delivery { verified, secret, .. }) => (verified, secret),
+                Ok(Authentic::Delivery { verified, secret, unpacked, .. }) => (verified, secret, unpacked),
                 Ok(Authentic::Handshake(_)) => return Ok(Released::Handshake),
                 Err(why) => return Ok(Released::Refused(why.as_str())),
             };
@@ -145,7 +145,8 @@ impl Receiving {
             let map = headers::decode_map(&refusal.headers);
             let target =
                 refusal.target.replacen(&format!("/in/{}", refusal.source), &format!("/in/{}", source.name), 1);
-            match command::parse(&source, source.caller(secret), &target, (&received, &map), &arrival.body) {
+            let parse = || command::parse(&source, source.caller(secret), &target, (&received, &map), &arrival.body);
+            match crate::unpack::aside(unpacked.is_some(), parse) {
                 Ok(command) => arrival.commanded(&command),
                 Err(problem) => return Ok(Released::Refused(command::word(&problem))),
             }

@@ -9,7 +9,6 @@ use hookgate_providers::Provider;
 use http::HeaderValue;
 
 use super::address::PathRules;
-use super::decompress::DecompressionQueue;
 use super::handshake;
 use super::origin::Origin;
 use super::rate_limit::{PEERS, PEERS_OF_ENDPOINT, Paced, PacedPeers};
@@ -65,7 +64,7 @@ pub(crate) struct Source {
     pub(crate) quarantine: Option<Paced>,
     /// The secret parts of the source's URLs, newest first. Stored request targets contain a placeholder instead.
     pub(super) url_keys: Vec<Hidden>,
-    pub(super) decompression: DecompressionQueue,
+    pub(super) unpacking: crate::unpack::Turns,
     callers: Callers,
 }
 
@@ -118,7 +117,7 @@ impl Source {
             peers: declared.peer_rate.map(|rate| PacedPeers::new(rate.into(), peers)),
             quarantine: declared.quarantine_rate.map(|rate| Paced::new(rate.into())),
             url_keys,
-            decompression: DecompressionQueue::new(),
+            unpacking: crate::unpack::Turns::single(),
             callers,
             declared,
         }

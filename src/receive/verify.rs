@@ -1,6 +1,7 @@
 //! Verifies a request against the source's current secrets and the current time. The checks themselves are in
 //! `providers/` and do no I/O. This module fetches the public keys that they need.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -9,12 +10,13 @@ use hookgate_providers::{KeyRequest, Keys, Reject, Reply, Request, Verdict, Veri
 use tokio::time::Instant;
 
 use super::arrival::Verification;
-use super::body::Memory;
+use super::body::{BodyError, BodyLimits, Memory};
 use super::handshake::{self, HandshakeOutcome};
 use super::keys::{KeyStore, Unavailable};
 use super::secrets::Live;
 use super::source::Source;
 use super::{Answered, Ingest, SourceRequest, reply};
+use crate::unpack::{self, Packed};
 
 /// The maximum number of key lookups for one request. Fetching an access token for a key server counts as a separate
 /// lookup.
@@ -30,6 +32,8 @@ pub(crate) enum Authentic {
         /// The id under which the secret's last use is stored (see `secret_usage.rs`). `None` if the request was
         /// verified without a secret.
         usage_id: Option<i32>,
+        /// The memory for the unpacked body, if it is [`Packed`].
+        unpacked: Option<Memory>,
     },
     Handshake(Reply),
 }
@@ -46,6 +50,8 @@ pub(crate) enum NotAccepted {
     KeyUnavailable,
     /// The request could not be verified, because too many large bodies are waiting to be decompressed.
     NotOpened,
+    /// The request could not be verified, because `server.bytes_in_flight` has no room for its unpacked body.
+    NoMemory,
     /// The request could not be verified, because the gateway has not read the database's clock and paired secrets yet.
     Starting,
 }
@@ -58,6 +64,7 @@ impl NotAccepted {
             Self::NoEvent => "no_event",
             Self::KeyUnavailable => "key_unavailable",
             Self::NotOpened => "not_opened",
+            Self::NoMemory => BodyError::NoMemory.as_str(),
             Self::Starting => "starting",
         }
     }
@@ -93,11 +100,12 @@ impl Ingest {
         let url = format!("{base}{}", call.target);
         let request = Request { method: call.parts.method.as_str(), url: &url, headers: &call.headers, body: &body };
         match self.verify_with_secrets(source, &request, self.clock.now(), call.started).await {
-            Ok(Authentic::Delivery { ref verified, secret, usage_id }) => {
+            Ok(Authentic::Delivery { ref verified, secret, usage_id, ref unpacked }) => {
                 if let Some(usage_id) = usage_id {
                     self.uses.note(&source.name, usage_id, self.clock.now());
                 }
-                self.accept(call, body, memory, Verification { provider: &source.provider, verified, secret }).await
+                let verification = Verification { provider: &source.provider, verified, secret };
+                unpack::polled_aside(unpacked.is_some(), pin!(self.accept(call, body, memory, verification))).await
             }
             Ok(Authentic::Handshake(reply)) => Box::pin(self.answer_handshake(call, &body, reply)).await,
             Err(why) => self.refuse_unverified(call, &body, why),
@@ -124,7 +132,7 @@ impl Ingest {
         }
         let refuse = |response| self.refuse(call, response, why.as_str(), body.len());
         match why {
-            NotAccepted::KeyUnavailable | NotAccepted::NotOpened | NotAccepted::Starting => {
+            NotAccepted::KeyUnavailable | NotAccepted::NotOpened | NotAccepted::NoMemory | NotAccepted::Starting => {
                 refuse(reply::retry_later())
             }
             NotAccepted::Refused(Reject::TooManyEvents) => refuse(reply::too_many_events()),
@@ -144,7 +152,7 @@ impl Ingest {
         started: Instant,
     ) -> Result<Authentic, NotAccepted> {
         let (is_starting, live) = (!self.writer.startup.is_complete(), source.secrets.now());
-        let verdict = source.verify_signature(request, at, &self.keys).await;
+        let verdict = source.verify_signature(request, at, &self.keys, &self.limits).await;
         if is_starting {
             let is_open = |why: NotAccepted| why.is_of_time() || why.is_of_secret() && source.provider.offers_secrets();
             return verdict.map_err(|why| if is_open(why) { NotAccepted::Starting } else { why });
@@ -152,7 +160,7 @@ impl Ingest {
         if verdict.as_ref().is_err_and(|why| why.is_of_secret())
             && Box::pin(self.secrets_changed(source, &live, started)).await
         {
-            return source.verify_signature(request, at, &self.keys).await;
+            return source.verify_signature(request, at, &self.keys, &self.limits).await;
         }
         verdict
     }
@@ -177,20 +185,31 @@ impl Source {
         request: &Request<'_>,
         now: DateTime<Utc>,
         store: &Arc<KeyStore>,
+        limits: &BodyLimits,
     ) -> Result<Authentic, NotAccepted> {
         let (mut keys, mut asked) = (Keys::new(), Vec::new());
         let (since, live) = (Instant::now(), self.secrets.now());
+        let packed = Packed::of(request.headers, request.body);
         loop {
             let verify = || {
                 hookgate_providers::verify_with_keys(&self.provider, request, live.secrets(), &keys, now.timestamp())
             };
-            let verdict = self.decompression.run(&self.provider, request, verify).await;
-            match verdict.ok_or(NotAccepted::NotOpened)? {
+            // A forgery that is never unpacked must not take the turn of an authentic body.
+            let decompresses = || self.provider.decompresses(request, live.secrets(), &keys, now.timestamp());
+            let (verdict, unpacked) = match packed.filter(|_| unpack::aside(true, decompresses)) {
+                None => (unpack::aside(packed.is_some(), verify), None),
+                Some(packed) => match Box::pin(limits.unpacking(packed, &self.unpacking, verify)).await {
+                    Ok((verdict, memory)) => (verdict, Some(memory)),
+                    Err(BodyError::TooSlow) => return Err(NotAccepted::NotOpened),
+                    Err(_) => return Err(NotAccepted::NoMemory),
+                },
+            };
+            match verdict {
                 Ok(Verdict::Handshake(reply)) => return Ok(Authentic::Handshake(reply)),
                 Ok(Verdict::Delivery(verified)) if self.provider.sends_events_by(request.method) => {
                     let place = verified.secret_index();
                     let secret = live.number(place);
-                    return Ok(Authentic::Delivery { verified, secret, usage_id: live.usage_id(place) });
+                    return Ok(Authentic::Delivery { verified, secret, usage_id: live.usage_id(place), unpacked });
                 }
                 Ok(Verdict::Delivery(_)) => return Err(NotAccepted::NoEvent),
                 Ok(Verdict::NeedKey(wanted)) if asked.len() < ROUNDS => {

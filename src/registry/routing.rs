@@ -6,6 +6,7 @@ use hookgate_providers::{Locate, Placed, Places, Provider, Request, find, place}
 
 use crate::headers;
 use crate::store::registry::Routing;
+use crate::unpack::{Packed, aside};
 
 impl Routing {
     /// Returns the handler's own locations for the ordering key and version. They override the source's locations.
@@ -61,7 +62,8 @@ impl RequestParts<'_> {
             .iter()
             .map(|placement| Places { ordering_key: &placement.ordering_key, version: &placement.version })
             .collect();
-        let by_event = place(provider, &request, pointers, &places);
+        let by_event =
+            aside(Packed::of(&headers, self.body).is_some(), || place(provider, &request, pointers, &places));
         (0..placements.len()).map(|n| by_event.iter().map(|placed| placed[n].clone()).collect()).collect()
     }
 

@@ -1,6 +1,7 @@
 //! Queries the table `attempts` for a job's earlier attempts that may have taken effect.
 
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
+use uuid::Uuid;
 
 use super::JobKey;
 use super::statement::sql;
@@ -87,4 +88,34 @@ pub(crate) async fn earlier(conn: &mut PgConnection, key: JobKey) -> sqlx::Resul
            from since"
     );
     sql!(AssertSqlSafe(query), key).one(conn).await
+}
+
+/// Returns those of `worker`'s running jobs whose present attempt would be at least number `most` in a row to be lost.
+///
+/// Of the earlier attempts, only those count that began before this worker did. A rolling deploy may hand a long job from
+/// one old process to the next, but all of these are older than its attempts.
+pub(crate) async fn cut_off_too_often(
+    conn: &mut PgConnection,
+    jobs: &[JobKey],
+    worker: Uuid,
+    most: u32,
+) -> sqlx::Result<Vec<JobKey>> {
+    if jobs.is_empty() {
+        return Ok(Vec::new());
+    }
+    let query = "\
+         select k.* from unnest($1::uuid[], $2::int[], $3::int[], $4::int[]) as k(delivery, event, subscription, run)
+          cross join lateral (
+                select j.retention from hookgate.jobs j
+                 where (j.delivery, j.event, j.subscription, j.run) = (k.delivery, k.event, k.subscription, k.run)
+                   and j.attempt >= $6 offset 0) j
+          where $6 <= (select 1 + count(*)
+                         from (select a.started_at, bool_and(a.outcome = 'lost') over (order by a.attempt desc) as is_lost
+                                 from hookgate.attempts a
+                                where a.retention = j.retention
+                                  and (a.delivery, a.event, a.subscription, a.run)
+                                      = (k.delivery, k.event, k.subscription, k.run)) a
+                        where a.is_lost
+                          and a.started_at < coalesce((select started_at from hookgate.workers where id = $5), 'infinity'))";
+    sql!(query).bind_jobs(jobs).bind(worker).bind(i64::from(most)).all(conn).await
 }

@@ -6,6 +6,7 @@ use chrono::{DateTime, Utc};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
+use super::dead::sender_requeues;
 use super::deliveries::sorted_unique;
 use super::receipts::BODIES;
 use super::record::NewReceipt;
@@ -68,7 +69,8 @@ pub(crate) async fn note(conn: &mut PgConnection, came: &[Copy], gateway: Uuid) 
         return Ok(HashSet::new());
     }
     let (deliveries, events): (Vec<Uuid>, Vec<i32>) = came.iter().map(|copy| copy.event).unzip();
-    let query = "\
+    let requeued = sender_requeues("d");
+    let query = format!("\
          with came as materialized (
              select * from unnest($1::int[], $2::uuid[], $3::int[], $6::timestamptz[]) as c(arrival, delivery, event, received_at)
          ), unfinished as materialized (
@@ -77,7 +79,7 @@ pub(crate) async fn note(conn: &mut PgConnection, came: &[Copy], gateway: Uuid) 
                from (select distinct delivery from came) c
               cross join lateral (
                     select d.event, d.elements from hookgate.dead d
-                     where d.delivery = c.delivery and d.redriven_to is null and not d.erased and d.reason <> 'cancelled'
+                     where d.delivery = c.delivery and d.redriven_to is null and not d.erased and {requeued}
                      union all
                     select j.event, j.elements from hookgate.jobs j
                      where j.delivery = c.delivery and j.state = 'waiting'
@@ -92,8 +94,8 @@ pub(crate) async fn note(conn: &mut PgConnection, came: &[Copy], gateway: Uuid) 
               -- The ids are passed again as an array, so that Postgres reads only their daily partitions.
               where d.id = any($5) and c.arrival not in (select arrival from unsettled)
          )
-         select arrival from unsettled";
-    let unsettled: Vec<i32> = sql!(query)
+         select arrival from unsettled");
+    let unsettled: Vec<i32> = sql!(AssertSqlSafe(query))
         .bind_column(came, |copy| copy.arrival)
         .bind(&deliveries)
         .bind(&events)
@@ -162,18 +164,19 @@ pub(crate) async fn mistaken(
 /// Returns which of these events have dead jobs that a redelivery may queue again.
 pub(crate) async fn with_dead_work(conn: &mut PgConnection, events: &[(Uuid, i32)]) -> sqlx::Result<Vec<(Uuid, i32)>> {
     let (deliveries, events): (Vec<Uuid>, Vec<i32>) = events.iter().copied().unzip();
-    let query = "\
+    let requeued = sender_requeues("d");
+    let query = format!("\
          with revivable as materialized (
              select c.delivery, e.event
                from unnest($3::uuid[]) as c(delivery)
               -- `offset 0` keeps this subquery separate, so that each delivery is looked up by the primary key.
               cross join lateral (select d.event, d.elements from hookgate.dead d
-                                   where d.delivery = c.delivery and d.redriven_to is null and not d.erased and d.reason <> 'cancelled'
+                                   where d.delivery = c.delivery and d.redriven_to is null and not d.erased and {requeued}
                                   offset 0) d
               cross join lateral unnest(array_append(d.elements, d.event)) as e(event)
          )
          select c.delivery, c.event
            from unnest($1::uuid[], $2::int[]) as c(delivery, event)
-          where (c.delivery, c.event) in (select delivery, event from revivable)";
-    sql!(query, &deliveries, &events, sorted_unique(&deliveries)).all(conn).await
+          where (c.delivery, c.event) in (select delivery, event from revivable)");
+    sql!(AssertSqlSafe(query), &deliveries, &events, sorted_unique(&deliveries)).all(conn).await
 }

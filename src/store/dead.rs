@@ -3,10 +3,29 @@
 
 use std::collections::HashSet;
 
-use sqlx::{FromRow, PgConnection};
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::statement::sql;
+
+/// SQL condition: the dead job in the row `x` is uncertain. It did not fail: its writes or effects may be committed, and
+/// it is dead so that they are not repeated. It ended its transaction itself, or its run was cut off for good.
+pub(crate) fn is_uncertain(x: &str) -> String {
+    format!(
+        "({x}.reason in ('poison', 'transaction_escaped')
+          or {x}.reason = 'cancelled'
+             -- The attempt has a worker only if the job was running.
+             and (select ca.worker from hookgate.attempts ca
+                   where ca.retention = {x}.retention and ca.outcome = 'cancelled'
+                     and (ca.delivery, ca.event, ca.subscription, ca.run, ca.attempt)
+                         = ({x}.delivery, {x}.event, {x}.subscription, {x}.run, {x}.attempt) limit 1) is not null)"
+    )
+}
+
+/// SQL condition: a redelivery requeues the dead job in the row `x`. A sender knows nothing of why it is dead.
+pub(super) fn sender_requeues(x: &str) -> String {
+    format!("({x}.reason <> 'cancelled' and not {})", is_uncertain(x))
+}
 
 /// A job that went back into the queue.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]
@@ -28,11 +47,15 @@ impl Redriven {
 /// The origin of a request to run dead jobs again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Requester {
-    /// The provider sent the event again. A redelivery does not requeue jobs that an operator cancelled.
+    /// The provider sent the event again. A redelivery requeues neither cancelled jobs nor uncertain ones.
     Sender,
-    Operator,
-    /// An operator's bulk replay. The jobs get the replay class, which has lower priority than live jobs and retries.
-    Bulk,
+    Operator {
+        /// Whether this is a bulk replay. Its jobs get the replay class, which has lower priority than live jobs and
+        /// retries.
+        is_bulk: bool,
+        /// Whether uncertain jobs run too (see [`is_uncertain`]).
+        runs_uncertain: bool,
+    },
 }
 
 /// Requeues the dead jobs of these deliveries, and returns the requeued jobs. One statement deletes the `dead` row and
@@ -48,18 +71,24 @@ pub(crate) async fn redrive(
     subscriptions: Option<&[i32]>,
     asking: Requester,
 ) -> sqlx::Result<Vec<Redriven>> {
-    let query = "\
+    let (may_run, is_bulk) = match asking {
+        Requester::Sender => (sender_requeues("x"), false),
+        Requester::Operator { is_bulk, runs_uncertain: false } => (format!("not {}", is_uncertain("x")), is_bulk),
+        Requester::Operator { is_bulk, runs_uncertain: true } => ("true".to_owned(), is_bulk),
+    };
+    let query = format!(
+        "\
          with ticket as (
-             delete from hookgate.dead
+             delete from hookgate.dead x
               where delivery = any($1)
                 -- $2 may list thousands of events. `in (..) is true` makes Postgres put them in a hash table.
                 and ($2::int[] is null or (event in (select * from unnest($2))) is true or elements && $2)
                 and ($3::int[] is null or subscription = any($3))
-                and redriven_to is null and not erased and ($4 or reason <> 'cancelled')
+                and redriven_to is null and not erased and {may_run}
              returning *
          ), lane as (
              insert into hookgate.lanes as l (lane, subscription, label, state, class, pending, next_seq, due)
-             select lane, min(subscription), coalesce(min(lane_label), ''), 'ready', case when $5 then 2 else 0 end,
+             select lane, min(subscription), coalesce(min(lane_label), ''), 'ready', case when $4 then 2 else 0 end,
                     count(*), (extract(epoch from clock_timestamp()) * 1000000)::bigint, now()
                from ticket where lane is not null group by lane order by lane
                  on conflict (lane) do update
@@ -74,7 +103,7 @@ pub(crate) async fn redrive(
          insert into hookgate.jobs
                 (delivery, event, subscription, run, retention, class, lane, seq, version, attempt, elements,
                  out_of_order)
-         select t.delivery, t.event, t.subscription, t.run, t.retention, case when $5 then 2 else 1 end, t.lane, t.seq,
+         select t.delivery, t.event, t.subscription, t.run, t.retention, case when $4 then 2 else 1 end, t.lane, t.seq,
                 t.version, t.attempt, t.elements,
                 -- The job is out of order if its lane has already finished a later job. This does not apply to `latest`
                 -- ordering, which chooses jobs by version instead of `seq`.
@@ -92,8 +121,7 @@ pub(crate) async fn redrive(
            -- The caller has locked the lanes, so `done_seq` is current.
            left join lateral (select done_seq from hookgate.lanes l where l.lane = t.lane offset 0) l on true
           where (select count(*) from lane) >= 0
-         returning subscription, out_of_order, event, elements";
-    sql!(query, deliveries, events, subscriptions, asking != Requester::Sender, asking == Requester::Bulk)
-        .all(conn)
-        .await
+         returning subscription, out_of_order, event, elements"
+    );
+    sql!(AssertSqlSafe(query), deliveries, events, subscriptions, is_bulk).all(conn).await
 }

@@ -6,6 +6,7 @@ use uuid::Uuid;
 
 use super::JobKey;
 use super::attempts::may_have_acted;
+use super::dead::is_uncertain;
 use super::sources::is_among;
 use super::statement::sql;
 
@@ -19,7 +20,7 @@ pub(crate) struct Movable {
     pub(crate) lane: Option<Vec<u8>>,
     pub(crate) elements: Option<Vec<i32>>,
     pub(crate) is_dead: bool,
-    /// Whether the job must stay with its current handler: see [`STAYS`].
+    /// Whether the job must stay with its current handler: see [`STAYS`]. So must an uncertain one.
     pub(crate) stays: bool,
 }
 
@@ -31,7 +32,7 @@ const STAYS: &str = "(exists (select from hookgate.compensations c
                   and exists (select from hookgate.compensations u where u.step = c.step and u.topic <> ''))
       or (select h.decision is distinct from 'approved' from hookgate.holds h
            where (h.delivery, h.event, h.subscription, h.run) = (j.delivery, j.event, j.subscription, j.run)
-           order by h.id desc limit 1) is true) as stays";
+           order by h.id desc limit 1) is true)";
 
 impl Movable {
     pub(crate) fn key(&self) -> JobKey {
@@ -59,8 +60,11 @@ pub(crate) async fn pick(
     let is_selected = is_among("j.subscription", "$5");
     let tables = [("jobs", false, "state <> 'running'"), ("dead", true, "redriven_to is null and not erased")];
     for (table, is_dead, may_move) in tables {
+        let is_uncertain = if is_dead { is_uncertain("j") } else { "false".to_owned() };
         let query = format!(
-            "select delivery, event, subscription, run, lane, elements, {is_dead} as is_dead, {STAYS} from hookgate.{table} j
+            "select delivery, event, subscription, run, lane, elements, {is_dead} as is_dead,
+                    {is_uncertain} or {STAYS} as stays
+               from hookgate.{table} j
               where (delivery, event, subscription, run) > ($1, $2, $3, $4) and {is_selected}
                 and {may_move}
               order by delivery, event, subscription, run limit $6"
@@ -81,22 +85,28 @@ pub(crate) struct Counted {
     pub(crate) movable: i64,
     /// How many can't, because they are running.
     pub(crate) running: i64,
+    /// How many of the `movable` ones stay, because they are dead and uncertain.
+    pub(crate) uncertain: i64,
 }
 
 /// Counts the jobs of those of these subscriptions that have any.
 pub(crate) async fn count(conn: &mut PgConnection, subscriptions: &[i32]) -> sqlx::Result<Vec<Counted>> {
-    let query = "\
-         select u.id as subscription, sum(movable)::bigint as movable, sum(running)::bigint as running
+    let is_uncertain = is_uncertain("x");
+    let query = format!(
+        "\
+         select u.id as subscription, sum(movable)::bigint as movable, sum(running)::bigint as running,
+                sum(uncertain)::bigint as uncertain
            from (select subscription, count(*) filter (where state <> 'running') as movable,
-                        count(*) filter (where state = 'running') as running
+                        count(*) filter (where state = 'running') as running, 0 as uncertain
                    from hookgate.jobs group by subscription
                   union all
-                 select subscription, count(*), 0 from hookgate.dead
+                 select subscription, count(*), 0, count(*) filter (where {is_uncertain}) from hookgate.dead x
                   where redriven_to is null and not erased group by subscription) c
           cross join lateral (select coalesce(parent, id) as id from hookgate.subscriptions
                                where id = c.subscription offset 0) u
-          where u.id = any($1) group by u.id";
-    sql!(query, subscriptions).all(conn).await
+          where u.id = any($1) group by u.id"
+    );
+    sql!(AssertSqlSafe(query), subscriptions).all(conn).await
 }
 
 /// Locks queued jobs by primary key, so that no worker starts them during the handover. The caller must have locked the

@@ -7,6 +7,7 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::attempts::SKIPPED;
+use super::dead::is_uncertain;
 use super::place::{self, FIRST, Place};
 use super::record::NewJob;
 use super::restored::all_dead;
@@ -19,6 +20,8 @@ use super::statement::sql;
 pub(crate) enum WorkState {
     #[sqlx(rename = "job")]
     Unfinished,
+    /// The job is dead, and may have had its effect (see [`is_uncertain`]).
+    Uncertain,
     Dead,
     /// A script skipped the event (see [`SKIPPED`]).
     Skipped,
@@ -55,23 +58,37 @@ pub(crate) async fn existing_jobs(conn: &mut PgConnection, deliveries: &[Uuid]) 
                    from hookgate.jobs where delivery = any($1)
                  union all
                  -- A job that was moved to another handler counts as ended for its original handler.
-                 select delivery, event, subscription, case when redriven_to is null then 'dead' else 'ended' end,
-                        case when redriven_to is null then 1 else 2 end, seq, elements, null
-                   from {} x where delivery = any($1)
+                 select delivery, event, subscription,
+                        case when redriven_to is not null then 'ended' when is_uncertain then 'uncertain' else 'dead' end,
+                        case when redriven_to is not null then 3 when is_uncertain then 1 else 2 end, seq, elements, null
+                   from {} x, lateral (select {} as is_uncertain) u where delivery = any($1)
                  union all
                  select delivery, event, subscription, case when is_skipped then 'skipped' else 'ended' end,
-                        case when is_skipped then 3 else 4 end, seq, elements, ended_at
+                        case when is_skipped then 4 else 5 end, seq, elements, ended_at
                    from hookgate.attempts a, lateral (select {SKIPPED} as is_skipped) s where delivery = any($1)) w
           cross join lateral unnest(coalesce(w.elements, array[w.event])) as e(event)
           group by delivery, e.event, subscription",
-        all_dead()
+        all_dead(),
+        is_uncertain("x")
     );
     sql!(AssertSqlSafe(query), deliveries).all(conn).await
 }
 
 /// SQL condition: the delivery `d` has a call that may have taken effect, nobody has said whether it did, and the call's
 /// handler no longer subscribes or has no live worker. That handler may now run under another name, with another key.
-pub(crate) const ORPHANED_CALL: &str = "exists (
+/// The same goes for an uncertain dead job of a handler that has left.
+pub(crate) fn orphaned_call() -> String {
+    format!(
+        "({UNDECIDED_CALL} or exists (
+             select from hookgate.dead ox
+               join hookgate.routes ou on ou.id = ox.subscription
+               join hookgate.handlers oh on oh.id = ou.handler
+              where ox.delivery = d.id and ox.redriven_to is null and (not ou.active or oh.retired_at is not null) and {}))",
+        is_uncertain("ox")
+    )
+}
+
+const UNDECIDED_CALL: &str = "exists (
     select from hookgate.holds o
       join hookgate.routes ou on ou.id = o.subscription
       join hookgate.handlers oh on oh.id = ou.handler
@@ -84,9 +101,9 @@ pub(crate) const ORPHANED_CALL: &str = "exists (
                             where oh.name = any(ow.handlers)
                               and coalesce(ow.leased_until, ow.heartbeat_at + interval '1 minute') >= now())))";
 
-/// Whether [`ORPHANED_CALL`] holds for this delivery.
+/// Whether [`orphaned_call`] holds for this delivery.
 pub(crate) async fn has_orphaned_call(conn: &mut PgConnection, delivery: Uuid) -> sqlx::Result<bool> {
-    let query = format!("select {ORPHANED_CALL} from (select $1::uuid as id) d");
+    let query = format!("select {} from (select $1::uuid as id) d", orphaned_call());
     sql!(AssertSqlSafe(query), delivery).value(conn).await
 }
 

@@ -9,6 +9,7 @@ pub(crate) mod rows;
 use sqlx::{AssertSqlSafe, PgConnection};
 use uuid::Uuid;
 
+use super::dead::is_uncertain;
 use super::expired::Day;
 use super::statement::sql;
 
@@ -34,16 +35,23 @@ pub(crate) async fn advance_horizon(conn: &mut PgConnection, end: Uuid) -> sqlx:
 
 /// Moves the restored dead jobs of these deliveries and this subscription to `dead`. The caller must have locked the
 /// deliveries, and must requeue the jobs in the same transaction.
-pub(crate) async fn revive(conn: &mut PgConnection, deliveries: &[Uuid], subscription: i32) -> sqlx::Result<()> {
+pub(crate) async fn revive(
+    conn: &mut PgConnection,
+    deliveries: &[Uuid],
+    subscription: i32,
+    with_uncertain: bool,
+) -> sqlx::Result<()> {
+    let is_uncertain = is_uncertain("x");
     let query = format!(
         "with job as (
-             delete from hookgate.restored_dead
+             delete from hookgate.restored_dead x
               where delivery = any($1) and subscription = $2 and redriven_to is null and not erased
+                and ($3 or not {is_uncertain})
              returning *
          )
          insert into hookgate.dead ({DEAD_COLUMNS}) select {DEAD_COLUMNS} from job on conflict do nothing"
     );
-    sql!(AssertSqlSafe(query), deliveries, subscription).run(conn).await
+    sql!(AssertSqlSafe(query), deliveries, subscription, with_uncertain).run(conn).await
 }
 
 /// SQL condition: the restore `r` keeps its days in Postgres.

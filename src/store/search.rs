@@ -45,6 +45,13 @@ pub(crate) fn like(pattern: &str) -> String {
     pattern.replace('\\', r"\\").replace('%', r"\%").replace('_', r"\_").replace('*', "%")
 }
 
+/// Like [`like`], as SQL, for a pattern that is stored.
+pub(crate) fn like_stored(pattern: &str) -> String {
+    format!(
+        "replace(replace(replace(replace({pattern}, chr(92), chr(92) || chr(92)), '%', chr(92) || '%'), '_', chr(92) || '_'), '*', '%')"
+    )
+}
+
 /// SQL that computes the state of the delivery `d`; the state is never stored. A parked delivery (stored, but given to
 /// no handler) has the state `conflict` until an operator releases it. From then on, its jobs determine the state.
 ///

@@ -2,6 +2,7 @@
 
 mod claims;
 mod crowded;
+mod cut_off;
 mod forwards;
 mod forwards_resigned;
 mod lanes;

@@ -77,3 +77,4 @@ mod steering;
 mod support;
 mod tenants;
 mod traces;
+mod uncertain_jobs;

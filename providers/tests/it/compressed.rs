@@ -176,6 +176,13 @@ fn what_was_signed_as_received_is_an_event_though_it_cannot_be_decoded() {
 }
 
 #[test]
+fn a_body_is_weighed_up_to_a_limit() {
+    assert_eq!(hookgate_providers::Coding::Zstd.decoded_len(&bomb(), 1 << 20), 1 << 20);
+    assert_eq!(hookgate_providers::Coding::Identity.decoded_len(b"abc", 1 << 20), 3);
+    assert_eq!(hookgate_providers::Coding::Gzip.decoded_len(b"no gzip", 1 << 20), 0);
+}
+
+#[test]
 fn a_strangers_body_is_not_opened_to_tell_that_he_is_one() {
     let large = Compressed::new(SignedForm::Received, gzip(&vec![b' '; MAX_DECODED]));
     let cost = measure(|| assert_eq!(large.judge(&large.provider, "another"), Err(Reject::SignatureMismatch)));

@@ -34,12 +34,14 @@ pub(super) async fn admit(worker: &Worker, claim: &Claim, job: &Job, row: Option
         None => (&claim.active.slots, claim.own_slots.as_deref()),
     };
     let wait = match slots.acquire_for(own, SLOT_WAIT, &worker.stop).await {
-        Some(slot) if may_start(worker, claim) => match payload::open_or_load(worker, job, row).await {
-            // Loading the payload can take any length of time, so check again that the job may still start.
-            Ok((payload, memory)) if may_start(worker, claim) => return Some(Admitted { slot, payload, memory }),
-            Ok(_) => Duration::ZERO,
-            Err(error) => payload::retry_delay(&error),
-        },
+        Some(slot) if may_start(worker, claim) => {
+            match payload::open_or_load(worker, job, &claim.active.handler, row).await {
+                // Loading the payload can take any length of time, so check again that the job may still start.
+                Ok((payload, memory)) if may_start(worker, claim) => return Some(Admitted { slot, payload, memory }),
+                Ok(_) => Duration::ZERO,
+                Err(error) => payload::retry_delay(&error),
+            }
+        }
         _ => Duration::ZERO,
     };
     Box::pin(requeue(worker, claim, job, wait)).await;

@@ -48,7 +48,7 @@ impl Attempt<'_> {
         let Self { worker, claim, job, .. } = *self;
         let handler = &claim.active.handler;
         let output = result.output.map(|text| worker.data_keys.seal_whole_text(job.delivery, &text));
-        if unclaim_stopped(worker, claim.target, claim.token, output.clone()).await != Some(false) {
+        if unclaim_stopped(worker, claim, output.clone()).await != Some(false) {
             return;
         }
         tracing::warn!(

@@ -2,6 +2,7 @@
 
 use std::any::Any;
 use std::panic::AssertUnwindSafe;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,6 +29,7 @@ use crate::store::outbox::Message;
 use crate::store::scripts::Transformed;
 use crate::store::{Token, handler_tx};
 use crate::telemetry::traces::SpanContext;
+use crate::unpack::{Packed, polled_aside};
 
 /// The cap on a handler's timeout, so that adding it to the current time can't overflow.
 const LONGEST: Duration = Duration::from_secs(365 * 24 * 3600);
@@ -139,6 +141,7 @@ impl<'a> Attempt<'a> {
             attempt = job.attempt, operation = delivery.given_operation()
         );
         let timeout = handler.timeout.min(LONGEST);
+        let is_packed = Packed::of_map(&delivery.headers, &delivery.body).is_some();
         let mut cx = Context::new(worker.context_parts(handler, job, claim.token, delivery, timeout));
         cx.span = span;
         cx.handlers_pool = Some(Arc::clone(&worker.handlers_pool));
@@ -150,9 +153,11 @@ impl<'a> Attempt<'a> {
         // limit, and would be retried for ever.
         let guarded = async {
             let running = async {
+                let handling = pin!(handler.run(call, &mut cx));
+                let handling = polled_aside(is_packed, handling);
                 match &interruption {
-                    Some(interruption) => Box::pin(self.watch(handler.run(call, &mut cx), interruption)).await,
-                    None => handler.run(call, &mut cx).await,
+                    Some(interruption) => Box::pin(self.watch(handling, interruption)).await,
+                    None => handling.await,
                 }
             };
             match tokio::time::timeout(timeout + overtime + handler.runner.time_for_script(), running).await {

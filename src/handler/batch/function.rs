@@ -98,7 +98,7 @@ where
     fn prepare<'a>(&'a self, cx: &'a mut Context) -> BoxFuture<'a, Result<Option<Part>, HandlerError>> {
         Box::pin(async move {
             let value = Arc::new(Prepared::new(E::from_delivery(cx.delivery())?, cx));
-            Ok(Some(Part { value, bytes: cx.delivery().body.len() }))
+            Ok(Some(Part { value, bytes: crate::unpack::size(&cx.delivery().headers, &cx.delivery().body) }))
         })
     }
 

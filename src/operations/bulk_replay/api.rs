@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sqlx::FromRow;
+use uuid::Uuid;
 
 use crate::api::{RequestBody, Stamp};
 use crate::operations::batch::BulkState;
@@ -23,14 +24,18 @@ pub(super) struct BulkReplayRequest {
     /// Also run the handlers that have already finished a delivery, and restored deliveries whose guards have expired.
     /// This option requires `count`.
     pub(super) force: bool,
+    /// Also run the dead jobs that may have had their effect, which the plan calls `uncertain`. This option requires
+    /// `count`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) run_uncertain: bool,
     /// Text for the audit trail, at most 500 characters.
     pub(super) reason: Option<String>,
     /// The number of deliveries to replay per second, from 1 to 1,000. The default is 50.
     pub(super) rate: Option<i32>,
     /// Only count the affected deliveries, without changing anything.
     pub(super) plan: bool,
-    /// The number of deliveries that you expect, accurate to within 10%. Required with `force`, or if more than 1,000
-    /// match.
+    /// The number of deliveries that you expect, accurate to within 10%. Required with `force` or `run_uncertain`, or
+    /// if more than 1,000 match.
     pub(super) count: Option<i64>,
 }
 
@@ -53,6 +58,13 @@ pub(super) struct ReplayPlan {
     /// their effects, so they are replayed, and counted in `deliveries`, only with `force`.
     #[serde(default)]
     pub(super) unguarded: i64,
+    /// The number of deliveries with a dead job that may have had its effect: it is `transaction_escaped` or `poison`, or
+    /// was cancelled while it ran. Such jobs run only with `run_uncertain`.
+    #[serde(default)]
+    pub(super) uncertain: i64,
+    /// The ids of the oldest 20 of those deliveries.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) uncertain_ids: Vec<Uuid>,
     /// The estimated time to queue all the deliveries at the requested rate.
     pub(super) seconds: i64,
     pub(super) handlers: Vec<ReplayPart>,
@@ -96,5 +108,8 @@ pub(super) struct BulkReplay {
     /// The plan's `unguarded` when the replay started. Without `force`, these deliveries are left alone.
     #[serde(default)]
     pub(super) unguarded: i64,
+    /// The plan's `uncertain` when the replay started. Without `run_uncertain`, these jobs are left alone.
+    #[serde(default)]
+    pub(super) uncertain: i64,
     pub(super) ended_at: Option<Stamp>,
 }

@@ -80,6 +80,9 @@ pub(crate) struct StartArgs {
     /// for handlers that never got the event
     #[arg(long, value_parser = only(), conflicts_with = "id")]
     only: Option<Only>,
+    /// Also run dead jobs that may have had their effect, which --plan names; this can repeat the effect
+    #[arg(long, conflicts_with = "id")]
+    run_uncertain: bool,
     /// How many deliveries to replay per second [default: 50]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..), conflicts_with = "id")]
     rate: Option<i32>,
@@ -89,7 +92,7 @@ pub(crate) struct StartArgs {
     /// Only count what would be done
     #[arg(long, conflicts_with = "id")]
     plan: bool,
-    /// The number of deliveries that you expect; required with --force, or if more than 1,000 match
+    /// The number of deliveries that you expect; required with --force or --run-uncertain, or if more than 1,000 match
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..), conflicts_with_all = ["id", "plan"])]
     count: Option<i64>,
 }
@@ -110,11 +113,33 @@ impl StartArgs {
             only: self.only.unwrap_or_default(),
             handlers: each.handlers,
             force: each.force,
+            run_uncertain: self.run_uncertain,
             reason: self.reason.clone(),
             rate: self.rate,
             plan: self.plan,
             count: self.count,
         }
+    }
+
+    /// Warns of dead jobs that may have had their effect, and lists those deliveries that the plan names.
+    fn uncertain(&self, deliveries: i64, plan: &ReplayPlan) -> String {
+        if deliveries == 0 {
+            return String::new();
+        }
+        let which = counted(deliveries, "delivery has", "deliveries have");
+        let what = if self.run_uncertain {
+            "Running such a job again can repeat its effect."
+        } else {
+            "Such jobs are left alone. Check each with `hookgate deliveries show ID`, and run it with `hookgate replay \
+             ID`, or all with --run-uncertain."
+        };
+        let ids: String = plan.uncertain_ids.iter().map(|id| format!("\n  {id}")).collect();
+        let more =
+            if !ids.is_empty() && deliveries > plan.uncertain_ids.len() as i64 { "\n  and later ones" } else { "" };
+        format!(
+            "\n{which} a dead job that may have had its effect (transaction_escaped, poison, or cancelled while it ran). \
+             {what}{ids}{more}"
+        )
     }
 
     /// Plans a replay, or starts one and shows the progress until it ends or is paused.
@@ -125,18 +150,29 @@ impl StartArgs {
         each: ReplayRequest,
     ) -> Result<Exit, Failure> {
         let screen = invocation.screen;
-        let request = self.request(each, Utc::now());
+        let (now, handlers) = (Utc::now(), each.handlers.clone());
+        let request = self.request(each, now);
         let DeliveryFilter { source, after, before, .. } = request.filter.clone();
         archived_days::mention(client, &query([("source", source), ("after", after), ("before", before)])).await;
         if self.plan {
             let plan = client.post::<ReplayPlan>(BulkReplay::PATH, &request).await?;
             screen.table(&plan_table(&plan));
-            screen.line(summary(&plan, request.force) + &unguarded(plan.unguarded, request.force));
+            let summary = summary(&plan, request.force || self.run_uncertain);
+            screen.line(summary + &unguarded(plan.unguarded, request.force) + &self.uncertain(plan.uncertain, &plan));
             screen.value(&plan);
             return Ok(Exit::Done);
         }
         let replay = client.post::<BulkReplay>(BulkReplay::PATH, &request).await?;
         screen.line(format!("Replay {} continues in the gateway if this command exits.", replay.id));
+        let named = if replay.uncertain > 0 && !self.run_uncertain {
+            // The replay leaves them as they are, so its plan still names them. Without the ids, the number is enough.
+            let request = BulkReplayRequest { plan: true, count: None, ..self.request(ReplayRequest::default(), now) };
+            let request = BulkReplayRequest { handlers, ..request };
+            client.post::<ReplayPlan>(BulkReplay::PATH, &request).await.ok()
+        } else {
+            None
+        };
+        let uncertain = self.uncertain(replay.uncertain, named.as_deref().unwrap_or(&ReplayPlan::default()));
         let draws = !screen.json && io::stderr().is_terminal();
         batch::follow(invocation, client, replay, |replay| {
             let is_last = replay.state != BulkState::Running;
@@ -145,7 +181,7 @@ impl StartArgs {
                 let _ = write!(io::stderr(), "\r{}{end}", batch::bar(replay.replayed, replay.expected));
             }
             if is_last {
-                screen.line(result(replay) + &unguarded(replay.unguarded, request.force));
+                screen.line(result(replay) + &unguarded(replay.unguarded, request.force) + &uncertain);
             }
         })
         .await

@@ -30,7 +30,7 @@ use crate::sealing::DataKeys;
 use crate::store::audit::audit;
 use crate::store::search::like;
 use crate::store::search::scan::Range;
-use crate::store::{registry, scope, session};
+use crate::store::{scope, session};
 use crate::wake::Wake;
 use api::BulkReplay;
 use sql::{Criteria, NewBulkReplay, RunningReplay};
@@ -63,52 +63,46 @@ struct ReplaySelection {
     only: Only,
     handlers: Option<Vec<String>>,
     force: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    run_uncertain: bool,
 }
 
 impl ReplaySelection {
     /// The replay of each delivery. Without `handlers`, it runs the handler that the filter names, or else all.
     fn of_each(&self) -> ReplayRequest {
         let handlers = self.handlers.clone().or_else(|| Some(vec![self.filter.handler.clone()?]));
-        ReplayRequest { handlers, force: self.force }
+        ReplayRequest { handlers, force: self.force, leaves_uncertain: !self.run_uncertain }
     }
 
     /// Refuses the first unknown name of a source or handler.
     async fn check_names(&self, conn: &mut PgConnection) -> Result<(), ApiError> {
-        let snapshot = registry::snapshot(&mut *conn).await?;
         let unknown = |field: &str, name: &str| {
             ApiError::Invalid(format!("{field}: no handler of this name takes events: '{}'", name.escape_debug()))
         };
         self.filter.source_id(conn).await?;
         if let Some(name) = &self.filter.handler
-            && registry::places(conn, Some(name), None).await?.is_empty()
+            && !sql::subscribes(conn, name, true).await?
         {
             return Err(unknown("filter.handler", name));
         }
-        let is_unknown = |name: &&String| !snapshot.subscriptions.iter().any(|s| s.handler == **name);
-        self.handlers.iter().flatten().find(is_unknown).map_or(Ok(()), |name| Err(unknown("handlers", name)))
+        for name in self.handlers.iter().flatten() {
+            if !sql::subscribes(conn, name, false).await? {
+                return Err(unknown("handlers", name));
+            }
+        }
+        Ok(())
     }
 
-    /// Resolves the names to ids. A name that no longer exists matches nothing.
+    /// A name that no longer exists matches nothing. Reads no list of sources or subscriptions, which may be long.
     async fn criteria(&self, conn: &mut PgConnection) -> sqlx::Result<Criteria> {
         let filter = &self.filter;
-        let snapshot = registry::snapshot(&mut *conn).await?;
-        let of = match &filter.handler {
-            Some(name) => {
-                let places = registry::places(conn, Some(name), None).await?;
-                Some(places.iter().map(|place| place.subscription).collect())
-            }
-            None => None,
-        };
+        let of = filter.handler.clone();
         let received = [DeliveryState::Dead, DeliveryState::Pending, DeliveryState::Done];
         let states = match &filter.state {
             Some(state) => Some(vec![state.to_string()]),
             None => of.is_some().then(|| received.map(String::from).to_vec()),
         };
         let request = self.of_each();
-        let takes = snapshot
-            .subscriptions
-            .iter()
-            .filter(|subscription| request.handlers.as_ref().is_none_or(|names| names.contains(&subscription.handler)));
         // A conflict (same event id, different body) may be forged or a duplicate. Replay conflicts only if the filter
         // asks for the state `conflict` or lists delivery ids.
         let runs_conflicts = filter.state == Some(DeliveryState::Conflict) || filter.ids.is_some();
@@ -124,8 +118,8 @@ impl ReplaySelection {
             ids: filter.ids.clone(),
             states,
             of,
-            takes: takes.flat_map(|s| s.patterns.iter().map(|pattern| (s.id, s.source, like(pattern)))).collect(),
             replayed: states_to_run(&request, self.only, runs_conflicts).into_iter().map(String::from).collect(),
+            handlers: request.handlers,
             force: self.force,
         })
     }

@@ -10,7 +10,7 @@ use super::{ReplaySelection, sql};
 use crate::operations::batch::EXAMINED;
 use crate::operations::filter::COUNTING;
 use crate::operations::replay::PartState;
-use crate::store::registry;
+use crate::store::ordering_keys::without_jit;
 use crate::store::search::scan::Range;
 
 /// Counts the deliveries that a bulk replay would cover. Returns `None` if counting times out.
@@ -21,30 +21,31 @@ pub(super) async fn plan(
     rate: i32,
 ) -> sqlx::Result<Option<ReplayPlan>> {
     let started = Instant::now();
-    let names: BTreeMap<i32, String> =
-        registry::snapshot(&mut *conn).await?.subscriptions.into_iter().map(|s| (s.id, s.handler)).collect();
+    without_jit(&mut *conn).await?;
     let criteria = selection.criteria(&mut *conn).await?;
+    let runs_dead = criteria.replayed.iter().any(|state| state == PartState::Dead.as_str());
     let mut plan = ReplayPlan::default();
     let mut parts = BTreeMap::new();
     loop {
         let window = criteria.window(&mut *conn, range, EXAMINED).await?;
         for count in sql::count(&mut *conn, &window, &criteria).await? {
-            match (count.subscription.and_then(|id| names.get(&id)), count.state) {
+            match (count.handler, count.state) {
                 (Some(handler), Some(state)) => {
                     let unguarded = count.is_unguarded.unwrap_or_default();
-                    let part = parts.entry((handler, state.to_string(), unguarded)).or_insert_with(|| ReplayPart {
-                        handler: handler.clone(),
-                        state,
-                        deliveries: 0,
-                        replayed: false,
-                        unguarded,
-                    });
+                    let part = parts
+                        .entry((handler.clone(), state.to_string(), unguarded))
+                        .or_insert_with(|| ReplayPart { handler, state, deliveries: 0, replayed: false, unguarded });
                     part.deliveries += count.deliveries;
                     part.replayed |= count.replayed > 0;
                 }
                 _ => {
                     plan.deliveries += count.replayed;
                     plan.unguarded += count.unguarded;
+                    if runs_dead {
+                        plan.uncertain += count.uncertain;
+                        plan.uncertain_ids.extend(count.uncertain_ids.into_iter().flatten());
+                        plan.uncertain_ids.truncate(sql::NAMED);
+                    }
                     plan.oldest = plan.oldest.or(count.oldest);
                     plan.newest = count.newest.or(plan.newest);
                 }

@@ -44,9 +44,9 @@ async fn start(
     let reason = reason(asked.reason.as_deref())?;
     let rate = asked.rate.unwrap_or(RATE);
     let key = key.0.as_deref();
-    let BulkReplayRequest { mut filter, only, handlers, force, .. } = asked;
+    let BulkReplayRequest { mut filter, only, handlers, force, run_uncertain, .. } = asked;
     filter.ordering_key = stored_key(filter.ordering_key.as_deref())?;
-    let selection = ReplaySelection { filter, only, handlers, force };
+    let selection = ReplaySelection { filter, only, handlers, force, run_uncertain };
     let request = json!(selection);
 
     let mut reading = operator.read().await?;
@@ -75,17 +75,17 @@ async fn start(
     if asked.plan {
         return Ok(Started::Planned(plan));
     }
-    let (expected, unguarded) = (plan.deliveries, plan.unguarded);
-    confirm(expected, force, asked.count)?;
-    let new =
-        NewBulkReplay { asked_by: &caller.name, reason, request: &request, key, rate, expected, unguarded, range };
+    let (expected, unguarded, uncertain) = (plan.deliveries, plan.unguarded, plan.uncertain);
+    confirm(expected, force || run_uncertain, asked.count)?;
+    let (asked_by, request) = (&*caller.name, &request);
+    let new = NewBulkReplay { asked_by, reason, request, key, rate, expected, unguarded, uncertain, range };
     match super::start(&operator.pool, &new).await? {
         Some(started) => Ok(Started::New(started)),
         // A concurrent request has just started the same replay.
         None => {
-            let there = sql::same(&mut *operator.read().await?, key, &request).await?;
+            let there = sql::same(&mut *operator.read().await?, key, request).await?;
             let ended = ApiError::Conflict("the same replay has just ended: ask again".to_owned());
-            existing_replay(there.ok_or(ended)?, &request)
+            existing_replay(there.ok_or(ended)?, request)
         }
     }
 }

@@ -11,18 +11,19 @@ use crate::operations::numbered::Numbered;
 use crate::operations::replay::PartState;
 use crate::operations::replay::api::Replayed;
 use crate::store::attempts::SKIPPED;
+use crate::store::dead::is_uncertain;
 use crate::store::ordering_keys::has_key;
-use crate::store::replays::ORPHANED_CALL;
+use crate::store::replays::orphaned_call;
 use crate::store::restored::{UNGUARDED, all_dead};
 use crate::store::scope::selects;
 use crate::store::search::lookup::{self, Clue, Lead};
 use crate::store::search::scan::{Order, Range, Window, takes};
-use crate::store::search::state;
+use crate::store::search::{like_stored, state};
 use crate::store::statement::{Statement, sql};
 
 const COLUMNS: &str =
     "id, state, asked_at, asked_by, reason, request, rate, expected, replayed, queued, redriven, hastened,
-    unguarded, ended_at";
+    unguarded, uncertain, ended_at";
 
 impl Numbered for BulkReplay {
     const TABLE: &str = "hookgate.bulk_replays";
@@ -45,6 +46,7 @@ pub(super) struct NewBulkReplay<'a> {
     pub(super) rate: i32,
     pub(super) expected: i64,
     pub(super) unguarded: i64,
+    pub(super) uncertain: i64,
     pub(super) range: Range,
 }
 
@@ -52,11 +54,12 @@ pub(super) struct NewBulkReplay<'a> {
 /// paused.
 pub(super) async fn insert(conn: &mut PgConnection, new: &NewBulkReplay<'_>) -> sqlx::Result<Option<BulkReplay>> {
     let query = format!(
-        "insert into hookgate.bulk_replays (asked_by, reason, request, key, rate, expected, cursor, last, unguarded)
-         values ($1, $2, $3, $4, $5, $6, $7, $8, $9) on conflict do nothing returning {COLUMNS}"
+        "insert into hookgate.bulk_replays (asked_by, reason, request, key, rate, expected, cursor, last, unguarded, uncertain)
+         values ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10) on conflict do nothing returning {COLUMNS}"
     );
-    let NewBulkReplay { asked_by, reason, request, key, rate, expected, unguarded, range } = new;
+    let NewBulkReplay { asked_by, reason, request, key, rate, expected, unguarded, uncertain, range } = new;
     sql!(AssertSqlSafe(query), asked_by, reason, request, key, rate, expected, range.after, range.last, unguarded)
+        .bind(uncertain)
         .optional(conn)
         .await
 }
@@ -105,7 +108,16 @@ pub(super) async fn tally(conn: &mut PgConnection, id: i64, deliveries: usize, d
     counts.into_iter().fold(sql!(query, id), |statement, count| statement.bind(count as i64)).run(conn).await
 }
 
-/// The criteria by which a bulk replay selects deliveries and jobs, with names resolved to ids.
+/// Whether a handler of this name has a subscription. With `or_retired`, a retired handler counts too.
+pub(super) async fn subscribes(conn: &mut PgConnection, handler: &str, or_retired: bool) -> sqlx::Result<bool> {
+    let query = "\
+         select exists (select from hookgate.subscriptions
+                         where parent is null
+                           and handler = (select id from hookgate.handlers where name = $1 and ($2 or retired_at is null)))";
+    sql!(query, handler, or_retired).value(conn).await
+}
+
+/// The criteria by which a bulk replay selects deliveries and jobs.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Criteria {
     /// A source, or a template for all of its endpoints.
@@ -116,11 +128,10 @@ pub(super) struct Criteria {
     pub(super) ordering_key: Option<String>,
     pub(super) ids: Option<Vec<Uuid>>,
     pub(super) states: Option<Vec<String>>,
-    /// If set, only these subscriptions' jobs are considered when a delivery's state is compared with `states`.
-    pub(super) of: Option<Vec<i32>>,
-    /// The event types that the replay's handlers subscribe to, as tuples of (subscription id, source id, LIKE
-    /// pattern).
-    pub(super) takes: Vec<(i32, i32, String)>,
+    /// If set, only this handler's jobs are considered when a delivery's state is compared with `states`.
+    pub(super) of: Option<String>,
+    /// The handlers that run, or `None` for all.
+    pub(super) handlers: Option<Vec<String>>,
     /// The job states to replay. A delivery is replayed to a handler if that handler's job has one of these states.
     pub(super) replayed: Vec<String>,
     /// Whether restored deliveries are replayed although their guards have expired.
@@ -139,23 +150,24 @@ impl Criteria {
 }
 
 /// Returns SQL that filters the deliveries of the window (alias `d`). Each delivery is joined with one row (alias `w`) per
-/// subscribed handler, which holds the state of that handler's job. The criteria and `w` name subscriptions of the file,
-/// which for an endpoint's delivery are its template's.
+/// subscribed handler, which holds the state of that handler's job. Subscriptions are looked up by the delivery's
+/// source, or its template, so that a delivery costs the same however many sources there are.
 fn matching(window: &Window, criteria: &Criteria) -> String {
     let rows = window.rows(SEARCHED);
     let dead = all_dead();
-    let of = "array(select u.id from hookgate.subscriptions u where u.source = d.source and coalesce(u.parent, u.id) = any($9))";
+    let of = "array(select u.id from hookgate.subscriptions u
+                     where u.source = d.source and u.handler = (select id from hookgate.handlers where name = $9))";
+    let (is_uncertain, orphaned_call, pattern) = (is_uncertain("x"), orphaned_call(), like_stored("n.pattern"));
     let state = state(criteria.of.as_ref().map(|_| of));
     format!(
         "from ({rows}) d
          cross join lateral (
-               select t.declared as subscription,
-                      case when exists (select from {dead} x
-                                         where x.delivery = d.id and x.subscription = t.subscription
-                                           and x.redriven_to is null) then 'dead'
+               select t.handler, t.active, z.has_uncertain,
+                      case when z.has_certain then 'dead'
                            when exists (select from hookgate.jobs x
                                          where x.delivery = d.id and x.subscription = t.subscription
                                            and x.state = 'waiting') then 'waiting'
+                           when z.has_uncertain then 'uncertain'
                            when exists (select from hookgate.jobs x
                                          where x.delivery = d.id and x.subscription = t.subscription) then 'queued'
                            when exists (select from hookgate.attempts a
@@ -179,28 +191,35 @@ fn matching(window: &Window, criteria: &Criteria) -> String {
                             and (exists (select from hookgate.jobs x where x.delivery = d.id)
                                  or exists (select from hookgate.attempts x
                                              where x.retention = d.retention and x.delivery = d.id)) then 'taken'
-                           when {ORPHANED_CALL} then 'taken'
+                           when {orphaned_call} then 'taken'
                            else 'unhandled' end as state
                  -- An endpoint has no subscription to a handler that came later, until the first job needs one.
-                 from (select n.declared, n.pattern,
-                              coalesce((select u.id from hookgate.subscriptions u
-                                         where u.source = d.source and coalesce(u.parent, u.id) = n.declared), 0) as subscription
-                         from unnest($10::int[], $11::int[], $12::text[]) as n(declared, source, pattern)
-                        where n.source = (select coalesce(s.template, s.id) from hookgate.sources s where s.id = d.source)
+                 from (select p.handler, p.active,
+                              case when p.source = d.source then p.id
+                                   else coalesce((select u.id from hookgate.subscriptions u
+                                                   where (u.source, u.handler) = (d.source, p.handler)), 0) end as subscription
+                         from hookgate.subscriptions p
+                        where p.source = (select coalesce(s.template, s.id) from hookgate.sources s where s.id = d.source)
+                          -- `in (..) is true` makes Postgres put the handlers in a hash table.
+                          and (p.handler in (select id from hookgate.handlers
+                                              where retired_at is null and ($10::text[] is null or name = any($10)))) is true
+                          and exists (select from unnest(p.patterns) as n(pattern) where {} offset 0)
                        offset 0) t
-                where {}
-                group by t.declared, t.subscription) w
+                cross join lateral (
+                      select bool_or(is_uncertain) is true as has_uncertain, bool_and(is_uncertain) is false as has_certain
+                        from (select {is_uncertain} as is_uncertain from {dead} x
+                               where x.delivery = d.id and x.subscription = t.subscription and x.redriven_to is null) x) z
+               offset 0) w
          where d.erased_at is null
            -- A handler that has left a source keeps only the deliveries that it got.
-           and (w.state in ('dead', 'waiting', 'queued', 'skipped', 'done')
-                or w.subscription in (select id from hookgate.subscriptions where active and parent is null))
+           and (w.active or w.state in ('dead', 'uncertain', 'waiting', 'queued', 'skipped', 'done'))
            and {}
            and ($5::text is null or {})
            and ($6::text is null or {})
            and ($7::uuid[] is null or d.id = any($7))
            and ($8::text[] is null or {state} = any($8))",
-        takes("t.pattern"),
-        selects("d.source", "$4::int", "$15::text"),
+        takes(&pattern),
+        selects("d.source", "$4::int", "$13::text"),
         takes("$5"),
         has_key("$6")
     )
@@ -208,12 +227,9 @@ fn matching(window: &Window, criteria: &Criteria) -> String {
 
 /// Binds the parameters of [`matching`] in their order.
 fn search(query: String, window: &Window, criteria: &Criteria) -> Statement {
-    let (subscriptions, sources, patterns): (Vec<_>, Vec<_>, Vec<_>) = criteria.takes.iter().cloned().collect();
-    let Criteria { source, tenant, event, ordering_key, ids, states, of, replayed, force, .. } = criteria;
+    let Criteria { source, tenant, event, ordering_key, ids, states, of, handlers, replayed, force } = criteria;
     sql!(AssertSqlSafe(query), window, source, event, ordering_key, ids, states, of)
-        .bind(subscriptions)
-        .bind(sources)
-        .bind(patterns)
+        .bind(handlers)
         .bind(replayed)
         .bind(force)
         .bind(tenant)
@@ -228,8 +244,8 @@ pub(super) async fn next(
     limit: i64,
 ) -> sqlx::Result<Vec<(Uuid, i32)>> {
     let query = format!(
-        "select distinct on (d.id) d.id, d.events {} and w.state = any($13::text[]) and ($14 or not {UNGUARDED})
-          order by d.id limit $16",
+        "select distinct on (d.id) d.id, d.events {} and w.state = any($11::text[]) and ($12 or not {UNGUARDED})
+          order by d.id limit $14",
         matching(window, criteria)
     );
     search(query, window, criteria).bind(limit).all(conn).await
@@ -240,11 +256,11 @@ const SEARCHED: &str =
     "id, retention, source, received_at, event_type, ordering_key, events, batch, filtered, conflict_with, erased_at,
      handler_keys, restored_at";
 
-/// A row of the result of `count`. It covers either one subscription and state, or the total.
+/// A row of the result of `count`. It covers either one handler and state, or the total.
 #[derive(Debug, Clone, PartialEq, FromRow)]
 pub(super) struct Count {
-    /// The subscription that this row counts, or `None` if the row is the total for all handlers.
-    pub(super) subscription: Option<i32>,
+    /// The handler that this row counts, or `None` if the row is the total for all handlers.
+    pub(super) handler: Option<String>,
     pub(super) state: Option<PartState>,
     /// Whether this row counts restored deliveries whose guards have expired. `None` in the total.
     pub(super) is_unguarded: Option<bool>,
@@ -254,22 +270,30 @@ pub(super) struct Count {
     pub(super) replayed: i64,
     /// How many have something to replay, but no guards. `replayed` includes them only if the replay is forced.
     pub(super) unguarded: i64,
+    /// How many have an uncertain dead job, and the first [`NAMED`] of them.
+    pub(super) uncertain: i64,
+    pub(super) uncertain_ids: Option<Vec<Uuid>>,
     pub(super) oldest: Option<Stamp>,
     pub(super) newest: Option<Stamp>,
 }
 
-/// Counts the matches in the window. Returns one row per subscription and job
+/// How many deliveries with an uncertain job a plan names.
+pub(super) const NAMED: usize = 20;
+
+/// Counts the matches in the window. Returns one row per handler and job
 /// state, plus a total. `oldest` and `newest` cover only the deliveries that would be replayed.
 pub(super) async fn count(conn: &mut PgConnection, window: &Window, criteria: &Criteria) -> sqlx::Result<Vec<Count>> {
     let query = format!(
-        "select subscription, state, is_unguarded, count(distinct id) as deliveries,
+        "select (select h.name from hookgate.handlers h where h.id = f.handler) as handler, state, is_unguarded,
+                count(distinct id) as deliveries, count(distinct id) filter (where has_uncertain) as uncertain,
+                (array_agg(distinct id order by id) filter (where has_uncertain))[1:{NAMED}] as uncertain_ids,
                 count(distinct id) filter (where runs) as replayed,
                 count(distinct id) filter (where is_due and is_unguarded) as unguarded,
                 min(received_at) filter (where runs) as oldest, max(received_at) filter (where runs) as newest
-           from (select d.id, d.received_at, w.subscription, w.state, w.state = any($13::text[]) as is_due,
+           from (select d.id, d.received_at, w.handler, w.state, w.has_uncertain, w.state = any($11::text[]) as is_due,
                         {UNGUARDED} as is_unguarded {}) f
-          cross join lateral (select is_due and ($14 or not is_unguarded) as runs) r
-          group by grouping sets ((subscription, state, is_unguarded), ())",
+          cross join lateral (select is_due and ($12 or not is_unguarded) as runs) r
+          group by grouping sets ((f.handler, state, is_unguarded), ())",
         matching(window, criteria)
     );
     search(query, window, criteria).all(conn).await

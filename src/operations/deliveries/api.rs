@@ -166,7 +166,8 @@ pub(crate) struct Body {
     pub(crate) encoding: String,
     /// Whether the body is longer than the preview.
     pub(crate) truncated: bool,
-    /// Whether the body contains JSON from which ids, event types and keys can be read. Null for a body above 1 MB.
+    /// Whether the body contains JSON from which ids, event types and keys can be read. Null for a body above 1 MB,
+    /// also after decompression.
     pub(crate) parsed: Option<bool>,
 }
 

@@ -3,7 +3,7 @@
 use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use hookgate_providers::{Coding, Provider, Request, document, element, find};
+use hookgate_providers::{Coding, MAX_DECODED, Provider, Request, document, element, find};
 use http::{HeaderValue, StatusCode, header};
 use serde_json::json;
 use sha2::{Digest, Sha256};
@@ -11,6 +11,7 @@ use uuid::Uuid;
 
 use super::api::Body;
 use crate::api::openapi::{Answers, Description};
+use crate::unpack::{Packed, aside};
 
 /// How many bytes of a body the preview shows.
 const PREVIEW: usize = 64 * 1024;
@@ -21,7 +22,9 @@ impl Body {
     pub(crate) fn of(request: &Request<'_>, content_type: Option<String>, provider: &str) -> Self {
         let Request { headers, body, .. } = *request;
         let coding = Coding::of(headers).unwrap_or(Coding::Identity);
-        let mut shown = coding.decode_beginning(body, PREVIEW + 1);
+        let packed = Packed::of(headers, body);
+        let mut shown = aside(packed.is_some(), || coding.decode_beginning(body, PREVIEW + 1));
+        let size = packed.map_or(0, |packed| packed.size_up_to(MAX_DECODED + 1)).max(body.len());
         if shown.is_empty() {
             // Decompression failed, because the body is corrupt or its `Content-Encoding` is wrong. Show the raw bytes
             // instead.
@@ -44,7 +47,11 @@ impl Body {
             preview,
             encoding: encoding.to_owned(),
             truncated,
-            parsed: (body.len() <= EXAMINED_BYTES).then(|| carries_json(provider, request)),
+            parsed: match size {
+                ..=EXAMINED_BYTES => Some(aside(packed.is_some(), || carries_json(provider, request))),
+                // Nothing is read from a body that unpacks to more.
+                _ => (packed.is_some() && size > MAX_DECODED).then_some(false),
+            },
         }
     }
 }

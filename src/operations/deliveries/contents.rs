@@ -116,14 +116,24 @@ pub(super) async fn page(
             let ids: Vec<Uuid> = batch.iter().map(|summary| summary.id).collect();
             let stored = deliveries::load_many(&mut reading, &operator.data_keys, &ids).await?;
             let condition = Arc::clone(&condition);
-            let matching =
-                move || stored.iter().filter(|stored| condition(stored)).map(|stored| stored.id).collect::<Vec<_>>();
+            // The stored size says nothing of the work on a compressed body, so the time is checked after each.
+            let matching = move || {
+                let mut matches = Vec::with_capacity(ids.len());
+                for id in ids {
+                    matches.push(stored.iter().find(|stored| stored.id == id).is_some_and(|stored| condition(stored)));
+                    if began.elapsed() >= TIME {
+                        break;
+                    }
+                }
+                matches
+            };
             // Use a blocking thread, because parsing megabytes of JSON would delay other requests on this runtime
             // thread.
-            let matching = tokio::task::spawn_blocking(matching).await.unwrap_or_default();
-            for summary in batch {
+            let matches =
+                tokio::task::spawn_blocking(matching).await.map_err(|error| sqlx::Error::Decode(error.into()))?;
+            for (summary, is_match) in batch.into_iter().zip(matches) {
                 range.below = summary.id;
-                if matching.contains(&summary.id) {
+                if is_match {
                     found.push(summary);
                 }
                 if found.len() as i64 == limit {

@@ -150,6 +150,10 @@ pub(crate) struct Handover {
     /// Jobs that were not moved, for one of these reasons: the new handler does not take the event type, the payload is
     /// gone, the job has not been approved, or the job made external calls that were not undone.
     pub(crate) left: i64,
+    /// The number of dead jobs that are not moved because they may have had their effect. Except on a dry run, `left`
+    /// includes them.
+    #[serde(default)]
+    pub(crate) uncertain: i64,
     /// The number of the old handler's jobs that are running. These jobs are not moved.
     pub(crate) running: i64,
     /// Whether more jobs remain to be moved. If true, repeat the request.

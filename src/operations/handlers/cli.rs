@@ -129,8 +129,16 @@ async fn is_served(client: &Client, name: &Name) -> Result<bool, Failure> {
 fn moved(done: &Handover) -> String {
     let (from, to) = (text(&done.from), text(&done.to));
     let jobs = counted(done.moved, "job", "jobs");
+    let uncertain = match done.uncertain {
+        0 => String::new(),
+        jobs => format!(
+            " {} may have had an effect, and can't be handed over: `hookgate replay --state dead --handler {from} --plan` \
+             names such jobs. After checking one, run `hookgate replay ID --handler {to}`.",
+            counted(jobs, "dead job", "dead jobs")
+        ),
+    };
     if done.dry_run {
-        return format!("{jobs} of {from} would be examined and handed over to {to}.");
+        return format!("{jobs} of {from} would be examined and handed over to {to}.{uncertain}");
     }
     let were = if done.made == 1 { "was" } else { "were" };
     let mut line = format!("{jobs} of {from} ended, and {} of {to} {were} made.", done.made);
@@ -144,7 +152,7 @@ fn moved(done: &Handover) -> String {
     if done.running > 0 {
         line += &format!(" {} are running and were not moved.", done.running);
     }
-    line
+    line + &uncertain
 }
 
 fn caught_up(done: &CaughtUp) -> Vec<String> {

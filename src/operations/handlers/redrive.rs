@@ -48,8 +48,9 @@ pub(crate) async fn redrive(
     let movable: i64 = old.iter().map(|counted| counted.movable).sum();
     let running: i64 = old.iter().map(|counted| counted.running).sum();
     let mut done = Handover { from: from.to_owned(), to: to.to_owned(), dry_run, running, ..Handover::default() };
+    done.uncertain = old.iter().map(|counted| counted.uncertain).sum();
     if dry_run {
-        done.moved = movable;
+        done.moved = movable - done.uncertain;
         return Ok(done);
     }
     let mut after = FIRST;

@@ -114,7 +114,8 @@ pub(crate) async fn act(pool: &PgPool, lane: &LaneKey, act: LaneAction, actor: &
         }
         (LaneAction::Resume, Some(DeadHead { job, .. })) => {
             let (events, subscriptions) = ([job.event], [job.subscription]);
-            dead::redrive(&mut tx, &[job.delivery], Some(&events), Some(&subscriptions), Requester::Operator).await?;
+            let asking = Requester::Operator { is_bulk: false, runs_uncertain: true };
+            dead::redrive(&mut tx, &[job.delivery], Some(&events), Some(&subscriptions), asking).await?;
             Change::Resume
         }
         // The job to skip is dead already.

@@ -15,6 +15,10 @@ pub(crate) struct ReplayRequest {
     /// Also run the handlers that have already finished this delivery.
     #[serde(default)]
     pub(crate) force: bool,
+    /// Whether dead jobs that may have had their effect are left alone. Only an operator who names the delivery, or asks
+    /// for such jobs, runs them.
+    #[serde(skip)]
+    pub(crate) leaves_uncertain: bool,
 }
 
 impl RequestBody for ReplayRequest {
@@ -45,6 +49,9 @@ pub(crate) struct Replayed {
     pub(crate) queued: Vec<String>,
     /// Handlers whose dead job was queued again.
     pub(crate) redriven: Vec<String>,
+    /// Those of `redriven` whose job may have had its effect already, so that this run may repeat it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) uncertain: Vec<String>,
     /// Handlers whose waiting job was rescheduled to run now.
     pub(crate) hastened: Vec<String>,
     pub(crate) skipped: Vec<Skipped>,

@@ -19,12 +19,15 @@ const HELD: &str = "waits for a person, and a replay decides nothing: see `hookg
 /// The reason shown when a replay leaves a job alone that its script skipped.
 const SKIPPED: &str = "its script skipped this event; name the handler to run the script again";
 
+/// The reason shown when a replay leaves an uncertain dead job alone.
+const UNCERTAIN: &str = "it is dead, but may have had its effect: only an operator can run it again";
+
 /// The action that a replay takes for one handler and event, depending on the job's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Action {
     Redrive,
     RunNow,
-    /// Do nothing: the job is finished, and the replay is not forced.
+    /// Do nothing: the job is finished or uncertain, and the replay does not ask for that.
     Leave,
     /// Create the first job: the handler never received the event.
     Begin,
@@ -37,7 +40,8 @@ impl Action {
     fn on(job: Option<WorkState>, request: &ReplayRequest) -> Self {
         match job {
             None => Self::Begin,
-            Some(WorkState::Dead) => Self::Redrive,
+            Some(WorkState::Uncertain) if request.leaves_uncertain => Self::Leave,
+            Some(WorkState::Dead | WorkState::Uncertain) => Self::Redrive,
             Some(WorkState::Unfinished) => Self::RunNow,
             Some(WorkState::Skipped) if request.runs_filtered() => Self::Repeat,
             Some(WorkState::Ended) if request.force => Self::Repeat,
@@ -73,6 +77,7 @@ states! {
     /// What has become of a delivery for one handler.
     enum PartState {
         Dead = "dead",
+        Uncertain = "uncertain",
         Waiting = "waiting",
         Queued = "queued",
         Done = "done",
@@ -88,6 +93,7 @@ states! {
 pub(crate) fn states_to_run(request: &ReplayRequest, only: Only, runs_conflicts: bool) -> Vec<PartState> {
     let states = [
         (PartState::Dead, Some(WorkState::Dead), true),
+        (PartState::Uncertain, Some(WorkState::Uncertain), true),
         (PartState::Waiting, Some(WorkState::Unfinished), true),
         (PartState::Done, Some(WorkState::Ended), true),
         (PartState::Skipped, Some(WorkState::Skipped), true),
@@ -124,10 +130,12 @@ pub(super) async fn apply(
         events.push((job.delivery, job.event));
         match action {
             Action::Leave if state == Some(WorkState::Skipped) => done.skip(&handler, SKIPPED),
+            Action::Leave if state == Some(WorkState::Uncertain) => done.skip(&handler, UNCERTAIN),
             Action::Leave => done.skip(&handler, "done"),
             Action::RunNow => unfinished.push((job, handler)),
             Action::Redrive => {
                 dead.entry(job.subscription).or_default().push(job.delivery);
+                done.uncertain.extend((state == Some(WorkState::Uncertain)).then(|| handler.clone()));
                 done.redriven.push(handler);
             }
             Action::Begin => {
@@ -151,11 +159,12 @@ pub(super) async fn apply(
     }
 
     missed::settle(&mut *tx, &mut queued).await?;
+    let runs_uncertain = !request.leaves_uncertain;
     for (subscription, deliveries) in &dead {
-        restored::revive(&mut *tx, deliveries, *subscription).await?;
+        restored::revive(&mut *tx, deliveries, *subscription, runs_uncertain).await?;
     }
     lanes::lock(&mut *tx, &events, &queued.iter().map(|queued| queued.job).collect::<Vec<_>>()).await?;
-    let asking = if bulk.is_some() { Requester::Bulk } else { Requester::Operator };
+    let asking = Requester::Operator { is_bulk: bulk.is_some(), runs_uncertain };
     for (subscription, mut deliveries) in dead {
         deliveries.dedup();
         dead::redrive(&mut *tx, &deliveries, None, Some(&[subscription]), asking).await?;
@@ -186,9 +195,10 @@ mod tests {
         let runs = |request: &ReplayRequest, only, conflicts| {
             states_to_run(request, only, conflicts).iter().map(PartState::as_str).collect::<Vec<_>>().join(" ")
         };
-        let plain = ReplayRequest::default();
-        let named = ReplayRequest { handlers: Some(vec!["billing".to_owned()]), force: false };
-        let forced = ReplayRequest { handlers: None, force: true };
+        let plain = ReplayRequest { leaves_uncertain: true, ..ReplayRequest::default() };
+        let named = ReplayRequest { handlers: Some(vec!["billing".to_owned()]), ..plain };
+        let forced = ReplayRequest { handlers: None, force: true, ..plain };
+        assert_eq!(runs(&ReplayRequest::default(), Only::Failed, true), "dead uncertain");
         assert_eq!(runs(&named, Only::Failed, true), "dead");
         assert_eq!(runs(&named, Only::Unfinished, true), "dead waiting");
         assert_eq!(runs(&named, Only::Unhandled, true), "unhandled taken filtered conflict");

@@ -55,7 +55,7 @@ impl Run for Args {
     async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
         let client = Client::connect(invocation, &self.api)?;
         let handlers = (!self.handlers.is_empty()).then(|| self.handlers.clone());
-        let request = ReplayRequest { handlers, force: self.force };
+        let request = ReplayRequest { handlers, force: self.force, ..ReplayRequest::default() };
         let Some(id) = &self.id else {
             return self.many.run(invocation, &client, request).await;
         };
@@ -162,7 +162,8 @@ fn table(done: &Replayed) -> Table {
         [(&done.queued, "queued"), (&done.redriven, "was dead, queued again"), (&done.hastened, "was waiting, due now")]
     {
         for handler in handlers {
-            table.row([text(handler), what.to_owned()]);
+            let doubt = if done.uncertain.contains(handler) { "; an earlier run may have had its effect" } else { "" };
+            table.row([text(handler), format!("{what}{doubt}")]);
         }
     }
     for skipped in &done.skipped {

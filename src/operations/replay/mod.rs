@@ -4,6 +4,8 @@
 //! handler that never received the event gets a new job. A finished job runs again only with `force`, and that run is
 //! recorded as a replay. A job that its script skipped runs again if the replay names its handler.
 //!
+//! A dead job that may have had its effect runs only for an operator who names its delivery, or asks for such jobs.
+//!
 //! If a handler has already received a command (`provider = "api"`), other handlers get that command only if the replay
 //! request names them. A delivery that was restored after its guards had expired runs only with `force`.
 
@@ -63,8 +65,8 @@ const FILTERED: &str = "filtered: its condition did not match; name the handler 
 const TAKEN: &str = "another handler had this command; name this handler only if the command had no effect there";
 
 /// The reason shown when a replay skips a handler that may be the new name of a handler with an undecided call.
-const UNDECIDED: &str = "a call of a handler that no longer runs may have had its effect (see `hookgate held list`); name \
-                         this handler with --handler only if it can't repeat that effect";
+const UNDECIDED: &str = "a call of a handler that no longer runs may have had its effect (see `hookgate held list`, and \
+                         the dead jobs); name this handler with --handler only if it can't repeat that effect";
 
 /// The reason shown when a replay skips a restored delivery whose guards have expired.
 const UNGUARDED: &str = "restored after its guards (receipt, cx.step, cx.once) expired, so a run may repeat effects; \
@@ -87,7 +89,7 @@ pub(crate) async fn replay_delivery(
 ) -> Result<Replayed, ReplayError> {
     let mut tx = begin(pool).await?;
     let done = replay_in_transaction(&mut tx, keys, &[delivery], request, None, actor).await?;
-    let Replayed { run, queued, redriven, hastened, skipped } = &done;
+    let Replayed { run, queued, redriven, hastened, skipped, .. } = &done;
     let skipped: Vec<_> = skipped.iter().map(|one| [&one.handler, &one.why]).collect();
     let result = json!({"run": run, "queued": queued, "redriven": redriven, "hastened": hastened, "skipped": skipped});
     let detail = json!({ "force": request.force, "result": result });

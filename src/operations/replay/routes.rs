@@ -21,6 +21,7 @@ async fn post_replay(
     if caller.tenant.is_some() && (request.force || request.handlers.is_some()) {
         return Err(ApiError::Confined("It can't replay with `force` or `handlers`."));
     }
+    let request = ReplayRequest { leaves_uncertain: caller.tenant.is_some(), ..request };
     let done = super::replay_delivery(&operator.pool, &operator.data_keys, id, &request, &caller.name).await;
     let done = or_archived(&operator, id, done.map_err(to_api_error)).await?;
     (operator.work_queued)();

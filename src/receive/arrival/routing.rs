@@ -9,6 +9,7 @@ use super::hashes::storable_key;
 use crate::receive::matching;
 use crate::receive::reply::Status;
 use crate::registry::{Placement, RequestParts, RoutedSource, RoutingTable, Subscription};
+use crate::unpack::{Packed, aside};
 
 impl Arrival {
     /// Extracts the events' ordering keys and versions for handlers that override where these values are found.
@@ -61,8 +62,8 @@ impl Arrival {
         let array = self.events.first().and_then(|event| event.pointer.as_deref()?.rsplit_once('/'));
         let array = array.map(|(array, _)| array);
         let types: Vec<_> = self.events.iter().map(|event| event.readable_type.as_deref()).collect();
-        let mut decided =
-            matching::filtered(&self.provider, self.parts(), array, &types, table.on(source.id)).into_iter();
+        let decide = || matching::filtered(&self.provider, self.parts(), array, &types, table.on(source.id));
+        let mut decided = aside(Packed::of_stored(&self.headers, &self.body).is_some(), decide).into_iter();
         for event in &mut self.events {
             event.filtered = decided.next().unwrap_or_default();
         }

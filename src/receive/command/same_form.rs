@@ -17,6 +17,7 @@ use crate::receive::arrival::Arrival;
 use crate::receive::database_timeouts::with_ingest_timeout;
 use crate::sealing::DataKeys;
 use crate::store::{deliveries, derived_keys, once};
+use crate::unpack::{Packed, aside};
 
 /// The fingerprint of a request's query and decompressed body, if its sender can write them in several ways. The path
 /// is left out, because only commands of one operation are compared.
@@ -31,7 +32,8 @@ pub(super) fn fingerprint(target: &str, headers: &Headers, body: &[u8]) -> Optio
 
 fn of_stored(target: &str, headers: &[u8], body: &[u8]) -> Option<[u8; 16]> {
     let headers = headers::decode(headers);
-    fingerprint(target, &headers, &decoded(&Request { method: "POST", url: "", headers: &headers, body }))
+    let request = Request { method: "POST", url: "", headers: &headers, body };
+    aside(Packed::of(&headers, body).is_some(), || fingerprint(target, &headers, &decoded(&request)))
 }
 
 fn noted_as(delivery: Uuid, form: [u8; 16]) -> Uuid {

@@ -191,7 +191,7 @@ async fn mark_returns(
     Ok(())
 }
 
-/// Handles a duplicate of a known event. Requeues the event's dead jobs, unless an operator cancelled them, and makes
+/// Handles a duplicate of a known event. Requeues the event's dead jobs, unless they are cancelled or uncertain, and makes
 /// its waiting jobs due. The duplicate is always recorded.
 async fn copy(tx: &mut PgConnection, id: EventId, parts: &Parts<'_>) -> sqlx::Result<DuplicateAction> {
     let (delivery, event) = id;

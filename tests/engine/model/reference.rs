@@ -42,6 +42,8 @@ impl Handler {
     pub(super) const ATTEMPTS: i32 = 3;
     /// The number of worker crashes after which a job is marked dead as poison.
     pub(super) const RESCUES: i32 = 3;
+    /// How many runs in a row may be cut off, the last by a stop, before a job is marked dead as poison.
+    pub(super) const CUT_OFF: usize = 3;
     /// How often a job may be snoozed before a snooze counts as a failure.
     pub(super) const SNOOZES: i32 = 2;
     /// The maximum number of jobs that a worker claims from a lane at once.
@@ -240,6 +242,10 @@ pub(super) struct Reference {
     snoozes: BTreeMap<JobId, i32>,
     /// The job that last halted each lane.
     halted_by: BTreeMap<Key, JobId>,
+    /// The workers that registered after the first ones, in that order.
+    registered: Vec<uuid::Uuid>,
+    /// How many of those had registered when each attempt began.
+    began: BTreeMap<(JobId, i32), usize>,
     pub(super) ledger: Ledger,
 }
 

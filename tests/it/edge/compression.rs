@@ -13,8 +13,10 @@ use tokio::sync::mpsc::unbounded_channel;
 use tokio::task::JoinSet;
 
 use super::passage::Passage;
-use crate::support::gateway::{STRIPE_SECRET, Signed, start, start_receiving};
+use crate::support::eventually::eventually;
+use crate::support::gateway::{STRIPE_SECRET, Signed, config, start, start_receiving, start_with};
 use crate::support::postgres::database;
+use crate::support::puppet::puppet;
 use crate::support::rows::{count, every_count};
 use crate::support::wire::exchange;
 
@@ -209,5 +211,42 @@ async fn an_unknown_coding_and_one_on_top_of_another_are_415() {
     sent.headers.extend(twice.iter());
     assert_eq!(sent.send(to).await.status, 202, "identity is none");
     assert_eq!(count(&pool, "deliveries where provider_id = 'evt_1'").await, 1);
+    gateway.shutdown().await;
+}
+
+/// A few kilobytes that unpack to this many megabytes.
+fn padded(id: &str, megabytes: usize) -> Signed {
+    let padding = " ".repeat(megabytes << 20);
+    encoded("gzip", gzip(&format!(r#"{{"id":"{id}","type":"a.b","data":{{"object":{{"id":"{id}"}}}}{padding}}}"#)))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn limits_on_memory_count_a_body_as_large_as_it_is_unpacked() {
+    let database = database().await;
+    let pool = database.pool().await;
+    let mut config = config(&database, "");
+    // Running jobs get a quarter.
+    (config.server.bytes_in_flight, config.server.max_body) = (6 << 20, 1 << 20);
+    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("book"));
+    let gateway = start_with(config, vec![handler]).await;
+    let to = gateway.ingest_addr().unwrap();
+    assert_eq!(padded("evt_huge", 4).send(to).await.status, 503);
+    let forged = Signed { body: padded("evt_forged", 4).body, ..padded("evt_1", 1) };
+    assert_eq!(forged.send(to).await.status, 401, "a forgery is not unpacked");
+
+    assert_eq!(padded("evt_1", 1).send(to).await.status, 202);
+    let first = calls.next().await;
+    assert_eq!(padded("evt_2", 1).send(to).await.status, 202);
+    eventually("both are claimed", 2, async || count(&pool, "jobs where state = 'running'").await).await;
+    for id in ["evt_3", "evt_4", "evt_5"] {
+        assert_eq!(padded(id, 0).send(to).await.status, 202);
+        let small = calls.next().await;
+        assert_eq!(small.object, id, "the second large one waits for memory, and no small one does");
+        small.succeed();
+    }
+    first.succeed();
+    let second = calls.next().await;
+    assert_eq!(second.object, "evt_2");
+    second.succeed();
     gateway.shutdown().await;
 }

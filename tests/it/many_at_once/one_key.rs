@@ -119,3 +119,24 @@ async fn a_shutdown_hands_back_the_whole_batch_and_reports_no_stray_claim() {
     let log = log.text();
     assert!(log.contains("worker.grace_over") && !log.contains("claim.stray"), "{log}");
 }
+
+#[tokio::test]
+async fn a_batch_that_every_gateway_cuts_off_dies_as_a_whole() {
+    let (database, pool) = database_with_effects().await;
+    for run in 1..=3 {
+        let mut config = config(&database, "");
+        config.server.shutdown_grace = Duration::from_millis(50);
+        let mut blocking = pool.begin().await.unwrap();
+        sqlx::raw_sql("lock table effect").execute(&mut *blocking).await.unwrap();
+        let scene = Scene::with(config, pool.clone(), Batch::new(), |named| named.order(Order::Lane).attempts(2)).await;
+        if run == 1 {
+            scene.backlog(&["a1", "a2", "a3"]).await;
+        }
+        eventually("the call", vec!["a1 a2 a3".to_owned()], async || scene.sequences()).await;
+        scene.gateway.shutdown().await;
+        blocking.rollback().await.unwrap();
+    }
+    assert_eq!(deaths(&pool).await, ["poison"; 3]);
+    assert_eq!(lanes(&pool).await, [("a".to_owned(), "idle".to_owned(), 0)]);
+    assert_eq!(count(&pool, "dead where lane is not null").await, 3);
+}

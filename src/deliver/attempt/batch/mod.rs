@@ -190,7 +190,7 @@ impl Attempt<'_> {
             Ok(None) => Box::pin(requeue(worker, claim, job, Duration::ZERO)).await,
             // The leader was stopped, perhaps during the call.
             Err(_) => {
-                Box::pin(unclaim_stopped(worker, claim.target, claim.token, None)).await;
+                Box::pin(unclaim_stopped(worker, claim, None)).await;
             }
         }
         None

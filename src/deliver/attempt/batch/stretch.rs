@@ -25,6 +25,7 @@ use crate::store::jobs::Job;
 use crate::store::lanes::{self, Sequence};
 use crate::store::{ClaimTarget, JobKey, LaneKey, deliveries, stretches};
 use crate::telemetry::outage;
+use crate::unpack::Packed;
 
 /// The jobs of a stretch that have not ended, in order, and their parts.
 pub(super) struct Stretch<'w> {
@@ -106,6 +107,9 @@ impl<'w> Attempt<'w> {
             let job = Job { attempt: job.attempt + 1, ..job.clone() };
             let stored = rows.get(&job.delivery).and_then(|row| row.open(&worker.data_keys));
             let Some(mut stored) = stored else { break };
+            if Packed::of_stored(&stored.headers, &stored.body).is_some_and(|it| it.size_up_to(SMALL + 1) > SMALL) {
+                break;
+            }
             if (job.run, job.attempt) != (0, 1) && keep_first_key(worker, &job, &mut stored).await.is_err() {
                 break;
             }

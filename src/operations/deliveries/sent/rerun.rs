@@ -105,7 +105,8 @@ async fn run(
 ) -> Result<Output, String> {
     let fails = |why: &dyn ToString| format!("the script now fails: {}", why.to_string());
     let key = downstream_key(delivery, handler, 0).to_string();
-    let input = input::of(delivery, &key, definition.env(), provider)?;
+    let is_packed = crate::unpack::Packed::of_map(&delivery.headers, &delivery.body).is_some();
+    let input = crate::unpack::aside(is_packed, || input::of(delivery, &key, definition.env(), provider))?;
     let definition = definition.clone();
     let compiled = tokio::task::spawn_blocking(move || definition.compile()).await.map_err(|why| fails(&why))?;
     let compiled = compiled.map_err(|why| fails(&why))?;

@@ -59,7 +59,8 @@ impl Reference {
     /// Returns whether any dead job was requeued, and whether any waiting job was made due.
     pub(crate) fn copy(&mut self, event: usize) -> (bool, bool) {
         self.lock(event, &[]);
-        let redriven = self.redrive(event, |_, dead| dead.reason != CANCELLED, "dead → ready, by a redelivery");
+        let may_run = |_, dead: &Dead| ![CANCELLED, "poison", "transaction_escaped"].contains(&dead.reason);
+        let redriven = self.redrive(event, may_run, "dead → ready, by a redelivery");
         let made_due = self.run_now(event, &Handler::ALL, false);
         if !redriven && !made_due {
             self.hit("duplicate noted");

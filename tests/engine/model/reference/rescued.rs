@@ -42,6 +42,39 @@ impl Reference {
         }
     }
 
+    /// Notes that a worker has got a new row.
+    pub(crate) fn register(&mut self, worker: Uuid) {
+        self.registered.push(worker);
+    }
+
+    /// Releases the claim of a worker that stops. Its job is dead if it was cut off too often before that worker began.
+    pub(crate) fn stop(&mut self, held: Held, token: Token) {
+        let born = self.registered.iter().rposition(|worker| *worker == token.worker).map_or(0, |place| place + 1);
+        let is_endless = |id: &JobId| {
+            let earlier = (1..self.jobs[id].attempt).rev().map(|number| (*id, number));
+            let lost = earlier.take_while(|key| self.attempts.get(key).is_some_and(|one| one.outcome == "lost"));
+            lost.filter(|key| self.began[key] < born).count() + 1 >= Handler::CUT_OFF
+        };
+        let running = self.running_in(held).filter(|_| self.holder(held) == Some(token));
+        let Some(id) = running.filter(is_endless) else { return self.unclaim(held, token, Reason::Interrupted) };
+        self.lose(running);
+        let halts = self.poison(held, id);
+        if let Held::Lane(key) = held {
+            self.end_claim(key, When::Now, halts);
+        }
+    }
+
+    /// Marks a running job dead as poison. Returns whether its lane halts.
+    fn poison(&mut self, held: Held, id: JobId) -> bool {
+        let seq = self.jobs[&id].seq;
+        self.mark_dead(id, "poison");
+        self.hit("running → dead, poison");
+        let Held::Lane(key) = held else { return false };
+        self.ended_in(key, seq);
+        self.halted_by.insert(key, id);
+        self.policy == Policy::Halt
+    }
+
     /// Records the attempt as lost, meaning that its outcome is unknown.
     fn lose(&mut self, id: Option<JobId>) {
         if let Some(id) = id
@@ -74,14 +107,7 @@ impl Reference {
                 && let Some(job) = self.jobs.get_mut(&id)
             {
                 if job.rescues + 1 >= Handler::RESCUES {
-                    let seq = job.seq;
-                    self.mark_dead(id, "poison");
-                    self.hit("running → dead, poison");
-                    if let Held::Lane(key) = held {
-                        self.ended_in(key, seq);
-                        halts = self.policy == Policy::Halt;
-                        self.halted_by.insert(key, id);
-                    }
+                    halts = self.poison(held, id);
                 } else {
                     (job.state, job.holder) = (State::Ready, None);
                     job.rescues += 1;

@@ -74,6 +74,7 @@ impl Reference {
         };
         (job.state, job.snoozed_until) = (State::Running, None);
         job.attempt += 1;
+        self.began.insert((id, job.attempt), self.registered.len());
         let done = job.lane.and_then(|key| self.lanes.get(&key)).map_or(0, |lane| lane.done_seq);
         job.out_of_order |= job.seq.is_some_and(|seq| job.lane.is_some() && done > seq);
         let attempt = job.attempt;

@@ -68,6 +68,7 @@ impl World<'_> {
         let (worker, pool) = (Arc::clone(&self.processes[process].worker), self.stage.pool.clone());
         if !workers::beat(&mut self.stage.observer, worker.id, &worker.handler_names()).await.map_err(text)? {
             introduce(&worker, &pool).await.map_err(text)?;
+            self.reference.register(worker.id);
         }
         self.lapsed.remove(&worker.id);
         let live: Vec<_> = self.processes[process].slots.iter().map(|slot| (slot.work.held, slot.work.token)).collect();
@@ -97,6 +98,7 @@ impl World<'_> {
     async fn replace(&mut self, process: usize) -> Result<(), Violation> {
         self.processes[process] = self.stage.process(process);
         introduce(&self.processes[process].worker, &self.stage.pool).await.map_err(text)?;
+        self.reference.register(self.processes[process].id());
         self.heard = [true; 2];
         Ok(())
     }
@@ -117,7 +119,7 @@ impl World<'_> {
         Arc::clone(&worker).run(Duration::ZERO).await;
         for slot in std::mem::take(&mut self.processes[process].slots) {
             let Work { held, token, .. } = slot.work;
-            self.reference.unclaim(held, token, reference::Reason::Interrupted);
+            self.reference.stop(held, token);
         }
         workers::leave(&mut self.stage.observer, worker.id).await.map_err(text)?;
         // The stopped worker sends no more heartbeats, so crash recovery will revoke any claims left behind.

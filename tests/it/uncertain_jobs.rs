@@ -1,0 +1,82 @@
+//! Dead jobs that may have had their effect run again only for a person who names them, or asks for such jobs.
+
+use hookgate::{HandlerError, Running, on};
+use serde_json::{Value, json};
+
+use crate::support::eventually::eventually;
+use crate::support::gateway::{Signed, client, start};
+use crate::support::puppet::puppet;
+use crate::support::rows::count;
+use crate::support::work::{database_with_effects, deaths, execute, unfinished};
+
+async fn post(gateway: &Running, path: &str, body: Value) -> (u16, Value) {
+    let url = format!("http://{}/api/v1/{path}", gateway.operator_addr().unwrap());
+    let response = client().post(url).json(&body).send().await.unwrap();
+    (response.status().as_u16(), response.json().await.unwrap())
+}
+
+#[tokio::test]
+async fn no_resend_handover_or_bulk_replay_repeats_them_unasked() {
+    let (database, pool) = database_with_effects().await;
+    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("book"));
+    let gateway = start(&database, "", vec![handler.clone()]).await;
+    let to = gateway.ingest_addr().unwrap();
+    let events = ["cancelled", "escaped", "poison", "plain"].map(|id| Signed::stripe_event(id, "a.b", id));
+    let mut ids = Vec::new();
+    for (n, event) in events.iter().enumerate() {
+        ids.push(event.send(to).await.id().to_owned());
+        let call = calls.next().await;
+        if n == 0 {
+            let (status, said) = post(&gateway, "jobs/cancel", json!({"handler": "book", "running": true})).await;
+            assert_eq!(status, 200, "{said}");
+        }
+        call.end(HandlerError::because("no").permanent());
+        eventually("its death", n + 1, async || deaths(&pool).await.len()).await;
+    }
+    for (id, reason) in [(&ids[1], "transaction_escaped"), (&ids[2], "poison")] {
+        execute(&pool, &format!("update hookgate.dead set reason = '{reason}' where delivery = '{id}'")).await;
+    }
+    for event in &events[..3] {
+        assert_eq!(event.send(to).await.outcome(), "duplicate");
+    }
+
+    let dead = json!({"state": "dead"});
+    let (_, plan) = post(&gateway, "replays", json!({"filter": dead, "plan": true, "force": true})).await;
+    assert_eq!(
+        (&plan["deliveries"], &plan["uncertain"], &plan["uncertain_ids"]),
+        (&json!(1), &json!(3), &json!(ids[..3]))
+    );
+    assert_eq!(
+        plan["handlers"][1],
+        json!({"handler": "book", "state": "uncertain", "deliveries": 3, "replayed": false})
+    );
+    let (_, replay) = post(&gateway, "replays", json!({"filter": dead})).await;
+    assert_eq!((&replay["expected"], &replay["uncertain"]), (&json!(1), &json!(3)), "{replay}");
+    let call = calls.next().await;
+    assert_eq!(call.object, "plain");
+    call.succeed();
+    eventually("its end", 1, async || count(&pool, "bulk_replays where state = 'done'").await).await;
+    eventually("the job's end", 0, async || unfinished(&pool).await).await;
+    gateway.shutdown().await;
+
+    let (other, _never) = puppet(on("stripe", &["*"]).name("other"));
+    let gateway = start(&database, "", vec![handler, other]).await;
+    for dry_run in [true, false] {
+        let (_, done) = post(&gateway, "handlers/book/redrive", json!({"to": "other", "dry_run": dry_run})).await;
+        assert_eq!((&done["moved"], &done["uncertain"]), (&json!(0), &json!(3)), "{done}");
+    }
+    assert_eq!((deaths(&pool).await.len(), calls.has_more()), (3, false));
+
+    let (_, one) = post(&gateway, &format!("deliveries/{}/replay", ids[1]), json!({"handlers": ["book"]})).await;
+    assert_eq!((&one["redriven"], &one["uncertain"]), (&json!(["book"]), &json!(["book"])), "{one}");
+    calls.next().await.succeed();
+    let mut all = json!({"filter": dead, "only": "failed", "run_uncertain": true});
+    assert_eq!(post(&gateway, "replays", all.clone()).await.0, 409, "it takes the plan's number");
+    all["count"] = json!(2);
+    assert_eq!(post(&gateway, "replays", all).await.0, 202);
+    for _ in 0..2 {
+        calls.next().await.succeed();
+    }
+    assert!(deaths(&pool).await.is_empty());
+    gateway.shutdown().await;
+}
