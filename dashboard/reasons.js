@@ -8,6 +8,7 @@ const REASONS = {
   timestamp_too_old: 'It was signed too long ago',
   timestamp_in_future: 'It was signed in the future',
   unknown_source: 'No source has this URL',
+  wrong_path: 'It went to a path that no source has',
   unknown_endpoint: 'No enabled endpoint has this URL',
   endpoints_unread: 'The database could not be asked for the endpoint',
   endpoint_unreadable: 'The endpoint’s sealing key is missing',

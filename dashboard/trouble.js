@@ -113,6 +113,7 @@ const VIEWS = {
     const state = breaker.holder ? ' is not called, and its events wait' : ' keeps failing, and its events wait';
     return [[h('b', null, parts(about).forward ?? about), state], why(breaker), callNow(breaker)];
   },
+  'handler.failing': (finding) => [...plain(finding), look(to('deliveries', '', { handler: finding.about, state: 'retrying' }))],
   'handler.unserved': ({ about, detail }) => [
     ['No worker runs ', h('b', null, about)],
     [`${many(detail.jobs, 'job')} waiting, since `, moment(detail.since), '. Start a process that has it, or retire it.'],
@@ -128,6 +129,7 @@ const VIEWS = {
   'intake.set_aside': (finding) => [...plain(finding), look(to('intake'))],
   'request.refused': refused,
   'refusals.burst': refused,
+  'source.misdirected': (finding) => [...plain(finding), look(to('refused'))],
   'delivery.parked': (finding) => [...plain(finding), look(to('deliveries', '', { source: finding.about, state: 'conflict' }))],
 };
 

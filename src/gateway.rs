@@ -317,6 +317,7 @@ impl Database {
                 let mut options = Options::new(&settings.data);
                 options.pg_bin.clone_from(&settings.pg_bin);
                 let embedded = Embedded::start(&options).await.map_err(Error::embedded)?;
+                crate::git_ignore::folder(embedded.data_folder(), crate::git_ignore::DATA);
                 let mut route = Route::from(&embedded.connect_options());
                 let folder = std::fs::canonicalize(&settings.data).unwrap_or_else(|_| settings.data.clone());
                 route.addresses = vec![folder.display().to_string()];

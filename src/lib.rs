@@ -55,6 +55,7 @@ mod error;
 mod explain;
 mod fields;
 mod gateway;
+mod git_ignore;
 mod handler;
 mod headers;
 mod hops;

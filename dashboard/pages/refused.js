@@ -18,8 +18,8 @@ export async function load({ query: { search, source, tenant, cursor } }, signal
   return { ...seen, kept, isFiltered, isFirst: !cursor };
 }
 
-export function view({ counts, items, kept, isFiltered, isFirst }, { query }) {
-  if (items.length === 0 && kept.items.length === 0 && !isFiltered) {
+export function view({ counts, items, paths = [], kept, isFiltered, isFirst }, { query }) {
+  if (items.length === 0 && paths.length === 0 && kept.items.length === 0 && !isFiltered) {
     const help = h('p', null, 'Requests with a wrong signature or URL appear here, with the reason.');
     return page('Refusals', undefined, empty('Nothing was refused', help));
   }
@@ -33,6 +33,7 @@ export function view({ counts, items, kept, isFiltered, isFirst }, { query }) {
       sourceField({ names: [], isComplete: false }, query.source, 'Any source'),
       tenantField(query.tenant),
     ),
+    paths.length > 0 && h('section', null, h('h2', null, 'Webhooks at a path without a source'), wrongPaths(paths)),
     counts.length > 0 &&
       h(
         'section',
@@ -60,6 +61,18 @@ function together({ items: kept, next }, remembered) {
   const first = next && kept.at(-1).at;
   const others = remembered.filter(({ at, source }) => !known.has(`${at} ${source}`) && !(at < first));
   return [...kept, ...others].sort((a, b) => (a.at < b.at ? 1 : -1));
+}
+
+/** @type {(paths: {path: string, sources: string[], verified: boolean, requests: number, at: string}[]) => unknown} */
+function wrongPaths(paths) {
+  const rows = paths.map(({ path, sources, verified, requests, at }) => [
+    h('span', { class: 'mono' }, path),
+    sources.join(' or '),
+    verified ? 'Verified' : 'Not verified',
+    count(requests),
+    moment(at),
+  ]);
+  return table('Wrong paths', ['Path', 'Meant for', 'Signature', '>Requests', '>Last'], rows);
 }
 
 /** Only quarantined requests have an id and a detail page. */

@@ -7,6 +7,7 @@ mod finding;
 mod of_continuity;
 mod of_database;
 mod of_endpoints;
+mod of_failing;
 mod of_handlers;
 mod of_intake;
 mod of_outbox;
@@ -61,6 +62,7 @@ pub(crate) async fn find(conn: &mut PgConnection, receiving: &Receiving) -> sqlx
     check!("pauses", of_handlers::pauses);
     let of_sources = found.len();
     check!("refusals", of_sources::refusals);
+    check!("wrong paths", of_sources::misdirected);
     check!("conflicts", of_sources::conflicts);
     check!("parked deliveries", of_sources::parked);
     check!("silent sources", of_sources::silent);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde_json::json;
 use sqlx::PgConnection;
 
-use super::{Finding, Receiving};
+use super::{Finding, Receiving, of_failing};
 use crate::config::{is_endpoint, show_duration};
 use crate::plural::counted;
 use crate::store::open_calls::{self, Unsettled};
@@ -64,7 +64,9 @@ pub(super) async fn queues(conn: &mut PgConnection, _: &Receiving) -> sqlx::Resu
         let found = [unserved(queue), late(queue), held(queue), retrying(queue)];
         found.map(|finding| finding.map(|finding| finding.event_if(!queue.takes_alerts)))
     };
-    Ok(facts::queues(conn, LATE).await?.iter().flat_map(findings).flatten().collect())
+    let queues = facts::queues(conn, LATE).await?;
+    let failing = of_failing::handlers(conn, &queues).await?;
+    Ok(queues.iter().flat_map(findings).flatten().chain(failing).collect())
 }
 
 fn unserved(queue: &Backlog) -> Option<Finding> {

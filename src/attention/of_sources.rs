@@ -7,7 +7,9 @@ use serde_json::json;
 use sqlx::PgConnection;
 
 use super::{Finding, Receiving};
+use crate::config::is_endpoint;
 use crate::plural::counted;
+use crate::store::misdirected::{self, Misdirected};
 use crate::store::partitions;
 use crate::store::search::attention::{self as facts, RefusedRequests};
 
@@ -49,6 +51,21 @@ pub(super) fn refused_together(mut finding: Finding, group: &[Finding]) -> Findi
     }
     let Finding { about, summary, advice, count, detail, .. } = finding;
     Finding::new("refusals.burst", &about, summary, advice).count(count).detail(detail)
+}
+
+pub(super) async fn misdirected(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+    let finding = |Misdirected { source, path, requests }| {
+        let refused = counted(requests, "webhook for source", "webhooks for source");
+        let summary = format!("{refused} {source} went to a wrong path, the last to {path}, and got refused");
+        let right = match is_endpoint(&source) {
+            true => format!("the URL from `hookgate endpoints show {source}`"),
+            false => format!("a URL that ends in /in/{source}, or in its `url_key` after that"),
+        };
+        let advice = format!("Give the provider {right}, and have it send them again");
+        let finding = Finding::new("source.misdirected", &source, summary, advice);
+        finding.count(requests).detail(json!({ "requests": requests, "path": path }))
+    };
+    Ok(misdirected::recent(conn).await?.into_iter().map(finding).collect())
 }
 
 /// A conflict alone needs no attention, because it may have run. If it has not, [`parked`] finds it.

@@ -12,11 +12,20 @@ const WAITING: [&str; 2] = ["handler.unserved", "queue.old"];
 /// Findings of one family are one problem if they are about the same handler or source. A cause stands before its
 /// symptoms.
 const FAMILIES: [&[&str]; 3] = [
-    &["destination.open", "handler.unserved", "lane.halted", "job.retrying", "job.dead", "queue.old"],
+    &[
+        "destination.open",
+        "handler.unserved",
+        "lane.halted",
+        "handler.failing",
+        "job.retrying",
+        "job.dead",
+        "queue.old",
+    ],
     &[
         "endpoint.gone",
         "endpoint.disabled",
         "endpoint.elsewhere",
+        "source.misdirected",
         "source.silent",
         "repair.missing",
         "repair.recovered",

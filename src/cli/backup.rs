@@ -11,6 +11,7 @@ use crate::config::{LoadOptions, Mode, Settings};
 use crate::embedded::{Embedded, EmbeddedError, Options, Restore};
 use crate::error::with_causes;
 use crate::gateway::{Builder, Gateway};
+use crate::git_ignore;
 use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::{Invocation, print_stderr};
 
@@ -64,6 +65,9 @@ pub(super) async fn back_up(invocation: &Invocation, builder: Builder, args: &Ba
     for (_, what) in LEFT_OUT {
         screen.line(format!("  - {what}"));
     }
+    if let Some(note) = git_ignore::payloads(&args.file) {
+        print_stderr(format!("note: {note}"));
+    }
     let left_out = LEFT_OUT.map(|(name, _)| name);
     screen.value(&json!({"file": file, "bytes": bytes, "data": folder, "postgres": major, "left_out": left_out}));
     Ok(Exit::Done)
@@ -79,6 +83,7 @@ pub(super) async fn restore(invocation: &Invocation, builder: Builder, args: &Re
         return Err(failure.advise("the data folder is as it was"));
     }
     let done = restore.finish().await.map_err(failed)?;
+    git_ignore::folder(&done.folder, git_ignore::DATA);
 
     let (file, folder, screen) =
         (args.file.display().to_string(), done.folder.display().to_string(), invocation.screen);

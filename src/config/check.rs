@@ -10,6 +10,7 @@ mod destinations;
 mod handlers;
 mod providers;
 mod proxies;
+mod public_urls;
 mod repair;
 mod sign_in;
 mod tables;
@@ -94,6 +95,7 @@ impl Settings {
         unmatched_patterns::check(self, &mut found);
         handlers::check(self, &mut found);
         providers::check(self, &mut found);
+        public_urls::check(self, &mut found);
         proxies::check(self, &mut found);
         repair::check(self, &mut found);
         templates::check(self, &mut found);

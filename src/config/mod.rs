@@ -82,7 +82,7 @@ pub(crate) use load::one_source::{Interest, OneSource};
 pub use load::{DEFAULT_TOML, LoadOptions};
 pub use name::Name;
 pub(crate) use name::{OUTBOX, check_tenant, declared_name, is_endpoint, is_operation, is_plain_in_url, template_of};
-pub(crate) use phrase::from_other_toml;
+pub(crate) use phrase::{from_other_toml, is_near};
 pub(crate) use policy::{Conflict, GIVE_UP_AFTER, UNBOUNDED, bounds, listed};
 pub use policy::{HandlerPolicy, OnFailure, Order};
 pub(crate) use print::significant;

@@ -146,6 +146,11 @@ pub(super) fn nearest<'k>(found: &str, known: &[&'k str]) -> Option<&'k str> {
         .map(|(_, word)| word)
 }
 
+/// Whether `found` is one of `known`, or differs from it by only a few letters.
+pub(crate) fn is_near(found: &str, known: &[&str]) -> bool {
+    nearest(found, known).is_some()
+}
+
 /// How many letters must be added, dropped or changed to turn one word into the other.
 pub(super) fn distance(from: &str, to: &str) -> usize {
     let to: Vec<char> = to.chars().collect();

@@ -60,7 +60,7 @@ declare! {
         /// and is stored with the delivery. For `"api"`, this is always on.
         #[option(default = false, inherited)]
         pub subpaths: bool,
-        /// The URL at which the provider reaches this source, if it is not `server.public_url`.
+        /// The part of this source's URL before `/in/`, if it is not `server.public_url`.
         #[option(example = "https://other.example.com", check = base_url)]
         pub public_url: Option<String>,
         /// The tenant that the events belong to. The API and the dashboard show it with each delivery.

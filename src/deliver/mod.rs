@@ -36,6 +36,7 @@ mod scout;
 mod share;
 mod slots;
 pub(crate) mod stall;
+mod streaks;
 mod survey;
 mod suspects;
 mod unclaim;
@@ -72,6 +73,7 @@ pub use pull_workers::Pulls;
 pub(crate) use pull_workers::{PullError, Ticket};
 pub(crate) use scout::scout;
 pub(crate) use stall::watch;
+pub(crate) use streaks::store_streaks;
 
 /// A worker's settings.
 #[derive(Debug, Clone)]
@@ -147,6 +149,7 @@ pub(crate) struct Worker {
     data_keys: Arc<DataKeys>,
     handlers: ArcSwap<active_handler::HandlerList>,
     survey: survey::Survey,
+    streaks: streaks::Streaks,
     /// Wakes the scout when a search has skipped the front of a queue.
     front_skipped: Notify,
     update_batches: UpdateBatches,
@@ -196,6 +199,7 @@ impl Worker {
             data_keys,
             handlers: ArcSwap::default(),
             survey: survey::Survey::default(),
+            streaks: streaks::Streaks::default(),
             front_skipped: Notify::new(),
             own_claims: Arc::default(),
             suspect: suspects::slot(),

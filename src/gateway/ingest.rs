@@ -23,7 +23,7 @@ use crate::receive::recorder::{Recorder, Settings};
 use crate::receive::release::Receiving;
 use crate::receive::secret_usage::Uses;
 use crate::receive::write::Writer;
-use crate::receive::{self, Ingest, respond, secret_usage};
+use crate::receive::{self, Ingest, respond, secret_usage, strays};
 use crate::registry::RoutingTable;
 use crate::startup::Startup;
 use crate::{Error, hops};
@@ -99,6 +99,7 @@ pub(super) async fn start(
     running.background(directory::follow_forever(Arc::clone(&ingest.directory), lookout.clone()));
     let (uses, operators) = (Arc::clone(&ingest.uses), process.pools.operator.clone());
     running.background(secret_usage::store_forever(Arc::clone(&uses), operators.clone()));
+    running.background(strays::store_forever(Arc::clone(&ingest.strays.list), operators.clone()));
     let (grace, startup) = (process.config.server.shutdown_grace, process.startup.clone());
     let writers = Writers { tasks, uses, pool: operators, grace, startup };
     let unfinished = (Arc::clone(&ingest.writer), Arc::clone(&ingest.pairing), Arc::clone(&ingest.directory));
@@ -162,6 +163,7 @@ async fn ingest(
         writer,
         intake,
         refusals: Arc::clone(&ingest_state.refusals),
+        strays: strays::Strays::default(),
         quarantine,
         answers: Arc::clone(answers),
         commands,

@@ -1,9 +1,10 @@
 //! Serves the ports that strangers may reach: `server.ingest` and `server.health`.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use axum::Router;
+use axum::middleware::from_fn_with_state;
 use tokio::net::TcpListener;
 
 use super::ingest::Receiver;
@@ -36,21 +37,22 @@ pub(super) fn start(
     }
     // The socket's own address may be `::`, although `::1` can't be reached, as in many containers.
     let address = listener.local_addr().ok().map(|bound| SocketAddr::new(settings.ingest.ip(), bound.port()));
-    let (mut router, mut writers) = (Router::new(), None);
+    let (mut router, mut writers, mut ingest) = (Router::new(), None, Weak::new());
     if let Some(receiver) = receiver {
         running.ingest_addr = address;
-        (router, writers) = (receiver.router, Some(receiver.writers));
+        (router, writers, ingest) = (receiver.router, Some(receiver.writers), receiver.ingest);
         // A load balancer that drops a gateway for its stalled worker would turn late webhooks into lost ones.
         vitals.worker_lease = None;
     }
     let stop = running.stop_ingest.clone();
     let router = router.merge(probes::router(vitals, stop.clone()));
+    let strays = from_fn_with_state(ingest, receive::strays::around_fallback);
     let router = match operator {
         Some(operator) => {
             running.operator_addr = address.filter(|_| process.api_settings.load().has_logins());
-            shared_port::together(router, operator)
+            shared_port::together(router, operator.layer(strays))
         }
-        None => router.fallback(receive::unknown_path),
+        None => router.fallback_service(Router::new().fallback(receive::unknown_path).layer(strays)),
     };
     let serving =
         process.startup.serving(async move { serve::serve(listener, router, &settings, certificates, stop).await });

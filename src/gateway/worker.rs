@@ -36,6 +36,7 @@ pub(super) fn start(
         async move { deliver::beat(&worker, &pool).await }
     });
     running.background(deliver::watch(Arc::clone(&worker), pools.operator.clone()));
+    running.background(deliver::store_streaks(Arc::clone(&worker), pools.operator.clone()));
     running.background(deliver::scout(Arc::clone(&worker)));
     running.background(deliver::dead_calls::follow(Arc::clone(&worker), pools.operator.clone()));
     if config.database.listen {

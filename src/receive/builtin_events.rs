@@ -13,6 +13,7 @@ use super::recorder::{NotDurable, Recorded};
 use super::release::Receiving;
 use super::request_spans::Spans;
 use super::source::Declared;
+use super::strays::StrayPath;
 use crate::config::builtin_source::{PROVIDER, SOURCE};
 use crate::store::incidents::Heard;
 
@@ -37,6 +38,11 @@ impl Receiving {
     /// The source and reason of each request that this process has refused since `since`, and did not quarantine.
     pub(crate) fn refused_and_not_kept(&self, since: DateTime<Utc>) -> Vec<(String, &'static str)> {
         self.ingest.upgrade().map(|ingest| ingest.refusals.not_kept_since(since)).unwrap_or_default()
+    }
+
+    /// The paths without a source to which this process has seen webhooks go.
+    pub(crate) fn stray_paths(&self) -> Vec<StrayPath> {
+        self.ingest.upgrade().map(|ingest| ingest.strays.list.all()).unwrap_or_default()
     }
 
     /// Records one of hookgate's own events in the same way as a webhook. If `id` was recorded before, the event is a

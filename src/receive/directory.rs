@@ -127,6 +127,13 @@ impl Directory {
         credentials.map(Credentials::into_url_keys).unwrap_or_default()
     }
 
+    /// Up to `most` of a template's endpoints. Among very many, it looks only at the first.
+    pub(super) fn some_of(&self, template: &str, most: usize) -> Vec<String> {
+        let entries = locked(&self.entries);
+        let names = entries.keys().take(32 * most).filter(|name| template_of(name) == Some(template));
+        names.take(most).map(ToString::to_string).collect()
+    }
+
     /// The template that has an endpoint of this name, or could have one.
     pub(super) fn template_of(&self, name: &str) -> Option<Arc<Declared>> {
         self.sources.template(template_of(name)?)

@@ -49,6 +49,7 @@ pub(crate) mod secrets;
 mod source;
 pub(crate) mod sources;
 pub(crate) mod stored_keys;
+pub(crate) mod strays;
 mod verify;
 pub(crate) mod write;
 mod write_error;
@@ -100,6 +101,7 @@ pub(crate) struct Ingest {
     pub(crate) writer: Arc<Writer>,
     pub(crate) intake: Intake,
     pub(crate) refusals: Arc<Refusals>,
+    pub(crate) strays: strays::Strays,
     pub(crate) quarantine: Quarantine,
     pub(crate) answers: Arc<Answers>,
     pub(crate) commands: command::Commands,
@@ -161,14 +163,7 @@ struct SourceRequest<'r> {
 }
 
 impl Ingest {
-    /// Finds the request's source, and checks the sender's address and the path before the body is read.
-    async fn find_source(
-        &self,
-        peer: SocketAddr,
-        started: Instant,
-        parts: &Parts,
-        body: Body,
-    ) -> (Option<Arc<Declared>>, Answered) {
+    fn headers_and_origin(&self, peer: SocketAddr, parts: &Parts) -> (Headers, Origin) {
         // hyper has already lower-cased the names, and grouped the values of a repeated header.
         let headers: Headers = parts.headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
         let host = parts.uri.authority().map(|authority| authority.as_str());
@@ -178,15 +173,31 @@ impl Ingest {
         if let Some(name) = &self.sender_header {
             origin.take_sender(name, peer, &headers, &self.trusted_proxies);
         }
+        (headers, origin)
+    }
+
+    /// Finds the request's source, and checks the sender's address and the path before the body is read.
+    async fn find_source(
+        &self,
+        peer: SocketAddr,
+        started: Instant,
+        parts: &Parts,
+        body: Body,
+    ) -> (Option<Arc<Declared>>, Answered) {
+        let (headers, origin) = self.headers_and_origin(peer, parts);
         let target = parts.uri.path_and_query().map_or("/", |target| target.as_str());
 
-        // Check the path first, so that the body of a request to an unknown path is never read.
+        // Check the path first, so that no source's limits are spent on a request to an unknown path.
         let Some(address) = Address::of(parts.uri.path()) else {
             return self.refuse_absent("", Absent::Unknown, &origin);
         };
         let (source, kept_target) = match self.look_up(address, target, &origin, started).await {
             Ok(found) => found,
-            Err(why) => return self.refuse_absent(address.name, why, &origin),
+            Err(why) => {
+                let refused = self.refuse_absent(address.name, why, &origin);
+                Box::pin(self.look_at_stray(peer, parts, body, refused.0.is_none())).await;
+                return refused;
+            }
         };
         let is_open = source.is_open_to(&origin);
         let kept_at = OnceLock::new();
@@ -201,13 +212,17 @@ impl Ingest {
             kept_at,
         };
         let answered = match kept_target {
-            _ if !is_open => self.refuse(&call(String::new()), reply::unknown_source(), "address_not_allowed", 0),
-            Ok(kept_target) => {
+            Ok(kept_target) if is_open => {
                 let request = tracing::error_span!("request", source = %source.name);
                 self.admit(&call(kept_target), body).instrument(request).await
             }
             // The sender gets the same 404 as for an unknown source. The operator sees the reason.
-            Err(error) => self.refuse(&call(String::new()), reply::unknown_source(), error.as_str(), 0),
+            hidden => {
+                // An endpoint's former URL was ended on purpose.
+                Box::pin(self.look_at_stray(peer, parts, body, is_open && !source.is_endpoint())).await;
+                let why = hidden.err().filter(|_| is_open).map_or("address_not_allowed", address::PathError::as_str);
+                self.refuse(&call(String::new()), reply::unknown_source(), why, 0)
+            }
         };
         let (response, outcome) = answered;
         let response =

@@ -37,7 +37,10 @@ pub(crate) struct Refusal {
     pub(crate) size: u64,
     headers: Vec<String>,
     /// Whether an operator has since released the request from the quarantine, using this gateway process.
-    released: bool,
+    pub(crate) released: bool,
+    /// Whether the request was handed to the quarantine. Earlier releases leave this out.
+    #[serde(default)]
+    pub(crate) kept: Option<bool>,
 }
 
 /// The in-memory history and counts of the requests that this process refused.
@@ -112,13 +115,27 @@ impl Refusals {
         size: u64,
         headers: impl IntoIterator<Item = &'a str>,
     ) {
+        self.note_as(source, (reason, false), peer, at, size, headers);
+    }
+
+    /// Like [`Self::note`]. `is_kept` says that the request was handed to the quarantine.
+    pub(super) fn note_as<'a>(
+        &self,
+        source: Option<&str>,
+        (reason, is_kept): (&'static str, bool),
+        peer: Option<IpAddr>,
+        at: DateTime<Utc>,
+        size: u64,
+        headers: impl IntoIterator<Item = &'a str>,
+    ) {
         let declared = source.map(declared_name);
         let label = declared.unwrap_or(NO_SOURCE).to_owned();
         metrics::counter!(telemetry::REFUSALS, "source" => label, "reason" => reason).increment(1);
         let headers = headers.into_iter().take(NAMES).map(cut).collect();
         let source = source.map(str::to_owned);
         let key = (declared.map(str::to_owned), reason);
-        let refusal = Refusal { at: Stamp(at), source, reason: reason.into(), peer, size, headers, released: false };
+        let (at, kept) = (Stamp(at), Some(is_kept));
+        let refusal = Refusal { at, source, reason: reason.into(), peer, size, headers, released: false, kept };
 
         let mut inner = locked(&self.inner);
         *inner.counts.entry(key).or_default() += 1;

@@ -38,8 +38,9 @@ impl Ingest {
         // If the request was quarantined, log the refusal with the timestamp that the quarantine stores. When an
         // operator releases the request, `Refusals::released` finds the log entry by that timestamp.
         let at = call.kept_at.get().copied().unwrap_or_else(|| self.clock.now());
-        self.refusals.note(Some(&call.source.name), why, client, at, read as u64, names);
-        if call.kept_at.get().is_none() {
+        let is_kept = call.kept_at.get().is_some();
+        self.refusals.note_as(Some(&call.source.name), (why, is_kept), client, at, read as u64, names);
+        if !is_kept {
             self.refusals.not_kept(&call.source.name, why, at);
         }
         (response, why)

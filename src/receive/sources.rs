@@ -8,6 +8,7 @@ use arc_swap::ArcSwap;
 use hookgate_providers::Provider;
 
 use super::source::{Declared, Source};
+use super::strays::Index;
 use crate::config::{Settings, declared_name};
 
 /// The sources that currently accept requests.
@@ -21,6 +22,7 @@ struct SourceTable {
     /// The provider of every source that was configured since the process started. Includes removed sources, because
     /// the intake log may still hold their requests, and recording a request needs its provider.
     providers: HashMap<String, Provider>,
+    index: Arc<Index>,
 }
 
 impl Sources {
@@ -48,6 +50,10 @@ impl Sources {
 
     pub(super) fn templates(&self) -> Vec<Arc<Declared>> {
         self.0.load().templates.values().cloned().collect()
+    }
+
+    pub(super) fn index(&self) -> Arc<Index> {
+        Arc::clone(&self.0.load().index)
     }
 
     pub(super) fn has_templates(&self) -> bool {
@@ -88,6 +94,6 @@ impl SourceTable {
             }
             (name, next)
         });
-        Self { sources: sources.collect(), templates: templates.collect(), providers }
+        Self { sources: sources.collect(), templates: templates.collect(), providers, index: Index::new(config).into() }
     }
 }

@@ -1,5 +1,6 @@
 //! Runs the real binary and checks its output and exit codes.
 
+mod committing;
 mod dev;
 mod explain;
 mod operating;
@@ -9,6 +10,7 @@ mod probing;
 mod proxied;
 mod recipes;
 mod setting_up;
+mod signed_urls;
 mod transforming;
 
 use std::net::SocketAddr;

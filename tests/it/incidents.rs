@@ -2,6 +2,7 @@
 //! handlers that subscribe to alerts. If such a handler fails, that causes no further alert.
 
 mod attention;
+mod failing;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};

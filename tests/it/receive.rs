@@ -9,6 +9,7 @@ mod methods;
 mod proxies;
 mod recurring;
 mod set_up;
+mod strays;
 
 use std::net::SocketAddr;
 use std::time::Duration;

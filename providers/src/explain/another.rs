@@ -8,7 +8,7 @@ use crate::Provider;
 /// The maximum number of providers named in a finding.
 const MOST: usize = 5;
 /// Header names that are too common to identify a provider.
-const COMMON: [&str; 6] =
+pub(super) const COMMON: [&str; 6] =
     ["authorization", "signature", "x-signature", "x-webhook-signature", "webhook-signature", "x-timestamp"];
 
 /// Finds other providers that would accept the request if they were configured with this source's secrets.

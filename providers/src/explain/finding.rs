@@ -5,6 +5,10 @@ use std::fmt;
 use super::{BodyChange, SecretReading, UrlPart};
 use crate::{Reject, SecretError};
 
+/// The gateway appends the request's path, so the whole URL would be wrong.
+const PUBLIC_URL: &str =
+    "set the source's public_url to the part of the sender's URL before /in/, such as https://hooks.example.com";
+
 /// A reason why a request was refused. `Display` says what to change.
 ///
 /// Some findings are proven, and the others are only likely: see [`Finding::is_certain`].
@@ -191,8 +195,8 @@ impl fmt::Display for Finding {
             Self::Body(change) => write!(f, "the body was changed on its way: {change}"),
             Self::Url(part) => write!(
                 f,
-                "the {part} of the URL is not what the sender signed: set the source's public_url to the address the sender \
-                 calls, and configure proxies to forward the path and query unchanged"
+                "the {part} of the URL is not what the sender signed: {PUBLIC_URL}, and configure proxies to forward \
+                 the path and query unchanged"
             ),
             Self::Method => f.write_str("the method is not the one the sender signed: let proxies and redirects keep it"),
             Self::Family { carried, wanted } => write!(
@@ -266,12 +270,11 @@ impl fmt::Display for Finding {
                     None => " (each endpoint has its own, as have test and live mode)",
                 })
             }
-            Self::UrlMayDiffer => f.write_str(
-                "the URL is signed too: check that the source's public_url exactly matches the URL registered with the sender",
-            ),
+            Self::UrlMayDiffer => write!(f, "the URL is signed too: {PUBLIC_URL}"),
             Self::UnusableSecret { index, error } => write!(f, "secret {}: {error}", index + 1),
-            Self::Claims => f.write_str(
-                "the token is authentic, but was issued for another body, URL or issuer: check public_url and that the body is passed on unchanged",
+            Self::Claims => write!(
+                f,
+                "the token is authentic, but was issued for another body, URL or issuer: {PUBLIC_URL}, and check that the body is passed on unchanged",
             ),
             Self::NoSecret => f.write_str("the source has no secret: add the one the provider shows"),
             Self::TooManySecrets => f.write_str("the source has too many secrets: remove those no longer in use"),

@@ -13,6 +13,7 @@ mod clock;
 mod damage;
 mod finding;
 mod header;
+mod marks;
 pub(crate) mod rewrite;
 mod secret_readings;
 mod signature_fields;
@@ -23,6 +24,7 @@ mod written;
 
 pub use body::BodyChange;
 pub use finding::Finding;
+pub use marks::Marks;
 pub use rewrite::Style as JsonStyle;
 pub use secret_readings::SecretReading;
 pub use url::UrlPart;
@@ -135,6 +137,10 @@ fn rest(refused: &Refused<'_>, reject: Reject) -> Vec<Finding> {
             let url = refused.provider.scheme.signs_url().then_some(Finding::UrlMayDiffer);
             let secrets = Finding::WrongSecret { tried: refused.secrets.len(), live: damage::live_mode(refused) };
             std::iter::once(secrets).chain(url).collect()
+        }
+        // Google's token names the URL as its audience.
+        Reject::NotForThisSource if refused.provider.scheme.signs_url() => {
+            vec![Finding::UrlMayDiffer, Finding::Other(reject)]
         }
         Reject::ClaimMismatch => vec![Finding::Claims],
         Reject::EmptyBody | Reject::SignatureMissing | Reject::HeaderRepeated => Vec::new(),

@@ -103,6 +103,10 @@ fn one_change(url: &str, headers: &Headers) -> Vec<(UrlPart, String)> {
     for (index, _) in path.match_indices('/').skip(1).take(3) {
         urls.push((UrlPart::Path, with_path(&path[index..])));
     }
+    // `public_url` may end in the source's path.
+    if let Some((first, last)) = path.find("/in/").zip(path.rfind("/in/")) {
+        urls.push((UrlPart::Path, with_path(&format!("{}{}", &path[..first], &path[last..]))));
+    }
     urls.push((UrlPart::Query, with_target(path)));
     if let Some(query) = query {
         urls.extend(queries(query).into_iter().map(|(part, query)| (part, with_target(&format!("{path}?{query}")))));

@@ -155,6 +155,7 @@ fn write_config(text: &str) -> std::io::Result<()> {
     let file = Path::new(LEFT);
     if let Some(folder) = file.parent() {
         std::fs::create_dir_all(folder)?;
+        crate::git_ignore::folder(folder, crate::git_ignore::DATA);
     }
     std::fs::write(file, text)
 }

@@ -18,6 +18,7 @@ use serde_json::json;
 use super::{providers, send};
 use crate::config::Name;
 use crate::gateway::Builder;
+use crate::git_ignore;
 use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::{Invocation, local_url};
 use files::Existing;
@@ -73,10 +74,11 @@ pub(super) async fn run(
     let notes = provider.map(notes::notes).unwrap_or_default();
     let env_line = || block::env_line(&variable, &guide, rand::random());
     let wrote_secret = files::append_variable(env_file, &variable, env_line)?;
+    let git = git_ignore::secrets(env_file);
     files::append(&file, &block::source(name, &args.provider, docs, &notes, &variable))?;
 
     let url = webhook_url(&existing, name)?;
-    let report = InitReport { name, variable: &variable, file, env_file, url, docs, notes, wrote_secret };
+    let report = InitReport { name, variable: &variable, file, env_file, url, docs, notes, wrote_secret, git };
     report.print(invocation, args, &guide, &existing);
     invocation.screen.value(&json!({
         "source": name,
@@ -92,6 +94,7 @@ pub(super) async fn run(
         "url": report.url,
         "docs": docs,
         "notes": report.notes,
+        "git": report.git,
         "tunnels": tunnels(existing.ingest().port()).map(|(_, command)| command),
     }));
     Ok(Exit::Done)
@@ -153,6 +156,8 @@ struct InitReport<'a> {
     docs: &'a str,
     notes: Vec<String>,
     wrote_secret: bool,
+    /// What was done, or is left to do, so that the env file is not committed.
+    git: Option<String>,
 }
 
 impl InitReport<'_> {
@@ -167,6 +172,9 @@ impl InitReport<'_> {
                 format!("wrote    {}='' to {env}; fill it in between the quotes: {place}", self.variable)
             }
         });
+        if let Some(git) = &self.git {
+            screen.line(format!("git      {git}"));
+        }
         screen.line(format!("\nAt the provider\n  url      {}", self.url));
         screen.line(format!("  paste    {}", guide.paste.replace("from .env", &format!("from {env}"))));
         screen.line(format!("  events   {}", guide.events));
@@ -181,7 +189,7 @@ impl InitReport<'_> {
             for (tool, command) in tunnels(existing.ingest().port()) {
                 screen.line(format!("  {tool:<12} {command}"));
             }
-            screen.line("Set server.public_url to that host. Once it is set, this command prints the full URL.");
+            screen.line("Set server.public_url to https:// and that host. Then this command prints the full URL.");
         }
         if register::works_for(&args.provider) {
             screen.line("\nWith --register, this command creates the endpoint at the provider and stores its secret.");

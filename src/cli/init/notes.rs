@@ -18,12 +18,14 @@ pub(super) fn notes(provider: &Provider) -> Vec<String> {
     if let Some(name) = token_parameter(&provider.scheme) {
         notes.push(format!("Give the provider the URL with ?{name}= and the secret at its end, escaped."));
     }
-    if provider.scheme.signs_url() {
+    let shakes = |is: fn(&Handshake) -> bool| provider.handshake.iter().any(is);
+    if provider.scheme.signs_url() || shakes(|handshake| matches!(handshake.answer, Answer::Hashed(..))) {
         notes.push(
-            "The signature covers the URL: set server.public_url to exactly the URL that the provider has.".into(),
+            "Verification needs the URL: set server.public_url to the part of the provider's URL before /in/, such as \
+             https://hooks.example.com."
+                .into(),
         );
     }
-    let shakes = |is: fn(&Handshake) -> bool| provider.handshake.iter().any(is);
     if shakes(|handshake| matches!(handshake.proof, Proof::Offered(_))) {
         notes.push("The provider sends its secret when you subscribe: run `hookgate sources pair NAME` first.".into());
     }

@@ -66,8 +66,8 @@ options! {
         /// then need a shared `database.url`, because hookgate's own Postgres serves one machine.
         #[option(default = ["ingest", "worker", "operator"], check = some_role)]
         pub roles: BTreeSet<ProcessRole>,
-        /// The public http or https URL of `ingest`, without a query. The URL that you give to a provider begins with
-        /// this value, and so does the URL that Twilio, Square, Trello and others sign. To rebuild the signed URL,
+        /// The public http or https URL of `ingest`, without `/in/…` or a query. The URL that you give to a provider
+        /// begins with this value, and so does the URL that Twilio, Square, Trello and others sign. To rebuild the signed URL,
         /// hookgate appends the request's path and query exactly as they arrive.
         #[option(example = "https://hooks.example.com", check = base_url, reload)]
         pub public_url: Option<String>,

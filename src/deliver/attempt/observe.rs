@@ -32,6 +32,18 @@ impl Attempt<'_> {
         breakers.report(name, Caller { is_probe, ..self.claim.caller() }, report).await;
     }
 
+    /// Call this once the result is stored, because a handler whose transaction does not commit has not succeeded.
+    pub(super) fn tell_streak(&self, outcome: &Outcome, transition: Transition) {
+        let (streaks, handler) = (&self.worker.streaks, &self.claim.active.handler.name);
+        match transition {
+            Transition::Done if *outcome == Outcome::Ok => streaks.succeeded(handler),
+            Transition::Retry { .. } | Transition::RetryOutside { .. } if self.job.failures == 0 => {
+                streaks.began_to_fail(handler, self.job.delivery);
+            }
+            _ => {}
+        }
+    }
+
     /// Writes the attempt's metrics and its debug log line.
     pub(super) fn measure(&self, result: &AttemptResult, transition: Transition) {
         let Self { claim, job, started_at, .. } = *self;

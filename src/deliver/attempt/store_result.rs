@@ -156,6 +156,9 @@ impl Attempt<'_> {
                     .await?
             }
         };
+        if applied.is_stored() {
+            self.tell_streak(&result.outcome, transition);
+        }
         if transition == Transition::Done && applied.is_stored() {
             self.tell_waiting(result.answer.as_ref().filter(|_| has_answer));
         }

@@ -40,6 +40,9 @@ pub(super) async fn run(invocation: &Invocation, args: &Export) -> Result<Exit, 
         Some(file) => Box::new(std::io::BufWriter::new(std::fs::File::create(file).map_err(unwritten)?)),
         None => Box::new(std::io::stdout()),
     };
+    if let Some(note) = args.output.as_deref().and_then(crate::git_ignore::payloads) {
+        print_stderr(format!("note: {note}"));
+    }
     // Build the filters once, because `--since` is relative to the current time. If they were rebuilt for each page,
     // the start of the time range would move forward, and the export would miss the oldest deliveries.
     let filters = args.filters.query();

@@ -10,6 +10,7 @@ use crate::api::{RequestBody, Stamp};
 use crate::explain::Diagnosis;
 use crate::operations::deliveries::api::Body;
 use crate::receive::refusal_log::{Count, Refusal};
+use crate::receive::strays::StrayPath;
 use crate::states::states;
 
 /// What this process has refused. It is kept in memory.
@@ -20,6 +21,9 @@ pub(crate) struct RecentRefusals {
     pub(crate) counts: Vec<Count>,
     /// Refusals, newest first. At most 500 are kept.
     pub(crate) items: Vec<Refusal>,
+    /// Paths without a source to which requests came that look like webhooks, the verified ones first.
+    #[serde(default)]
+    pub(crate) paths: Vec<StrayPath>,
 }
 
 /// The summary of a refused request, as shown in lists.

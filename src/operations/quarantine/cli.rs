@@ -12,6 +12,7 @@ use super::api::{
 };
 use crate::config::parse_duration;
 use crate::receive::refusal_log::Refusal;
+use crate::receive::strays::StrayPath;
 use crate::terminal::client::refuse_unknown_source;
 use crate::terminal::format::{ago, query, text, time};
 use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, Run, Table};
@@ -123,9 +124,10 @@ async fn recent(invocation: &Invocation, args: &Args) -> Result<Exit, Failure> {
     let client = Client::connect(invocation, &args.api)?;
     let recent = client.get::<RecentRefusals>("refusals", &[("limit", args.limit.to_string())]).await?;
     let screen = invocation.screen;
-    if recent.items.is_empty() {
+    if recent.items.is_empty() && recent.paths.is_empty() {
         screen.line("This gateway has refused nothing since it started.");
-    } else {
+    }
+    if !recent.items.is_empty() {
         screen.table(&table(&recent.items));
         screen.line("");
         let mut told = Vec::new();
@@ -137,8 +139,26 @@ async fn recent(invocation: &Invocation, args: &Args) -> Result<Exit, Failure> {
             }
         }
     }
+    if !recent.paths.is_empty() {
+        let gap = if recent.items.is_empty() { "" } else { "\n" };
+        screen.line(format!("{gap}These requests look like webhooks, but no source has their path:"));
+        screen.table(&paths_table(&recent.paths));
+        screen.line(
+            "\nThe right path is /in/SOURCE, and then its `url_key` if it has one. *** hides what may be a secret.",
+        );
+    }
     screen.value(&recent);
     Ok(Exit::Done)
+}
+
+fn paths_table(paths: &[StrayPath]) -> Table {
+    Columns::of(paths)
+        .column("PATH", |one| text(&one.path))
+        .column("MEANT FOR", |one| text(&one.sources.join(" or ")))
+        .column("SIGNATURE", |one| if one.verified { "verified" } else { "not verified" }.to_owned())
+        .column("REQUESTS", |one| text(&one.requests))
+        .column("LAST", |one| time(one.at))
+        .table()
 }
 
 fn table(items: &[Refusal]) -> Table {

@@ -8,6 +8,8 @@ mod sql;
 
 pub(super) use cli::kept_table;
 
+use hookgate_providers::{Coding, Finding};
+
 use super::{Command, Feature};
 use crate::config::{declared_name, is_endpoint};
 use crate::receive::refusal_log::Refusal;
@@ -22,6 +24,16 @@ pub(crate) fn advice(refusal: &Refusal) -> String {
     match &*refusal.reason {
         "unknown_source" | "unknown_path" => {
             "no source has this path; `hookgate sources list` lists the sources".to_owned()
+        }
+        "wrong_path" => format!("a webhook for {source} went to a path that no source has: correct the provider's URL"),
+        "method_not_allowed" => format!(
+            "the provider of {source} does not use this method: a browser or a scanner asked, or a redirect changed it"
+        ),
+        "unknown_coding" => format!("the sender must use no content-encoding, or one of {}", Coding::ACCEPTED),
+        "handshake_refused" => Finding::HandshakeRefused.to_string(),
+        "handshake_incomplete" => Finding::HandshakeIncomplete.to_string(),
+        "handshake_unconfirmed" => {
+            "the URL that confirms the subscription could not be fetched: subscribe again".to_owned()
         }
         "unknown_endpoint" => format!(
             "the template {source} has no enabled endpoint with this path; `hookgate endpoints list` lists the endpoints"
@@ -63,6 +75,10 @@ pub(crate) fn advice(refusal: &Refusal) -> String {
         "circle" => "the event came through too many gateways: the forwards form a loop".to_owned(),
         "key_unavailable" => "a key of the provider can't be fetched: see key.fetch_failed in the log".to_owned(),
         _ if source.is_empty() => "see `hookgate explain --help`".to_owned(),
+        _ if refusal.released => "the request has been released since".to_owned(),
+        _ if refusal.kept == Some(false) => format!(
+            "not kept in the quarantine; for a captured request, run `hookgate explain --source {source} --request captured.http`"
+        ),
         _ => format!(
             "`hookgate refusals list --source {source}` has the requests, and `hookgate refusals show ID` says what is wrong; for \
              a captured one, run `hookgate explain --source {source} --request captured.http`"

@@ -50,7 +50,8 @@ const SEARCH: &[Parameter] = &[
 
 async fn recent(operator: OperatorState, parameters: Parameters) -> JsonResult<RecentRefusals> {
     let limit = parameters.limit()? as usize;
-    Ok(Json(RecentRefusals { counts: operator.refusals.counts(), items: operator.refusals.recent(limit) }))
+    let (counts, items) = (operator.refusals.counts(), operator.refusals.recent(limit));
+    Ok(Json(RecentRefusals { counts, items, paths: operator.receiving.stray_paths() }))
 }
 
 async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<RefusalSummary>> {

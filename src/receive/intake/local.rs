@@ -86,6 +86,7 @@ impl Local {
     pub(crate) fn open(folder: &Path, open: TaskTrackerToken) -> Result<Self, Unopened> {
         // The log contains payloads, so make the folder accessible only to its owner.
         fs::DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(Unopened::Folder)?;
+        crate::git_ignore::folder(folder, crate::git_ignore::INTAKE);
         let mut store =
             Store { folder: folder.to_owned(), database: None, next: 0, refused: None, is_renamed: false, _open: open };
         match store.database() {

@@ -100,6 +100,8 @@ pub(crate) struct Backlog {
     pub(crate) retrying: i64,
     /// How many of `retrying` have failed at least twice.
     pub(crate) failing: i64,
+    /// The subscriptions that are not paused, and have a job that began to fail after the handler's last success.
+    pub(crate) failing_since_success: Vec<i32>,
     /// The jobs that have been due for too long, and that no pause applies to.
     pub(crate) late: i64,
     /// How long the first of the late jobs has been due.
@@ -118,6 +120,7 @@ pub(crate) async fn queues(conn: &mut PgConnection, late: Duration) -> sqlx::Res
                            and o.decision is null) end) as uncertain,
                     count(*) filter (where v.is_retried) as retrying,
                     count(*) filter (where v.is_retried and j.failures > 1) as failing,
+                    max(j.failing_since) as began,
                     count(*) filter (where v.is_late) as late,
                     min(greatest(j.due, j.snoozed_until)) filter (where v.is_late) as due
                from hookgate.jobs j
@@ -130,6 +133,8 @@ pub(crate) async fn queues(conn: &mut PgConnection, late: Duration) -> sqlx::Res
          ), summed as (
              select u.handler, sum(jobs) as jobs, sum(held) as held, sum(retrying) as retrying, sum(failing) as failing,
                     sum(uncertain) as uncertain,
+                    array_agg(c.subscription) filter (where c.began is not null and not u.paused) as troubled,
+                    max(c.began) filter (where not u.paused) as began,
                     sum(late) filter (where not u.paused) as late, min(due) filter (where not u.paused) as due
                from counted c, lateral (select handler, paused from hookgate.routes where id = c.subscription offset 0) u
               group by u.handler
@@ -140,6 +145,8 @@ pub(crate) async fn queues(conn: &mut PgConnection, late: Duration) -> sqlx::Res
                 coalesce(s.jobs, 0)::bigint as jobs, coalesce(s.held, 0)::bigint as held,
                 coalesce(s.uncertain, 0)::bigint as uncertain,
                 coalesce(s.retrying, 0)::bigint as retrying, coalesce(s.failing, 0)::bigint as failing,
+                case when s.began > coalesce((select succeeded_at from hookgate.streaks where handler = h.name), '-infinity')
+                     then s.troubled else '{}' end as failing_since_success,
                 coalesce(s.late, 0)::bigint as late, extract(epoch from now() - s.due)::bigint as late_seconds
            from hookgate.handlers h left join summed s on s.handler = h.id
           where s.handler is not null or h.retired_at is null and h.unserved_since is not null

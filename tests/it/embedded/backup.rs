@@ -56,7 +56,8 @@ impl Place {
     fn clusters(&self) -> Vec<String> {
         let names = fs::read_dir(self.folder.join("data")).unwrap().map(|entry| entry.unwrap().file_name());
         let names = names.map(|name| name.into_string().unwrap());
-        let is_other = |name: &str| name.ends_with(".lock") || name.ends_with(".log") || name == "socket";
+        let is_other =
+            |name: &str| name.ends_with(".lock") || name.ends_with(".log") || ["socket", ".gitignore"].contains(&name);
         names.filter(|name| !is_other(name)).collect()
     }
 

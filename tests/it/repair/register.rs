@@ -128,7 +128,7 @@ async fn an_empty_folder_gets_an_endpoint_its_secret_and_repair_and_a_second_run
     assert_eq!(first["url"], desk.served.with(|_, world| world.hook.url.clone()));
     assert_eq!(desk.events(), ["*"]);
     assert_eq!(desk.read(".env"), format!("SHOP_SECRET={}\n", desk.secret()));
-    assert_eq!(desk.mode(".env"), 0o600);
+    assert_eq!((desk.mode(".env"), desk.read(".gitignore")), (0o600, "/.env\n".to_owned()));
     assert!(desk.read("hookgate.toml").contains("\nrepair = { token = { env = \"STRIPE_API_KEY\" }"));
     desk.is_accepted().await;
 

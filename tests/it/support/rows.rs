@@ -7,12 +7,13 @@ use base64::prelude::BASE64_STANDARD;
 use sqlx::{AssertSqlSafe, FromRow, PgPool};
 use uuid::Uuid;
 
-/// Returns the row count of each non-empty table or partition. Skips `refusals` and `secret_uses`, which are written in
+/// Returns the row count of each non-empty table or partition. Skips those that are written in
 /// the background after the response is sent.
 pub(crate) async fn every_count(pool: &PgPool) -> BTreeMap<String, i64> {
     let tables: Vec<String> = sqlx::query_scalar(
         "select relname::text from pg_class
-          where relnamespace = 'hookgate'::regnamespace and relkind = 'r' and relname not in ('refusals', 'secret_uses')",
+          where relnamespace = 'hookgate'::regnamespace and relkind = 'r'
+            and relname not in ('refusals', 'secret_uses', 'streaks', 'misdirected')",
     )
     .fetch_all(pool)
     .await

@@ -27,10 +27,11 @@ use super::{block, config_file, files};
 use crate::cli::serve::Stop;
 use crate::config::{Interest, OneSource, Pattern};
 use crate::gateway::Builder;
+use crate::git_ignore;
 use crate::repair::api::{Endpoint, Registered};
-use crate::terminal::Invocation;
 use crate::terminal::exit::{Exit, Failure};
 use crate::terminal::format::text;
+use crate::terminal::{Invocation, print_stderr};
 use draft::Draft;
 pub(super) use flags::Flags;
 use remote::Remote;
@@ -93,11 +94,15 @@ impl Task<'_> {
                 let is_at_stake = slot.is_some() && remote.may_have_secret(&wanted, &own).await;
                 return Err(failure.advise(match !is_at_stake && rewrites.undo() {
                     true => "the files are as they were",
-                    false => "the provider may have made the change, so the files are kept: run this again",
+                    false => {
+                        self.keep_from_git(slot.as_ref()).iter().for_each(|note| print_stderr(format!("note: {note}")));
+                        "the provider may have made the change, so the files are kept: run this again"
+                    }
                 }));
             }
         };
         notes.extend(slot.as_ref().and_then(Slot::protect));
+        notes.extend(self.keep_from_git(slot.as_ref()));
         if let Some(slot) = slot.as_ref().filter(|_| !is_ours) {
             self.store(slot, &registered, &remote)?;
         }
@@ -140,6 +145,12 @@ impl Task<'_> {
             }
             None => Ok(Some(slot)),
         }
+    }
+
+    /// The env file may hold the provider's token, also if the secret goes elsewhere.
+    fn keep_from_git(&self, slot: Option<&Slot>) -> Vec<String> {
+        let own = slot.map(|slot| slot.file.as_path()).filter(|file| *file != self.env_file);
+        own.into_iter().chain([self.env_file]).filter_map(git_ignore::secrets).collect()
     }
 
     fn ways_to_a_secret(&self) -> String {

@@ -227,6 +227,7 @@ impl Attempt<'_> {
             return Box::pin(self.store_with_retries(result, transition, next)).await;
         };
         if applied.is_stored() {
+            self.tell_streak(&result.outcome, transition);
             self.tell_waiting(None);
         }
         self.after_storing(Some(applied)).await

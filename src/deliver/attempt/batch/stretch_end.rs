@@ -45,6 +45,7 @@ impl<'w> Attempt<'w> {
             stretch.parts.drain(..updates.len());
             for mut one in stretch.jobs.drain(..updates.len()) {
                 self.observe(&mut one, Transition::Done);
+                self.tell_streak(&one.result.outcome, Transition::Done);
                 Attempt { job: &one.job, ..*self }.tell_waiting(None);
             }
         }
