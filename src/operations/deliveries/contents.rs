@@ -120,8 +120,11 @@ pub(super) async fn page(
             let matching = move || {
                 let mut matches = Vec::with_capacity(ids.len());
                 for id in ids {
-                    matches.push(stored.iter().find(|stored| stored.id == id).is_some_and(|stored| condition(stored)));
-                    if began.elapsed() >= TIME {
+                    let stored = stored.iter().find(|stored| stored.id == id);
+                    matches.push(stored.is_some_and(|stored| condition(stored)));
+                    let is_packed =
+                        |stored: &Stored| crate::unpack::Packed::of_stored(&stored.headers, &stored.body).is_some();
+                    if began.elapsed() >= TIME && stored.is_some_and(is_packed) {
                         break;
                     }
                 }
