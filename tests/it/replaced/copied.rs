@@ -45,7 +45,7 @@ async fn a_drill_takes_nothing_until_a_person_says_that_it_is_none() {
     let drill = start(&with_buckets(&s3, &at(&site, port, "copy")), Vec::new()).await;
     finds(&drill, "store.foreign", &BOTH).await;
     assert!(take_over(&drill, true).await.contains("s3://hooks/intake belongs to another database"));
-    assert_eq!(send(&drill, "its own").await.outcome(), "accepted");
+    assert_eq!(send(&drill, "its own").await.outcome(), "unhandled");
     proxy.open();
     has(&real, &first, "first").await;
     finds(&real, "store.foreign", &[]).await;
