@@ -235,7 +235,7 @@ impl World {
             }
         }
         completeness::is_at_rest(self)?;
-        if !self.database.look("select 'gap' from hookgate.selection_gaps").is_ok_and(|gaps| gaps.is_empty()) {
+        if self.database.look("select 'gap' from hookgate.selection_gaps").is_ok_and(|gaps| !gaps.is_empty()) {
             return Err(busy("the search for events that missed a handler".to_owned()));
         }
         if self.worker().is_none() {

@@ -7,6 +7,7 @@ use crate::database::Database;
 use crate::fault::{Checked, Rule, eventually};
 use crate::file::File;
 use crate::gateway::Gateway;
+use crate::invariants;
 use crate::ledger::{Ledger, Place};
 use crate::world::{ALL_ROLES, World};
 
@@ -93,26 +94,30 @@ fn restore_under_gateways(world: &mut World, backup: Ledger, is_away: bool) -> C
         }
         world.database.reconnect();
     }
+    // With its connections open, a gateway needs a moment to notice.
     eventually(world.patience, || {
-        let is_unaware = starts(world).iter().zip(&before).any(|(now, before)| now == before);
-        Rule::Said.forbid(is_unaware, "a gateway does not notice that its database was restored", world.logs())
+        let is_unaware = !is_away && starts(world).iter().zip(&before).any(|(now, before)| now == before);
+        Rule::Said.forbid(is_unaware, "a gateway does not notice that its database was restored", world.logs())?;
+        let is_back = world.gateways().all(|gateway| gateway.get("handlers").is_2xx());
+        Rule::Said.forbid(!is_back, "a gateway does not use a restored database", world.logs())
     })?;
     world.database.outwait_repairing();
     if !is_put_back {
         deploying::put_in_force(world)?;
     }
-    let status = world.gateway.cli(&["status"]);
-    let is_silent = status.code != 1 || !status.text.contains("lacks deliveries");
-    Rule::Said.forbid(is_silent, "status does not say that deliveries were lost", status)?;
-    world.database.outwait_going_back();
     sending::send(world, PAID)?;
     sending::await_recording(world)?;
     // What it has sealed since must be readable by a process that never had its keys.
     if world.is_sealed {
         world.stop_all()?;
         deploying::start(world)?;
+        eventually(world.patience, || invariants::kept(world))?;
         world.note("restarted after a restore");
     }
+    let status = world.gateway.cli(&["status"]);
+    let is_silent = status.code != 1 || !status.text.contains("lacks deliveries");
+    Rule::Said.forbid(is_silent, "status does not say that deliveries were lost", status)?;
+    world.database.outwait_going_back();
     world.note("restored under a gateway");
     Ok(lost)
 }
