@@ -60,10 +60,11 @@ export function verdicts(delivery, { lanes, pauses, breakers }) {
   }
   const excluded = jobs.filter((job) => job.state === 'filtered');
   if (excluded.length > 0 || filtered) {
+    const reasons = new Set(excluded.flatMap((job) => (job.filtered_because ?? []).map((why) => `${job.handler}: ${why}`)));
     found.push({
       tone: '',
       title: [h('b', null, names(excluded)), ' did not get it'],
-      help: 'The handler’s conditions exclude this event.',
+      help: ['The handler’s conditions exclude this event.', ...[...reasons].slice(0, 10).map((why) => ` ${why}.`)].join(''),
     });
   }
   const isLatest = (job) => !jobs.some(({ handler, event, run }) => handler === job.handler && event === job.event && run > job.run);

@@ -14,7 +14,7 @@ use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{Deserializer, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Serialize};
 
-pub(crate) use filter::{Filter, Subject};
+pub(crate) use filter::{Filter, Flaw, Miss, Subject};
 pub(crate) use hold::HoldWhen;
 pub use pattern::Pattern;
 pub use scalar::Scalar;

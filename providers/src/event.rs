@@ -4,6 +4,8 @@ use std::borrow::Cow;
 
 use crate::coding::decoded;
 use crate::explain::rewrite;
+use crate::fields::form::Form;
+use crate::fields::media;
 use crate::identity::{self, FormerKey, Identity};
 use crate::json::document::{Document, Keys};
 use crate::pointers::Pointers;
@@ -101,10 +103,40 @@ pub(crate) fn events(provider: &Provider, view: &View<'_>) -> Result<Vec<Event>,
     match batch {
         Some((array, elements)) => {
             let elements = elements.into_iter().enumerate();
-            let event = |(index, text)| Ok(event(provider, view, &plan, Some(Element { index, array, text }))?);
+            let event = |(index, text)| {
+                let fingerprint = fingerprint::of(str::as_bytes(text), provider.volatile);
+                Ok(event(provider, &plan, Some(Element { index, array, text }), fingerprint)?)
+            };
             elements.map(event).collect()
         }
-        None => Ok(vec![event(provider, view, &plan, None)?]),
+        None => {
+            let fingerprint = match view.is_multipart_field {
+                true => fingerprint::of(&view.document, provider.volatile),
+                false => fingerprint::of(view.request.body, if view.is_form { &[] } else { provider.volatile }),
+            };
+            Ok(vec![completed(provider, view, event(provider, &plan, None, fingerprint)?)])
+        }
+    }
+}
+
+/// Adds what only a multipart form or the declared character set reveals. See [`View::widened`].
+fn completed(provider: &Provider, view: &View<'_>, known: Event) -> Event {
+    let Some(view) = view.widened(provider) else { return known };
+    let plan = Plan::new(&view, Pointers::of_events(provider, false));
+    let Ok(wider) = event(provider, &plan, None, known.fingerprint) else { return known };
+    let identified = match (&known.delivery_id, &wider.delivery_id) {
+        (None, Some(_)) => {
+            let without_boundary = view.form.and_then(Form::fingerprint).filter(|_| !view.is_multipart_field);
+            Event { fingerprint: without_boundary.unwrap_or(known.fingerprint), ..wider.clone() }
+        }
+        _ => known.clone(),
+    };
+    Event {
+        type_contradicted: known.type_contradicted || wider.type_contradicted,
+        event_type: known.event_type.or(wider.event_type),
+        ordering_key: known.ordering_key.or(wider.ordering_key),
+        version: known.version.or(wider.version),
+        ..identified
     }
 }
 
@@ -136,25 +168,19 @@ fn array_of(provider: &Provider, view: &View<'_>) -> Option<&'static str> {
         Events::Each(pointer) => Some(pointer),
         Events::EachIn(content_type, pointer) => {
             let sent = view.request.headers.single("content-type").ok().flatten()?;
-            let essence = sent.split(|byte| *byte == b';').next().unwrap_or_default();
-            essence.trim_ascii().eq_ignore_ascii_case(content_type.as_bytes()).then_some(pointer)
+            media::is(sent, content_type).then_some(pointer)
         }
     }
 }
 
 fn event<'v>(
     provider: &Provider,
-    view: &View<'_>,
     plan: &Plan<'v, '_>,
     element: Option<Element<'v>>,
+    fingerprint: [u8; 32],
 ) -> Result<Event, Repeated> {
     let values = plan.values(element.map(|element| element.text));
     let Identity { delivery_id, dedup_key, former_key } = identity::of(provider, &values)?;
-    let (text, is_json) = match element {
-        Some(element) => (element.text.as_bytes(), true),
-        None if view.is_multipart_field => (&view.document[..], true),
-        None => (view.request.body, !view.is_form),
-    };
     let event_type = values.first(provider.event_type)?;
     let type_contradicted = match &event_type {
         Some(event_type) => contradicts(provider, &values, event_type)?,
@@ -170,7 +196,7 @@ fn event<'v>(
         type_contradicted,
         ordering_key: values.first(provider.ordering_key)?,
         version: first_version(&values, provider.version)?,
-        fingerprint: fingerprint::of(text, if is_json { provider.volatile } else { &[] }),
+        fingerprint,
     })
 }
 

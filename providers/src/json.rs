@@ -5,11 +5,15 @@
 //! returned.
 
 pub(crate) mod document;
+mod namesakes;
 
 use std::borrow::Cow;
 
 use serde::de::{Deserialize, DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
+
+use crate::fields::Cause;
+use namesakes::Namesakes;
 
 /// Removes a leading byte order mark, which some senders add and JSON parsers refuse.
 pub(crate) fn without_bom(document: &[u8]) -> &[u8] {
@@ -18,7 +22,16 @@ pub(crate) fn without_bom(document: &[u8]) -> &[u8] {
 
 /// The JSON text at each pointer, in the order of the pointers. If a key is repeated, its last occurrence counts.
 pub(crate) fn scan<'de>(document: &'de [u8], pointers: &[&str]) -> Vec<Option<&'de str>> {
-    Wanted::new(pointers.iter().map(|pointer| (*pointer, Need::Text))).scan(document)
+    Wanted::texts(pointers).scan(document)
+}
+
+/// The names in a JSON pointer, without their escapes: <https://www.rfc-editor.org/rfc/rfc6901#section-4>
+pub fn steps(pointer: &str) -> impl Iterator<Item = Cow<'_, str>> {
+    // Names without an escape are borrowed, which saves allocations for every request.
+    pointer.split('/').skip(1).map(|step| match step.contains('~') {
+        true => Cow::Owned(step.replace("~1", "/").replace("~0", "~")),
+        false => Cow::Borrowed(step),
+    })
 }
 
 /// What is wanted of the value at a pointer.
@@ -48,58 +61,61 @@ impl<'p> Wanted<'p> {
         wanted
     }
 
+    pub(crate) fn texts(pointers: &[&'p str]) -> Self {
+        Self::new(pointers.iter().map(|pointer| (*pointer, Need::Text)))
+    }
+
     /// Returns the JSON text at each pointer, like [`scan`].
     pub(crate) fn scan<'de>(&self, document: &'de [u8]) -> Vec<Option<&'de str>> {
-        let mut found = vec![None; self.pointers];
-        if found.is_empty() {
-            return found;
+        self.read(document).unwrap_or_else(|| vec![None; self.pointers])
+    }
+
+    /// Like [`Self::scan`], but `None` if the document is not JSON.
+    pub(crate) fn read<'de>(&self, document: &'de [u8]) -> Option<Vec<Option<&'de str>>> {
+        if self.pointers == 0 {
+            return Some(Vec::new());
         }
-        let mut walk = |pass| {
-            let mut deserializer = serde_json::Deserializer::from_slice(without_bom(document));
-            let walked = Walk { node: &self.root, found: &mut found, pass }.deserialize(&mut deserializer);
-            let is_whole = walked.and_then(|()| deserializer.end()).is_ok();
-            if !is_whole {
-                found.fill(None);
-            }
-            is_whole
-        };
         let may_skim = self.has_presence && std::str::from_utf8(document).is_ok();
         // A fast pass can fail on valid JSON. That happens if a pointer expects an object or array, but finds a string
         // that is not valid Unicode. So if the fast pass fails on a valid document, read the document again in the
         // slower, careful pass, which does not decode such strings.
-        if !walk(if may_skim { Pass::Skimming } else { Pass::Fast })
-            && serde_json::from_slice::<IgnoredAny>(without_bom(document)).is_ok()
-        {
-            walk(Pass::Careful);
-        }
-        found
+        self.walk(document, if may_skim { Pass::Skimming } else { Pass::Fast }, None).or_else(|| {
+            serde_json::from_slice::<IgnoredAny>(without_bom(document)).ok()?;
+            self.walk(document, Pass::Careful, None)
+        })
     }
+
+    fn walk<'de>(
+        &self,
+        document: &'de [u8],
+        pass: Pass,
+        namesakes: Option<&mut Namesakes<'de>>,
+    ) -> Option<Vec<Option<&'de str>>> {
+        let mut found = vec![None; self.pointers];
+        let mut deserializer = serde_json::Deserializer::from_slice(without_bom(document));
+        let walked = Walk { node: &self.root, found: &mut found, pass, namesakes }.deserialize(&mut deserializer);
+        walked.and_then(|()| deserializer.end()).ok().map(|()| found)
+    }
+}
+
+/// The JSON text at a pointer, with the members that could be taken for those on its way.
+fn with_namesakes<'de>(document: &'de [u8], pointer: &str) -> Option<(Option<&'de str>, Namesakes<'de>)> {
+    let mut namesakes = Namesakes::default();
+    let found = Wanted::texts(&[pointer]).walk(document, Pass::Careful, Some(&mut namesakes))?.pop()?;
+    Some((found, namesakes))
+}
+
+/// The JSON text at a pointer, if all parsers agree on it. `None` if the document is not JSON.
+pub(crate) fn alone<'de>(document: &'de [u8], pointer: &str) -> Option<Result<Option<&'de str>, Cause>> {
+    let (found, namesakes) = with_namesakes(document, pointer)?;
+    Some(namesakes.doubt().map_or(Ok(found), Err))
 }
 
 /// Whether any key on the JSON pointer's path occurs twice in its object. Parsers disagree on which occurrence of a
 /// repeated key they use. So a value that authenticates a request is refused if this function returns true for it.
 pub(crate) fn repeats(document: &[u8], pointer: &str) -> bool {
-    struct Count<'n>(&'n str, usize);
-    impl<'de> Visitor<'de> for &mut Count<'_> {
-        type Value = ();
-        fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-            f.write_str("an object")
-        }
-        fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
-            while let Some((key, _)) = map.next_entry::<Key<'de>, IgnoredAny>()? {
-                self.1 += usize::from(*key.0 == *self.0.as_bytes());
-            }
-            Ok(())
-        }
-    }
-    let is_repeated = |(slash, _): (usize, &str)| {
-        let name = pointer[slash + 1..].split('/').next().unwrap_or_default().replace("~1", "/").replace("~0", "~");
-        let object = scan(document, &[&pointer[..slash]]).first().copied().flatten().unwrap_or_default();
-        let mut count = Count(&name, 0);
-        let counted = serde_json::Deserializer::from_str(object).deserialize_map(&mut count);
-        counted.is_ok() && count.1 > 1
-    };
-    pointer.match_indices('/').any(is_repeated)
+    let text = String::from_utf8_lossy(document);
+    with_namesakes(text.as_bytes(), pointer).is_some_and(|(_, namesakes)| namesakes.has_repeat())
 }
 
 /// An object key, read as bytes. This way, a key with invalid Unicode, such as the lone surrogate `"\ud83d"`, does not
@@ -168,6 +184,8 @@ pub(crate) fn scalar(json: &str) -> Option<Cow<'_, str>> {
 /// The wanted pointers, as a tree of their segments.
 #[derive(Default)]
 struct Node<'p> {
+    /// How many segments lead here.
+    depth: usize,
     slots: Vec<usize>,
     needs_text: bool,
     children: Vec<(Cow<'p, str>, Node<'p>)>,
@@ -176,16 +194,11 @@ struct Node<'p> {
 impl<'p> Node<'p> {
     fn add(&mut self, pointer: &'p str, slot: usize, need: Need) {
         let mut node = self;
-        for segment in pointer.split('/').skip(1) {
-            // Segments without an escape are borrowed, which saves allocations for every request.
-            let segment = match segment.contains('~') {
-                true => Cow::Owned(segment.replace("~1", "/").replace("~0", "~")),
-                false => Cow::Borrowed(segment),
-            };
+        for segment in steps(pointer) {
             let index = match node.children.iter().position(|(name, _)| *name == segment) {
                 Some(index) => index,
                 None => {
-                    node.children.push((segment, Self::default()));
+                    node.children.push((segment, Self { depth: node.depth + 1, ..Self::default() }));
                     node.children.len() - 1
                 }
             };
@@ -209,6 +222,41 @@ struct Walk<'w, 'de> {
     node: &'w Node<'w>,
     found: &'w mut [Option<&'de str>],
     pass: Pass,
+    /// If set, the walk follows one pointer, and notes the members that could be taken for those on its way.
+    namesakes: Option<&'w mut Namesakes<'de>>,
+}
+
+impl<'w, 'de> Walk<'w, 'de> {
+    fn to<'n>(&'n mut self, node: &'n Node<'n>) -> Walk<'n, 'de> {
+        Walk { node, found: self.found, pass: self.pass, namesakes: self.namesakes.as_deref_mut() }
+    }
+
+    /// Takes `text` as the value of this node, and finds the wanted values inside it.
+    fn enter<E: Error>(self, text: &'de str) -> Result<(), E> {
+        self.node.slots.iter().for_each(|slot| self.found[*slot] = Some(text));
+        if self.node.children.is_empty() || text.starts_with('"') {
+            return Ok(());
+        }
+        // At least one wanted value is nested inside `text`, so parse `text` a second time to find it. This happens at
+        // most once for each segment of a JSON pointer.
+        serde_json::Deserializer::from_str(text).deserialize_any(self).map_err(E::custom)
+    }
+
+    fn visit_namesakes<A: MapAccess<'de>>(
+        mut self,
+        mut map: A,
+        name: &str,
+        node: &'w Node<'w>,
+    ) -> Result<(), A::Error> {
+        while let Some((key, value)) = map.next_entry::<Key<'de>, &RawValue>()? {
+            let is_it = self.namesakes.as_mut().is_some_and(|all| all.note(node.depth, name, &key.0, value.get()));
+            if is_it {
+                node.forget(self.found);
+                self.to(node).enter(value.get())?;
+            }
+        }
+        Ok(())
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -226,22 +274,14 @@ impl<'de> DeserializeSeed<'de> for Walk<'_, 'de> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
-        let Walk { node, found, pass } = self;
+        let Walk { node, pass, .. } = self;
         let is_skimmed = pass == Pass::Skimming && !node.needs_text && !node.children.is_empty();
         if is_skimmed || (node.slots.is_empty() && pass != Pass::Careful) {
             // `visit_unit` corrects this.
-            node.slots.iter().for_each(|slot| found[*slot] = Some("true"));
-            return deserializer.deserialize_any(Walk { node, found, pass });
+            node.slots.iter().for_each(|slot| self.found[*slot] = Some("true"));
+            return deserializer.deserialize_any(self);
         }
-        let text = <&RawValue>::deserialize(deserializer)?.get();
-        node.slots.iter().for_each(|slot| found[*slot] = Some(text));
-        if node.children.is_empty() || text.starts_with('"') {
-            return Ok(());
-        }
-        // At least one wanted value is nested inside `text`, so parse `text` a second time to find it. This happens at
-        // most once for each segment of a JSON pointer.
-        let mut inside = serde_json::Deserializer::from_str(text);
-        inside.deserialize_any(Walk { node, found, pass }).map_err(D::Error::custom)
+        self.enter(<&RawValue>::deserialize(deserializer)?.get())
     }
 }
 
@@ -252,12 +292,16 @@ impl<'de> Visitor<'de> for Walk<'_, 'de> {
         f.write_str("a JSON value")
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
+    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<(), A::Error> {
+        let parent = self.node;
+        if let (Some(_), [(name, node)]) = (&self.namesakes, &parent.children[..]) {
+            return self.visit_namesakes(map, name, node);
+        }
         while let Some(key) = map.next_key::<Key<'de>>()? {
-            match self.node.child(&key.0) {
+            match parent.child(&key.0) {
                 Some(node) => {
                     node.forget(self.found);
-                    map.next_value_seed(Walk { node, found: self.found, pass: self.pass })?;
+                    map.next_value_seed(self.to(node))?;
                 }
                 None => {
                     map.next_value::<IgnoredAny>()?;
@@ -267,11 +311,12 @@ impl<'de> Visitor<'de> for Walk<'_, 'de> {
         Ok(())
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<(), A::Error> {
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut seq: A) -> Result<(), A::Error> {
+        let parent = self.node;
         for index in 0_usize.. {
-            let node = self.node.children.iter().find(|(name, _)| name.parse() == Ok(index)).map(|(_, node)| node);
+            let node = parent.children.iter().find(|(name, _)| name.parse() == Ok(index)).map(|(_, node)| node);
             let more = match node {
-                Some(node) => seq.next_element_seed(Walk { node, found: self.found, pass: self.pass })?.is_some(),
+                Some(node) => seq.next_element_seed(self.to(node))?.is_some(),
                 None => seq.next_element::<IgnoredAny>()?.is_some(),
             };
             if !more {

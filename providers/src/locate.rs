@@ -34,7 +34,7 @@ pub enum Locate {
     /// `IfPresent(pointer, text)` yields `text` if the event has a non-null value at the JSON pointer. Otherwise it
     /// yields nothing.
     IfPresent(&'static str, &'static str),
-    /// A field of a form body.
+    /// A field of a form body, URL-encoded or multipart.
     Form(&'static str),
     /// A parameter of the URL's query.
     Query(&'static str),

@@ -42,11 +42,14 @@ pub fn place(
     let wanted = Pointers::new(pointers.iter().any(Option::is_some), &locators);
     let plan = Plan::new(&view, &wanted);
     let elements = elements_of(&view, pointers);
+    let wider = pointers.iter().all(Option::is_none).then(|| view.widened(provider)).flatten();
+    let wider = wider.as_ref().map(|view| Plan::new(view, &wanted).values(None));
     let placed = |element: Option<&str>| {
         let values = plan.values(element);
+        let each = || [Some(&values), wider.as_ref()].into_iter().flatten();
         let found = places.iter().map(|place| Placed {
-            ordering_key: values.first(place.ordering_key).unwrap_or_default(),
-            version: first_version(&values, place.version).unwrap_or_default(),
+            ordering_key: each().find_map(|values| values.first(place.ordering_key).unwrap_or_default()),
+            version: each().find_map(|values| first_version(values, place.version).unwrap_or_default()),
         });
         found.collect()
     };

@@ -1,6 +1,7 @@
 //! The entry points for verifying a webhook request.
 
 use crate::coding::{self, SignedForm};
+use crate::fields::form::Form;
 use crate::handshake::{self, Stage};
 use crate::scheme::{Clock, Stop};
 use crate::view::View;
@@ -94,6 +95,11 @@ pub fn verify_with_keys(
     }
     if secrets.len() > MAX_SECRETS {
         return Err(Reject::TooManySecrets);
+    }
+    // A signature of a URL-encoded form does not cover a multipart body, which can hide in a field that it leaves out.
+    let is_multipart = Form::of(request.headers, request.body).is_some_and(|form| form.is_multipart());
+    if is_multipart && (provider.covers.body || provider.form_payload.is_some()) && provider.scheme.reads_form() {
+        return Err(Reject::SignatureMissing);
     }
     let clock = Clock { now, tolerance_s: provider.tolerance_s };
     let signed = provider.signed_body(request)?;

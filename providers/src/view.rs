@@ -4,9 +4,11 @@ use std::borrow::Cow;
 
 use smallvec::SmallVec;
 
+use crate::fields::form::{self, Form, is_form};
+use crate::fields::{charset, media};
 use crate::pointers::{Pointers, Spot, Spots};
 use crate::sha256::Sha256;
-use crate::{Headers, Locate, Provider, Repeated, Request, form, json};
+use crate::{Headers, Locate, Provider, Repeated, Request, json};
 
 /// A request, its JSON document, and the prefix of the provider's header names in it (one of `Provider::families`).
 pub(crate) struct View<'a> {
@@ -16,7 +18,7 @@ pub(crate) struct View<'a> {
     pub(crate) document: Cow<'a, [u8]>,
     pub(crate) is_form: bool,
     /// The form that [`Locate::Form`] reads: the body, or the query of an event by GET.
-    form: Option<&'a [u8]>,
+    pub(crate) form: Option<Form<'a>>,
     /// Whether the JSON document came from a multipart form. If so, comparing raw bodies would not detect a retry,
     /// because each retry has a new multipart boundary.
     pub(crate) is_multipart_field: bool,
@@ -24,10 +26,10 @@ pub(crate) struct View<'a> {
 
 impl<'a> View<'a> {
     pub(crate) fn new(provider: &Provider, request: &'a Request<'a>, family: &'static str) -> Self {
-        let is_form = is_form(request);
+        let is_form = is_form(request.headers);
         let apart = provider.scheme.document(request);
         let is_multipart_field = matches!(apart, Some(Cow::Borrowed(_)));
-        let form = is_form.then_some(request.body);
+        let form = is_form.then(|| Form::encoded(request.body));
         let document = in_form(provider, form).or(apart).unwrap_or(Cow::Borrowed(request.body));
         Self { request, family, document, is_form, form, is_multipart_field }
     }
@@ -40,28 +42,51 @@ impl<'a> View<'a> {
         }
         self
     }
+
+    /// The same request with its multipart form, or with its JSON in the declared character set. `None` if it has
+    /// neither. Keys are stored, and earlier releases read neither. So this view only supplies what `self` lacks.
+    pub(crate) fn widened(&self, provider: &Provider) -> Option<View<'_>> {
+        let Request { headers, body, .. } = *self.request;
+        let (form, document) = match Form::of(headers, body).filter(Form::is_multipart) {
+            Some(form) => (Some(form), in_part(provider, form).unwrap_or(Cow::Borrowed(&*self.document))),
+            None => {
+                let label = media::charset(headers).filter(|label| !label.eq_ignore_ascii_case(b"utf-8"))?;
+                let converted = charset::document(&self.document, Some(label)).filter(|it| !it.is_damaged)?;
+                (self.form, converted.text.into_owned().into_bytes().into())
+            }
+        };
+        Some(View { form, document, ..*self })
+    }
 }
 
 /// The JSON document of a request whose body is not compressed.
 pub(crate) fn document<'r>(provider: &Provider, request: &Request<'r>) -> Cow<'r, [u8]> {
-    let in_form = in_form(provider, form_in_query(request).or_else(|| is_form(request).then_some(request.body)));
-    in_form.or_else(|| provider.scheme.document(request)).unwrap_or(Cow::Borrowed(request.body))
+    let (parts, encoded) = match Form::of(request.headers, request.body) {
+        Some(form) if form.is_multipart() => (Some(form), None),
+        form => (None, form),
+    };
+    in_form(provider, form_in_query(request).or(encoded))
+        .or_else(|| provider.scheme.document(request))
+        .or_else(|| in_part(provider, parts?))
+        .unwrap_or(Cow::Borrowed(request.body))
 }
 
 /// Returns the query of a GET request without a body.
-fn form_in_query<'r>(request: &Request<'r>) -> Option<&'r [u8]> {
-    if request.method == "GET" && request.body.is_empty() { form::whole_query(request.url) } else { None }
-}
-
-fn is_form(request: &Request<'_>) -> bool {
-    request.headers.iter().any(|(name, value)| name == "content-type" && form::is_form(value))
+fn form_in_query<'r>(request: &Request<'r>) -> Option<Form<'r>> {
+    let query = (request.method == "GET" && request.body.is_empty()).then(|| form::whole_query(request.url))??;
+    Some(Form::encoded(query.as_bytes()))
 }
 
 /// Extracts the JSON document from a form body, for providers that send it in a form field. The result is empty if the
 /// field is missing.
-fn in_form<'r>(provider: &Provider, fields: Option<&'r [u8]>) -> Option<Cow<'r, [u8]>> {
-    let field = provider.form_payload?;
-    Some(match form::field(fields?, field).unwrap_or_default() {
+fn in_form<'r>(provider: &Provider, form: Option<Form<'r>>) -> Option<Cow<'r, [u8]>> {
+    provider.form_payload?;
+    Some(in_part(provider, form?).unwrap_or_default())
+}
+
+/// Like [`in_form`], but `None` if the field is missing.
+fn in_part<'r>(provider: &Provider, form: Form<'r>) -> Option<Cow<'r, [u8]>> {
+    Some(match form.last(provider.form_payload?)? {
         Cow::Borrowed(text) => Cow::Borrowed(text.as_bytes()),
         Cow::Owned(text) => Cow::Owned(text.into_bytes()),
     })
@@ -132,8 +157,8 @@ impl<'v> Values<'v> {
             },
             Locate::Json(_) | Locate::Root(_) => self.json(locate).and_then(json::scalar),
             Locate::IfPresent(_, text) => self.json(locate).filter(|json| *json != "null").map(|_| text.into()),
-            Locate::Form(name) => self.view.form.and_then(|fields| form::field(fields, name)),
-            Locate::Query(name) => form::query(request.url, name),
+            Locate::Form(name) => self.view.form.and_then(|form| form.last(name)),
+            Locate::Query(name) => Form::query(request.url).last(name),
             Locate::Lit(text) => Some(Cow::Borrowed(text)),
             Locate::Join(separator, parts) => return Ok(self.join(separator, parts)?.map(Cow::Owned)),
             Locate::If(condition, locate) => {

@@ -4,6 +4,7 @@
 //! `config::builtin_source::EVENTS` gives the kind its severity, and lets handlers subscribe to it by name.
 
 mod finding;
+mod of_conditions;
 mod of_continuity;
 mod of_database;
 mod of_endpoints;
@@ -55,6 +56,7 @@ pub(crate) async fn find(conn: &mut PgConnection, receiving: &Receiving) -> sqlx
     check!("steps", of_handlers::unsettled);
     check!("lanes", of_handlers::stopped_lanes);
     check!("queues", of_handlers::queues);
+    check!("conditions", of_conditions::unmatched);
     check!("outbox", of_outbox::late);
     check!("messages", of_outbox::unhandled);
     check!("proxied requests", of_proxies::held);

@@ -132,7 +132,7 @@ pub(super) fn unsigned(wish: &Wish<'_>) -> Result<(Headers, Vec<u8>), Failure> {
             let (headers, body) = sample.render(wish.id, wish.now);
             (headers, filled(body, wish.token))
         }
-        None if wish.data.is_some() || provider.samples.is_empty() => described(wish),
+        None if wish.data.is_some() || provider.samples.is_empty() || provider.is_plain_token() => described(wish),
         None => {
             let known: Vec<&str> = provider.samples.iter().map(|sample| sample.event).collect();
             return Err(Failure::usage(format!("{} has no sample of \"{}\"", provider.name, wish.event))
@@ -166,6 +166,9 @@ fn described(wish: &Wish<'_>) -> (Headers, Vec<u8>) {
     {
         put(&mut body, pointer, wish.id);
     }
+    if let Some(place) = wish.provider.delivery_id.first().filter(|_| wish.provider.is_plain_token()) {
+        name_in_header(&mut headers, wish.provider, place, wish.id);
+    }
     match wish.provider.event_type.iter().find(|place| !matches!(place, Locate::If(..))) {
         Some(Locate::Json(pointer) | Locate::Root(pointer)) => put(&mut body, pointer, wish.event),
         // The event type can have several parts. For GitHub's `issues.opened`, `issues` comes from a header and
@@ -194,8 +197,7 @@ fn name_in_header(headers: &mut Headers, provider: &Provider, place: &Locate, ev
 /// Writes `text` at a JSON pointer, creating missing parent objects and arrays. Does nothing if a parent is a scalar.
 pub(super) fn put(document: &mut Value, pointer: &str, text: &str) {
     let mut place = document;
-    for key in pointer.split('/').skip(1) {
-        let key = key.replace("~1", "/").replace("~0", "~");
+    for key in hookgate_providers::fields::steps(pointer) {
         let index = key.parse::<usize>().ok().filter(|index| *index < 16);
         if place.is_null() {
             *place = if index.is_some() { json!([]) } else { json!({}) };

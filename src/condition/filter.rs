@@ -1,17 +1,19 @@
 //! Validates a handler's conditions, and evaluates them against events.
 
+mod misses;
+mod suspicions;
 mod verdict;
 
-use std::borrow::Cow;
 use std::cmp::Ordering;
 
-use hookgate_providers::Headers;
 use http::HeaderName;
 
 use super::decimal::Decimal;
 use super::scalar::{Scalar, ScalarValue};
 use super::{Condition, Pattern, Patterns};
-use crate::fields::{Field, Fields, Found};
+use crate::fields::Field;
+pub(crate) use misses::{Flaw, Miss};
+pub(crate) use verdict::Subject;
 
 /// The maximum number of conditions per handler, including nested conditions.
 const MOST: usize = 64;
@@ -33,16 +35,14 @@ pub(crate) struct Filter {
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Test {
     Event(Vec<Pattern>),
-    Header(String, Is),
-    Json(String, Is),
-    /// A field of the form, or a parameter of the query.
-    Parameter(Field, Is),
+    /// The text is the comparison as it is written, such as `equals = 5`.
+    Field(Field, Is, String),
     Not(Box<Test>),
     Any(Vec<Test>),
     All(Vec<Test>),
 }
 
-/// The comparison that a condition applies to a header or JSON value.
+/// The comparison that a condition applies to a field.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Is {
     OneOf(Vec<Value>),
@@ -58,17 +58,6 @@ enum Value {
     Text(String),
     Number(Decimal),
     Bool(bool),
-}
-
-/// The parts of an event that conditions can test.
-#[derive(Clone, Copy)]
-pub(crate) struct Subject<'a> {
-    pub(crate) event_type: Option<&'a str>,
-    pub(crate) headers: &'a Headers,
-    /// Pairs of a JSON pointer and the raw JSON found there in the event, or `None` if the value is missing.
-    pub(crate) json: &'a [(&'a str, Option<&'a str>)],
-    /// The request, if a condition reads its form or its query.
-    pub(crate) fields: Option<&'a Fields<'a>>,
 }
 
 impl Filter {
@@ -104,79 +93,10 @@ impl Filter {
         self.reads_parameters
     }
 
-    /// Whether the event fulfils all the conditions.
-    pub(crate) fn holds(&self, subject: Subject<'_>) -> bool {
-        self.tests.iter().all(|test| test.holds(subject))
+    /// Whether `when` keeps the event from its handler. When in doubt, an event runs.
+    pub(crate) fn excludes(&self, subject: Subject<'_>) -> bool {
+        self.verdict(subject) == Some(false)
     }
-}
-
-impl Test {
-    fn holds(&self, subject: Subject<'_>) -> bool {
-        match self {
-            Self::Event(patterns) => {
-                patterns.iter().any(|pattern| pattern.matches(subject.event_type.unwrap_or_default()))
-            }
-            Self::Header(name, is) => is.holds_for_header(subject.headers, name),
-            Self::Json(pointer, is) => {
-                is.holds_for_json(subject.json.iter().find(|(known, _)| known == pointer).and_then(|(_, text)| *text))
-            }
-            Self::Parameter(field, is) => match subject.fields.map(|fields| fields.find(field)) {
-                Some(found @ Found::Text(_)) => is.verdict(found) == Some(true),
-                _ => *is == Is::There(false),
-            },
-            Self::Not(test) => !test.holds(subject),
-            Self::Any(tests) => tests.iter().any(|test| test.holds(subject)),
-            Self::All(tests) => tests.iter().all(|test| test.holds(subject)),
-        }
-    }
-}
-
-impl Is {
-    fn holds_for_header(&self, headers: &Headers, name: &str) -> bool {
-        let mut values = headers.iter().filter(|(known, _)| *known == name).map(|(_, value)| value);
-        match self {
-            Self::There(wanted) => values.next().is_some() == *wanted,
-            Self::Prefix(prefix) => values.any(|value| value.starts_with(prefix.as_bytes())),
-            Self::OneOf(wanted) => values.any(|value| {
-                wanted.iter().any(|wanted| matches!(wanted, Value::Text(text) if text.as_bytes() == value))
-            }),
-            Self::Beyond(..) => {
-                values.any(|value| self.verdict(Found::Text(String::from_utf8_lossy(value))) == Some(true))
-            }
-            Self::Null(_) => false,
-        }
-    }
-
-    fn holds_for_json(&self, json: Option<&str>) -> bool {
-        match (self, json) {
-            (Self::There(wanted), found) => found.is_some() == *wanted,
-            (_, None) => false,
-            (Self::Null(wanted), Some(json)) => (json == "null") == *wanted,
-            (Self::Prefix(prefix), Some(json)) => text(json).is_some_and(|text| text.starts_with(prefix.as_str())),
-            (Self::Beyond(..), Some(json)) => self.verdict(Found::Json(json)) == Some(true),
-            (Self::OneOf(wanted), Some(json)) => match json.as_bytes().first() {
-                Some(b'"') => text(json).is_some_and(|found| {
-                    wanted.iter().any(|wanted| matches!(wanted, Value::Text(text) if *text == *found))
-                }),
-                Some(b't' | b'f') => wanted.contains(&Value::Bool(json == "true")),
-                Some(b'-' | b'0'..=b'9') => {
-                    Decimal::read(json).is_some_and(|number| wanted.contains(&Value::Number(number)))
-                }
-                _ => false,
-            },
-        }
-    }
-}
-
-/// The unescaped text of a JSON string. `None` for other values, and for escapes that are not valid Unicode.
-fn text(json: &str) -> Option<Cow<'_, str>> {
-    json.starts_with('"').then_some(())?;
-    let plain = &json[1..json.len().checked_sub(1)?];
-    // Most strings contain no escapes. Such a string is borrowed, because it may be large and costly to copy.
-    if !plain.contains('\\') {
-        return Some(Cow::Borrowed(plain));
-    }
-    serde_json::from_str::<String>(json).ok().map(Cow::Owned)
 }
 
 /// Validates conditions, and enforces the limit on their total number.
@@ -233,10 +153,10 @@ impl Reader {
                 })?;
                 let is = operator(at, condition)?;
                 validate_header_test(at, &is)?;
-                Ok(Test::Header(name.as_str().to_owned(), is))
+                Ok(Test::Field(Field::Header(name.as_str().to_owned()), is, written(condition)))
             }
             Condition { json: Some(pointer), .. } => {
-                Ok(Test::Json(self.pointer(at, pointer)?, operator(at, condition)?))
+                Ok(Test::Field(Field::Json(self.pointer(at, pointer)?), operator(at, condition)?, written(condition)))
             }
             Condition { form: Some(name), .. } => self.parameter(at, ("form", Field::Form), name, condition),
             Condition { query: Some(name), .. } => self.parameter(at, ("query", Field::Query), name, condition),
@@ -268,7 +188,7 @@ impl Reader {
             return Err(format!("`{at}.null` applies only to JSON: write exists = false"));
         }
         self.reads_parameters = true;
-        Ok(Test::Parameter(field(validate_text(at, key, name)?.to_owned()), is))
+        Ok(Test::Field(field(validate_text(at, key, name)?.to_owned()), is, written(condition)))
     }
 
     fn pointer(&mut self, at: &str, pointer: &str) -> Result<String, String> {
@@ -315,6 +235,12 @@ fn operators(condition: &Condition) -> Vec<&'static str> {
         ("null", condition.null.is_some()),
     ];
     operators.iter().filter(|(_, there)| *there).map(|(name, _)| *name).collect()
+}
+
+/// The condition's operator with its operand.
+fn written(condition: &Condition) -> String {
+    let all = serde_json::to_value(condition).unwrap_or_default();
+    operators(condition).iter().map(|name| format!("{name} = {}", all[name])).collect()
 }
 
 fn operator(at: &str, condition: &Condition) -> Result<Is, String> {

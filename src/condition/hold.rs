@@ -7,7 +7,7 @@ use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Unexpected, Visitor};
 use serde::{Serialize, Serializer};
 
-use super::filter::Filter;
+use super::filter::{Filter, Subject};
 use super::{Condition, When};
 use crate::fields::Fields;
 
@@ -46,7 +46,7 @@ impl HoldWhen {
 
     /// Whether this request has to wait for a person.
     pub(crate) fn applies(&self, event_type: Option<&str>, fields: &Fields<'_>) -> bool {
-        self.filter.as_ref().and_then(|filter| filter.verdict(event_type, fields)) != Some(false)
+        self.filter.as_ref().and_then(|filter| filter.verdict(Subject::wary(event_type, fields))) != Some(false)
     }
 }
 

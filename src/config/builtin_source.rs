@@ -22,6 +22,7 @@ pub(crate) const EVENTS: &[(&str, &str)] = &[
     ("delivery.conflict", "warning"),
     ("destination.open", "warning"),
     ("source.silent", "warning"),
+    ("condition.unmatched", "warning"),
     ("secret.unused", "info"),
     ("engine.standing", "critical"),
     ("handler.unserved", "error"),

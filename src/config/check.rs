@@ -4,6 +4,7 @@ mod api_sources;
 mod buckets;
 mod capacity;
 mod commands;
+mod conditions;
 mod coverage;
 mod credentials;
 mod destinations;
@@ -22,6 +23,7 @@ mod wiring;
 
 use std::fmt;
 
+pub(crate) use conditions::suspicions as conditions_of_handler;
 pub(crate) use handlers::shared_event;
 pub(crate) use unmatched_patterns::of_handler as events_of_handler;
 
@@ -93,6 +95,7 @@ impl Settings {
         commands::check(self, &mut found);
         tables::check(self, &mut found);
         unmatched_patterns::check(self, &mut found);
+        conditions::check(self, &mut found);
         handlers::check(self, &mut found);
         providers::check(self, &mut found);
         public_urls::check(self, &mut found);

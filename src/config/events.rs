@@ -74,7 +74,7 @@ pub(crate) fn doubt(source: &Source, pattern: &str) -> Option<Doubt> {
         return pattern.contains(|c| c != '*').then_some(Doubt::Impossible(advice));
     }
     let (names, is_complete) = catalog::events(provider);
-    let is_own = source.hmac.is_some() || provider.takes_commands();
+    let is_own = source.hmac.is_some() || provider.takes_commands() || provider.is_plain_token();
     if source.event_type.is_some() || is_own || names.is_empty() {
         return None;
     }

@@ -57,7 +57,7 @@ pub use crate::outbound::Network;
 pub(crate) use bucket_url::BucketUrl;
 pub(crate) use changes::Changes;
 pub use check::{Problem, Severity};
-pub(crate) use check::{events_of_handler, shared_event};
+pub(crate) use check::{conditions_of_handler, events_of_handler, shared_event};
 pub(crate) use declare::{Fault, Group};
 pub(crate) use encoding::{is_utf16, read_utf8};
 pub use error::ConfigError;

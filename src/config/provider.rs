@@ -4,7 +4,7 @@ mod mistaken;
 
 use std::time::Duration;
 
-use hookgate_providers::{ALL, CustomHmac, Overrides, Provider, Secret as Key, SignedForm, custom, find};
+use hookgate_providers::{ALL, CustomHmac, Locate, Overrides, Provider, Secret as Key, SignedForm, custom, find};
 
 use super::phrase::{self, nearest};
 use super::secret::{Secret, fault};
@@ -19,6 +19,7 @@ pub(super) struct Choice<'a> {
     pub(super) source: &'a str,
     pub(super) provider: &'a str,
     pub(super) hmac: Option<toml::Table>,
+    pub(super) token_in: Option<String>,
     pub(super) signed: Option<SignedForm>,
     pub(super) tolerance: Option<Duration>,
     pub(super) overrides: Overrides,
@@ -43,6 +44,7 @@ pub(super) fn resolve(choice: &Choice<'_>) -> Result<Provider, String> {
         }
         (name, None) => *find(name).ok_or_else(|| unknown(&source, name))?,
     };
+    let provider = choice.token_in.as_ref().map_or(Ok(provider), |place| with_token_in(&source, &provider, place))?;
     let provider = Provider { signed: choice.signed.unwrap_or(provider.signed), ..provider };
     let provider = provider.with(&choice.overrides).map_err(|error| format!("{source}: {error}"))?;
     match choice.tolerance {
@@ -57,6 +59,19 @@ fn described(source: &str, description: &toml::Table) -> Result<Provider, String
         .try_into()
         .map_err(|error: toml::de::Error| format!("[{source}.hmac]: {}", phrase::from_toml(error.message())))?;
     custom(&description).map_err(|error| format!("[{source}.hmac]: {error}"))
+}
+
+fn with_token_in(source: &str, provider: &Provider, place: &str) -> Result<Provider, String> {
+    if !provider.is_plain_token() {
+        return Err(format!(
+            "`{source}.token_in` is set and `{source}.provider` is \"{}\": write provider = \"token\" or remove it",
+            provider.name
+        ));
+    }
+    // The value is not quoted, because somebody may have put the token itself there.
+    Locate::parse(place).ok().and_then(Provider::with_token_in).ok_or_else(|| {
+        format!("`{source}.token_in` does not say where the token is: write \"header:NAME\" or \"query:NAME\"")
+    })
 }
 
 fn unknown(source: &str, name: &str) -> String {

@@ -16,6 +16,8 @@ use super::value::{Size, values};
 use super::{Name, Network, Rate, RepairSettings, Reply, RetentionClass, duration, provider, size};
 use hmac::{HMAC_EXAMPLE, hmac_options};
 
+const TOKEN_EXAMPLE: &str = "[source.ci]\nprovider = \"token\"\nsecrets = [{ env = \"CI_SECRET\" }]";
+
 settings! {
     /// A source receives webhooks at `/in/NAME`.
     struct SourceSettings extends Source {
@@ -28,6 +30,10 @@ settings! {
         /// endpoint separately. It needs `secrets.sealing_key`, except in `hookgate dev`.
         #[option(default = false)]
         template: bool,
+        /// For `provider = "token"`: where the token is, as `header:NAME` or `query:NAME`. If it is not set, the token is
+        /// in `Authorization: Bearer` or in `?token=`.
+        #[option(example = "header:x-ci-token", apart = TOKEN_EXAMPLE)]
+        token_in: Option<String>,
     }
 }
 
@@ -37,7 +43,7 @@ declare! {
     #[derive(Debug, Clone, Serialize)]
     pub struct Source {
         /// The provider. `hookgate providers list` shows the names. For any other, use `"hmac"` and fill in
-        /// `[source.NAME.hmac]`. With `"api"`, your own services post commands to `/in/NAME/OPERATION` with a bearer
+        /// `[source.NAME.hmac]`, or `"token"` if it does not sign. With `"api"`, your own services post commands to `/in/NAME/OPERATION` with a bearer
         /// token and an Idempotency-Key, and each command is done once.
         #[option(example = "stripe")]
         #[serde(serialize_with = "by_name")]
@@ -246,6 +252,7 @@ impl Source {
             source: name.as_str(),
             provider: &provider,
             hmac: table.get("hmac", reader)?,
+            token_in: table.get("token_in", reader)?,
             signed: table.get("signed", reader)?,
             tolerance: table.get("tolerance", reader)?,
             overrides: Overrides {

@@ -1,6 +1,7 @@
 //! Tests that fields are read as they were written, and stay in their place in a URL.
 
 use http::HeaderValue;
+use percent_encoding::percent_decode;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use reqwest::Url;
@@ -10,7 +11,7 @@ use super::*;
 fn filled(to: &str, body: &str) -> Result<String, String> {
     let headers: HeaderMap =
         [(HeaderName::from_static("x-shop"), HeaderValue::from_static("a b"))].into_iter().collect();
-    url::fill(&Url::parse(to).unwrap(), &Fields::new(&headers, Some("n=7"), body.as_bytes()), &[("key", "k-1")])
+    url::fill(&Url::parse(to).unwrap(), &of(&headers, Some("n=7"), body.as_bytes()), &[("key", "k-1")])
 }
 
 #[test]
@@ -38,17 +39,9 @@ proptest! {
                 let segments: Vec<String> = url.path_segments().unwrap().map(decoded).collect();
                 prop_assert_eq!(segments, ["o", value.as_str(), "x"]);
                 prop_assert_eq!(url.query_pairs().count(), 2);
-                prop_assert!(parameter(url.query().unwrap().as_bytes(), "id") == Found::Text(value.as_str().into()));
+                prop_assert!(url.query_pairs().any(|(name, found)| name == "id" && found == value));
             }
             Err(_) => prop_assert!(value.contains('.')),
         }
-    }
-
-    #[test]
-    fn a_pointer_finds_what_serde_finds(pointer in "(/(a|b|0|1|a~1b|~0)){1,4}") {
-        let document = serde_json::json!({"a": [{"b": 1, "a/b": "x"}, [null]], "b": {"0": true, "~": {}}});
-        let text = document.to_string();
-        let expected = document.pointer(&pointer).map(ToString::to_string);
-        prop_assert!(at(text.as_bytes(), &pointer) == expected.as_deref().map_or(Found::Missing, Found::Json));
     }
 }

@@ -50,7 +50,7 @@ pub(crate) fn values(url: &Url, fields: &Fields<'_>, own: &[(&str, &str)]) -> Re
     replace(url, |name, is_in_path| {
         let value = match (own.iter().find(|(known, _)| *known == name), field(name)?) {
             (Some((_, value)), _) => (*value).to_owned(),
-            (None, Some(field)) => fields.text(&field)?.into_owned(),
+            (None, Some(field)) => super::text(fields, &field)?.into_owned(),
             (None, None) => return Ok(None),
         };
         // Some servers decode a path before they resolve its dots, and some drop what follows a semicolon.
@@ -72,7 +72,7 @@ pub(crate) fn as_written(url: &Url) -> String {
 
 fn field(name: &str) -> Result<Option<Field>, String> {
     let is_meant = ["json:", "form:", "query:", "header:"].iter().any(|kind| name.starts_with(kind));
-    is_meant.then(|| Field::parse(name)).transpose()
+    is_meant.then(|| super::parse(name)).transpose()
 }
 
 /// Calls `value` with each name in braces in the path and the query, and with whether it is in the path.

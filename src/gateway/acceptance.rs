@@ -6,7 +6,8 @@ use std::sync::Arc;
 use super::Program;
 use crate::Error;
 use crate::config::{
-    IntakeLog, Name, Order, Pattern, Problem, ProcessRole, Settings, Severity, events, events_of_handler,
+    IntakeLog, Name, Order, Pattern, Problem, ProcessRole, Settings, Severity, conditions_of_handler, events,
+    events_of_handler,
 };
 use crate::database::Route;
 use crate::destination::{Dialer, forward};
@@ -114,6 +115,7 @@ fn of_provider(handler: &mut Handler, config: &Settings, remarks: &mut Vec<Probl
     let Ok(from) = handler.from.parse::<Pattern>() else { return };
     if handler.kind == HandlerKind::Rust {
         remarks.extend(events_of_handler(config, &handler.name, &from, &handler.patterns));
+        remarks.extend(conditions_of_handler(config, &format!("the handler `{}`", handler.name), &from, &handler.when));
     }
     let providers = events::providers_of(config, &from);
     handler.patterns = events::widened(&handler.patterns, &providers);

@@ -151,6 +151,7 @@ pub(super) async fn start(
     let inspector = super::intake_logs::inspect(&process, &mut running, ingest_state.intake.clone())?;
     ingest_state.receiving.logs.bucket.clone_from(&inspector);
     ingest_state.receiving.stores.clone_from(&process.stores);
+    ingest_state.receiving.data_keys = Some(Arc::clone(&process.data_keys));
     process.own.logs.get_or_init(|| ingest_state.receiving.logs.clone());
     let vitals = Vitals {
         pool: process.pools.operator.clone(),

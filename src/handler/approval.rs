@@ -34,7 +34,8 @@ impl Delivery {
 
 /// A job for several events of a batch waits if one of them has to.
 fn meets(delivery: &Delivery, when: &HoldWhen) -> bool {
-    let (fields, document) = (delivery.fields(), delivery.document());
+    let fields = delivery.fields();
+    let document = fields.document(delivery.provider);
     let Some((array, _)) = delivery.element.as_deref().and_then(|pointer| pointer.rsplit_once('/')) else {
         return when.applies(delivery.event_type(), &fields.with_json(&document));
     };

@@ -4,14 +4,14 @@ use std::fmt;
 
 use bytes::Bytes;
 use chrono::{DateTime, Utc};
-use hookgate_providers::{Headers, Provider, Request};
+use hookgate_providers::Provider;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue};
 use uuid::Uuid;
 
 use super::envelope::{Envelope, FORM};
 use crate::config::OUTBOX;
-use crate::fields::Fields;
+use crate::fields::{self, Fields};
 use crate::headers::OPERATION;
 
 /// An event's stored request and metadata.
@@ -83,24 +83,18 @@ impl Delivery {
 
     /// The fields of the whole request.
     pub(crate) fn fields(&self) -> Fields<'_> {
-        Fields::new(&self.headers, self.query(), &self.body)
-    }
-
-    /// The request's JSON, which some providers send in a form's field.
-    pub(crate) fn document(&self) -> Vec<u8> {
-        let headers: Headers = self.headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
-        let request = Request { method: "POST", url: "", headers: &headers, body: &self.body };
-        hookgate_providers::document(self.provider, &request).into_owned()
+        fields::of(&self.headers, self.query(), &self.body)
     }
 
     /// Calls `read` with the fields of this event. In a batch, its JSON is its element.
     pub(crate) fn with_own_fields<T>(&self, read: impl FnOnce(&Fields<'_>) -> T) -> T {
-        let document = self.document();
+        let fields = self.fields();
+        let document = fields.document(self.provider);
         let own = match &self.element {
             Some(pointer) => hookgate_providers::element(&document, pointer).unwrap_or_default().as_bytes(),
             None => &document,
         };
-        read(&self.fields().with_json(own))
+        read(&fields.with_json(own))
     }
 
     /// Whether this delivery is a command: a request to a source with `provider = "api"`.

@@ -104,6 +104,16 @@ impl Envelope {
         })
     }
 
+    /// The request target with `***` for the provider's token.
+    pub(crate) fn without_token(target: &str, provider: &Provider) -> String {
+        let Some((path, query)) = target.split_once('?') else { return target.to_owned() };
+        let masked = |parameter: &str| match parameter.split_once('=') {
+            Some((written, _)) if provider.vouches_in_query(&name(parameter)) => format!("{written}=***"),
+            _ => parameter.to_owned(),
+        };
+        format!("{path}?{}", query.split('&').map(masked).collect::<Vec<_>>().join("&"))
+    }
+
     /// If the event came by GET without a body, returns the form that its provider would have posted. Handlers get that
     /// form as the body, which a forward's signature covers and no server limits as it does headers.
     pub(crate) fn form(&self, provider: &Provider, body: &[u8]) -> Option<String> {

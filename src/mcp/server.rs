@@ -20,7 +20,7 @@ use super::command::Source;
 use super::key::{self, Place};
 use super::outcome::{Outcome, State};
 use super::route::{Logged, Proxy};
-use crate::fields::Fields;
+use crate::fields;
 
 const INSTRUCTIONS: &str = "Each of these tools that changes something takes effect once, however often a call is \
     repeated. After an error, a timeout or a restart, call it again with exactly the same arguments: that is safe, and \
@@ -91,7 +91,7 @@ impl<'a> Call<'a> {
         self.tool.hold_when.as_ref().is_some_and(|when| {
             let (mut headers, body) = (caller.headers.clone(), self.arguments.to_json());
             headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-            when.applies(Some(self.tool.operation()), &Fields::new(&headers, None, body.as_bytes()))
+            when.applies(Some(self.tool.operation()), &fields::of(&headers, None, body.as_bytes()))
         })
     }
 }

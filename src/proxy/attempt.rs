@@ -16,7 +16,7 @@ use uuid::Uuid;
 use super::{Answer, Outcome, Proxy, Silence, message, outcome, stream};
 use crate::config::{Applied, RouteSettings};
 use crate::destination::found_nothing;
-use crate::fields::{self, Fields};
+use crate::fields;
 use crate::handler::lookup_wait;
 use crate::proxy_keys::Claimed;
 
@@ -70,7 +70,7 @@ impl Attempt<'_> {
         let key = self.own_key.clone().unwrap_or_else(|| downstream.to_string());
         let named = self.named.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         let own: Vec<(&str, &str)> = named.chain([("key", key.as_str())]).collect();
-        let fields = Fields::new(&self.parts.headers, self.parts.uri.query(), &self.body);
+        let fields = fields::of(&self.parts.headers, self.parts.uri.query(), &self.body);
         let mut url = fields::url::fill(&self.proxy.settings.url_of(written)?, &fields, &own)?;
         for parameter in parameters {
             url.push(if url.contains('?') { '&' } else { '?' });

@@ -18,7 +18,7 @@ use super::attempt::Attempt;
 use super::caller::{self, Caller};
 use super::{Answer, AskApproval, DerivedKey, Matched, Outcome, Proxy, Shared, message, outcome};
 use crate::config::{KeyField, RouteSettings};
-use crate::fields::Fields;
+use crate::fields::{self, Fields};
 use crate::proxy_keys::{Found, Request, Resend};
 use crate::receive::body::BodyError;
 use crate::unpack::{Packed, polled_aside};
@@ -109,7 +109,7 @@ fn prepare<'a>(
     let content = message::content(&parts.headers, &body);
     let (derived, is_held) = match route.filter(is_read) {
         Some(route) => {
-            let fields = Fields::new(&parts.headers, parts.uri.query(), &body);
+            let fields = fields::of(&parts.headers, parts.uri.query(), &body);
             let key = route.key.as_deref().map(|key| derived_key(route, key, &named, parts, &fields)).transpose();
             let is_held = route.hold_when.as_ref().is_some_and(|when| when.applies(Some(route.name.as_str()), &fields));
             (key.map_err(|why| Box::new(outcome::key_missing(&format!("the key can't be made: {why}"))))?, is_held)
@@ -172,7 +172,7 @@ fn derived_key(
     }
     for field in key {
         let value = match field {
-            KeyField::Other(field) => fields.text(field)?,
+            KeyField::Other(field) => fields::text(fields, field)?,
             KeyField::Path(name) => {
                 let found = named.iter().find(|(known, _)| known.strip_prefix("path:") == Some(name.as_str()));
                 Cow::Borrowed(found.ok_or("the path lacks a part of it")?.1.as_str())

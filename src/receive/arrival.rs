@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chrono::{DateTime, Utc};
-use hookgate_providers::{Event, Headers, Placed, Provider, Verified};
+use hookgate_providers::{Event, Headers, Placed, Provider, Verified, signature_headers};
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
@@ -107,6 +107,14 @@ impl RawRequest {
             body,
         }
     }
+
+    /// Takes out the source's token. It has done its work, and whoever reads it could send events.
+    fn without_token(self, provider: &Provider) -> Self {
+        let received = headers::decode(&self.headers);
+        let with_token = signature_headers(provider, &received);
+        let kept: Headers = received.iter().filter(|(name, _)| !with_token.contains(name)).collect();
+        Self { headers: headers::encode(&kept), target: Envelope::without_token(&self.target, provider), ..self }
+    }
 }
 
 /// The result of successfully verifying a request.
@@ -139,6 +147,7 @@ impl Arrival {
         events: &[Event],
         secret: i16,
     ) -> Self {
+        let wire = if provider.is_plain_token() { wire.without_token(provider) } else { wire };
         let sender = Envelope::sender(&wire.target, provider);
         // The content of an event by GET is in its query. Its body is empty, like that of every other such event.
         let by_get = (wire.method == "GET").then(|| Envelope::new("GET", &wire.target, provider, None));

@@ -49,6 +49,8 @@ pub struct Receiving {
     /// A process knows of the bucket log also if it does not receive webhooks.
     pub(crate) logs: Logs,
     pub(crate) stores: crate::ownership::Stores,
+    /// Every process can read sealed payloads, whatever its roles.
+    pub(crate) data_keys: Option<Arc<DataKeys>>,
 }
 
 /// The result of releasing a refused request.

@@ -5,6 +5,7 @@
 
 pub(crate) mod attention;
 pub(crate) mod days;
+pub(crate) mod filtered;
 pub(crate) mod hours;
 pub(crate) mod lookup;
 pub(crate) mod scan;

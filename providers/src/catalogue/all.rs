@@ -211,6 +211,7 @@ pub const ALL: &[&Provider] = &[
     &terraform_run_task::PROVIDER,
     &tiktok::PROVIDER,
     &tiktok_shop::PROVIDER,
+    &token::PROVIDER,
     &travis_ci::PROVIDER,
     &trello::PROVIDER,
     &twilio::PROVIDER,

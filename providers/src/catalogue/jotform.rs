@@ -1,10 +1,10 @@
 //! Jotform. Requests are not signed, so put `?token=…` in the webhook URL.
 //! <https://www.jotform.com/help/245-how-to-setup-a-webhook-with-jotform/>
 //!
-//! - hookgate does not parse the multipart body, so it cannot read `formID` or `submissionID`. Events therefore have no
-//!   id, and a duplicate is handled again.
+//! - The body is a multipart form. An edited submission keeps its `submissionID`, so the content counts too.
+//! - Second-hand: in requests that users have published, `rawRequest` has the times at which the form was sent.
 
-use crate::locate::Locate::Query;
+use crate::locate::Locate::{Form, Query};
 use crate::scheme::{Scheme, Token};
 use crate::{Coverage, Provider, Sample};
 
@@ -13,22 +13,16 @@ pub(super) const PROVIDER: Provider = Provider {
     title: "Jotform",
     docs: "https://www.jotform.com/help/245-how-to-setup-a-webhook-with-jotform/",
     scheme: Scheme::Token(Token::at(Query("token"))),
+    delivery_id: &[Form("submissionID")],
     covers: Coverage { body: false, id: false, event_type: false, time: false },
     quirks: "Requests are not signed, so add your secret to the webhook's URL as `?token=SECRET`. Anyone who knows \
              that URL can send any event. The body is a multipart form. Its field `rawRequest` contains the submitted \
-             answers as JSON.",
+             answers as JSON. A request is a duplicate if its `submissionID` and all its other fields are the same.",
     samples: &[Sample {
         event: "submission",
         headers: &[("content-type", "multipart/form-data; boundary=b118")],
-        body: r#"--b118
-Content-Disposition: form-data; name="formID"
-
-{{object}}
---b118
-Content-Disposition: form-data; name="submissionID"
-
-{{id}}
---b118--"#,
+        body: "--b118\r\nContent-Disposition: form-data; name=\"formID\"\r\n\r\n{{object}}\r\n\
+               --b118\r\nContent-Disposition: form-data; name=\"submissionID\"\r\n\r\n{{id}}\r\n--b118--",
         object: "250118",
     }],
     ..super::BUILT_IN

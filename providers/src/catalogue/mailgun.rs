@@ -5,6 +5,8 @@
 //! - The event itself is not signed: anyone who sees one request can send another event with that request's token until
 //!   the timestamp expires. hookgate uses the token as the delivery id, so a second request with the same token counts
 //!   as a duplicate or a conflict.
+//! - A route posts an inbound mail as a form, which is multipart if the mail has attachments:
+//!   <https://documentation.mailgun.com/docs/mailgun/user-manual/receive-forward-store/receive-http>
 //! - Mailgun retries for up to eight hours and does not document whether a retry gets a new signature. Third parties
 //!   report that the timestamp and token stay the same:
 //!   <https://github.com/hookdeck/webhook-skills/blob/main/skills/mailgun-webhooks/references/verification.md>.
@@ -42,7 +44,8 @@ pub(super) const PROVIDER: Provider = Provider {
     quirks: "Mailgun signs only a timestamp and a token, which are both in the body. The event data is not signed. \
              Only a 200 response counts as success. A 406 response stops the retries. Events of the type `delivered` \
              are never retried. Other events are retried for up to 8 hours. Third parties report that a retry keeps \
-             the original timestamp and token, so hookgate accepts timestamps up to 8 hours old.",
+             the original timestamp and token, so hookgate accepts timestamps up to 8 hours old. Inbound mail \
+             comes as a form, which is multipart if the mail has attachments. It has no event type.",
     samples: &[
         Sample {
             event: "delivered",

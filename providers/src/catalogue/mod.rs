@@ -211,6 +211,7 @@ mod terraform;
 mod terraform_run_task;
 mod tiktok;
 mod tiktok_shop;
+mod token;
 mod travis_ci;
 mod trello;
 mod twilio;

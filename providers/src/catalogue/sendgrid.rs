@@ -4,6 +4,8 @@
 //!
 //! - Anybody can derive a second valid ECDSA signature from a captured one, so the signature can't be used to detect
 //!   duplicates.
+//! - Inbound Parse posts a multipart form, and signs it only if the webhook has a security policy:
+//!   <https://www.twilio.com/docs/sendgrid/for-developers/parsing-email/securing-your-parse-webhooks>
 //! - Every webhook of an account has a key of its own.
 //! - SendGrid retries for up to 24 hours:
 //!   <https://www.twilio.com/docs/sendgrid/for-developers/tracking-events/getting-started-event-webhook>
@@ -38,7 +40,8 @@ pub(super) const PROVIDER: Provider = Provider {
     reply: super::ANY_2XX,
     covers: Coverage { body: true, id: true, event_type: true, time: true },
     quirks: "A request can contain many events. The body ends with a line break, which the signature also covers. \
-             Requests from SendGrid's Inbound Parse (incoming email) are not signed. SendGrid retries for 24 hours. \
+             Inbound Parse (incoming email) posts a multipart form without an id or type. It signs only if the \
+             webhook has a security policy; without one, use the provider `token`. SendGrid retries events for 24 hours. \
              Duplicates should have the same event id, but some users have received duplicates with different ids.",
     samples: &[
         Sample {

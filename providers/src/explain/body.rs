@@ -9,7 +9,7 @@ use super::finding::Finding;
 use super::rewrite::{self, Style};
 use super::trial::Trial;
 use super::unpack;
-use crate::form;
+use crate::fields::form;
 
 /// How the received body differs from the signed one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -128,7 +128,7 @@ fn encoded(trial: &Trial<'_>) -> Vec<(BodyChange, Vec<u8>)> {
 /// Whether the body is a form, by its content type or its appearance.
 fn is_form(trial: &Trial<'_>) -> bool {
     let request = trial.refused.request;
-    let says_so = request.headers.iter().any(|(name, value)| name == "content-type" && form::is_form(value));
+    let says_so = form::is_form(request.headers);
     says_so || (request.body.contains(&b'=') && !matches!(request.body.first(), Some(b'{' | b'[' | b'<' | b'"')))
 }
 

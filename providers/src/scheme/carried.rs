@@ -40,6 +40,12 @@ impl Scheme {
         }
     }
 
+    /// Whether a field of a form holds the signature, or is signed.
+    pub(crate) fn reads_form(&self) -> bool {
+        self.signs_any(&|part| matches!(part, Part::At(Locate::Form(_))))
+            || self.vouchers().iter().any(|place| matches!(place, Locate::Form(_)))
+    }
+
     /// Returns where a request carries its signature or token. Signature parameters and timestamps are not included.
     pub(crate) fn vouchers(&self) -> Vec<Locate> {
         match self {

@@ -7,13 +7,14 @@ use std::borrow::Cow;
 
 use subtle::ConstantTimeEq;
 
-use super::{Encoding, Hash, multipart};
+use super::{Encoding, Hash};
+use crate::fields::form::Form;
 use crate::{Reject, Request, Secret, json};
 
 const FIELDS: [&str; 3] = ["/event/event_time", "/event/event_type", "/event/event_hash"];
 
 pub(super) fn check(request: &Request<'_>, secrets: &[Secret]) -> Result<usize, Reject> {
-    let document = document(request)?.ok_or(Reject::SignatureMissing)?;
+    let document = &*document(request)?.ok_or(Reject::SignatureMissing)?;
     if FIELDS.iter().any(|pointer| json::repeats(document, pointer)) {
         return Err(Reject::SignatureMalformed);
     }
@@ -33,6 +34,8 @@ pub(super) fn check(request: &Request<'_>, secrets: &[Secret]) -> Result<usize, 
 }
 
 /// The field `json` of the form.
-pub(super) fn document<'r>(request: &Request<'r>) -> Result<Option<&'r [u8]>, Reject> {
-    multipart::field(request, "json")
+pub(super) fn document<'r>(request: &Request<'r>) -> Result<Option<Cow<'r, [u8]>>, Reject> {
+    request.headers.single("content-type")?;
+    let form = Form::of(request.headers, request.body).filter(Form::is_multipart);
+    Ok(form.map_or(Ok(None), |form| form.only_bytes("json"))?)
 }

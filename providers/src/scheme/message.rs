@@ -6,8 +6,10 @@ use smallvec::SmallVec;
 
 use super::key::Key;
 use super::{Encoding, Hash};
+use crate::fields::form::Form;
+pub(crate) use crate::fields::form::is_form;
 use crate::view::one_pair;
-use crate::{Headers, Locate, Reject, Request, form, json};
+use crate::{Locate, Reject, Request, json};
 
 /// A part of the signed text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -131,8 +133,8 @@ pub(crate) fn at<'r>(locate: &Locate, request: &Request<'r>) -> Result<Option<Co
             Some(pairs) => one_pair(pairs, key)?.map(Cow::Borrowed),
             None => None,
         },
-        Locate::Form(name) if is_form(request.headers) => form::only_field(request.body, name)?,
-        Locate::Query(name) => form::only_query(request.url, name)?,
+        Locate::Form(name) => Form::of(request.headers, request.body).map_or(Ok(None), |form| form.only(name))?,
+        Locate::Query(name) => Form::query(request.url).only(name)?,
         Locate::Json(pointer) | Locate::Root(pointer) if json::repeats(request.body, pointer) => {
             return Err(Reject::SignatureMalformed);
         }
@@ -143,10 +145,6 @@ pub(crate) fn at<'r>(locate: &Locate, request: &Request<'r>) -> Result<Option<Co
         _ => None,
     };
     Ok(found.filter(|text| !text.is_empty()))
-}
-
-pub(crate) fn is_form(headers: &Headers) -> bool {
-    headers.iter().any(|(name, value)| name == "content-type" && form::is_form(value))
 }
 
 /// A header's text. An empty header counts as absent.
@@ -193,9 +191,9 @@ pub(super) fn form_body<'r>(request: &Request<'r>) -> Result<&'r [u8], Reject> {
 fn document<'r>(request: &Request<'r>, field: &str) -> Result<Cow<'r, [u8]>, Reject> {
     let found = if request.method == "GET" {
         require_empty_body(request)?;
-        form::only_query(request.url, field)?
+        Form::query(request.url).only(field)?
     } else if is_form(request.headers) {
-        let found = form::only_field(request.body, field)?;
+        let found = Form::encoded(request.body).only(field)?;
         if found.is_some() && form_urlencoded::parse(request.body).nth(1).is_some() {
             return Err(Reject::SignatureMismatch);
         }

@@ -31,7 +31,6 @@ mod key;
 mod key_set;
 mod listing;
 mod message;
-mod multipart;
 mod paypal;
 mod pem;
 mod plivo;
@@ -279,7 +278,7 @@ impl Scheme {
     pub(crate) fn document<'r>(&self, request: &Request<'r>) -> Option<Cow<'r, [u8]>> {
         match self {
             Self::Jwt(jwt) => jwt.document(request.body).map(Cow::Owned),
-            Self::DropboxSign => dropbox_sign::document(request).ok().flatten().map(Cow::Borrowed),
+            Self::DropboxSign => dropbox_sign::document(request).ok().flatten(),
             _ => None,
         }
     }

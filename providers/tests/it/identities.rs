@@ -14,8 +14,8 @@ const NEW_FOR_EACH_EVENT: &str = "alchemy alloy ashby azure-devops box braze cli
 
 /// The id names an object, and the body holds the event's time or the object's revision. So no body occurs twice.
 const BODY_HAS_A_TIME: &str = "aircall asana bitbucket-cloud braintree brevo calcom calendly dialpad discord docusign \
-    figma graph hubspot lemonsqueezy mailchimp mailersend mandrill meraki messagebird meta oura postmark recurly \
-    salesforce-mc-ens sinch-application strava viber vonage xero zoom";
+    figma graph hubspot jotform lemonsqueezy mailchimp mailersend mandrill meraki messagebird meta oura postmark \
+    recurly salesforce-mc-ens sinch-application strava viber vonage xero zoom";
 
 /// The id names something that happens only once to an object, such as a finished transcript or a delivered SMS.
 const HAPPENS_ONCE: &str = "assemblyai deepgram fal gong paystack plivo-v2 terraform-run-task vonage-sms x-twitter";

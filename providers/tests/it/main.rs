@@ -18,6 +18,7 @@ mod handshakes;
 mod hostile;
 mod identities;
 mod libraries;
+mod multipart;
 mod offers;
 mod provider_keys;
 mod repeated_keys;

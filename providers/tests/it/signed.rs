@@ -63,7 +63,9 @@ impl Signed {
         let secret = Secret::new(text.as_str()).unwrap();
         let body = String::from_utf8(body).unwrap().replace("{{secret}}", &text).into_bytes();
         let query: String = form_urlencoded::byte_serialize(text.as_bytes()).collect();
-        let url = format!("https://hooks.example.com/in/source?token={query}&code={query}");
+        // The provider `token` is tested with its header, for which a token in the URL would stand in.
+        let name = if provider.is_plain_token() { "other" } else { "token" };
+        let url = format!("https://hooks.example.com/in/source?{name}={query}&code={query}");
         let unsigned = Unsigned { method: "POST", url: &url, headers: &headers, body: &body, id: ID, now };
         let added = match sign(provider, &unsigned, &secret) {
             Err(SignError::NotSignable) => return None,

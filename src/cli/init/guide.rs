@@ -72,6 +72,12 @@ const GUIDES: &[Guide] = &[
         secret: SecretOrigin::Ours(Form::Hex),
     },
     Guide {
+        name: "token",
+        paste: "your script or CI job: it posts to this URL with `Authorization: Bearer` and the secret from .env",
+        events: "the body's field `type` is the event type; an Idempotency-Key makes a repeated request run once",
+        secret: SecretOrigin::Ours(Form::Hex),
+    },
+    Guide {
         name: "hmac",
         paste: "the sender's webhook settings; then describe in [source.NAME.hmac] how it signs",
         events: "the events that your handlers need",

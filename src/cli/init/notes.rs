@@ -15,7 +15,9 @@ pub(super) fn notes(provider: &Provider) -> Vec<String> {
     if let Some(form) = secret_form(&provider.scheme) {
         notes.push(format!("The secret is {form}."));
     }
-    if let Some(name) = token_parameter(&provider.scheme) {
+    if provider.is_plain_token() {
+        notes.push("A sender that can't set a header adds ?token= and the secret to the URL. For another header or parameter, set token_in.".into());
+    } else if let Some(name) = token_parameter(&provider.scheme) {
         notes.push(format!("Give the provider the URL with ?{name}= and the secret at its end, escaped."));
     }
     let shakes = |is: fn(&Handshake) -> bool| provider.handshake.iter().any(is);

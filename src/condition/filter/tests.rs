@@ -1,6 +1,9 @@
 //! Tests how conditions are validated and evaluated.
 
+use hookgate_providers::Headers;
+
 use super::*;
+use crate::fields::Fields;
 
 fn conditions(json: serde_json::Value) -> Vec<Condition> {
     serde_json::from_value(json).expect("conditions")
@@ -10,9 +13,9 @@ fn holds(condition: serde_json::Value, event_type: Option<&str>, headers: &[(&st
     let filter = Filter::of("when", &conditions(serde_json::json!([condition]))).expect("a good condition");
     let headers: Headers = headers.iter().map(|(name, value)| (*name, *value)).collect();
     let pointers: Vec<&str> = filter.pointers().collect();
-    let found = hookgate_providers::values(body.as_bytes(), &pointers);
-    let json: Vec<_> = pointers.into_iter().zip(found).collect();
-    filter.holds(Subject { event_type, headers: &headers, json: &json, fields: None })
+    let fields = Fields::new(std::borrow::Cow::Owned(headers), None, body.as_bytes());
+    let json: Vec<_> = pointers.iter().copied().zip(fields.last_values(&pointers)).collect();
+    !filter.excludes(Subject::literal(event_type, &fields, &json))
 }
 
 #[test]
@@ -175,8 +178,8 @@ fn a_condition_is_stored_as_it_is_written() {
 #[test]
 fn a_stored_condition_of_a_newer_release_holds_for_nothing() {
     let newer = serde_json::json!([{"json": "/a", "matches": ".*"}]);
-    let headers = Headers::new();
-    let subject = Subject { event_type: Some("a"), headers: &headers, json: &[], fields: None };
-    assert!(!Filter::stored(&newer).holds(subject));
-    assert!(!Filter::stored(&serde_json::json!({"of": "another shape"})).holds(subject));
+    let fields = Fields::new(std::borrow::Cow::Owned(Headers::new()), None, b"");
+    let subject = Subject::literal(Some("a"), &fields, &[]);
+    assert!(Filter::stored(&newer).excludes(subject));
+    assert!(Filter::stored(&serde_json::json!({"of": "another shape"})).excludes(subject));
 }

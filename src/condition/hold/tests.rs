@@ -15,7 +15,7 @@ fn read(written: &Value) -> Result<HoldWhen, String> {
 fn is_held(when: &Value, content_type: &'static str, query: &str, body: &str) -> bool {
     let headers: HeaderMap =
         [(http::header::CONTENT_TYPE, HeaderValue::from_static(content_type))].into_iter().collect();
-    read(when).unwrap().applies(Some("refund"), &Fields::new(&headers, Some(query), body.as_bytes()))
+    read(when).unwrap().applies(Some("refund"), &crate::fields::of(&headers, Some(query), body.as_bytes()))
 }
 
 #[test]
@@ -41,7 +41,7 @@ fn only_an_amount_that_is_certainly_within_the_limit_passes() {
 #[test]
 fn a_form_is_judged_alike() {
     let when = json!({"form": "item[amount]", "above": 500});
-    for body in ["item[amount]=500", "a=b&item%5Bamount%5D=%35", "item[amount]=1&item[amount]=1"] {
+    for body in ["item[amount]=500", "a=b&item%5Bamount%5D=%35", "item[amount]=1&item[amount]=1&Item[amount]=1"] {
         assert!(!is_held(&when, FORM, "", body), "{body}");
     }
     for body in ["item[amount]=501", "item[amount]", "a=b", "item[amount]=1&item%5Bamount]=900", "item[amount]=%ff"] {

@@ -7,7 +7,9 @@ use crate::config::{Settings, SourceSettings};
 
 pub(super) fn check(config: &Settings, found: &mut Findings) {
     open_headers(config, found);
-    let is_signed = |source: &&SourceSettings| source.enabled && !source.provider.takes_commands();
+    let is_signed = |source: &&SourceSettings| {
+        source.enabled && !source.provider.takes_commands() && !source.provider.is_plain_token()
+    };
     for source in config.sources.values().filter(is_signed) {
         let warnings = source.provider.warnings();
         if !warnings.contains(&Warning::BodyNotSigned) {

@@ -130,7 +130,8 @@ fn promises(source: &SourceSettings, config: &Settings, found: &mut Findings) {
 /// may not know that URL.
 fn coverage(source: &SourceSettings, config: &Settings, found: &mut Findings) {
     let (name, provider) = (&source.name, &source.provider);
-    if !provider.covers.body && source.url_key.is_none() && !source.template && !provider.takes_commands() {
+    let is_own = provider.takes_commands() || provider.is_plain_token();
+    if !provider.covers.body && source.url_key.is_none() && !source.template && !is_own {
         found.warning(format!(
             "`source.{name}`: {} does not sign the whole body, so anyone who captures a request can forge \
              others: set `source.{name}.url_key`, and keep the whole URL secret",

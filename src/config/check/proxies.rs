@@ -173,7 +173,7 @@ fn place(proxy: &ApiProxySettings, route: &RouteSettings, written: &str) -> Resu
         let (name, _) = inside.split_once('}').ok_or("has a { that is not closed")?;
         match name.strip_prefix("path:") {
             Some(name) => unknown_name(route, name).map_or(Ok(()), Err)?,
-            None if name == "key" || Field::parse(name).is_ok() => {}
+            None if name == "key" || fields::parse(name).is_ok() => {}
             None => return Err(format!("has {{{name}}}: write {{key}}, {{path:{name}}} or {{json:/{name}}}")),
         }
         is_particular = true;

@@ -11,7 +11,7 @@ use crate::config::declare::options;
 use crate::config::error::Errors;
 use crate::config::secret::{Keyring, Secret, WrittenSecret};
 use crate::config::value::values;
-use crate::config::{Name, Pattern, Source, SourceSettings};
+use crate::config::{Name, Pattern, SourceSettings};
 
 /// How a forwarded request is signed.
 #[derive(Debug, Clone, Serialize)]
@@ -148,7 +148,9 @@ fn one_provider<'s>(prefix: &str, from: &Pattern, taken: &[&'s SourceSettings]) 
         ));
     };
     // Two sources with provider "hmac" use the same signature scheme only if their `hmac` tables are equal.
-    let kind = |source: &Source| (source.provider.name, source.provider.signed, source.hmac.clone());
+    let kind = |source: &SourceSettings| {
+        (source.provider.name, source.provider.signed, source.hmac.clone(), source.token_in.clone())
+    };
     match taken.iter().find(|source| kind(source) != kind(first)) {
         None => Ok(&first.provider),
         Some(other) => Err(format!(

@@ -162,7 +162,7 @@ impl TryFrom<String> for KeyField {
     fn try_from(text: String) -> Result<Self, String> {
         match text.strip_prefix("path:") {
             Some(name) => Ok(Self::Path(name.to_owned())),
-            None => Field::parse(&text).map(Self::Other).map_err(|why| format!("{why}, or path:NAME")),
+            None => crate::fields::parse(&text).map(Self::Other).map_err(|why| format!("{why}, or path:NAME")),
         }
     }
 }

@@ -102,8 +102,8 @@ impl Schema {
     /// Whether the schema rules out a member on the way of this JSON pointer.
     pub(crate) fn rules_out(&self, pointer: &str) -> bool {
         let mut schema = self;
-        for name in pointer.split('/').skip(1).map(|name| name.replace("~1", "/").replace("~0", "~")) {
-            match schema.properties.get(&name) {
+        for name in hookgate_providers::fields::steps(pointer) {
+            match schema.properties.get(&*name) {
                 Some(inner) => schema = inner,
                 None => return matches!(schema.additional_properties, Some(Additional::Allowed(false))),
             }

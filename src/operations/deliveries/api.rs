@@ -204,6 +204,11 @@ pub(crate) struct Job {
     pub(crate) reason: Option<String>,
     /// The error message of the job's last attempt.
     pub(crate) error: Option<String>,
+    /// For a `filtered` job of a single delivery: each test of the handler's present condition that the event fails, with
+    /// the value that it found. A tenant's token does not get this.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[sqlx(skip)]
+    pub(crate) filtered_because: Vec<String>,
 }
 
 /// An execution of a job.

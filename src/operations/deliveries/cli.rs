@@ -258,6 +258,16 @@ async fn show(invocation: &Invocation, client: &Client, id: &Id) -> Result<Exit,
         screen.line(format!("\n{title}"));
         screen.table(&table);
     }
+    let filtered: Vec<&Job> = delivery.jobs.iter().filter(|job| !job.filtered_because.is_empty()).collect();
+    if !filtered.is_empty() {
+        screen.line("\nFiltered, by the present conditions");
+    }
+    for job in filtered {
+        let event = if summary.events > 1 { format!(", event {}", job.event) } else { String::new() };
+        for why in &job.filtered_because {
+            screen.line(format!("  {}{event}: {}", text(&job.handler), text(why)));
+        }
+    }
     let sent = sent::cli::fetch(client, id).await?;
     sent::cli::print(screen, &delivery, sent.as_deref());
     for advice in delivery.jobs.iter().filter_map(Job::advice).collect::<BTreeSet<_>>() {

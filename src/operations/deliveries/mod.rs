@@ -6,6 +6,7 @@ mod cli;
 mod contents;
 pub(crate) mod events;
 mod export;
+mod filtered;
 mod jobs_sql;
 mod routes;
 #[cfg(test)]
@@ -15,7 +16,7 @@ pub(crate) mod sql;
 mod timeline;
 mod visible;
 
-use hookgate_providers::Request;
+use hookgate_providers::{Provider, Request};
 use serde_json::{Value, json};
 use sqlx::PgConnection;
 use uuid::Uuid;
@@ -23,7 +24,7 @@ use uuid::Uuid;
 use super::{Command, Feature, approval};
 use crate::api::parameters::Parameters;
 use crate::api::path::Segment;
-use crate::api::{ApiError, Operator, Page, cursor, masking};
+use crate::api::{ApiError, Caller, Operator, Page, cursor, masking};
 use crate::handler::envelope::Envelope;
 use crate::headers;
 use crate::store::search::lookup::{self, Clue};
@@ -90,7 +91,7 @@ async fn page(
 }
 
 /// Reads a delivery with all its details, and masks its credentials.
-async fn read(operator: &Operator, id: Uuid) -> Result<Delivery, ApiError> {
+async fn read(operator: &Operator, caller: &Caller, id: Uuid) -> Result<Delivery, ApiError> {
     let mut reading = operator.read().await?;
     let Detail { summary, method, secret, deduplicated, unguarded } =
         sql::detail(&mut reading, &operator.data_keys, id).await?.ok_or(NO_DELIVERY)?;
@@ -103,6 +104,11 @@ async fn read(operator: &Operator, id: Uuid) -> Result<Delivery, ApiError> {
     let headers = headers::decode(&stored.headers);
     let request = Request { method: &stored.method, url: &stored.target, headers: &headers, body: &stored.body };
     let envelope = Envelope::of(&stored);
+    let mut jobs = jobs_sql::jobs(&mut reading, &operator.data_keys, id, ROWS).await?;
+    // A condition is the operator's, and may name other tenants.
+    if caller.tenant.is_none() {
+        filtered::explain(&mut reading, &stored, provider.as_ref().unwrap_or(&Provider::DEFAULT), &mut jobs).await?;
+    }
     let delivery = Delivery {
         summary,
         method,
@@ -115,7 +121,7 @@ async fn read(operator: &Operator, id: Uuid) -> Result<Delivery, ApiError> {
         unguarded,
         headers: masking::headers(&headers, provider.as_ref()),
         body: Body::of(&request, stored.content_type.clone(), &stored.provider),
-        jobs: jobs_sql::jobs(&mut reading, &operator.data_keys, id, ROWS).await?,
+        jobs,
         attempts: jobs_sql::attempts(&mut reading, &operator.data_keys, id, ROWS).await?,
         answers: jobs_sql::answers(&mut reading, id, ROWS).await?,
         received_again: sql::copies(&mut reading, id, ROWS).await?,

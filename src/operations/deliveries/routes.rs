@@ -9,7 +9,7 @@ use super::events;
 use super::sql::{self, Filter};
 use super::{NO_DELIVERY, ROWS, Range, Visible, jobs_sql, must_exist, page, sent};
 use crate::api::parameters::{AFTER, BEFORE, CURSOR, LIMIT, Parameter, Parameters, SOURCE, TENANT};
-use crate::api::{ApiError, Json, JsonResult, Operator, OperatorState, Page, Routes, cursor};
+use crate::api::{ApiError, Caller, Json, JsonResult, Operator, OperatorState, Page, Routes, cursor};
 use crate::operations::archive::or_archived;
 use crate::operations::filter::{self, stored_key};
 use crate::receive::arrival::storable_key;
@@ -182,8 +182,8 @@ async fn late(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
     Ok(Json(Page { items, next: ids.next }))
 }
 
-async fn show(operator: OperatorState, Visible(id): Visible) -> JsonResult<Delivery> {
-    or_archived(&operator, id, super::read(&operator, id).await).await.map(Json)
+async fn show(operator: OperatorState, caller: Caller, Visible(id): Visible) -> JsonResult<Delivery> {
+    or_archived(&operator, id, super::read(&operator, &caller, id).await).await.map(Json)
 }
 
 async fn jobs(operator: OperatorState, Visible(id): Visible) -> JsonResult<Page<Job>> {

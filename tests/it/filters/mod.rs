@@ -1,6 +1,8 @@
 //! `when`: an event that does not meet a handler's conditions is recorded as filtered and makes no job.
 
 mod events;
+mod forms;
 mod names;
+mod reasons;
 mod recorded;
 mod refusals;
