@@ -25,6 +25,7 @@ pub(super) struct Deed {
 pub(super) struct Database {
     pub(super) place: Place,
     pub(super) cluster: Option<String>,
+    pub(super) timeline: Option<u32>,
     /// Each `HOST:PORT/NAME` at which a gateway looks for it.
     pub(super) addresses: Vec<String>,
 }
@@ -34,13 +35,13 @@ impl Database {
         self.cluster.is_some() && self.cluster == other.cluster
     }
 
-    fn is_at_address(&self, other: &Self) -> bool {
-        self.addresses.iter().any(|address| other.addresses.contains(address))
+    pub(super) fn is_at(&self, addresses: &[String]) -> bool {
+        self.addresses.iter().any(|address| addresses.contains(address))
     }
 
     /// Whether this is `other`, or stands in its stead after a restart or a failover.
     pub(super) fn continues(&self, other: &Self) -> bool {
-        self.place == other.place || self.is_of_cluster(other) && self.is_at_address(other)
+        self.place == other.place || self.is_of_cluster(other) && self.is_at(&other.addresses)
     }
 }
 
@@ -81,12 +82,15 @@ pub(super) fn judge(deed: &Deed, here: &Database, evidence: Evidence<'_>) -> Ver
     if lives_beside {
         return Verdict::Ask;
     }
-    // A copy can have either: in another network, or if it was made of the files a moment ago.
-    match (here.is_at_address(owner), here.is_of_cluster(owner) && !is_behind) {
-        (true, true) => Verdict::Succeed,
-        (false, false) => Verdict::Ask,
-        _ if silence_left.is_zero() => Verdict::Succeed,
-        _ => Verdict::Wait,
+    let lacks_nothing = here.is_of_cluster(owner) && !is_behind;
+    let was_promoted = here.timeline.zip(owner.timeline).is_some_and(|(now, then)| now > then);
+    let is_at_address = here.is_at(&owner.addresses);
+    // A copy in another network has the same address, and a standby may be promoted for a drill.
+    let may_be_successor = is_at_address || lacks_nothing && was_promoted;
+    match may_be_successor {
+        true if is_at_address && lacks_nothing || silence_left.is_zero() => Verdict::Succeed,
+        true => Verdict::Wait,
+        false => Verdict::Ask,
     }
 }
 
@@ -97,7 +101,7 @@ mod tests {
 
     fn database(started: i64, cluster: &str, address: &str) -> Database {
         let place = Place { started, database: "hookgate".into() };
-        Database { place, cluster: Some(cluster.into()), addresses: vec![address.into()] }
+        Database { place, cluster: Some(cluster.into()), timeline: Some(1), addresses: vec![address.into()] }
     }
 
     fn deed(term: u64, database: Database) -> Deed {
@@ -110,7 +114,14 @@ mod tests {
         for (what, here, is_behind, while_renewed, once_silent) in [
             ("the same, through a pooler", database(1, "one", "pooler"), false, Keep, Keep),
             ("a restart or failover", database(2, "one", "db"), false, Succeed, Succeed),
-            ("a standby at its own address, or a fresh clone", database(2, "one", "standby"), false, Wait, Succeed),
+            (
+                "a promoted standby",
+                Database { timeline: Some(2), ..database(2, "one", "standby") },
+                false,
+                Wait,
+                Succeed,
+            ),
+            ("a snapshot of the disk elsewhere", database(2, "one", "scratch"), false, Ask, Ask),
             ("a base backup in place, or in another network", database(2, "one", "db"), true, Wait, Succeed),
             ("a dump in place, or in another network", database(2, "two", "db"), true, Wait, Succeed),
             ("a base backup elsewhere", database(2, "one", "scratch"), true, Ask, Ask),

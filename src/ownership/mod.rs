@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
 use crate::bucket::{BucketError, Standing};
-use crate::database::{Continuity, Pools, acquire, polled};
+use crate::database::{Continuity, Pools, acquire, polled, query};
 use crate::store::marks::{self, Place};
 use deed::{Database, Deed, Evidence, Verdict};
 use shelf::Found;
@@ -165,6 +165,11 @@ impl Ownership {
             }
             return Ok(());
         }
+        // A gateway that has started during an outage spools for the database at its address, and so is a sign of life.
+        if place.is_none() && deed.database.is_at(&self.addresses) && since.elapsed() >= ROUND {
+            let _ = shelf.write(&Deed { beat: Uuid::new_v4(), ..deed }).await;
+            return Ok(());
+        }
         let Some((here, is_behind)) = self.here(Some(&deed)).await? else { return Ok(()) };
         if is_behind && !memory.lives_beside() {
             memory.lacked.entry(deed.process).or_default().insert(deed.mark);
@@ -178,7 +183,12 @@ impl Ownership {
         };
         match deed::judge(&deed, &here, evidence) {
             Verdict::Keep => self.own(memory, deed),
-            Verdict::Succeed => drop(self.succeed(shelf, memory, here, deed.term).await),
+            Verdict::Succeed => {
+                if is_behind && memory.held.is_none() {
+                    self.note_behind().await?;
+                }
+                let _ = self.succeed(shelf, memory, here, deed.term).await;
+            }
             Verdict::Wait if memory.waits_since.get_or_insert_with(Instant::now).elapsed() < PATIENCE => {
                 memory.held = None;
                 self.standing.send_replace(Standing::Unknown(None));
@@ -200,7 +210,8 @@ impl Ownership {
     async fn ask(&self, deed: Option<&Deed>) -> sqlx::Result<(Database, bool)> {
         let mut conn = acquire(&self.pool).await?;
         let place: Place = marks::look(&mut conn).await?.1.place;
-        let here = Database { place, cluster: marks::cluster(&mut conn).await?, addresses: self.addresses.clone() };
+        let (cluster, timeline) = (marks::cluster(&mut conn).await?, marks::timeline(&mut conn).await?);
+        let here = Database { place, cluster, timeline, addresses: self.addresses.clone() };
         let is_behind = match deed {
             Some(deed) => marks::mark(&mut conn, deed.process).await? < deed.mark,
             None => false,
@@ -214,6 +225,12 @@ impl Ownership {
         let term = term.max(memory.held.as_ref().map_or(0, |held| held.term)).saturating_add(1);
         self.own(memory, self.deed(term, here.clone()));
         self.write(shelf, memory, term, here).await
+    }
+
+    /// What the former owner has taken from the store is missing here.
+    async fn note_behind(&self) -> sqlx::Result<()> {
+        let (process, _) = self.continuity.mark();
+        polled(query(&self.pool, async |conn| marks::note_behind(conn, process).await)).await
     }
 
     fn deed(&self, term: u64, database: Database) -> Deed {
@@ -250,13 +267,16 @@ impl Ownership {
     /// Gives the store to this database, on a person's word.
     pub(crate) async fn take_over(&self) -> Result<(), NotTaken> {
         let mut memory = self.memory.lock().await;
-        let (Some(shelf), Some((here, _))) = (memory.shelf.clone(), self.here(None).await?) else {
-            return Err(sqlx::Error::PoolTimedOut.into());
+        let shelf = memory.shelf.clone().ok_or(sqlx::Error::PoolTimedOut)?;
+        let deed = match shelf.read().await? {
+            Found::Deed(deed) => Some(deed),
+            Found::None | Found::Unreadable => None,
         };
-        let term = match shelf.read().await? {
-            Found::Deed(deed) => deed.term.saturating_add(1),
-            Found::None | Found::Unreadable => 1,
-        };
+        let (here, is_behind) = self.here(deed.as_ref()).await?.ok_or(sqlx::Error::PoolTimedOut)?;
+        if is_behind {
+            self.note_behind().await?;
+        }
+        let term = deed.map_or(0, |deed| deed.term).saturating_add(1);
         self.write(&shelf, &mut memory, term, here.clone()).await?;
         self.own(&mut memory, self.deed(term, here));
         Ok(())

@@ -48,6 +48,17 @@ pub(crate) async fn cluster(conn: &mut PgConnection) -> sqlx::Result<Option<Stri
     plain(conn, query.into()).await
 }
 
+/// The timeline, which grows when a standby is promoted, but not when a copy of the files is started. It begins the name
+/// of a WAL file: <https://www.postgresql.org/docs/current/continuous-archiving.html#BACKUP-TIMELINES>
+pub(crate) async fn timeline(conn: &mut PgConnection) -> sqlx::Result<Option<u32>> {
+    match plain::<String>(conn, "select left(pg_walfile_name(pg_current_wal_lsn()), 8)".into()).await {
+        Ok(digits) => Ok(u32::from_str_radix(&digits, 16).ok()),
+        // Some managed servers have no WAL files.
+        Err(sqlx::Error::Database(_)) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
 /// Whether a restore has not finished yet. It creates triggers after all data and indexes, in the order of
 /// `dbObjectTypePriority`: <https://github.com/postgres/postgres/blob/master/src/bin/pg_dump/pg_dump_sort.c>
 ///
@@ -101,6 +112,13 @@ pub(crate) async fn set(
                 lost_deliveries = coalesce($3, m.lost_deliveries)
          returning mark";
     sql!(query, process, last, lost_deliveries).value(conn).await
+}
+
+/// Notes that the database lacks what an earlier process has written, though it is not known since when.
+pub(crate) async fn note_behind(conn: &mut PgConnection, process: Uuid) -> sqlx::Result<()> {
+    let query =
+        "update hookgate.marks set went_back_at = clock_timestamp() where process = $1 and went_back_at is null";
+    sql!(query, process).run(conn).await
 }
 
 /// That processes have found the database behind.

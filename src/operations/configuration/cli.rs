@@ -57,7 +57,9 @@ impl Run for Command {
                 done.stores.iter().for_each(|sentence| screen.line(format!("- {}", text(sentence))));
                 screen.line(match (done.stores.is_empty(), yes) {
                     (true, _) => "Nothing was changed: this gateway has no intake log or archive of another database.",
-                    (false, true) => "That is over: this database has them now.",
+                    (false, true) => {
+                        "This database has them now. Spooled requests that the other has recorded stay there."
+                    }
                     (false, false) => {
                         "Nothing was changed. If the other database is still in use, taking over loses its spooled \
                          requests. If it is gone for good, add --yes."

@@ -37,7 +37,7 @@ async fn a_drill_takes_nothing_until_a_person_says_that_it_is_none() {
     let port = server(&site, "main");
     let (proxy, through) = Proxy::before(&live(&site, port).await).await;
     let real = owner(&site, port, &s3, &through).await;
-    tool(&site, port, "createdb copy; pg_dump | psql -Xq copy");
+    tool(&site, port, "createdb copy; pg_dump --exclude-table-data=hookgate.marks | psql -Xq copy");
     proxy.cut();
     let first = send(&real, "first").await;
     assert_eq!(first.outcome(), "spooled");
@@ -57,6 +57,7 @@ async fn a_drill_takes_nothing_until_a_person_says_that_it_is_none() {
     take_over(&drill, false).await;
     has(&drill, &second, "second").await;
     finds(&drill, "store.foreign", &[]).await;
+    finds(&drill, "database.went_back", &["database info"]).await;
     proxy.open();
     finds(&real, "store.foreign", &BOTH).await;
 }
@@ -95,6 +96,24 @@ async fn a_restore_at_the_same_address_gets_the_log_once_the_former_gateways_are
     tokio::time::timeout(std::time::Duration::from_secs(60), is_taken).await.unwrap();
     has(&next, &spooled, "spooled").await;
     finds(&next, "store.foreign", &[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_gateway_that_starts_during_an_outage_keeps_the_log_from_a_snapshot() {
+    let (site, s3) = (Site::new().await, S3::start().await);
+    let port = server(&site, "main");
+    let database = live(&site, port).await;
+    owner(&site, port, &s3, &database).await.shutdown().await;
+    site.run("pg_ctl -D main -m fast stop; cp -a main snapshot");
+    let (silent, real) = (s3.get("intake/_hookgate-owner"), start(&with_buckets(&s3, &database), Vec::new()).await);
+    let spooled = send(&real, "spooled").await;
+    eventually("the deed is renewed", true, async || s3.get("intake/_hookgate-owner") != silent).await;
+
+    let drill = start(&with_buckets(&s3, &at(&site, server(&site, "snapshot"), "live")), Vec::new()).await;
+    finds(&drill, "store.foreign", &BOTH).await;
+    site.run("pg_ctl -D main -l main.log -w start");
+    has(&real, &spooled, "spooled").await;
+    finds(&real, "database.went_back", &[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
