@@ -93,6 +93,8 @@ impl Process {
             operator: pool,
             sessions: Default::default(),
             replication: Default::default(),
+            continuity: Arc::default(),
+            addresses: Vec::new(),
         };
         let stop = CancellationToken::new();
         // A capacity of zero is enough, because no request in this test waits for a handler's response.

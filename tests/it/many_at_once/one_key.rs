@@ -121,7 +121,7 @@ async fn a_shutdown_hands_back_the_whole_batch_and_reports_no_stray_claim() {
 }
 
 #[tokio::test]
-async fn a_batch_that_every_gateway_cuts_off_dies_as_a_whole() {
+async fn a_batch_that_every_gateway_cuts_off_ends_its_first_job_and_loses_none() {
     let (database, pool) = database_with_effects().await;
     for run in 1..=3 {
         let mut config = config(&database, "");
@@ -132,11 +132,13 @@ async fn a_batch_that_every_gateway_cuts_off_dies_as_a_whole() {
         if run == 1 {
             scene.backlog(&["a1", "a2", "a3"]).await;
         }
-        eventually("the call", vec!["a1 a2 a3".to_owned()], async || scene.sequences()).await;
+        eventually("the call", 1, async || scene.sequences().len()).await;
         scene.gateway.shutdown().await;
         blocking.rollback().await.unwrap();
     }
-    assert_eq!(deaths(&pool).await, ["poison"; 3]);
-    assert_eq!(lanes(&pool).await, [("a".to_owned(), "idle".to_owned(), 0)]);
-    assert_eq!(count(&pool, "dead where lane is not null").await, 3);
+    // Later runs may have had smaller batches.
+    let dead = count(&pool, "dead where reason = 'poison' and attempt = 3 and lane is not null").await;
+    assert!(dead >= 1);
+    assert_eq!(count(&pool, "jobs where state = 'ready' and attempt < 3").await, 3 - dead);
+    assert_eq!(i64::from(lanes(&pool).await[0].2), 3 - dead);
 }
