@@ -57,7 +57,7 @@ async fn the_newest_survivor_takes_over_from_a_killed_release_and_gets_what_it_m
     eventually("it is marked", 1, async || count(&pool, "attempts where out_of_order").await).await;
     searched(&pool).await;
     assert_eq!((count(&pool, "attempts").await, count(&pool, "missed_jobs").await), (2, 0));
-    assert_eq!(count(&pool, "handlers where release = 1 and patterns = '{push}'").await, 1);
+    assert_eq!(count(&pool, "handlers where release = 1 and 'push' = any(patterns)").await, 1);
     assert!(!oldest.log().contains("config.taken_back"), "{}", oldest.log());
 
     let shown = old.json("config show");
