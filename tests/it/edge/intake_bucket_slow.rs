@@ -31,9 +31,13 @@ async fn direct_writes_resume_everywhere_before_anything_is_deleted_and_without_
     let send_next = async || send(&blind, "in_1", next.replace(next.get() + 1)).await;
     assert_spooled(&send_next().await);
     site.proxy.open();
-    site.all_done(1).await;
 
-    eventually("it writes directly", "accepted".to_owned(), async || send_next().await.outcome().to_owned()).await;
+    // Each request waits for the one before it, so that the machine's speed does not matter.
+    let outcome = async || {
+        site.all_done(next.get()).await;
+        send_next().await.outcome().to_owned()
+    };
+    eventually("it writes directly", "accepted".to_owned(), outcome).await;
     site.all_done(next.get()).await;
     assert!(!site.waiting().is_empty());
     assert_eq!(count(&site.pool, "attempts where out_of_order").await, 0);
