@@ -36,13 +36,13 @@ create table hookgate.selection_gaps (
   cursor    uuid not null default '00000000-0000-0000-0000-000000000000'
 );
 
--- The events that were found, until they have a job.
+-- The events that were found.
 create table hookgate.missed_jobs (
   delivery      uuid not null,
   event         integer not null,
   handler       integer not null,
   received_at   timestamptz not null,
   is_doubtful   boolean not null,           -- running it may repeat an effect
-  dismissed_at  timestamptz,
+  closed_at     timestamptz,                -- it has got its job, or was dismissed
   primary key (delivery, event, handler)
 );

@@ -251,7 +251,10 @@ impl Continuity {
             Ok((marks::set(conn, process, last, loss.map(|loss| loss == Loss::Deliveries)).await?, loss))
         });
         let (mark, loss) = joining.await?;
-        *locked(&self.known) = Known { mark, recorded: None, joined_at: Some(Instant::now()) };
+        // The last delivery stays known, in case the restore is repeated.
+        let mut known = locked(&self.known);
+        (known.mark, known.joined_at) = (mark, Some(Instant::now()));
+        drop(known);
         self.state.send_replace(State::Joined(approached));
         Ok(loss)
     }

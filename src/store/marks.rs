@@ -94,7 +94,8 @@ pub(crate) fn raising(process: Uuid, at_least: i64) -> Statement {
     sql!(query, process, at_least)
 }
 
-/// Gives a process a mark above `last`, and returns it. `lost_deliveries` is set if the database went back.
+/// Gives a process a mark above `last` and the one that may have followed it, and returns it.
+/// `lost_deliveries` is set if the database went back.
 pub(crate) async fn set(
     conn: &mut PgConnection,
     process: Uuid,
@@ -104,7 +105,7 @@ pub(crate) async fn set(
     let query = "\
          with ended as (delete from hookgate.marks where at < now() - interval '90 days' and process <> $1)
          insert into hookgate.marks as m (process, mark, went_back_at, lost_deliveries)
-         values ($1, $2 + 1, case when $3::boolean is not null then clock_timestamp() end, coalesce($3, false))
+         values ($1, $2 + 2, case when $3::boolean is not null then clock_timestamp() end, coalesce($3, false))
              on conflict (process) do update
             set mark = greatest(m.mark + 1, excluded.mark), at = excluded.at,
                 went_back_at = coalesce(excluded.went_back_at, m.went_back_at),

@@ -138,7 +138,7 @@ pub(crate) async fn advance(conn: &mut PgConnection, gap: &Gap, limit: i64) -> s
             // A dismissed event is remembered for as long as a gap can find it again.
             let query = format!(
                 "with searched as (delete from hookgate.selection_gaps where id = $1)
-                 delete from hookgate.missed_jobs where dismissed_at < now() - {REMEMBERED}"
+                 delete from hookgate.missed_jobs where closed_at < now() - {REMEMBERED}"
             );
             sql!(AssertSqlSafe(query), gap.id).run(conn).await?;
         }
@@ -181,7 +181,11 @@ pub(crate) async fn candidates(conn: &mut PgConnection, gap: &Gap, ids: &[Uuid])
            join hookgate.subscriptions u on u.source = t.id and u.handler = $2
           where d.id = any($1) and d.recorded_at between $3 and $4 and d.erased_at is null and d.restored_at is null
             and {} and {} and (d.events > 1 or not {}) and (d.conflict_with is null or d.events > 1 or {})",
-        went_to("h.id <> $2 and h.selected_at >= $3"),
+        // A handler that has missed the delivery too did not stand in for this one.
+        went_to(
+            "h.id <> $2 and h.selected_at >= $3
+             and not exists (select from hookgate.missed_jobs m where m.delivery = d.id and m.handler = h.id)"
+        ),
         has_type("$5"),
         has_type("$6"),
         went_to("h.id = $2"),
@@ -206,7 +210,7 @@ pub(crate) async fn add(conn: &mut PgConnection, gap: &Gap, events: &[(&Candidat
 }
 
 /// SQL condition: the row is an open one of the handler named `$1`.
-const OPEN: &str = "handler = (select id from hookgate.handlers where name = $1) and dismissed_at is null";
+const OPEN: &str = "handler = (select id from hookgate.handlers where name = $1) and closed_at is null";
 
 /// The oldest `limit` deliveries that missed a handler.
 pub(crate) async fn oldest(
@@ -228,7 +232,7 @@ pub(crate) async fn take(
     ids: &[Uuid],
 ) -> sqlx::Result<Vec<(Uuid, i32, DateTime<Utc>)>> {
     let query = format!(
-        "with taken as (delete from hookgate.missed_jobs where {OPEN} and delivery = any($2)
+        "with taken as (update hookgate.missed_jobs set closed_at = now() where {OPEN} and delivery = any($2)
                         returning delivery, event, received_at)
          select * from taken order by delivery, event"
     );
@@ -251,8 +255,8 @@ pub(crate) async fn settle(conn: &mut PgConnection, jobs: &mut [Queued<'_>]) -> 
         return Ok(());
     }
     let query = "\
-         delete from hookgate.missed_jobs m
-          using unnest($1::uuid[], $2::int[], $3::int[]) as j(delivery, event, subscription)
+         update hookgate.missed_jobs m set closed_at = coalesce(m.closed_at, now())
+           from unnest($1::uuid[], $2::int[], $3::int[]) as j(delivery, event, subscription)
           where (m.delivery, m.event) = (j.delivery, j.event)
             and m.handler = (select handler from hookgate.subscriptions where id = j.subscription)
          returning j.delivery, j.subscription, m.received_at";
@@ -271,7 +275,7 @@ pub(crate) async fn settle(conn: &mut PgConnection, jobs: &mut [Queued<'_>]) -> 
 
 /// Notes that a handler is not to get the events that it missed. Returns their number.
 pub(crate) async fn dismiss(conn: &mut PgConnection, handler: &str) -> sqlx::Result<u64> {
-    let query = format!("update hookgate.missed_jobs set dismissed_at = now() where {OPEN}");
+    let query = format!("update hookgate.missed_jobs set closed_at = now() where {OPEN}");
     sql!(AssertSqlSafe(query), handler).affected(conn).await
 }
 
@@ -291,7 +295,7 @@ pub(crate) async fn by_handler(conn: &mut PgConnection) -> sqlx::Result<Vec<Miss
          select h.name as handler, count(*) as events, count(*) filter (where m.is_doubtful) as doubtful,
                 min(m.received_at) as oldest, max(m.received_at) as newest
            from hookgate.missed_jobs m join hookgate.handlers h on h.id = m.handler
-          where m.dismissed_at is null and h.retired_at is null group by h.name order by h.name";
+          where m.closed_at is null and h.retired_at is null group by h.name order by h.name";
     sql!(query).all(conn).await
 }
 

@@ -34,7 +34,8 @@ pub(crate) async fn any_hold_is_open(conn: &mut PgConnection, now: Uuid) -> sqlx
 }
 
 /// The numbers and sources of such holds whose source is `gone` under all its names, while a younger one is not. That may
-/// be its new name. A hold is listed for a week, or until a like one is made for a source that is not gone.
+/// be its new name. A hold is listed for a week, or until a like one is made for a source that may be that name: the
+/// youngest, one that came after the hold, or any that a person chose once the source was gone.
 pub(crate) async fn holds_left_behind(
     conn: &mut PgConnection,
     now: Uuid,
@@ -42,7 +43,7 @@ pub(crate) async fn holds_left_behind(
 ) -> sqlx::Result<Vec<(i64, String)>> {
     let query = "\
          with received as materialized (
-             select id from hookgate.sources
+             select id, created_at from hookgate.sources
               where template is null and name not in ('@outbox', 'hookgate') and name not in (select unnest($2::text[]))
          )
          select h.id, s.name from hookgate.legal_holds h join hookgate.sources s on s.id = coalesce(h.source, h.template)
@@ -50,10 +51,11 @@ pub(crate) async fn holds_left_behind(
             and coalesce(s.removed_at, now()) > greatest(h.made_at, now() - interval '7 days')
             and not exists (select from received r where r.id = any(s.aliases))
             and exists (select from received r where r.id > s.id)
-            and not exists (select from hookgate.legal_holds l
+            and not exists (select from hookgate.legal_holds l join received r on r.id = coalesce(l.source, l.template)
                              where l.id > h.id and l.released_at is null
                                and (l.event, l.ordering_key) is not distinct from (h.event, h.ordering_key)
-                               and coalesce(l.source, l.template) in (select id from received))
+                               and (r.id = (select max(id) from received) or r.created_at > h.made_at
+                                    or l.made_at > s.removed_at))
           order by h.id";
     sql!(query, now, gone).all(conn).await
 }

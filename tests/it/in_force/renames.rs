@@ -37,8 +37,10 @@ async fn a_legal_hold_follows_a_source_through_its_names_and_an_erasure_says_tha
 async fn a_hold_whose_source_goes_without_a_clear_heir_is_named_until_a_new_one_is_made() {
     let (database, destination) = (database().await, Destination::answering(&[]).await);
     let (app, new) = (forward("app", "*", "push", &destination.url()), SHOP.replace("shop", "store"));
+    let app = SHOP.replace("shop", "till") + &app;
     let gateway = Served::start(&database, &format!("{SHOP}{app}"));
     gateway.ask("legal-holds add --source shop --reason case");
+    gateway.ask("legal-holds add --source till --reason case");
     gateway.reload(&format!("{SHOP}{new}{app}"));
     assert_eq!(gateway.ask("status").code, 0);
     let reloaded = gateway.reload(&format!("{new}{app}"));

@@ -56,7 +56,7 @@ async fn the_newest_survivor_takes_over_from_a_killed_release_and_gets_what_it_m
     assert_eq!(next(&mut destination).await, "missed");
     eventually("it is marked", 1, async || count(&pool, "attempts where out_of_order").await).await;
     searched(&pool).await;
-    assert_eq!((count(&pool, "attempts").await, count(&pool, "missed_jobs").await), (2, 0));
+    assert_eq!((count(&pool, "attempts").await, count(&pool, "missed_jobs where closed_at is null").await), (2, 0));
     assert_eq!(count(&pool, "handlers where release = 1 and 'push' = any(patterns)").await, 1);
     assert!(!oldest.log().contains("config.taken_back"), "{}", oldest.log());
 
@@ -109,6 +109,18 @@ async fn after_a_forced_reload_missed_events_run_unless_another_handler_may_have
     assert!(left.code == 1 && left.text.contains("--yes"), "{left:?}");
     assert_eq!(old.json("handlers catch-up app --yes")["queued"], 1);
     assert_eq!(next(&mut destination).await, "2");
+    assert!(!old.ask("status").text.contains("missed"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_handler_that_a_release_has_narrowed_catches_up() {
+    let (database, mut destination) = (database().await, Destination::answering(&[]).await);
+    let both = |events| file(0, events, &forward("other", "shop", events, &destination.url()), &destination);
+    let (old, new) = (Served::start(&database, &both("*")), Served::start(&database, &both("ping")));
+    old.send("shop", "1", "push").await;
+    new.stop();
+    old.json("reload --force");
+    assert_eq!([next(&mut destination).await, next(&mut destination).await], ["1", "1"]);
     assert!(!old.ask("status").text.contains("missed"));
 }
 

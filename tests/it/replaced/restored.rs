@@ -72,6 +72,9 @@ const SWAP: &str = "createdb new; pg_restore -d new night; dropdb --force live; 
 async fn a_new_database_gets_the_key_and_the_file_before_its_first_delivery() {
     let scene = Scene::direct(DUMP).await;
     scene.run(SWAP);
+    // The loss is still known after a second try.
+    finds(&scene.gateway, "database.went_back", &["database critical"]).await;
+    scene.run(SWAP);
     scene.goes_on(0).await;
 }
 
