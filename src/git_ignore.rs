@@ -22,7 +22,7 @@ pub(crate) const DATA: &[&str] = &[
     "demo-intake",
     "demo.toml",
 ];
-pub(crate) const INTAKE: &[&str] = &["intake.redb*", "intake.probe"];
+pub(crate) const INTAKE: &[&str] = &["intake.redb*", "intake.probe", "owner.json", "owner.json.new"];
 /// Names that a project may have too. What hookgate keeps under them is no secret, or ignores itself.
 const USUAL: [&str; 3] = ["server", "socket", "demo"];
 
