@@ -49,6 +49,12 @@ pub(crate) async fn note_changes(
               where retired_at is not null or before <> after
          ), stamped as (
              update hookgate.handlers set selected_at = now() where id in (select id from changed)
+         ), returned as (
+             -- Only an earlier release puts a selection back and leaves its row here.
+             delete from hookgate.former_selections f using hookgate.handlers h
+              where h.id = f.handler and h.id not in (select id from changed)
+                and f.selection = jsonb_build_array(h.sources, h.patterns, h.routing -> 'when')
+             returning f.*
          ), opened as (
              insert into hookgate.selection_gaps (handler, before, after, began_at, ended_at, runs)
              select *
@@ -60,6 +66,8 @@ pub(crate) async fn note_changes(
                        from changed c join hookgate.former_selections f on f.handler = c.id
                       union all
                      select id, before, after, retired_at, clock_timestamp(), false from changed
+                      union all
+                     select handler, selection, selection, ended_at, clock_timestamp(), false from returned
                       union all
                      -- The file has waited for its turn since its process began, whether or not it was in force before.
                      select c.id, c.after, c.after, p.since, clock_timestamp(), p.since > now() - {RESTARTING}

@@ -125,6 +125,21 @@ async fn every_handler_that_a_release_has_narrowed_catches_up() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn what_an_earlier_release_has_rolled_back_is_named_after_the_next_upgrade() {
+    let (database, destination) = (database().await, Destination::answering(&[]).await);
+    let pool = database.pool().await;
+    Served::start(&database, &file(0, "*", "", &destination)).stop();
+    let new = Served::start(&database, &file(0, "ping", "", &destination));
+    new.send("shop", "1", "push").await;
+    new.stop();
+    execute(&pool, "update hookgate.handlers set patterns = '{*}'; update hookgate.subscriptions set patterns = '{*}'")
+        .await;
+    let next = Served::start(&database, &file(0, "*", "", &destination));
+    searched(&pool).await;
+    assert!(next.ask("status").text.contains("1 event missed handler app"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn after_a_restart_with_the_old_file_missed_events_are_named_until_they_are_replayed_or_dismissed() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
