@@ -31,7 +31,7 @@ impl Written {
                 and relid in (select unnest(array[oid, reltoastrelid]) from pg_class
                                where relnamespace = 'hookgate'::regnamespace
                                  -- These are written once a minute or every few seconds, and not once per delivery.
-                                 and relname not in ('secret_uses', 'streaks', 'guard_horizon', 'processes'))",
+                                 and relname not in ('secret_uses', 'streaks', 'guard_horizon', 'processes', 'marks'))",
         )
         .fetch_all(pool)
         .await
