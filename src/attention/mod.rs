@@ -67,6 +67,7 @@ pub(crate) async fn find(conn: &mut PgConnection, receiving: &Receiving) -> sqlx
     check!("wrong paths", of_sources::misdirected);
     check!("conflicts", of_sources::conflicts);
     check!("parked deliveries", of_sources::parked);
+    check!("event types", of_sources::untyped);
     check!("silent sources", of_sources::silent);
     check!("repair", of_repair::repair);
     check!("secrets", of_sources::unused_secrets);

@@ -45,7 +45,7 @@ fn among(finding: &Finding) -> Option<Among> {
     }
     match family(finding) {
         REFUSED if finding.detail["reason"].as_str().is_some_and(is_fault_of_gateway) => None,
-        REFUSED | "delivery.parked" | "source.misdirected" => Some(Among::Sending),
+        REFUSED | "delivery.parked" | "source.misdirected" | "source.untyped" => Some(Among::Sending),
         "repair.failing" | "repair.missing" => Some(Among::Repaired),
         kind => kind.starts_with("endpoint.").then_some(Among::Repaired),
     }

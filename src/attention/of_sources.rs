@@ -91,6 +91,22 @@ pub(super) async fn parked(conn: &mut PgConnection, _: &Receiving) -> sqlx::Resu
     Ok(facts::parked(conn).await?.into_iter().map(finding).collect())
 }
 
+/// Finds events that no handler could choose, as after a release with a wrong `event_type`.
+pub(super) async fn untyped(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+    let finding = |(source, deliveries): (String, i64)| {
+        let summary = format!(
+            "{} at source {source} had no event type, and so went to no handler",
+            counted(deliveries, "delivery", "deliveries")
+        );
+        let advice = format!(
+            "Check the source's `event_type`. See `hookgate deliveries list --source {source} --state unhandled`, and run \
+             them with `hookgate replay ID --handler NAME`"
+        );
+        Finding::new("source.untyped", &source, summary, advice).count(deliveries)
+    };
+    Ok(facts::untyped(conn).await?.into_iter().map(finding).collect())
+}
+
 pub(super) async fn silent(conn: &mut PgConnection, receiving: &Receiving) -> sqlx::Result<Vec<Finding>> {
     let finding = |(source, seconds, usual): (String, i64, i64)| {
         let summary = format!(

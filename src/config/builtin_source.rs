@@ -21,6 +21,7 @@ pub(crate) const EVENTS: &[(&str, &str)] = &[
     ("refusals.burst", "error"),
     ("delivery.conflict", "warning"),
     ("destination.open", "warning"),
+    ("source.untyped", "error"),
     ("source.silent", "warning"),
     ("condition.unmatched", "warning"),
     ("secret.unused", "info"),

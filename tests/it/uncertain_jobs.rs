@@ -1,6 +1,7 @@
 //! Dead jobs that may have had their effect run again only for a person who names them, or asks for such jobs.
 
-use hookgate::{HandlerError, Running, on};
+use hookgate::config::{Mode, Settings};
+use hookgate::{Gateway, HandlerError, Running, on};
 use serde_json::{Value, json};
 
 use crate::support::eventually::eventually;
@@ -79,4 +80,29 @@ async fn no_resend_handover_or_bulk_replay_repeats_them_unasked() {
     }
     assert!(deaths(&pool).await.is_empty());
     gateway.shutdown().await;
+}
+
+#[tokio::test]
+async fn nor_a_program_that_timed_out_or_a_job_that_was_cancelled_after_a_lost_run() {
+    let (database, pool) = database_with_effects().await;
+    let deploy =
+        "[[forward]]\nname = 'deploy'\nfrom = 'github'\ncommand = ['/bin/sleep', '60']\nattempts = 1\ntimeout = '1s'\n";
+    let text = crate::support::gateway::toml(&database, deploy);
+    let settings = Settings::from_toml(&text, &Default::default(), Mode::Dev).unwrap();
+    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("book"));
+    let gateway = Gateway::builder().settings(settings).handler(handler).start().await.unwrap();
+    let (to, push) = (gateway.ingest_addr().unwrap(), Signed::github("1", "push", "{}"));
+    push.send(to).await;
+    eventually("its death", 1, async || deaths(&pool).await.len()).await;
+    assert_eq!(push.send(to).await.outcome(), "duplicate");
+
+    Signed::stripe_event("cut off", "a.b", "one").send(to).await;
+    let call = calls.next().await;
+    post(&gateway, "pause", json!({"handler": "book"})).await;
+    call.end(HandlerError::because("later"));
+    eventually("its attempt", 2, async || count(&pool, "attempts").await).await;
+    execute(&pool, "update hookgate.attempts set outcome = 'lost' where output is null").await;
+    assert_eq!(post(&gateway, "jobs/cancel", json!({"handler": "book"})).await.0, 200);
+    let (_, plan) = post(&gateway, "replays", json!({"filter": {"state": "dead"}, "plan": true})).await;
+    assert_eq!((&plan["deliveries"], &plan["uncertain"]), (&json!(0), &json!(2)), "{plan}");
 }

@@ -91,6 +91,10 @@ impl Runner {
                   its output.]\n",
             );
         }
+        // By this, `store/dead.rs` knows the timeout of a program that printed nothing.
+        if matches!(ended, Err(CutShort::Deadline)) && message.printed.text().is_none() {
+            message.printed.push(b"[hookgate stopped it at its timeout.]\n");
+        }
         match ended {
             Ok(Ok(status)) if status.success() => {
                 Ok(Accepted { status: 200, answer: message.wants_answer.then(|| output::answer(stdout)).flatten() })

@@ -58,8 +58,8 @@ pub(super) struct ReplayPlan {
     /// their effects, so they are replayed, and counted in `deliveries`, only with `force`.
     #[serde(default)]
     pub(super) unguarded: i64,
-    /// The number of deliveries with a dead job that may have had its effect: it is `transaction_escaped` or `poison`, or
-    /// was cancelled while it ran. Such jobs run only with `run_uncertain`.
+    /// The number of deliveries with a dead job that may have had its effect: it is `transaction_escaped` or `poison`,
+    /// was cancelled while it ran or after a lost run, or is a local command that timed out. Such jobs run only with `run_uncertain`.
     #[serde(default)]
     pub(super) uncertain: i64,
     /// The ids of the oldest 20 of those deliveries.

@@ -137,7 +137,7 @@ impl StartArgs {
         let more =
             if !ids.is_empty() && deliveries > plan.uncertain_ids.len() as i64 { "\n  and later ones" } else { "" };
         format!(
-            "\n{which} a dead job that may have had its effect (transaction_escaped, poison, or cancelled while it ran). \
+            "\n{which} a dead job that may have had its effect (its last run was cut off, or ended its transaction). \
              {what}{ids}{more}"
         )
     }

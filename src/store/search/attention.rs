@@ -241,6 +241,24 @@ pub(crate) async fn parked(conn: &mut PgConnection) -> sqlx::Result<Vec<(String,
     sql!(AssertSqlSafe(query), SOURCE, EXAMINED).all(conn).await
 }
 
+/// For each source with a handler, how many of the last day's deliveries have no event type and went to no handler.
+pub(crate) async fn untyped(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, i64)>> {
+    let state = state(None);
+    let query = format!(
+        "select s.name, count(*)
+           from (select id, retention, source, received_at, event_type, events, conflict_with, filtered, erased_at
+                   from hookgate.deliveries order by id desc limit $1) d
+           join hookgate.sources s on s.id = d.source
+          where case when d.event_type is null and d.events = 1 and d.erased_at is null
+                          and d.received_at > now() - interval '1 day'
+                     then {state} = 'unhandled'
+                          and exists (select from hookgate.subscriptions u
+                                       where u.source = coalesce(s.template, s.id) and u.active and u.patterns <> '{{*}}') end
+          group by s.name order by s.name"
+    );
+    sql!(AssertSqlSafe(query), EXAMINED).all(conn).await
+}
+
 /// Returns those of the sources in `heard` that are silent for unusually long, as (source, seconds, usual seconds).
 /// Arrivals are tracked only while a handler takes alerts, so nothing is returned otherwise.
 pub(crate) async fn silent(conn: &mut PgConnection, heard: &[Heard]) -> sqlx::Result<Vec<(String, i64, i64)>> {

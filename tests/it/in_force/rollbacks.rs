@@ -140,6 +140,23 @@ async fn what_an_earlier_release_has_rolled_back_is_named_after_the_next_upgrade
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn events_whose_type_a_release_could_not_read_are_named_until_they_run() {
+    let (database, mut destination) = (database().await, Destination::answering(&[]).await);
+    let app = forward("app", "shop", "push", &destination.url());
+    let wrong = SHOP.replace("provider", "event_type = ['json:/typo']\nprovider");
+    let new = Served::start(&database, &format!("{wrong}{app}"));
+    new.send("shop", "1", "push").await;
+    new.stop();
+    let old = Served::start(&database, &format!("{SHOP}{app}"));
+    let status = old.ask("status");
+    assert!(status.code == 1 && status.text.contains("1 delivery at source shop had no event type"), "{status:?}");
+    let id = old.json("deliveries list --source shop --state unhandled")["items"][0]["id"].take();
+    old.ask(&format!("replay {} --handler app", id.as_str().unwrap()));
+    assert_eq!(next(&mut destination).await, "1");
+    assert!(!old.ask("status").text.contains("no event type"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn after_a_restart_with_the_old_file_missed_events_are_named_until_they_are_replayed_or_dismissed() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
