@@ -43,6 +43,7 @@ create table hookgate.missed_jobs (
   handler       integer not null,
   received_at   timestamptz not null,
   is_doubtful   boolean not null,           -- running it may repeat an effect
+  is_dropped    boolean not null default false,  -- it had a job, which the other file's order or script ended without a run
   closed_at     timestamptz,                -- it has got its job, or was dismissed
   primary key (delivery, event, handler)
 );

@@ -60,7 +60,7 @@ pub(super) async fn configuration(conn: &mut PgConnection, _: &Receiving) -> sql
 
 /// Finds the events that missed a handler while another file was in force.
 pub(super) async fn missed_events(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
-    let finding = |Missed { handler, events, doubtful, oldest, newest }| {
+    let finding = |Missed { handler, events, doubtful, dropped, oldest, newest }| {
         let [from, to] = [oldest, newest].map(|at| at.0.format("%Y-%m-%d %H:%M:%S"));
         let mut summary = format!(
             "{} handler {handler} while another file was in force (received from {from} to {to} UTC)",
@@ -75,8 +75,17 @@ pub(super) async fn missed_events(conn: &mut PgConnection, _: &Receiving) -> sql
             );
             run = format!("Check them with `{command} --dry-run`, then run them with `{command} --yes`");
         }
+        if dropped > 0 {
+            summary += &format!("; that file's order or script has dropped {dropped}");
+            let replay = format!("with `hookgate replay ID --handler {handler} --force`");
+            run = match dropped < events {
+                true => format!("{run}, and the dropped ones {replay}"),
+                false => format!("List them with `{command} --dry-run`, then run each {replay}"),
+            };
+        }
         let advice = format!("{run}, or dismiss them with `{command} --dismiss`");
-        let detail = json!({ "events": events, "doubtful": doubtful, "oldest": oldest, "newest": newest });
+        let detail =
+            json!({ "events": events, "doubtful": doubtful, "dropped": dropped, "oldest": oldest, "newest": newest });
         Finding::new("handler.missed", &handler, summary, advice).count(events).detail(detail)
     };
     let mut found: Vec<Finding> = missed::by_handler(conn).await?.into_iter().map(finding).collect();

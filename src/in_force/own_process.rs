@@ -1,9 +1,10 @@
 //! Keeps this process in step with the configuration in force, and tells the database and the log whether its own file
 //! is that configuration.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use sqlx::{PgPool, Row as _};
@@ -20,8 +21,8 @@ use crate::lookout::Lookout;
 use crate::receive::intake::Logs;
 use crate::store::configuration::Limits;
 use crate::store::processes::{self, ProcessRow};
-use crate::store::registry;
 use crate::store::search::Stamp;
+use crate::store::{missed, registry};
 use crate::telemetry::outage;
 
 /// How often to look whether the configuration in force has changed.
@@ -58,6 +59,8 @@ pub(crate) struct FileState {
     compared: Option<i64>,
     asks_for_less: bool,
     contested: Vec<Contested>,
+    /// The handlers that are in force otherwise than the file has them, and since when.
+    yielded: BTreeMap<String, Instant>,
     /// What was abandoned at the last beats, and at how many in a row.
     abandoned: (Vec<Contested>, u32),
     logged: Vec<Notice>,
@@ -71,6 +74,9 @@ impl FileState {
     }
 
     pub(crate) fn replace(&mut self, file: FileSettings) {
+        if file.fingerprint != self.file.fingerprint {
+            self.yielded.clear();
+        }
         (self.file, self.compared, self.contested) = (file, None, Vec::new());
     }
 }
@@ -101,6 +107,7 @@ impl OwnProcess {
                 compared: None,
                 asks_for_less: false,
                 contested: Vec::new(),
+                yielded: BTreeMap::new(),
                 abandoned: Default::default(),
                 logged: Vec::new(),
                 is_unshared: false,
@@ -145,13 +152,19 @@ impl OwnProcess {
         let log_state = (file.intake_log, self.holds_requests());
         let marks = taking_back::marks(file);
         processes::put(&mut conn, &row, &received, &asks_for, log_state, (&file.secret_marks, &marks)).await?;
+        let since = |name: &String| (name.clone(), state.yielded.get(name).copied().unwrap_or_else(Instant::now));
+        let yielded: BTreeMap<_, _> = found.contested.iter().filter_map(Contested::handler_name).map(since).collect();
+        for (handler, since) in state.yielded.iter().filter(|(handler, _)| !yielded.contains_key(*handler)) {
+            // The other file was in force for a moment before this process noticed.
+            missed::add_dropped(&mut conn, handler, since.elapsed() + BEAT).await?;
+        }
         let notices: Vec<Notice> =
             Notice::of_process(&row).into_iter().chain(report::shared(&mut conn).await?).collect();
         conn.done().await?;
 
         log(&state.logged, &notices);
         (state.compared, state.asks_for_less) = (Some(generation), row.asks_for_less);
-        state.contested = found.contested;
+        (state.contested, state.yielded) = (found.contested, yielded);
         state.logged.clone_from(&notices);
         let is_in_force = row.differences.is_empty() && !row.asks_for_less;
         let (is_routed_otherwise, lacks_handlers) = (found.is_routed_otherwise, found.lacks_handlers);

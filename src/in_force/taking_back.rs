@@ -52,6 +52,10 @@ pub(super) struct Contested {
 }
 
 impl Contested {
+    pub(super) fn handler_name(&self) -> Option<&String> {
+        if let Part::Handler(name) = &self.part { Some(name) } else { None }
+    }
+
     pub(super) fn limits(fingerprint: &str) -> Self {
         Self { part: Part::Limits, mark: mark(&json!(["limits", fingerprint])) }
     }

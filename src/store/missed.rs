@@ -2,6 +2,7 @@
 //! `selection_gaps` and `missed_jobs`.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
 use serde::Deserialize;
@@ -217,20 +218,42 @@ pub(crate) async fn add(conn: &mut PgConnection, gap: &Gap, events: &[(&Candidat
         .await
 }
 
+/// Lists the events whose jobs were ended without a run during the last `period`, in which a handler had another file's
+/// settings: by an order that it does not have now, or by the script of a worker that is gone.
+pub(crate) async fn add_dropped(conn: &mut PgConnection, handler: &str, period: Duration) -> sqlx::Result<()> {
+    let query = "\
+         insert into hookgate.missed_jobs (handler, delivery, event, received_at, is_doubtful, is_dropped)
+         select h.id, a.delivery, a.event, d.received_at, true, true
+           from hookgate.handlers h
+           join hookgate.subscriptions u on u.handler = h.id
+           join hookgate.attempts a on a.subscription = u.id
+           join hookgate.deliveries d on (d.retention, d.id) = (a.retention, a.delivery)
+          where h.name = $1 and a.delivery >= $2 and a.ended_at > now() - $3 * interval '1 second' and a.run = 0
+            and (a.outcome in ('superseded', 'stale') and h.ordering <> 'latest'
+                 or a.outcome = 'skipped'
+                    and not exists (select from hookgate.workers w
+                                     where w.id = a.worker and w.heartbeat_at > now() - interval '20 seconds'))
+             on conflict do nothing";
+    // Attempts are found by their delivery, whose job may have waited.
+    let first = first_id_at(Utc::now() - period - TimeDelta::hours(1));
+    sql!(query, handler, first, period.as_secs_f64()).run(conn).await
+}
+
 /// SQL condition: the row is an open one of the handler named `$1`.
 const OPEN: &str = "handler = (select id from hookgate.handlers where name = $1) and closed_at is null";
 
-/// The oldest `limit` deliveries that missed a handler.
+/// The oldest `limit` deliveries that missed a handler. Only a replay runs those that were dropped.
 pub(crate) async fn oldest(
     conn: &mut PgConnection,
     handler: &str,
-    with_doubtful: bool,
+    (with_doubtful, with_dropped): (bool, bool),
     limit: i64,
 ) -> sqlx::Result<Vec<Uuid>> {
     let query = format!(
-        "select distinct delivery from hookgate.missed_jobs where {OPEN} and ($2 or not is_doubtful) order by 1 limit $3"
+        "select distinct delivery from hookgate.missed_jobs where {OPEN} and ($2 or not is_doubtful) and ($4 or not is_dropped)
+          order by 1 limit $3"
     );
-    sql!(AssertSqlSafe(query), handler, with_doubtful, limit).values(conn).await
+    sql!(AssertSqlSafe(query), handler, with_doubtful, limit, with_dropped).values(conn).await
 }
 
 /// Takes these deliveries off a handler's list, and returns their events in order. The caller has locked them.
@@ -240,7 +263,7 @@ pub(crate) async fn take(
     ids: &[Uuid],
 ) -> sqlx::Result<Vec<(Uuid, i32, DateTime<Utc>)>> {
     let query = format!(
-        "with taken as (update hookgate.missed_jobs set closed_at = now() where {OPEN} and delivery = any($2)
+        "with taken as (update hookgate.missed_jobs set closed_at = now() where {OPEN} and not is_dropped and delivery = any($2)
                         returning delivery, event, received_at)
          select * from taken order by delivery, event"
     );
@@ -255,7 +278,7 @@ pub(crate) fn place(received_at: DateTime<Utc>) -> Place {
 /// Takes the events of these new jobs off the list, and gives those that were on it their [`place`].
 pub(crate) async fn settle(conn: &mut PgConnection, jobs: &mut [Queued<'_>]) -> sqlx::Result<()> {
     let mut events: Vec<(Uuid, i32, i32)> = Vec::new();
-    for Queued { job, .. } in jobs.iter().filter(|queued| queued.run == 0) {
+    for Queued { job, .. } in jobs.iter() {
         let all = job.elements.iter().flatten().chain([&job.event]);
         events.extend(all.map(|event| (job.delivery, *event, job.subscription)));
     }
@@ -293,6 +316,7 @@ pub(crate) struct Missed {
     pub(crate) handler: String,
     pub(crate) events: i64,
     pub(crate) doubtful: i64,
+    pub(crate) dropped: i64,
     pub(crate) oldest: Stamp,
     pub(crate) newest: Stamp,
 }
@@ -300,7 +324,8 @@ pub(crate) struct Missed {
 /// The missed events of each handler that is not retired.
 pub(crate) async fn by_handler(conn: &mut PgConnection) -> sqlx::Result<Vec<Missed>> {
     let query = "\
-         select h.name as handler, count(*) as events, count(*) filter (where m.is_doubtful) as doubtful,
+         select h.name as handler, count(*) as events, count(*) filter (where m.is_dropped) as dropped,
+                count(*) filter (where m.is_doubtful and not m.is_dropped) as doubtful,
                 min(m.received_at) as oldest, max(m.received_at) as newest
            from hookgate.missed_jobs m join hookgate.handlers h on h.id = m.handler
           where m.closed_at is null and h.retired_at is null group by h.name order by h.name";

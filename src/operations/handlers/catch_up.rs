@@ -224,7 +224,7 @@ pub(super) async fn catch_up(
         if registry::is_retired(&mut tx, handler).await? {
             return Err(ApiError::Conflict(format!("handler '{}' is retired", handler.escape_debug())));
         }
-        let ids = missed::oldest(&mut tx, handler, asked.force, AT_ONCE).await?;
+        let ids = missed::oldest(&mut tx, handler, (asked.force, false), AT_ONCE).await?;
         let (queued, gone) = queue(&mut tx, keys, handler, &ids, actor).await?;
         tx.commit().await?;
         (done.queued, done.gone, done.more) = (done.queued + queued, done.gone + gone, ids.len() as i64 == AT_ONCE);
@@ -235,7 +235,7 @@ pub(super) async fn catch_up(
     let mut conn = single(pool).await?;
     if let Some(left) = missed::by_handler(&mut conn).await?.into_iter().find(|left| left.handler == handler) {
         (done.left, done.doubtful) = (left.events, left.doubtful);
-        done.deliveries = missed::oldest(&mut conn, handler, true, NAMED).await?;
+        done.deliveries = missed::oldest(&mut conn, handler, (true, true), NAMED).await?;
     }
     Ok(done)
 }

@@ -157,6 +157,31 @@ async fn events_whose_type_a_release_could_not_read_are_named_until_they_run() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn what_the_script_of_a_release_has_dropped_is_named_until_it_is_replayed() {
+    let (database, mut destination) = (database().await, Destination::answering(&[]).await);
+    let pool = database.pool().await;
+    let old = Served::start(&database, &file(0, "*", "", &destination));
+    let new = Served::start(&database, &file(0, "*", "transform = 'event => null'", &destination));
+    let yields = async || count(&pool, "processes where differences <> '{}'").await;
+    eventually("the old process has noticed", 1, yields).await;
+    // Either process may run a job.
+    let mut sent = 0;
+    while count(&pool, "attempts where outcome = 'skipped'").await == 0 {
+        sent += 1;
+        new.send("shop", &sent.to_string(), "push").await;
+        eventually("it has run", sent, async || count(&pool, "attempts").await).await;
+    }
+    new.stop();
+    old.json("reload --force");
+    let status = old.ask("status");
+    assert!(status.code == 1 && status.text.contains("script has dropped 1"), "{status:?}");
+    let left = old.json("handlers catch-up app --yes");
+    old.ask(&format!("replay {} --handler app --force", left["deliveries"][0].as_str().unwrap()));
+    while next(&mut destination).await != sent.to_string() {}
+    assert!(!old.ask("status").text.contains("missed"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn after_a_restart_with_the_old_file_missed_events_are_named_until_they_are_replayed_or_dismissed() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
