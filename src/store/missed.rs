@@ -94,6 +94,22 @@ pub(crate) async fn note_changes(
         .await
 }
 
+/// Opens a gap for each handler that this transaction has added or changed, if a running process has had the file since it
+/// found the database restored. That process has recorded by the backup's handlers, because it runs none itself.
+pub(crate) async fn note_restored(conn: &mut PgConnection, fingerprint: &str) -> sqlx::Result<()> {
+    let query = format!(
+        "insert into hookgate.selection_gaps (handler, before, after, began_at, ended_at, runs)
+         select h.id, s.selection, s.selection, p.since, clock_timestamp(), p.since > now() - {RESTARTING}
+           from hookgate.handlers h,
+                lateral (select jsonb_build_array(h.sources, h.patterns, h.routing -> 'when') as selection) s,
+                (select min(file_since) as since from hookgate.processes where {RUNNING} and fingerprint = $1) p
+          where h.selected_at = now() and p.since > now() - {REMEMBERED}
+            and exists (select from hookgate.marks
+                         where went_back_at between p.since - interval '1 minute' and p.since + interval '1 minute')"
+    );
+    sql!(AssertSqlSafe(query), fingerprint).run(conn).await
+}
+
 /// Which events a handler takes.
 #[derive(Debug, Clone, Deserialize)]
 pub(crate) struct Selection {

@@ -189,6 +189,8 @@ pub(crate) struct CaughtUp {
     /// How many of those may repeat an effect: commands, conflicts, and events that went to a handler which was added or
     /// changed meanwhile.
     pub(crate) doubtful: i64,
+    /// How many of those another file's order or script has dropped. Only a forced replay runs them.
+    pub(crate) dropped: i64,
     /// The oldest 20 deliveries that are still on the list.
     pub(crate) deliveries: Vec<Uuid>,
     /// Whether more events remain to be run. If true, repeat the request.

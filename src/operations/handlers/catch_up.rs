@@ -234,7 +234,7 @@ pub(super) async fn catch_up(
     }
     let mut conn = single(pool).await?;
     if let Some(left) = missed::by_handler(&mut conn).await?.into_iter().find(|left| left.handler == handler) {
-        (done.left, done.doubtful) = (left.events, left.doubtful);
+        (done.left, done.doubtful, done.dropped) = (left.events, left.doubtful, left.dropped);
         done.deliveries = missed::oldest(&mut conn, handler, (true, true), NAMED).await?;
     }
     Ok(done)

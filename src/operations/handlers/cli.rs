@@ -172,6 +172,11 @@ fn caught_up(done: &CaughtUp) -> Vec<String> {
         lines.push(format!("No event is known to have missed {}, so nothing was changed.", text(&done.handler)));
     }
     lines.extend(done.deliveries.iter().map(|id| format!("  hookgate deliveries show {id}")));
+    if done.dropped > 0 {
+        lines.push(
+            "An event that an order or a script has dropped runs only by `hookgate replay ID --force`.".to_owned(),
+        );
+    }
     lines
 }
 

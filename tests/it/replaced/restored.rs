@@ -3,6 +3,7 @@
 use hookgate::{Context, Handler, HandlerError, Raw, Running, on};
 
 use super::{SEALING, ask, at, finds, has, live, send, server, start, tool};
+use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::toml;
 use crate::support::pgbouncer::PgBouncer;
@@ -150,4 +151,20 @@ async fn a_gateway_that_starts_first_on_the_backup_takes_no_number_of_another_ke
     scene.run("dropdb --force live; psql -Xqd postgres -c 'alter database new rename to live'");
     has(&scene.gateway, &its_own, "first").await;
     scene.goes_on(0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_worker_that_returns_late_gets_what_was_recorded_by_the_backups_handlers() {
+    let scene = Scene::direct(DUMP).await;
+    let forward = "[[forward]]\nname = 'app'\nfrom = 'github'\nsign = 'none'\nto = ";
+    let mut destination = Destination::answering(&[]).await;
+    let text = format!("{}{forward}'{}'\n", scene.text, destination.url());
+    let with = |role: &str| text.replace("[server]\n", &format!("[server]\nroles = ['{role}', 'operator']\n"));
+    scene.gateway.shutdown().await;
+    let ingest = start(&with("ingest"), Vec::new()).await;
+    tool(&scene.site, scene.port, SWAP);
+    let early = send(&ingest, "early").await;
+    has(&ingest, &early, "early").await;
+    let _worker = start(&with("worker"), Vec::new()).await;
+    assert_eq!(destination.next().await.header("x-github-delivery").unwrap(), "early");
 }
