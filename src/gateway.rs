@@ -320,7 +320,9 @@ impl Database {
                 crate::git_ignore::folder(embedded.data_folder(), crate::git_ignore::DATA);
                 let mut route = Route::from(&embedded.connect_options());
                 let folder = std::fs::canonicalize(&settings.data).unwrap_or_else(|_| settings.data.clone());
-                route.addresses = vec![folder.display().to_string()];
+                // As it is written, too, so that the working folder can be moved.
+                route.addresses = [&folder, &settings.data].map(|path| path.display().to_string()).into();
+                route.addresses.dedup();
                 (route, Some(embedded))
             }
         };

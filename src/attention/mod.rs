@@ -72,6 +72,7 @@ pub(crate) async fn find(conn: &mut PgConnection, receiving: &Receiving) -> sqlx
     check!("repair", of_repair::repair);
     check!("secrets", of_sources::unused_secrets);
     let of_sources = found.split_off(of_sources);
+    of_continuity::correct_waiting(&mut found);
     let mut part = conn.begin().await?;
     let samples = match of_endpoints::samples(&mut part, &of_sources).await {
         Ok(samples) => samples,

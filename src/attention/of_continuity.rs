@@ -27,6 +27,15 @@ pub(super) async fn went_back(conn: &mut PgConnection, _: &Receiving) -> sqlx::R
     Ok(marks::went_back(conn).await?.into_iter().map(finding).collect())
 }
 
+/// What waits in the log of another database is not recorded, however well this one is.
+pub(super) fn correct_waiting(found: &mut [Finding]) {
+    if found.iter().any(|finding| finding.kind == "store.foreign" && finding.about.starts_with("intake.")) {
+        for finding in found.iter_mut().filter(|finding| finding.kind == "intake.waiting") {
+            finding.advice = "They wait for the database that the log belongs to".to_owned();
+        }
+    }
+}
+
 pub(super) async fn foreign_stores(_: &mut PgConnection, receiving: &Receiving) -> sqlx::Result<Vec<Finding>> {
     let findings = receiving.stores.foreign().map(|(store, sentence)| {
         let summary = format!("This gateway takes nothing from `{}`, because {sentence}", store.option);

@@ -7,6 +7,8 @@ use uuid::Uuid;
 
 use crate::store::marks::Place;
 
+const MOST_ADDRESSES: usize = 32;
+
 /// Format 1. A reader ignores members that it does not know.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Deed {
@@ -37,6 +39,17 @@ impl Database {
 
     pub(super) fn is_at(&self, addresses: &[String]) -> bool {
         self.addresses.iter().any(|address| addresses.contains(address))
+    }
+
+    /// Adds where another gateway has found the database, as through a pooler. Returns whether any address was new.
+    pub(super) fn add_addresses(&mut self, addresses: &[String]) -> bool {
+        let before = self.addresses.len();
+        for address in addresses {
+            if !self.addresses.contains(address) && self.addresses.len() < MOST_ADDRESSES {
+                self.addresses.push(address.clone());
+            }
+        }
+        self.addresses.len() > before
     }
 
     /// Whether this is `other`, or stands in its stead after a restart or a failover.

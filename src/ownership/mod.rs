@@ -137,6 +137,7 @@ impl Ownership {
     }
 
     async fn round(&self, shelf: &Shelf, memory: &mut Memory, found: Found, is_empty: bool) -> sqlx::Result<()> {
+        let is_renewed = memory.seen.as_ref().is_some_and(|(seen, _)| *seen != found);
         let unchanged_since = memory.seen.take().filter(|(seen, _)| *seen == found).map(|(_, since)| since);
         let since = unchanged_since.unwrap_or_else(Instant::now);
         memory.seen = Some((found.clone(), since));
@@ -160,8 +161,9 @@ impl Ownership {
             // Of several gateways, one is enough to renew the deed.
             let renews = (unchanged_since.is_some() || !is_held) && !is_empty;
             self.own(memory, deed.clone());
-            if renews {
-                let _ = self.write(shelf, memory, deed.term, deed.database).await;
+            let mut owner = deed.database;
+            if owner.add_addresses(&self.addresses) || renews {
+                let _ = self.write(shelf, memory, deed.term, owner).await;
             }
             return Ok(());
         }
@@ -169,6 +171,10 @@ impl Ownership {
         if place.is_none() && deed.database.is_at(&self.addresses) && since.elapsed() >= ROUND {
             let _ = shelf.write(&Deed { beat: Uuid::new_v4(), ..deed }).await;
             return Ok(());
+        }
+        // One that looks for its database elsewhere must not spool for the gateways that run.
+        if place.is_none() && memory.held.is_none() && is_renewed && !deed.database.is_at(&self.addresses) {
+            self.lose(memory, &described(&deed.database));
         }
         let Some((here, is_behind)) = self.here(Some(&deed)).await? else { return Ok(()) };
         if is_behind && !memory.lives_beside() {

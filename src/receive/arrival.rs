@@ -112,8 +112,13 @@ impl RawRequest {
     fn without_token(self, provider: &Provider) -> Self {
         let received = headers::decode(&self.headers);
         let with_token = signature_headers(provider, &received);
-        let kept: Headers = received.iter().filter(|(name, _)| !with_token.contains(name)).collect();
-        Self { headers: headers::encode(&kept), target: Envelope::without_token(&self.target, provider), ..self }
+        let target = Envelope::without_token(&self.target, provider);
+        // Some proxies repeat the URL in a header.
+        let query = self.target.split_once('?').map(|(_, query)| query).filter(|_| target != self.target);
+        let repeats = |value: &[u8]| query.is_some_and(|query| memchr::memmem::find(value, query.as_bytes()).is_some());
+        let kept: Headers =
+            received.iter().filter(|(name, value)| !with_token.contains(name) && !repeats(value)).collect();
+        Self { headers: headers::encode(&kept), target, ..self }
     }
 }
 
@@ -152,13 +157,18 @@ impl Arrival {
         // The content of an event by GET is in its query. Its body is empty, like that of every other such event.
         let by_get = (wire.method == "GET").then(|| Envelope::new("GET", &wire.target, provider, None));
         let content = by_get.and_then(|envelope| envelope.content(provider, &wire.body));
-        let arrived = |event: &Event| match &content {
-            None => ArrivedEvent::new(id, event, provider.id_names),
-            Some(content) => {
-                let mut event = event.clone();
-                event.fingerprint = Sha256::digest(content).into();
-                ArrivedEvent::new(id, &event, provider.id_names)
-            }
+        // Users of a plain token put what they like into the query.
+        let by_token = provider.is_plain_token().then(|| Envelope::new(&wire.method, &wire.target, provider, None));
+        let query = by_token.and_then(|envelope| envelope.query).filter(|query| !query.is_empty());
+        let arrived = |event: &Event| {
+            let hashed = match (&content, &query) {
+                (None, None) => return ArrivedEvent::new(id, event, provider.id_names),
+                (Some(content), _) => Sha256::digest(content),
+                (None, Some(query)) => Sha256::new_with_prefix(event.fingerprint).chain_update(query).finalize(),
+            };
+            let mut event = event.clone();
+            event.fingerprint = hashed.into();
+            ArrivedEvent::new(id, &event, provider.id_names)
         };
         let events = events.iter().map(arrived).collect();
         let target = storable(&wire.target, usize::MAX);

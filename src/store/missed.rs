@@ -206,9 +206,9 @@ pub(crate) async fn candidates(conn: &mut PgConnection, gap: &Gap, ids: &[Uuid])
            join hookgate.subscriptions u on u.source = t.id and u.handler = $2
           where d.id = any($1) and d.recorded_at between $3 and $4 and d.erased_at is null and d.restored_at is null
             and {} and {} and (d.events > 1 or not {}) and (d.conflict_with is null or d.events > 1 or {})",
-        // A handler that has missed the delivery too did not stand in for this one.
+        // A younger handler may be this one under a new name. One that has missed the delivery too did not stand in.
         went_to(
-            "h.id <> $2 and h.selected_at >= $3
+            "h.id <> $2 and (h.selected_at >= $3 or not $7 and h.id > $2)
              and not exists (select from hookgate.missed_jobs m where m.delivery = d.id and m.handler = h.id)"
         ),
         has_type("$5"),
@@ -217,7 +217,7 @@ pub(crate) async fn candidates(conn: &mut PgConnection, gap: &Gap, ids: &[Uuid])
         went_to("true")
     );
     let [before, after] = [&gap.before, &gap.after].map(|it| it.events.iter().map(|one| like(one)).collect::<Vec<_>>());
-    sql!(AssertSqlSafe(query), ids, gap.handler_id, gap.began_at, gap.ended_at, before, after).all(conn).await
+    sql!(AssertSqlSafe(query), ids, gap.handler_id, gap.began_at, gap.ended_at, before, after, gap.runs).all(conn).await
 }
 
 /// Notes that these events missed a gap's handler.

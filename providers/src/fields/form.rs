@@ -155,6 +155,9 @@ impl<'a> Form<'a> {
                 // Many senders declare their library's default, and another character set is hardly ever valid UTF-8.
                 None => text(entry.bytes()).into(),
                 Some(part) if !part.is_text() => Reading::Unreadable,
+                Some(part) if part.charset().is_some_and(|label| label.eq_ignore_ascii_case(b"us-ascii")) => {
+                    text(entry.bytes()).into()
+                }
                 Some(part) => charset::decode(entry.bytes(), part.charset().or(declared.as_deref())).into(),
             };
             all.add(*entry.name == *name.as_bytes(), reading);

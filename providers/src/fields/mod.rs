@@ -181,7 +181,7 @@ impl<'a> Fields<'a> {
                     Some(Ok(found)) => Found::json(found, is_damaged),
                     Some(Err(cause)) => Found::unknown(cause),
                     None if json::without_bom(document).is_empty() => Found::Absent,
-                    None => self.in_other_format(),
+                    None => self.in_unparsed(document),
                 }
             }
         }
@@ -196,7 +196,7 @@ impl<'a> Fields<'a> {
         let (document, is_damaged) = self.json();
         match json::Wanted::texts(pointers).read(document) {
             Some(found) => found.into_iter().map(|found| Found::json(found, is_damaged)).collect(),
-            None => vec![self.in_other_format(); pointers.len()],
+            None => vec![self.in_unparsed(document); pointers.len()],
         }
     }
 
@@ -216,6 +216,15 @@ impl<'a> Fields<'a> {
     /// Whether the body is said to be compressed, and could not be unpacked.
     fn is_packed(&self) -> bool {
         !self.is_unpacked && self.unpacked().is_none() && Coding::of(&self.headers) != Some(Coding::Identity)
+    }
+
+    /// Other parsers take more, such as `NaN` or a line break in a string. So what is sent as JSON and has an object may
+    /// have any field.
+    fn in_unparsed(&self, document: &[u8]) -> Found<'static> {
+        match media::declared(&self.headers, "application/json").is_some() && document.contains(&b'{') {
+            true => Found::unknown(Cause::Malformed),
+            false => self.in_other_format(),
+        }
     }
 
     fn in_other_format(&self) -> Found<'static> {

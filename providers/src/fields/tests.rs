@@ -55,7 +55,8 @@ fn json_has_a_value_if_all_its_namesakes_agree() {
         (r#"{"a":{"b":1,"b":2}}"#, "Repeated"),
         (r#"{"A":{},"a":{"b":1}}"#, "Repeated"),
         (r#"{"a":{"B":1}}"#, "OtherCase"),
-        (r#"{"a":{"b":1}"#, "OtherFormat"),
+        (r#"{"a":{"b":1},"x":NaN}"#, "Malformed"),
+        ("a=1", "OtherFormat"),
     ] {
         assert_eq!(read("application/json", body.as_bytes(), Field::Json("/a/b".into())), expected, "{body}");
     }

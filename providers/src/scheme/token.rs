@@ -41,7 +41,7 @@ impl Token {
 
     pub(super) fn check(&self, request: &Request<'_>, secrets: &[Secret]) -> Result<usize, Reject> {
         let tokens = self.tokens(request)?;
-        let tokens: Vec<_> = tokens.iter().map(|token| token.strip_prefix(self.prefix)).collect();
+        let tokens: Vec<_> = tokens.iter().map(|token| self.without_prefix(token)).collect();
         if tokens.is_empty() || tokens.contains(&None) {
             return Err(Reject::SignatureMissing);
         }
@@ -51,6 +51,13 @@ impl Token {
             secret.verify_token().is_none() && tokens.iter().all(all)
         };
         secrets.iter().position(is).ok_or(Reject::SignatureMismatch)
+    }
+
+    /// The name of a scheme in `Authorization` has no case: <https://www.rfc-editor.org/rfc/rfc9110#section-11.1>
+    fn without_prefix<'t>(&self, token: &'t str) -> Option<&'t str> {
+        let (prefix, rest) = token.split_at_checked(self.prefix.len())?;
+        let is_scheme = self.at == Locate::Header("authorization");
+        (prefix == self.prefix || is_scheme && prefix.eq_ignore_ascii_case(self.prefix)).then_some(rest)
     }
 
     fn tokens<'r>(&self, request: &Request<'r>) -> Result<Vec<Cow<'r, str>>, Reject> {

@@ -40,6 +40,11 @@ async fn an_event_is_filtered_only_if_every_reading_of_its_form_fails() {
         (&latin, "subject=B%FCcher".to_owned(), "accepted"),
         (parts, part("Bücher") + "--b--", "accepted"),
         (parts, part("News") + "--b--", "filtered"),
+        (
+            parts,
+            part("Bücher").replacen("\"\r\n", "\"\r\nContent-Type: text/plain; charset=US-ASCII\r\n", 1) + "--b--",
+            "accepted",
+        ),
         (parts, part("News"), "accepted"),
         ("application/json", "{}".to_owned(), "filtered"),
     ] {
@@ -74,4 +79,21 @@ async fn a_token_counts_only_in_its_place_and_is_neither_stored_nor_forwarded() 
     let query = "select target || encode(headers, 'escape') from hookgate.deliveries";
     let stored: Vec<String> = sqlx::query_scalar(query).fetch_all(&pool).await.unwrap();
     assert!(stored.len() == 4 && !stored.concat().contains("tok-3f9a"), "{stored:?}");
+}
+
+#[tokio::test]
+async fn calls_with_a_token_differ_also_by_their_query_and_no_proxy_leaves_the_token_behind() {
+    let (database, app) = (database().await, Destination::answering(&[]).await);
+    let gateway = start(&database, &format!("{SOURCE}{}", forward(&app, ""))).await;
+    for (query, expected) in [("env=a&token=tok-3f9a", "accepted"), ("env=a", "duplicate"), ("env=b", "conflict")] {
+        let request = client().post(format!("http://{}/in/ci?{query}", gateway.ingest_addr().unwrap()));
+        let request = match query.contains("token") {
+            true => request.header("x-original-uri", format!("/in/ci?{query}")),
+            false => request.header("authorization", "bearer tok-3f9a"),
+        };
+        let answer: Value =
+            request.header("idempotency-key", "1").body("{}").send().await.unwrap().json().await.unwrap();
+        assert_eq!(answer["status"], expected, "{query}");
+    }
+    assert_eq!(crate::support::rows::tables_with(&database.pool().await, "tok-3f9a").await, [""; 0]);
 }

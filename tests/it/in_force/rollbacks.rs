@@ -182,6 +182,23 @@ async fn what_the_script_of_a_release_has_dropped_is_named_until_it_is_replayed(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn what_a_handler_got_under_a_new_name_waits_for_a_yes() {
+    let (database, mut destination) = (database().await, Destination::answering(&[]).await);
+    let (pool, first) = (database.pool().await, file(0, "*", "", &destination));
+    Served::start(&database, &first).stop();
+    let renamed = Served::start(&database, &first.replace("'app'", "'app2'"));
+    execute(&pool, "update hookgate.handlers set retired_at = now() where name = 'app'").await;
+    execute(&pool, "update hookgate.registry set generation = generation + 1").await;
+    renamed.send("shop", "1", "push").await;
+    assert_eq!(next(&mut destination).await, "1");
+    renamed.stop();
+    let old = Served::start(&database, &first);
+    searched(&pool).await;
+    let left = old.json("handlers catch-up app");
+    assert_eq!((left["queued"].as_i64(), left["doubtful"].as_i64()), (Some(0), Some(1)), "{left}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn after_a_restart_with_the_old_file_missed_events_are_named_until_they_are_replayed_or_dismissed() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;

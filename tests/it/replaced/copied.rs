@@ -5,11 +5,11 @@ use serde_json::json;
 
 use super::{SEALING, ask, at, finds, has, live, send, server, start, tool};
 use crate::support::eventually::eventually;
-use crate::support::gateway::toml;
+use crate::support::gateway::{Signed, toml};
 use crate::support::postgres::TestDatabase;
 use crate::support::proxy::Proxy;
 use crate::support::s3::S3;
-use crate::support::site::Site;
+use crate::support::site::{Site, free_port};
 
 const BOTH: [&str; 2] = ["intake.url error", "archive.url error"];
 
@@ -108,6 +108,14 @@ async fn a_gateway_that_starts_during_an_outage_keeps_the_log_from_a_snapshot() 
     let (silent, real) = (s3.get("intake/_hookgate-owner"), start(&with_buckets(&s3, &database), Vec::new()).await);
     let spooled = send(&real, "spooled").await;
     eventually("the deed is renewed", true, async || s3.get("intake/_hookgate-owner") != silent).await;
+
+    let early = start(&with_buckets(&s3, &at(&site, free_port(), "live")), Vec::new()).await;
+    for _ in 0..2 {
+        let last = s3.get("intake/_hookgate-owner");
+        eventually("the deed is renewed", true, async || s3.get("intake/_hookgate-owner") != last).await;
+    }
+    assert_eq!(Signed::github("test", "push", "{}").send(early.ingest_addr().unwrap()).await.status, 503);
+    early.shutdown().await;
 
     let drill = start(&with_buckets(&s3, &at(&site, server(&site, "snapshot"), "live")), Vec::new()).await;
     finds(&drill, "store.foreign", &BOTH).await;
