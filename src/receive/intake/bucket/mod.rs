@@ -153,6 +153,12 @@ impl BucketSpool {
             return Err(NotDurable::Busy);
         }
         let is_large = recorder.is_large(&arrival);
+        let now = Instant::now();
+        let (due, latest) = (now + CONFIRMATION, (began + LATEST_CONFIRMATION).max(now + SHORTEST_CONFIRMATION));
+        // If the direct write is given up, the bucket answers. Should it still commit, it needs the place of that copy.
+        if way != Way::Bucket && !answer && !is_large {
+            arrival.answered_within(self.settings.timeout.min(due.min(latest) - began + order::MARGIN));
+        }
         let kept = (!answer).then(|| (arrival.clone(), Arc::clone(&memory)));
         let mut direct = pin!(async {
             // Counted beforehand, because the write may commit even if nobody waits for its outcome.
@@ -166,8 +172,6 @@ impl BucketSpool {
         if way == Way::Bucket {
             return Box::pin(self.keep(request, direct, Direct::NotBegun)).await;
         }
-        let now = Instant::now();
-        let (due, latest) = (now + CONFIRMATION, (began + LATEST_CONFIRMATION).max(now + SHORTEST_CONFIRMATION));
         let confirmed = match is_large {
             true => Ok((&mut direct).await),
             false => timeout_at(due.min(latest), &mut direct).await,
