@@ -288,6 +288,9 @@ impl Running {
         }
         let within = if worker.as_deref().is_some_and(Worker::is_cut_off) { LEAVING_UNHEARD } else { LEAVING };
         self.background.shutdown().await;
+        if let Some(reload) = &self.reload {
+            reload.process.stores.leave().await;
+        }
         self.open_logs.close();
         if tokio::time::timeout(self.grace, self.open_logs.wait()).await.is_err() {
             tracing::warn!("intake.grace_over: the intake log was still in use after `server.shutdown_grace`");

@@ -20,6 +20,8 @@ pub(super) struct Deed {
     pub(super) mark: i64,
     /// Differs in every write, so that a reader sees that the owner's gateways run, also while their database is away.
     pub(super) beat: Uuid,
+    /// Whether its writer has stopped. Any other gateway of the owner takes that back within a round.
+    pub(super) has_left: bool,
 }
 
 /// What a database is known by.
@@ -101,7 +103,7 @@ pub(super) fn judge(deed: &Deed, here: &Database, evidence: Evidence<'_>) -> Ver
     // A copy in another network has the same address, and a standby may be promoted for a drill.
     let may_be_successor = is_at_address || lacks_nothing && was_promoted;
     match may_be_successor {
-        true if is_at_address && lacks_nothing || silence_left.is_zero() => Verdict::Succeed,
+        true if is_at_address && lacks_nothing && deed.has_left || silence_left.is_zero() => Verdict::Succeed,
         true => Verdict::Wait,
         false => Verdict::Ask,
     }
@@ -118,7 +120,7 @@ mod tests {
     }
 
     fn deed(term: u64, database: Database) -> Deed {
-        Deed { term, database, process: Uuid::nil(), mark: 1, beat: Uuid::nil() }
+        Deed { term, database, process: Uuid::nil(), mark: 1, beat: Uuid::nil(), has_left: false }
     }
 
     #[test]
@@ -126,7 +128,7 @@ mod tests {
         let owners = deed(3, database(1, "one", "db"));
         for (what, here, is_behind, while_renewed, once_silent) in [
             ("the same, through a pooler", database(1, "one", "pooler"), false, Keep, Keep),
-            ("a restart or failover", database(2, "one", "db"), false, Succeed, Succeed),
+            ("a restart, or a snapshot in another network", database(2, "one", "db"), false, Wait, Succeed),
             (
                 "a promoted standby",
                 Database { timeline: Some(2), ..database(2, "one", "standby") },
@@ -161,9 +163,16 @@ mod tests {
     }
 
     #[test]
+    fn only_a_restart_need_not_wait_after_the_last_gateway_has_stopped() {
+        let left = Deed { has_left: true, ..deed(1, database(1, "one", "db")) };
+        let evidence = Evidence { silence_left: Duration::MAX, ..Evidence::default() };
+        assert_eq!(["one", "two"].map(|cluster| judge(&left, &database(2, cluster, "db"), evidence)), [Succeed, Wait]);
+    }
+
+    #[test]
     fn clusters_that_can_not_be_read_are_not_the_same() {
         let unread = |started| Database { cluster: None, ..database(started, "", "db") };
         let evidence = Evidence { silence_left: Duration::MAX, ..Evidence::default() };
-        assert_eq!(judge(&deed(1, unread(1)), &unread(2), evidence), Wait);
+        assert_eq!(judge(&Deed { has_left: true, ..deed(1, unread(1)) }, &unread(2), evidence), Wait);
     }
 }

@@ -31,6 +31,8 @@ const IN_DOUBT: Duration = Duration::from_secs(1);
 const SILENCE: Duration = Duration::from_secs(15);
 /// How long a process waits for the owner's gateways to follow it or to end, before it tells a person.
 const PATIENCE: Duration = Duration::from_secs(45);
+/// How long a stop waits for the stores.
+const LEAVING: Duration = Duration::from_secs(1);
 /// A deed's mark is a few seconds old. So one advance may be from before a failover, but the second is not.
 const ADVANCES: usize = 2;
 
@@ -43,6 +45,12 @@ pub(crate) struct Stores {
 }
 
 impl Stores {
+    /// Tells the next gateway that this one has stopped, which spares it a wait if Postgres is restarted meanwhile.
+    pub(crate) async fn leave(&self) {
+        let leaving = [&self.bucket, &self.archive].into_iter().flatten().map(|store| store.leave());
+        let _ = timeout(LEAVING, futures_util::future::join_all(leaving)).await;
+    }
+
     /// Those that belong to another database, each with a sentence that says so.
     pub(crate) fn foreign(&self) -> impl Iterator<Item = (&Ownership, Arc<str>)> {
         let all = [&self.folder, &self.bucket, &self.archive].into_iter().flatten();
@@ -77,6 +85,8 @@ struct Memory {
     /// For each process of another database, its marks that this one lacked.
     lacked: BTreeMap<Uuid, BTreeSet<i64>>,
     waits_since: Option<Instant>,
+    /// The beat that the process wrote before it knew its database, when, and the deed that it found before.
+    stood_in: Option<(Uuid, Instant, Deed)>,
 }
 
 impl Memory {
@@ -137,6 +147,11 @@ impl Ownership {
     }
 
     async fn round(&self, shelf: &Shelf, memory: &mut Memory, found: Found, is_empty: bool) -> sqlx::Result<()> {
+        // Its own beat does not tell a process that others run.
+        let found = match (found, &memory.stood_in) {
+            (Found::Deed(deed), Some((beat, _, before))) if deed.beat == *beat => Found::Deed(before.clone()),
+            (found, _) => found,
+        };
         let is_renewed = memory.seen.as_ref().is_some_and(|(seen, _)| *seen != found);
         let unchanged_since = memory.seen.take().filter(|(seen, _)| *seen == found).map(|(_, since)| since);
         let since = unchanged_since.unwrap_or_else(Instant::now);
@@ -159,7 +174,7 @@ impl Ownership {
         let is_here = place.as_ref() == Some(&deed.database.place);
         if is_here || is_held && place.is_none() {
             // Of several gateways, one is enough to renew the deed.
-            let renews = (unchanged_since.is_some() || !is_held) && !is_empty;
+            let renews = (unchanged_since.is_some() || !is_held || deed.has_left) && !is_empty;
             self.own(memory, deed.clone());
             let mut owner = deed.database;
             if owner.add_addresses(&self.addresses) || renews {
@@ -168,8 +183,11 @@ impl Ownership {
             return Ok(());
         }
         // A gateway that has started during an outage spools for the database at its address, and so is a sign of life.
-        if place.is_none() && deed.database.is_at(&self.addresses) && since.elapsed() >= ROUND {
-            let _ = shelf.write(&Deed { beat: Uuid::new_v4(), ..deed }).await;
+        let renewed_at = memory.stood_in.as_ref().map_or(since, |(_, at, _)| since.max(*at));
+        if place.is_none() && deed.database.is_at(&self.addresses) && renewed_at.elapsed() >= ROUND {
+            let beat = Uuid::new_v4();
+            memory.stood_in = Some((beat, Instant::now(), deed.clone()));
+            let _ = shelf.write(&Deed { beat, has_left: false, ..deed }).await;
             return Ok(());
         }
         // One that looks for its database elsewhere must not spool for the gateways that run.
@@ -241,7 +259,7 @@ impl Ownership {
 
     fn deed(&self, term: u64, database: Database) -> Deed {
         let (process, mark) = self.continuity.mark();
-        Deed { term, database, process, mark, beat: Uuid::new_v4() }
+        Deed { term, database, process, mark, beat: Uuid::new_v4(), has_left: false }
     }
 
     async fn write(&self, shelf: &Shelf, memory: &mut Memory, term: u64, owner: Database) -> Result<(), BucketError> {
@@ -268,6 +286,13 @@ impl Ownership {
 
     fn sentence(&self, owner: &str) -> Arc<str> {
         format!("{} belongs to {owner}", self.name).into()
+    }
+
+    async fn leave(&self) {
+        let memory = self.memory.lock().await;
+        if let (Some(shelf), Some(held)) = (&memory.shelf, &memory.held) {
+            let _ = shelf.write(&Deed { has_left: true, ..self.deed(held.term, held.database.clone()) }).await;
+        }
     }
 
     /// Gives the store to this database, on a person's word.

@@ -125,6 +125,39 @@ async fn a_gateway_that_starts_during_an_outage_keeps_the_log_from_a_snapshot() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_at_the_same_address_takes_nothing_while_a_real_gateway_runs() {
+    let (site, s3) = (Site::new().await, S3::start().await);
+    let port = server(&site, "main");
+    let database = live(&site, port).await;
+    let real = owner(&site, port, &s3, &database).await;
+    site.run("pg_ctl -D main -m fast stop; cp -a main snapshot");
+    let spooled = send(&real, "spooled").await;
+    // The drill's network is played by adding its address to the deed.
+    let copy = at(&site, server(&site, "snapshot"), "live");
+    let address = format!("{}:{}/live", site.folder.display(), copy.options().get_port());
+    let has_address = async || {
+        let mut deed: serde_json::Value = serde_json::from_slice(&s3.get("intake/_hookgate-owner").unwrap()).unwrap();
+        let addresses = deed["database"]["addresses"].as_array_mut().unwrap();
+        if addresses.contains(&json!(address)) {
+            return deed["beat"] != json!(uuid::Uuid::nil());
+        }
+        addresses.push(json!(address));
+        deed["beat"] = json!(uuid::Uuid::nil());
+        s3.put("intake/_hookgate-owner", deed.to_string());
+        false
+    };
+    eventually("the real gateway has renewed that deed", true, has_address).await;
+    let _drill = start(&with_buckets(&s3, &copy), Vec::new()).await;
+    for _ in 0..2 {
+        let last = s3.get("intake/_hookgate-owner");
+        eventually("the deed is renewed", true, async || s3.get("intake/_hookgate-owner") != last).await;
+    }
+    assert_eq!(s3.names("intake/waiting/").len(), 1);
+    site.run("pg_ctl -D main -l main.log -w start");
+    has(&real, &spooled, "spooled").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_local_log_waits_for_its_own_database_unless_it_is_empty() {
     let site = Site::new().await;
     let port = server(&site, "main");
