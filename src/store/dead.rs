@@ -10,7 +10,8 @@ use super::statement::sql;
 
 /// SQL condition: the dead job in the row `x` is uncertain. It did not fail: its writes or effects may be committed, and
 /// it is dead so that they are not repeated. It ended its transaction itself, or its last run was cut off for good: by a
-/// stop, a crash or a cancel, or a local program's by its timeout. Any other destination has the downstream key for that.
+/// stop, a crash or a cancel, or a local program's by its timeout or a signal. Any other destination has the downstream
+/// key for that.
 pub(crate) fn is_uncertain(x: &str) -> String {
     format!(
         "({x}.reason in ('poison', 'transaction_escaped')
@@ -21,7 +22,9 @@ pub(crate) fn is_uncertain(x: &str) -> String {
                      and (ca.delivery, ca.event, ca.subscription, ca.run, ca.attempt)
                          = ({x}.delivery, {x}.event, {x}.subscription, {x}.run, {x}.attempt) limit 1) is not null
           -- Only a local program has output.
-          or (select la.outcome = 'lost' and {x}.reason = 'cancelled' or la.outcome = 'timeout' and la.output is not null
+          or (select la.outcome = 'lost' and {x}.reason = 'cancelled'
+                     or la.output is not null
+                        and (la.outcome = 'timeout' or la.error ~ ' was (killed .|ended by )signal [0-9]')
                 from hookgate.attempts la
                where la.retention = {x}.retention and la.outcome <> 'cancelled'
                  and (la.delivery, la.event, la.subscription, la.run) = ({x}.delivery, {x}.event, {x}.subscription, {x}.run)

@@ -106,3 +106,21 @@ async fn nor_a_program_that_timed_out_or_a_job_that_was_cancelled_after_a_lost_r
     let (_, plan) = post(&gateway, "replays", json!({"filter": {"state": "dead"}, "plan": true})).await;
     assert_eq!((&plan["deliveries"], &plan["uncertain"]), (&json!(0), &json!(2)), "{plan}");
 }
+
+#[tokio::test]
+async fn a_program_that_a_signal_ended_is_uncertain_and_one_that_failed_is_not() {
+    for (script, resend) in [("kill -TERM $$", "duplicate"), ("kill -KILL $$", "duplicate"), ("exit 1", "requeued")] {
+        let (database, pool) = database_with_effects().await;
+        let deploy = format!(
+            "[[forward]]\nname = 'deploy'\nfrom = 'github'\ncommand = ['/bin/sh', '-c', '{script}']\nattempts = 1\n"
+        );
+        let text = crate::support::gateway::toml(&database, &deploy);
+        let settings = Settings::from_toml(&text, &Default::default(), Mode::Dev).unwrap();
+        let gateway = Gateway::builder().settings(settings).start().await.unwrap();
+        let (to, push) = (gateway.ingest_addr().unwrap(), Signed::github("1", "push", "{}"));
+        push.send(to).await;
+        eventually("its death", 1, async || deaths(&pool).await.len()).await;
+        assert_eq!(push.send(to).await.outcome(), resend, "{script}");
+        gateway.shutdown().await;
+    }
+}

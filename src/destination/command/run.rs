@@ -91,9 +91,12 @@ impl Runner {
                   its output.]\n",
             );
         }
-        // By this, `store/dead.rs` knows the timeout of a program that printed nothing.
-        if matches!(ended, Err(CutShort::Deadline)) && message.printed.text().is_none() {
-            message.printed.push(b"[hookgate stopped it at its timeout.]\n");
+        // By this, `store/dead.rs` knows that it was a program which was cut off, also if it printed nothing.
+        match &ended {
+            _ if message.printed.text().is_some() => {}
+            Err(CutShort::Deadline) => message.printed.push(b"[hookgate stopped it at its timeout.]\n"),
+            Ok(Ok(status)) if status.code().is_none() => message.printed.push(b"[A signal ended it.]\n"),
+            _ => {}
         }
         match ended {
             Ok(Ok(status)) if status.success() => {
@@ -153,6 +156,7 @@ impl Runner {
 
     /// A program that fails may have done a part of its work, so only a status in `permanent_exits` counts as a refusal.
     fn failure(&self, status: ExitStatus, stderr: &[u8]) -> Failure {
+        // `store/dead.rs` looks for the words about signals.
         let how = match (status.code(), status.signal()) {
             (Some(code), _) => format!("exited with status {code}"),
             (None, Some(9)) => "was killed (signal 9), perhaps for lack of memory".to_owned(),

@@ -59,7 +59,8 @@ pub(super) struct ReplayPlan {
     #[serde(default)]
     pub(super) unguarded: i64,
     /// The number of deliveries with a dead job that may have had its effect: it is `transaction_escaped` or `poison`,
-    /// was cancelled while it ran or after a lost run, or is a local command that timed out. Such jobs run only with `run_uncertain`.
+    /// was cancelled while it ran or after a lost run, or is a local command that timed out or was ended by a signal. Such
+    /// jobs run only with `run_uncertain`.
     #[serde(default)]
     pub(super) uncertain: i64,
     /// The ids of the oldest 20 of those deliveries.
