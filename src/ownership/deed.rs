@@ -54,6 +54,10 @@ impl Database {
         self.addresses.len() > before
     }
 
+    pub(super) fn was_promoted_from(&self, other: &Self) -> bool {
+        self.is_of_cluster(other) && self.timeline.zip(other.timeline).is_some_and(|(now, then)| now > then)
+    }
+
     /// Whether this is `other`, or stands in its stead after a restart or a failover.
     pub(super) fn continues(&self, other: &Self) -> bool {
         self.place == other.place || self.is_of_cluster(other) && self.is_at(&other.addresses)
@@ -98,10 +102,9 @@ pub(super) fn judge(deed: &Deed, here: &Database, evidence: Evidence<'_>) -> Ver
         return Verdict::Ask;
     }
     let lacks_nothing = here.is_of_cluster(owner) && !is_behind;
-    let was_promoted = here.timeline.zip(owner.timeline).is_some_and(|(now, then)| now > then);
     let is_at_address = here.is_at(&owner.addresses);
     // A copy in another network has the same address, and a standby may be promoted for a drill.
-    let may_be_successor = is_at_address || lacks_nothing && was_promoted;
+    let may_be_successor = is_at_address || lacks_nothing && here.was_promoted_from(owner);
     match may_be_successor {
         true if is_at_address && lacks_nothing && deed.has_left || silence_left.is_zero() => Verdict::Succeed,
         true => Verdict::Wait,

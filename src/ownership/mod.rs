@@ -85,6 +85,8 @@ struct Memory {
     /// For each process of another database, its marks that this one lacked.
     lacked: BTreeMap<Uuid, BTreeSet<i64>>,
     waits_since: Option<Instant>,
+    /// Whether the process has ever reached its database.
+    has_met: bool,
     /// The beat that the process wrote before it knew its database, when, and the deed that it found before.
     stood_in: Option<(Uuid, Instant, Deed)>,
 }
@@ -110,6 +112,10 @@ impl Ownership {
 
     pub(crate) fn standing(&self) -> watch::Receiver<Standing> {
         self.standing.subscribe()
+    }
+
+    pub(crate) fn is_foreign(&self) -> bool {
+        matches!(*self.standing.borrow(), Standing::Foreign(_))
     }
 
     /// Waits until the store is known to belong to this database.
@@ -170,6 +176,7 @@ impl Ownership {
             }
         };
         let place = self.continuity.place();
+        memory.has_met |= place.is_some();
         let is_held = memory.held.as_ref().is_some_and(|held| held.database.place == deed.database.place);
         let is_here = place.as_ref() == Some(&deed.database.place);
         if is_here || is_held && place.is_none() {
@@ -190,9 +197,14 @@ impl Ownership {
             let _ = shelf.write(&Deed { beat, has_left: false, ..deed }).await;
             return Ok(());
         }
-        // One that looks for its database elsewhere must not spool for the gateways that run.
-        if place.is_none() && memory.held.is_none() && is_renewed && !deed.database.is_at(&self.addresses) {
-            self.lose(memory, &described(&deed.database));
+        // One that looks for its database elsewhere must not spool for the gateways that run. Once they are gone,
+        // it may be their successor with a new `database.url`, and nobody else is left to spool.
+        if !memory.has_met && !deed.database.is_at(&self.addresses) {
+            if deed.has_left || since.elapsed() >= SILENCE {
+                self.standing.send_replace(Standing::Unknown(None));
+            } else if is_renewed {
+                self.lose(memory, &described(&deed.database));
+            }
         }
         let Some((here, is_behind)) = self.here(Some(&deed)).await? else { return Ok(()) };
         if is_behind && !memory.lives_beside() {
@@ -216,6 +228,9 @@ impl Ownership {
             Verdict::Wait if memory.waits_since.get_or_insert_with(Instant::now).elapsed() < PATIENCE => {
                 memory.held = None;
                 self.standing.send_replace(Standing::Unknown(None));
+            }
+            Verdict::Wait | Verdict::Ask if deed.database.was_promoted_from(&here) => {
+                self.lose(memory, "a standby that was promoted from this server (after a failover, stop this server)");
             }
             Verdict::Wait | Verdict::Ask => self.lose(memory, &described(&deed.database)),
         }

@@ -157,14 +157,17 @@ impl Arrival {
         // The content of an event by GET is in its query. Its body is empty, like that of every other such event.
         let by_get = (wire.method == "GET").then(|| Envelope::new("GET", &wire.target, provider, None));
         let content = by_get.and_then(|envelope| envelope.content(provider, &wire.body));
-        // Users of a plain token put what they like into the query.
+        // Users of a plain token put what they like into the path and the query.
         let by_token = provider.is_plain_token().then(|| Envelope::new(&wire.method, &wire.target, provider, None));
-        let query = by_token.and_then(|envelope| envelope.query).filter(|query| !query.is_empty());
+        let address = by_token.and_then(|envelope| match (envelope.path, envelope.query.unwrap_or_default()) {
+            (None, query) if query.is_empty() => None,
+            (path, query) => Some(format!("{}?{query}", path.unwrap_or_default())),
+        });
         let arrived = |event: &Event| {
-            let hashed = match (&content, &query) {
+            let hashed = match (&content, &address) {
                 (None, None) => return ArrivedEvent::new(id, event, provider.id_names),
                 (Some(content), _) => Sha256::digest(content),
-                (None, Some(query)) => Sha256::new_with_prefix(event.fingerprint).chain_update(query).finalize(),
+                (None, Some(address)) => Sha256::new_with_prefix(event.fingerprint).chain_update(address).finalize(),
             };
             let mut event = event.clone();
             event.fingerprint = hashed.into();

@@ -62,12 +62,17 @@ pub(crate) async fn timeline(conn: &mut PgConnection) -> sqlx::Result<Option<u32
 /// Whether a restore has not finished yet. It creates triggers after all data and indexes, in the order of
 /// `dbObjectTypePriority`: <https://github.com/postgres/postgres/blob/master/src/bin/pg_dump/pg_dump_sort.c>
 ///
-/// With `--jobs` that order does not hold. So if the tables `are_new`, any session of `pg_restore` counts too.
+/// With `--jobs` that order does not hold. So a session of `pg_restore` counts too, if the tables `are_new` or one of
+/// them lacks its primary key. Otherwise it may be loading other tables.
 pub(crate) async fn is_being_restored(conn: &mut PgConnection, are_new: bool) -> sqlx::Result<bool> {
     let query = format!(
         "select not exists (select from pg_trigger where tgrelid = to_regclass('hookgate.outbox') and tgname = 'stamp_commit')
-             or {are_new} and exists (select from pg_stat_activity
-                                       where datname = current_database() and application_name = 'pg_restore')"
+             or exists (select from pg_stat_activity where datname = current_database() and application_name = 'pg_restore')
+                and ({are_new} or exists (
+                       select from pg_class t
+                        where relnamespace = to_regnamespace('hookgate') and relkind in ('r', 'p') and not relispartition
+                          and relname <> 'copies'
+                          and not exists (select from pg_index where indrelid = t.oid and indisprimary and indisvalid)))"
     );
     plain(conn, query).await
 }

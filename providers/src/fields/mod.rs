@@ -218,10 +218,11 @@ impl<'a> Fields<'a> {
         !self.is_unpacked && self.unpacked().is_none() && Coding::of(&self.headers) != Some(Coding::Identity)
     }
 
-    /// Other parsers take more, such as `NaN` or a line break in a string. So what is sent as JSON and has an object may
-    /// have any field.
+    /// Other parsers take more, such as `NaN` or a line break in a string. So what begins as JSON or is declared
+    /// so, and has an object, may have any field.
     fn in_unparsed(&self, document: &[u8]) -> Found<'static> {
-        match media::declared(&self.headers, "application/json").is_some() && document.contains(&b'{') {
+        let begins_so = matches!(document.trim_ascii_start().first(), Some(b'{' | b'['));
+        match (begins_so || media::declared(&self.headers, "application/json").is_some()) && document.contains(&b'{') {
             true => Found::unknown(Cause::Malformed),
             false => self.in_other_format(),
         }

@@ -60,6 +60,9 @@ fn json_has_a_value_if_all_its_namesakes_agree() {
     ] {
         assert_eq!(read("application/json", body.as_bytes(), Field::Json("/a/b".into())), expected, "{body}");
     }
+    for declared in ["application/cloudevents+json", "text/json", "application/x-www-form-urlencoded"] {
+        assert_eq!(read(declared, br#" {"a":1,"x":NaN}"#, Field::Json("/a".into())), "Malformed", "{declared}");
+    }
 }
 
 #[test]

@@ -102,6 +102,9 @@ impl Vitals {
 
     fn intake_check(&self) -> Option<Check> {
         let (log, bucket) = (self.intake.as_ref()?, self.receiving.logs.bucket.as_ref());
+        if bucket.is_some() && self.receiving.stores.bucket.as_ref().is_some_and(|store| store.is_foreign()) {
+            return Some(failed("intake", "its bucket belongs to another database; `hookgate status` says which"));
+        }
         let is_away = log.append_fault().is_some() || bucket.is_some_and(|it| it.latest().fault.is_some());
         Some(match (is_away, bucket) {
             (true, Some(_)) => failed("intake", "its bucket can't be used; `hookgate intake` says why"),

@@ -84,11 +84,17 @@ async fn a_token_counts_only_in_its_place_and_is_neither_stored_nor_forwarded() 
 #[tokio::test]
 async fn calls_with_a_token_differ_also_by_their_query_and_no_proxy_leaves_the_token_behind() {
     let (database, app) = (database().await, Destination::answering(&[]).await);
-    let gateway = start(&database, &format!("{SOURCE}{}", forward(&app, ""))).await;
-    for (query, expected) in [("env=a&token=tok-3f9a", "accepted"), ("env=a", "duplicate"), ("env=b", "conflict")] {
-        let request = client().post(format!("http://{}/in/ci?{query}", gateway.ingest_addr().unwrap()));
+    let gateway = start(&database, &format!("{SOURCE}\nsubpaths = true\n{}", forward(&app, ""))).await;
+    let calls = [
+        ("?env=a&token=tok-3f9a", "accepted"),
+        ("?env=a", "duplicate"),
+        ("?env=b", "conflict"),
+        ("/b?env=a", "conflict"),
+    ];
+    for (query, expected) in calls {
+        let request = client().post(format!("http://{}/in/ci{query}", gateway.ingest_addr().unwrap()));
         let request = match query.contains("token") {
-            true => request.header("x-original-uri", format!("/in/ci?{query}")),
+            true => request.header("x-original-uri", format!("/in/ci{query}")),
             false => request.header("authorization", "bearer tok-3f9a"),
         };
         let answer: Value =

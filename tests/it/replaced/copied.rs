@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::{SEALING, ask, at, finds, has, live, send, server, start, tool};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, toml};
+use crate::support::gateway::{Signed, client, toml};
 use crate::support::postgres::TestDatabase;
 use crate::support::proxy::Proxy;
 use crate::support::s3::S3;
@@ -122,6 +122,21 @@ async fn a_gateway_that_starts_during_an_outage_keeps_the_log_from_a_snapshot() 
     site.run("pg_ctl -D main -l main.log -w start");
     has(&real, &spooled, "spooled").await;
     finds(&real, "database.went_back", &[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_gateway_with_a_new_url_is_not_ready_beside_the_former_ones_and_spools_after_them() {
+    let (site, s3) = (Site::new().await, S3::start().await);
+    let port = server(&site, "main");
+    let former = owner(&site, port, &s3, &live(&site, port).await).await;
+    site.run("pg_ctl -D main -m fast stop");
+    let next = start(&with_buckets(&s3, &at(&site, free_port(), "live")), Vec::new()).await;
+    let url = format!("http://{}/readyz", next.operator_addr().unwrap());
+    let readiness = async || client().get(&url).send().await.unwrap().status().as_u16();
+    eventually("beside the former one", 503, &readiness).await;
+    former.shutdown().await;
+    eventually("alone", 200, &readiness).await;
+    assert_eq!(send(&next, "spooled").await.outcome(), "spooled");
 }
 
 #[tokio::test(flavor = "multi_thread")]

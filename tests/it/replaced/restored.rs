@@ -168,3 +168,19 @@ async fn a_worker_that_returns_late_gets_what_was_recorded_by_the_backups_handle
     let _worker = start(&with("worker"), Vec::new()).await;
     assert_eq!(destination.next().await.header("x-github-delivery").unwrap(), "early");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_gateway_waits_for_a_parallel_restore_but_not_for_one_of_other_tables() {
+    let site = Site::new().await;
+    let port = server(&site, "main");
+    let database = live(&site, port).await;
+    let _session = sqlx::ConnectOptions::connect(&database.options().application_name("pg_restore")).await.unwrap();
+    tool(&site, port, "psql -Xqc 'alter table hookgate.attempts drop constraint attempts_pkey'");
+    let log = format!("[intake]\nlog = 'local'\nfolder = {:?}\n", site.folder.join("log"));
+    let gateway = start(&toml(&database, &log), Vec::new()).await;
+    let during = send(&gateway, "during").await;
+    assert_eq!(during.outcome(), "spooled");
+    let key = "delivery, event, subscription, run, attempt, retention";
+    tool(&site, port, &format!("psql -Xqc 'alter table hookgate.attempts add primary key ({key})'"));
+    has(&gateway, &during, "during").await;
+}
