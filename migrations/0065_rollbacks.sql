@@ -10,7 +10,10 @@ alter table hookgate.processes
   add column is_overruled boolean not null default false;  -- its settings were taken back while it was silent
 
 -- The file that was last declared. Its process may not have a row in `processes` yet.
-alter table hookgate.configuration add column declared text, add column declared_at timestamptz;
+alter table hookgate.configuration
+  add column declared text,
+  add column declared_at timestamptz,
+  add column put_back_at timestamptz;       -- when a process declared that file again, after a restore
 
 -- When the handler was last given other events.
 alter table hookgate.handlers add column selected_at timestamptz not null default now();

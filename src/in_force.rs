@@ -83,7 +83,7 @@ async fn claim(tx: &mut PgConnection, file: &FileSettings, claim: Claim<'_>) -> 
     }
     missed::note_changes(tx, &handlers, (file.release, &file.fingerprint), matches!(claim, Claim::Back(_))).await?;
     registry::declare_on(tx, &sources, &handlers, file.release, &file.sources).await?;
-    missed::note_restored(tx, &file.fingerprint).await?;
+    missed::note_restored(tx).await?;
     if has_sources {
         removed_sources::unmark(tx, &names).await?;
         changed |= store::set_digests(tx, "source", &source_digests, file.release).await?;

@@ -143,7 +143,9 @@ pub(crate) async fn lead(conn: &mut PgConnection, release: i64, fingerprint: &st
 
 /// Notes which file is being declared.
 pub(crate) async fn note_declared(conn: &mut PgConnection, fingerprint: &str) -> sqlx::Result<()> {
-    let query = "update hookgate.configuration set declared = $1, declared_at = clock_timestamp()";
+    let query = "\
+         update hookgate.configuration
+            set declared = $1, declared_at = clock_timestamp(), put_back_at = case when declared = $1 then put_back_at end";
     sql!(query, fingerprint).run(conn).await
 }
 

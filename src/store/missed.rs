@@ -94,20 +94,25 @@ pub(crate) async fn note_changes(
         .await
 }
 
-/// Opens a gap for each handler that this transaction has added or changed, if a running process has had the file since it
-/// found the database restored. That process has recorded by the backup's handlers, because it runs none itself.
-pub(crate) async fn note_restored(conn: &mut PgConnection, fingerprint: &str) -> sqlx::Result<()> {
+/// Notes that a process has put the file `fingerprint` back into a restored database. If it runs no handlers, it records
+/// by the backup's until a worker comes.
+pub(crate) async fn note_put_back(conn: &mut PgConnection, fingerprint: &str) -> sqlx::Result<()> {
+    let query = "\
+         update hookgate.configuration set put_back_at = now()
+          where declared = $1 and (put_back_at > now() - interval '1 day') is not true";
+    sql!(query, fingerprint).run(conn).await
+}
+
+/// Opens a gap for each handler that this transaction has added or changed, if its file was put back earlier.
+pub(crate) async fn note_restored(conn: &mut PgConnection) -> sqlx::Result<()> {
     let query = format!(
         "insert into hookgate.selection_gaps (handler, before, after, began_at, ended_at, runs)
-         select h.id, s.selection, s.selection, p.since, clock_timestamp(), p.since > now() - {RESTARTING}
-           from hookgate.handlers h,
-                lateral (select jsonb_build_array(h.sources, h.patterns, h.routing -> 'when') as selection) s,
-                (select min(file_since) as since from hookgate.processes where {RUNNING} and fingerprint = $1) p
-          where h.selected_at = now() and p.since > now() - {REMEMBERED}
-            and exists (select from hookgate.marks
-                         where went_back_at between p.since - interval '1 minute' and p.since + interval '1 minute')"
+         select h.id, s.selection, s.selection, c.put_back_at, clock_timestamp(), c.put_back_at > now() - {RESTARTING}
+           from hookgate.configuration c, hookgate.handlers h,
+                lateral (select jsonb_build_array(h.sources, h.patterns, h.routing -> 'when') as selection) s
+          where h.selected_at = now() and c.put_back_at > now() - {REMEMBERED}"
     );
-    sql!(AssertSqlSafe(query), fingerprint).run(conn).await
+    sql!(AssertSqlSafe(query)).run(conn).await
 }
 
 /// Which events a handler takes.
@@ -206,9 +211,13 @@ pub(crate) async fn candidates(conn: &mut PgConnection, gap: &Gap, ids: &[Uuid])
            join hookgate.subscriptions u on u.source = t.id and u.handler = $2
           where d.id = any($1) and d.recorded_at between $3 and $4 and d.erased_at is null and d.restored_at is null
             and {} and {} and (d.events > 1 or not {}) and (d.conflict_with is null or d.events > 1 or {})",
-        // A younger handler may be this one under a new name. One that has missed the delivery too did not stand in.
+        // A younger handler may be this one under a new name, and so may one that no worker has any more. One that has
+        // missed the delivery too did not stand in.
         went_to(
-            "h.id <> $2 and (h.selected_at >= $3 or not $7 and h.id > $2)
+            "h.id <> $2
+             and (h.selected_at >= $3 or not $7 and h.id > $2
+                  or not exists (select from hookgate.workers w
+                                  where h.name = any(w.handlers) and w.heartbeat_at > now() - interval '20 seconds'))
              and not exists (select from hookgate.missed_jobs m where m.delivery = d.id and m.handler = h.id)"
         ),
         has_type("$5"),

@@ -67,6 +67,25 @@ async fn the_newest_survivor_takes_over_from_a_killed_release_and_gets_what_it_m
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn what_a_stand_in_of_an_earlier_step_has_delivered_waits_for_a_person() {
+    let (database, mut destination) = (database().await, Destination::answering(&[]).await);
+    let (pool, stand_in) = (database.pool().await, forward("stand-in", "shop", "push", &destination.url()));
+    let old = Served::start(&database, &file(0, "push", "", &destination));
+    let added = Served::start(&database, &file(0, "push", &stand_in, &destination));
+    let narrowed = Served::start(&database, &file(0, "issues", &stand_in, &destination));
+    narrowed.send("shop", "moved", "push").await;
+    assert_eq!(next(&mut destination).await, "moved");
+    eventually("it is done", 0, async || count(&pool, "jobs").await).await;
+    added.stop();
+    narrowed.stop();
+
+    until_taken_back(&pool).await;
+    searched(&pool).await;
+    assert_eq!(count(&pool, "missed_jobs where is_doubtful and closed_at is null").await, 1);
+    assert!(old.ask("status").text.contains("1 event missed handler app"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_process_that_was_only_frozen_gets_its_settings_and_its_events_back() {
     use rustix::process::{Pid, Signal, kill_process};
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);

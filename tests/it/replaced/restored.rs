@@ -165,6 +165,8 @@ async fn a_worker_that_returns_late_gets_what_was_recorded_by_the_backups_handle
     tool(&scene.site, scene.port, SWAP);
     let early = send(&ingest, "early").await;
     has(&ingest, &early, "early").await;
+    ingest.shutdown().await;
+    let _restarted = start(&with("ingest"), Vec::new()).await;
     let _worker = start(&with("worker"), Vec::new()).await;
     assert_eq!(destination.next().await.header("x-github-delivery").unwrap(), "early");
 }
