@@ -151,7 +151,16 @@ impl Gateway {
             (self.ingest, self.operator) = (address("ingest"), address("operator"));
             self.proxy = addresses["proxies"]["api"].as_str().unwrap_or_default().trim_end_matches('/').to_owned();
             let answers = ["readyz", last_path].map(|path| fetch(HTTP.get(format!("{}/{path}", self.operator))));
-            answers.iter().find(|answer| !answer.is_2xx()).map_or(Ok(true), |answer| Err(slow(answer.to_string())))
+            // A gateway with a template buffers for its other sources, but is not ready before it has read the endpoints.
+            let buffers = |text: String| {
+                last_path == "readyz"
+                    && text.contains(r#""intake","ok":true"#)
+                    && text.contains("not been able to read them")
+            };
+            answers
+                .iter()
+                .find(|answer| !answer.is_2xx() && !buffers(answer.to_string()))
+                .map_or(Ok(true), |answer| Err(slow(answer.to_string())))
         })?;
         self.process = is_ready.then_some(process);
         Ok(is_ready)
