@@ -100,7 +100,7 @@ pub(super) async fn untyped(conn: &mut PgConnection, _: &Receiving) -> sqlx::Res
         );
         let advice = format!(
             "Check the source's `event_type`. See `hookgate deliveries list --source {source} --state unhandled`, and run \
-             them with `hookgate replay ID --handler NAME`"
+             them with `hookgate replay ID --handler NAME --force`"
         );
         Finding::new("source.untyped", &source, summary, advice).count(deliveries)
     };

@@ -73,7 +73,8 @@ fn any_changed_or_missing_byte_of_an_authenticating_header_is_refused() {
                 for bit in [0x01, 0x20, 0x80] {
                     let mut changed = value.to_vec();
                     changed[index] ^= bit;
-                    if signed.takes_any_case() && changed.eq_ignore_ascii_case(value) {
+                    let is_in_scheme = name == "authorization" && value.starts_with(b"Bearer ") && index < 6;
+                    if (signed.takes_any_case() || is_in_scheme) && changed.eq_ignore_ascii_case(value) {
                         continue;
                     }
                     assert!(

@@ -67,6 +67,11 @@ impl ReplayRequest {
         self.force || self.handlers.is_some()
     }
 
+    /// Whether an event without a type runs, although the handler takes only certain types.
+    pub(super) fn runs_untyped(&self) -> bool {
+        self.force && self.handlers.is_some()
+    }
+
     /// Whether a handler runs although it may be the new name of a handler that already had the event.
     pub(super) fn runs_taken(&self) -> bool {
         self.handlers.is_some()

@@ -196,7 +196,8 @@ fn select_parts<'a>(
                 done.skip(&subscription.handler, "this event is a duplicate from an earlier delivery");
                 continue;
             }
-            if !wants(subscription, event_type.as_deref()) {
+            let is_given = event_type.is_none() && request.runs_untyped();
+            if !is_given && !wants(subscription, event_type.as_deref()) {
                 done.skip(&subscription.handler, OTHER_TYPE);
                 continue;
             }

@@ -170,7 +170,7 @@ async fn events_whose_type_a_release_could_not_read_are_named_until_they_run() {
     let status = old.ask("status");
     assert!(status.code == 1 && status.text.contains("1 delivery at source shop had no event type"), "{status:?}");
     let id = old.json("deliveries list --source shop --state unhandled")["items"][0]["id"].take();
-    old.ask(&format!("replay {} --handler app", id.as_str().unwrap()));
+    old.ask(&format!("replay {} --handler app --force", id.as_str().unwrap()));
     assert_eq!(next(&mut destination).await, "1");
     assert!(!old.ask("status").text.contains("no event type"));
 }
