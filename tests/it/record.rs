@@ -30,8 +30,9 @@ impl Written {
               where n_tup_ins + n_tup_upd > 0
                 and relid in (select unnest(array[oid, reltoastrelid]) from pg_class
                                where relnamespace = 'hookgate'::regnamespace
-                                 -- These are written once a minute or every few seconds, and not once per delivery.
-                                 and relname not in ('secret_uses', 'streaks', 'guard_horizon', 'processes', 'marks'))",
+                                 -- These are written at a start or every few seconds, and not once per delivery.
+                                 and relname not in ('secret_uses', 'streaks', 'guard_horizon', 'processes', 'marks',
+                                                     'configuration'))",
         )
         .fetch_all(pool)
         .await
