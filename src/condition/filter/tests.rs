@@ -64,8 +64,16 @@ fn each_operator_on_json_means_what_is_written_down() {
 }
 
 #[test]
+fn an_object_that_can_not_be_parsed_is_not_excluded() {
+    for body in [r#"{"a":1"#, r#"{"a":1} x"#] {
+        assert!(holds(serde_json::json!({"json": "/a", "equals": 1}), None, &[], body), "{body}");
+        assert!(holds(serde_json::json!({"json": "/a", "exists": false}), None, &[], body), "{body}");
+    }
+}
+
+#[test]
 fn what_is_not_json_has_nothing_anywhere() {
-    for body in ["", "a=1", r#"{"a":1"#, r#"{"a":1} x"#] {
+    for body in ["", "a=1", "[1"] {
         assert!(!holds(serde_json::json!({"json": "/a", "equals": 1}), None, &[], body), "{body}");
         assert!(!holds(serde_json::json!({"json": "/a", "exists": true}), None, &[], body), "{body}");
         assert!(holds(serde_json::json!({"not": {"json": "/a", "equals": 1}}), None, &[], body), "{body}");
