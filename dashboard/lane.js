@@ -9,8 +9,12 @@ import { refresh } from './refresh.js';
 export function laneButtons({ id, key, state, pausing, head }) {
   const done = ({ lane }) => (lane.state === 'paused' ? `${key} is paused` : `${key} runs again`);
   const stands = state === 'halted' || state === 'paused' || pausing;
+  const doubt = head?.uncertain && {
+    title: `Run the first job of ${key} again?`,
+    ask: 'It was cut off, and may have had its effect. Check that first: running it again may repeat it.',
+  };
   return [
-    stands && act('Resume', { path: `lanes/${id}/resume`, done, kind: 'primary' }),
+    stands && act('Resume', { path: `lanes/${id}/resume`, done, kind: 'primary', ...doubt }),
     state === 'halted' &&
       head &&
       act('Skip', {
@@ -26,14 +30,18 @@ export function laneButtons({ id, key, state, pausing, head }) {
 export function resumeAll(handler, words = 'Resume all') {
   const run = async () => {
     let resumed = 0;
+    let left = 0;
     let cursor;
     do {
       const { items, next } = await get('lanes', { state: 'halted', handler, cursor, limit: 200 });
-      for (const { id } of items) await post(`lanes/${id}/resume`);
-      resumed += items.length;
+      const sure = items.filter(({ head }) => !head?.uncertain);
+      for (const { id } of sure) await post(`lanes/${id}/resume`);
+      resumed += sure.length;
+      left += items.length - sure.length;
       cursor = next;
     } while (cursor);
-    notify(`${many(resumed, 'lane')} resumed`);
+    const doubt = left > 0 ? `. ${many(left, 'lane')} left halted, because the first job may have had its effect` : '';
+    notify(`${many(resumed, 'lane')} resumed${doubt}`);
     await refresh();
   };
   const ask = () =>

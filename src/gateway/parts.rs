@@ -24,6 +24,7 @@ use crate::handler::{Handler, SharedState};
 use crate::in_force::FileSettings;
 use crate::in_force::own_process::OwnProcess;
 use crate::maintenance::key_rotation;
+use crate::operations::handlers::{catch_up, misread};
 use crate::operations::status::health::Vitals;
 use crate::operations::{bulk_replay, erasure};
 use crate::outbound::Resolver;
@@ -202,11 +203,8 @@ pub(super) async fn start(
     let ProcessState { config, pools, wake, data_keys, own, tracer, .. } = &*process;
     let pool = &pools.operator;
     running.background(bulk_replay::run(pool.clone(), Arc::clone(data_keys), Arc::clone(wake)));
-    running.background(crate::operations::handlers::catch_up::search(
-        pool.clone(),
-        Arc::clone(data_keys),
-        Arc::clone(wake),
-    ));
+    running.background(catch_up::search(pool.clone(), Arc::clone(data_keys), Arc::clone(wake)));
+    running.background(misread::search(pool.clone(), Arc::clone(data_keys), Arc::clone(wake), Arc::clone(own)));
     running.background(erasure::run(
         pool.clone(),
         Arc::clone(data_keys),

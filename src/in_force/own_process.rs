@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
+use hookgate_providers::Provider;
 use sqlx::{PgPool, Row as _};
 use tokio::sync::{Mutex, MutexGuard, Notify};
 use uuid::Uuid;
@@ -22,7 +23,7 @@ use crate::receive::intake::Logs;
 use crate::store::configuration::Limits;
 use crate::store::processes::{self, ProcessRow};
 use crate::store::search::Stamp;
-use crate::store::{missed, registry};
+use crate::store::{missed, readings, registry};
 use crate::telemetry::outage;
 
 /// How often to look whether the configuration in force has changed.
@@ -37,7 +38,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(30);
 /// This process, as one of several that may share the database.
 #[derive(Debug)]
 pub(crate) struct OwnProcess {
-    id: Uuid,
+    pub(crate) id: Uuid,
     pool: PgPool,
     address: Option<SocketAddr>,
     /// Whether `hookgate reload` can reach this process.
@@ -59,8 +60,8 @@ pub(crate) struct FileState {
     compared: Option<i64>,
     asks_for_less: bool,
     contested: Vec<Contested>,
-    /// The handlers that are in force otherwise than the file has them, and since when.
-    yielded: BTreeMap<String, Instant>,
+    /// The handlers that are in force otherwise than the file has them: since when, and whether with another order.
+    yielded: BTreeMap<String, (Instant, bool)>,
     /// What was abandoned at the last beats, and at how many in a row.
     abandoned: (Vec<Contested>, u32),
     logged: Vec<Notice>,
@@ -152,11 +153,16 @@ impl OwnProcess {
         let log_state = (file.intake_log, self.holds_requests());
         let marks = taking_back::marks(file);
         processes::put(&mut conn, &row, &received, &asks_for, log_state, (&file.secret_marks, &marks)).await?;
-        let since = |name: &String| (name.clone(), state.yielded.get(name).copied().unwrap_or_else(Instant::now));
+        let (sources, marks): (Vec<&str>, Vec<i64>) = taking_back::readings(file).unzip();
+        readings::note(&mut conn, &sources, &marks, file.read_at.elapsed()).await?;
+        let since = |name: &String| {
+            let (since, was_reordered) = state.yielded.get(name).copied().unwrap_or((Instant::now(), false));
+            (name.clone(), (since, was_reordered || found.reordered.contains(name)))
+        };
         let yielded: BTreeMap<_, _> = found.contested.iter().filter_map(Contested::handler_name).map(since).collect();
-        for (handler, since) in state.yielded.iter().filter(|(handler, _)| !yielded.contains_key(*handler)) {
+        for (handler, (since, was_reordered)) in state.yielded.iter().filter(|(name, _)| !yielded.contains_key(*name)) {
             // The other file was in force for a moment before this process noticed.
-            missed::add_dropped(&mut conn, handler, since.elapsed() + BEAT).await?;
+            missed::add_dropped(&mut conn, handler, since.elapsed() + BEAT, *was_reordered).await?;
         }
         let notices: Vec<Notice> =
             Notice::of_process(&row).into_iter().chain(report::shared(&mut conn).await?).collect();
@@ -169,6 +175,14 @@ impl OwnProcess {
         let is_in_force = row.differences.is_empty() && !row.asks_for_less;
         let (is_routed_otherwise, lacks_handlers) = (found.is_routed_otherwise, found.lacks_handlers);
         Ok(Verdict { is_in_force, is_routed_otherwise, lacks_handlers, notices })
+    }
+
+    /// The provider of each source that this process receives, and the sources whose settings in force are not its own.
+    /// `None` until its file has been compared.
+    pub(crate) async fn readings(&self) -> Option<(Arc<BTreeMap<String, Provider>>, Vec<String>)> {
+        let state = self.lock().await;
+        let unsettled = state.contested.iter().filter_map(Contested::source_name).cloned().collect();
+        state.compared.map(|_| (Arc::clone(&state.file.providers), unsettled))
     }
 
     fn holds_requests(&self) -> bool {

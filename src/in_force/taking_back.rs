@@ -56,6 +56,10 @@ impl Contested {
         if let Part::Handler(name) = &self.part { Some(name) } else { None }
     }
 
+    pub(super) fn source_name(&self) -> Option<&String> {
+        if let Part::Source(name) = &self.part { Some(name) } else { None }
+    }
+
     pub(super) fn limits(fingerprint: &str) -> Self {
         Self { part: Part::Limits, mark: mark(&json!(["limits", fingerprint])) }
     }
@@ -80,6 +84,14 @@ fn mark(value: &Value) -> i64 {
     Sha256::digest(value.to_string().as_bytes()).iter().take(8).fold(0, |mark, byte| (mark << 8) | i64::from(*byte))
 }
 
+/// For each source that a process with this file receives, the mark of where it finds types, keys and versions.
+pub(super) fn readings(file: &FileSettings) -> impl Iterator<Item = (&str, i64)> {
+    file.providers.iter().map(|(source, it)| {
+        let places = format!("{:?}", (it.event_type, it.ordering_key, it.version));
+        (&**source, mark(&json!(["reading", source, it.name, places])))
+    })
+}
+
 /// The marks of a process with this file. It has its settings whatever its roles, because it can force them.
 pub(super) fn marks(file: &FileSettings) -> Vec<i64> {
     let mut marks = vec![Contested::limits(&file.fingerprint).mark];
@@ -91,6 +103,7 @@ pub(super) fn marks(file: &FileSettings) -> Vec<i64> {
             json!([it.kind, it.from, it.patterns, it.ordering, it.routing, file.handler_digests.get(&it.name)]);
         marks.push(mark(&json!(["handler", it.name, file.release, settings])));
     }
+    marks.extend(readings(file).map(|(_, mark)| mark));
     if file.runs(ProcessRole::Ingest) {
         marks.push(Part::Limits.mark());
         marks.extend(file.sources.iter().map(|source| Part::Source(source.name.clone()).mark()));

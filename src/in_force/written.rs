@@ -1,8 +1,10 @@
 //! Extracts from a process's file the part that the database holds.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
+use hookgate_providers::Provider;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
@@ -30,6 +32,10 @@ pub(crate) struct FileSettings {
     pub(super) handlers: Vec<HandlerRow>,
     pub(super) source_digests: BTreeMap<String, String>,
     pub(super) handler_digests: BTreeMap<String, String>,
+    /// The providers of the sources whose webhooks its process receives. A caller is told if no handler takes its command.
+    pub(super) providers: Arc<BTreeMap<String, Provider>>,
+    /// Nothing was declared or received by this file before then.
+    pub(super) read_at: Instant,
 }
 
 impl FileSettings {
@@ -61,7 +67,11 @@ impl FileSettings {
         let keep = config.archive.url.as_ref().map(|_| (KEEP, ms(config.archive.keep.unwrap_or(FOR_EVER))));
         let forwards = config.forwards.iter().map(|forward| (forward.name.to_string(), digest(significant(forward))));
         let pulls = config.pulls.iter().map(|pull| (pull.name.to_string(), digest(significant(pull))));
+        let receives = config.server.roles.contains(&ProcessRole::Ingest);
+        let received = config.sources.values().filter(|source| receives && !source.provider.takes_commands());
         Self {
+            providers: Arc::new(received.map(|source| (source.name.to_string(), source.provider)).collect()),
+            read_at: Instant::now(),
             release: config.registry.release,
             fingerprint: config.fingerprint(),
             roles: config.server.roles.clone(),

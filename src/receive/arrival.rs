@@ -32,6 +32,7 @@ use crate::store::place::Place;
 use crate::store::repeats::Guard;
 use crate::store::sources::OwnIds;
 use crate::store::storable;
+pub(crate) use event::described;
 use event::{ArrivedEvent, describe};
 use hashes::READABLE;
 pub(crate) use hashes::{NO_KEY, lane, receipt_key, storable_key};

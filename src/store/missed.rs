@@ -21,7 +21,7 @@ use super::search::{Stamp, like};
 use super::statement::sql;
 
 /// How long a former selection is remembered. A handler that gets its events back later was meant to miss them.
-const REMEMBERED: &str = "interval '7 days'";
+pub(super) const REMEMBERED: &str = "interval '7 days'";
 /// A process that returns within this time was only restarting. Kubernetes waits up to five minutes between restarts:
 /// <https://kubernetes.io/docs/concepts/workloads/pods/pod-lifecycle/#restart-policy>
 const RESTARTING: &str = "interval '10 minutes'";
@@ -123,6 +123,36 @@ pub(crate) struct Selection {
     pub(crate) when: Option<Value>,
 }
 
+/// The time in which some deliveries were recorded.
+#[derive(Debug, Clone, Copy, FromRow)]
+pub(crate) struct Period {
+    pub(super) began_at: DateTime<Utc>,
+    pub(super) ended_at: DateTime<Utc>,
+}
+
+impl Period {
+    /// Up to `limit` deliveries after `cursor` that may have been recorded in it, and the next cursor unless they are the last.
+    pub(super) async fn next(
+        self,
+        conn: &mut PgConnection,
+        cursor: Uuid,
+        limit: i64,
+    ) -> sqlx::Result<(Vec<Uuid>, Option<Uuid>)> {
+        let (first, last) = (first_id_at(self.began_at - SLACK), first_id_at(self.ended_at + SLACK));
+        if cursor < first {
+            let query = "\
+                 select delivery from hookgate.late_deliveries
+                  where recorded_at between $1 and $2 and delivery > $3 and delivery <= $4 order by delivery limit $5";
+            let late: Vec<Uuid> = sql!(query, self.began_at, self.ended_at, cursor, first, limit).values(conn).await?;
+            let cursor = late.last().copied().filter(|_| late.len() as i64 == limit).unwrap_or(first);
+            return Ok((late, Some(cursor)));
+        }
+        let end = scan::nth(conn, Range { after: cursor, last }, Order::OldestFirst, limit).await?;
+        let query = "select id from hookgate.deliveries where id > $1 and id <= $2";
+        Ok((sql!(query, cursor, end.unwrap_or(last)).values(conn).await?, end))
+    }
+}
+
 /// A time in which a handler had neither the selection `before` nor `after`.
 #[derive(Debug, Clone, FromRow)]
 pub(crate) struct Gap {
@@ -131,8 +161,8 @@ pub(crate) struct Gap {
     pub(crate) handler: String,
     pub(crate) before: Json<Selection>,
     pub(crate) after: Json<Selection>,
-    began_at: DateTime<Utc>,
-    ended_at: DateTime<Utc>,
+    #[sqlx(flatten)]
+    period: Period,
     pub(crate) runs: bool,
     cursor: Uuid,
 }
@@ -146,22 +176,26 @@ pub(crate) async fn lock_gap(conn: &mut PgConnection) -> sqlx::Result<Option<Gap
     sql!(query).optional(conn).await
 }
 
+/// A gap that is not stored, for each handler of a source, with the selection that the handler has now.
+pub(crate) async fn gaps_at(
+    conn: &mut PgConnection,
+    source: &str,
+    period: Period,
+    runs: bool,
+) -> sqlx::Result<Vec<Gap>> {
+    let query = "\
+         select 0::bigint as id, h.id as handler_id, h.name as handler, x.selection as before, x.selection as after,
+                $2 as began_at, $3 as ended_at, $4 as runs, $5 as cursor
+           from hookgate.subscriptions u join hookgate.handlers h on h.id = u.handler,
+                lateral (select jsonb_build_array(h.sources, h.patterns, h.routing -> 'when') as selection) x
+          where u.active and u.source = (select id from hookgate.sources where name = $1) order by h.id";
+    sql!(query, source, period.began_at, period.ended_at, runs, Uuid::nil()).all(conn).await
+}
+
 /// Returns up to `limit` further deliveries that may have been recorded in a gap, and moves its cursor past them. The gap
 /// goes with the last of them.
 pub(crate) async fn advance(conn: &mut PgConnection, gap: &Gap, limit: i64) -> sqlx::Result<Vec<Uuid>> {
-    let (first, last) = (first_id_at(gap.began_at - SLACK), first_id_at(gap.ended_at + SLACK));
-    let (ids, cursor): (Vec<Uuid>, _) = if gap.cursor < first {
-        let query = "\
-             select delivery from hookgate.late_deliveries
-              where recorded_at between $1 and $2 and delivery > $3 and delivery <= $4 order by delivery limit $5";
-        let late: Vec<Uuid> = sql!(query, gap.began_at, gap.ended_at, gap.cursor, first, limit).values(conn).await?;
-        let cursor = late.last().copied().filter(|_| late.len() as i64 == limit).unwrap_or(first);
-        (late, Some(cursor))
-    } else {
-        let end = scan::nth(conn, Range { after: gap.cursor, last }, Order::OldestFirst, limit).await?;
-        let query = "select id from hookgate.deliveries where id > $1 and id <= $2";
-        (sql!(query, gap.cursor, end.unwrap_or(last)).values(conn).await?, end)
-    };
+    let (ids, cursor) = gap.period.next(conn, gap.cursor, limit).await?;
     match cursor {
         Some(id) => sql!("update hookgate.selection_gaps set cursor = $2 where id = $1", gap.id, id).run(conn).await?,
         None => {
@@ -226,7 +260,8 @@ pub(crate) async fn candidates(conn: &mut PgConnection, gap: &Gap, ids: &[Uuid])
         went_to("true")
     );
     let [before, after] = [&gap.before, &gap.after].map(|it| it.events.iter().map(|one| like(one)).collect::<Vec<_>>());
-    sql!(AssertSqlSafe(query), ids, gap.handler_id, gap.began_at, gap.ended_at, before, after, gap.runs).all(conn).await
+    let Period { began_at, ended_at } = gap.period;
+    sql!(AssertSqlSafe(query), ids, gap.handler_id, began_at, ended_at, before, after, gap.runs).all(conn).await
 }
 
 /// Notes that these events missed a gap's handler.
@@ -244,8 +279,13 @@ pub(crate) async fn add(conn: &mut PgConnection, gap: &Gap, events: &[(&Candidat
 }
 
 /// Lists the events whose jobs were ended without a run during the last `period`, in which a handler had another file's
-/// settings: by an order that it does not have now, or by the script of a worker that is gone.
-pub(crate) async fn add_dropped(conn: &mut PgConnection, handler: &str, period: Duration) -> sqlx::Result<()> {
+/// settings: by the script of a worker that is gone, or by another order, key or version if it `was_reordered`.
+pub(crate) async fn add_dropped(
+    conn: &mut PgConnection,
+    handler: &str,
+    period: Duration,
+    was_reordered: bool,
+) -> sqlx::Result<()> {
     let query = "\
          insert into hookgate.missed_jobs (handler, delivery, event, received_at, is_doubtful, is_dropped)
          select h.id, a.delivery, a.event, d.received_at, true, true
@@ -254,14 +294,27 @@ pub(crate) async fn add_dropped(conn: &mut PgConnection, handler: &str, period: 
            join hookgate.attempts a on a.subscription = u.id
            join hookgate.deliveries d on (d.retention, d.id) = (a.retention, a.delivery)
           where h.name = $1 and a.delivery >= $2 and a.ended_at > now() - $3 * interval '1 second' and a.run = 0
-            and (a.outcome in ('superseded', 'stale') and h.ordering <> 'latest'
+            and (a.outcome in ('superseded', 'stale') and $4
                  or a.outcome = 'skipped'
                     and not exists (select from hookgate.workers w
                                      where w.id = a.worker and w.heartbeat_at > now() - interval '20 seconds'))
              on conflict do nothing";
     // Attempts are found by their delivery, whose job may have waited.
     let first = first_id_at(Utc::now() - period - TimeDelta::hours(1));
-    sql!(query, handler, first, period.as_secs_f64()).run(conn).await
+    sql!(query, handler, first, period.as_secs_f64(), was_reordered).run(conn).await
+}
+
+/// Lists the events of these deliveries that gave way to a newer one, by a key or version of their source that was wrong.
+pub(crate) async fn add_replaced(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<()> {
+    let query = "\
+         insert into hookgate.missed_jobs (handler, delivery, event, received_at, is_doubtful, is_dropped)
+         select h.id, a.delivery, a.event, d.received_at, true, true
+           from hookgate.deliveries d
+           join hookgate.attempts a on (a.retention, a.delivery) = (d.retention, d.id)
+           join hookgate.handlers h on h.id = (select handler from hookgate.subscriptions where id = a.subscription)
+          where d.id = any($1) and a.delivery = any($1) and a.run = 0 and a.outcome in ('superseded', 'stale')
+             on conflict do nothing";
+    sql!(query, ids).run(conn).await
 }
 
 /// SQL condition: the row is an open one of the handler named `$1`.

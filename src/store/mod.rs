@@ -63,6 +63,7 @@ pub(crate) mod processes;
 pub(crate) mod proxy_holds;
 pub(crate) mod proxy_keys;
 pub(crate) mod pulled;
+pub(crate) mod readings;
 pub(crate) mod receipts;
 pub(crate) mod record;
 pub(crate) mod refusals;

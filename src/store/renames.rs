@@ -15,7 +15,14 @@ pub(crate) async fn connect(conn: &mut PgConnection, old: i32, new: i32) -> sqlx
              update hookgate.sources s set aliases = array_remove(f.ids, s.id) from family f where s.id = any(f.ids)
          )
          select (select name from hookgate.sources where id = $1), (select name from hookgate.sources where id = $2)";
-    sql!(query, old, new).one(conn).await
+    let names = sql!(query, old, new).one(&mut *conn).await?;
+    copy_holds(conn).await?;
+    Ok(names)
+}
+
+/// Copies each legal hold to the other names of its source, for releases that know no `aliases`. This one needs no copy.
+pub(crate) async fn copy_holds(conn: &mut PgConnection) -> sqlx::Result<()> {
+    sql!("select hookgate.copy_holds()").run(conn).await
 }
 
 /// The other names of a source.
@@ -47,7 +54,7 @@ pub(crate) async fn holds_left_behind(
               where template is null and name not in ('@outbox', 'hookgate') and name not in (select unnest($2::text[]))
          )
          select h.id, s.name from hookgate.legal_holds h join hookgate.sources s on s.id = coalesce(h.source, h.template)
-          where h.released_at is null and h.last > $1 and s.name = any($2)
+          where h.released_at is null and h.copy_of is null and h.last > $1 and s.name = any($2)
             and coalesce(s.removed_at, now()) > greatest(h.made_at, now() - interval '7 days')
             and not exists (select from received r where r.id = any(s.aliases))
             and exists (select from received r where r.id > s.id)

@@ -182,7 +182,7 @@ pub(crate) fn may_be_held() -> String {
 fn under_a_hold(covers: &str) -> String {
     format!(
         "exists (select from (select coalesce(source, template) as source, event, ordering_key, ids, after, last, tenant
-                                from hookgate.legal_holds where released_at is null
+                                from hookgate.legal_holds where released_at is null and copy_of is null
                                union all
                               select s.id, l.event, l.ordering_key, l.ids, l.after, l.last, null
                                 from hookgate.legal_holds l join hookgate.sources s on l.tenant = any(s.former_tenants)
@@ -192,6 +192,6 @@ fn under_a_hold(covers: &str) -> String {
                               select s.id, l.event, l.ordering_key, l.ids, l.after, l.last, l.tenant
                                 from hookgate.legal_holds l
                                 join hookgate.sources s on coalesce(l.source, l.template) = any(s.aliases)
-                               where l.released_at is null and s.aliases <> '{{}}') h where {covers})"
+                               where l.released_at is null and l.copy_of is null and s.aliases <> '{{}}') h where {covers})"
     )
 }

@@ -7,7 +7,7 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
 use super::registry::generation_sql;
 use super::statement::sql;
-use super::{endpoints, incidents, outbox, unserved};
+use super::{endpoints, incidents, outbox, readings, unserved};
 use crate::config::builtin_source;
 
 /// Something that a task waits for. A sign may show although its task then finds nothing to do. It must never be absent
@@ -22,6 +22,8 @@ pub(crate) enum Sign {
     Replays,
     /// Events may have missed a handler.
     Gaps,
+    /// A release that was rolled back has read events otherwise.
+    Readings,
     Erasures,
     Restores,
     Repairs,
@@ -39,12 +41,13 @@ pub(crate) enum Sign {
 }
 
 impl Sign {
-    const ALL: [Self; 15] = [
+    const ALL: [Self; 16] = [
         Self::Jobs,
         Self::Messages,
         Self::Takers,
         Self::Replays,
         Self::Gaps,
+        Self::Readings,
         Self::Erasures,
         Self::Restores,
         Self::Repairs,
@@ -75,6 +78,7 @@ impl Sign {
             Self::Takers => outbox::has_takers(),
             Self::Replays => running("bulk_replays"),
             Self::Gaps => "exists (select from hookgate.selection_gaps)".to_owned(),
+            Self::Readings => format!("exists (select {})", readings::given_up()),
             Self::Erasures => running("erasures"),
             Self::Restores => running("restores"),
             Self::Repairs => "exists (select from hookgate.repair_sources where due_at <= now())".to_owned(),

@@ -17,6 +17,8 @@ pub(crate) struct File {
     pub(crate) shop: &'static str,
     /// Whether the handler `app` takes only `invoice.paid`.
     pub(crate) is_narrow: bool,
+    /// Whether the shop's source looks for the event type in the wrong place.
+    pub(crate) is_mistyped: bool,
     /// The script of the handler `digest`: `good`, `picky` or `broken`.
     pub(crate) script: &'static str,
     /// Whether the handlers `app`, `books`, `mirror` and `digest` take many events at once.
@@ -35,6 +37,7 @@ impl Default for File {
             release: 7,
             shop: "shop",
             is_narrow: false,
+            is_mistyped: false,
             script: "good",
             has_batches: false,
             method: None,
@@ -104,6 +107,7 @@ impl File {
         if !self.is_bare {
             text += &bucket.map_or_else(|| "[intake]\nlog = 'local'\n".to_owned(), Bucket::options);
             text += &(self.shop_source(provider) + include_str!("hookgate.toml"))
+                .replace("# TYPE", if self.is_mistyped { "event_type = ['json:/object/account']" } else { "" })
                 .replace("SHOP", self.shop)
                 .replace("# BATCH", if self.has_batches { "batch = { events = 3, wait = '20ms' }" } else { "" })
                 .replace("APP_EVENTS", self.app_events())

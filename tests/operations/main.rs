@@ -94,7 +94,7 @@ const WRITTEN: &[(&str, &str, &[&str])] = &[
     ),
     (
         "a copy of the database takes nothing, and a rolled back release stays nowhere in force",
-        "seal; drill; rollout raised stopped",
+        "seal; drill; rollout raised stopped mistyped",
         &["drilled", "taken back", "rolled back under a gateway"],
     ),
     (

@@ -33,7 +33,7 @@ use crate::telemetry::outage;
 use crate::wake::Wake;
 
 /// The most deliveries of one transaction. Their lanes stay locked until the commit.
-const AT_ONCE: i64 = 200;
+pub(super) const AT_ONCE: i64 = 200;
 /// The most deliveries that an answer names.
 const NAMED: i64 = 20;
 const IDLE: Duration = Duration::from_secs(1);
@@ -43,12 +43,17 @@ const TIME_LIMIT: Duration = Duration::from_secs(60);
 pub(crate) async fn search(pool: PgPool, keys: Arc<DataKeys>, wake: Arc<Wake>) {
     loop {
         wake.lookout.wait(&[Sign::Gaps], IDLE).await;
-        loop {
-            let searched = with_timeout(TIME_LIMIT, search_some(&pool, &keys, &wake)).await;
-            outage::noted("missed events", &searched);
-            if !searched.unwrap_or(false) {
-                break;
-            }
+        repeat(|| search_some(&pool, &keys, &wake)).await;
+    }
+}
+
+/// Takes steps until one finds nothing to do, or fails.
+pub(super) async fn repeat<F: Future<Output = sqlx::Result<bool>>>(step: impl Fn() -> F) {
+    loop {
+        let searched = with_timeout(TIME_LIMIT, step()).await;
+        outage::noted("missed events", &searched);
+        if !searched.unwrap_or(false) {
+            return;
         }
     }
 }
@@ -60,22 +65,27 @@ async fn search_some(pool: &PgPool, keys: &DataKeys, wake: &Wake) -> sqlx::Resul
     let mut tx = begin(pool).await?;
     let Some(gap) = missed::lock_gap(&mut tx).await? else { return tx.rollback().await.map(|()| false) };
     let ids = missed::advance(&mut tx, &gap, AT_ONCE).await?;
-    let candidates = missed::candidates(&mut tx, &gap, &ids).await?;
-    if candidates.is_empty() {
-        return tx.commit().await.map(|()| true);
-    }
-    registry::lock_shared(&mut tx).await?;
-    let found = missed_events(&mut tx, keys, &gap, &candidates).await?;
-    missed::add(&mut tx, &gap, &found).await?;
-    let sure = found.iter().filter(|(delivery, _)| gap.runs && !delivery.is_doubtful);
-    let sure: Vec<Uuid> = sure.map(|(delivery, _)| delivery.id).collect();
-    let (queued, _) = queue(&mut tx, keys, &gap.handler, &sure, "maintenance").await?;
+    let queued = examine(&mut tx, keys, &gap, &ids).await?;
     tx.commit().await?;
     if queued > 0 {
         tracing::info!(handler = gap.handler, events = queued, "handler.caught_up");
         wake.notify();
     }
     Ok(true)
+}
+
+/// Lists what a gap's handler has missed among these deliveries, and runs what needs no person. Returns how many events run.
+pub(super) async fn examine(tx: &mut PgConnection, keys: &DataKeys, gap: &Gap, ids: &[Uuid]) -> sqlx::Result<i64> {
+    let candidates = missed::candidates(tx, gap, ids).await?;
+    if candidates.is_empty() {
+        return Ok(0);
+    }
+    registry::lock_shared(tx).await?;
+    let found = missed_events(tx, keys, gap, &candidates).await?;
+    missed::add(tx, gap, &found).await?;
+    let sure = found.iter().filter(|(delivery, _)| gap.runs && !delivery.is_doubtful);
+    let sure: Vec<Uuid> = sure.map(|(delivery, _)| delivery.id).collect();
+    Ok(queue(tx, keys, &gap.handler, &sure, "maintenance").await?.0)
 }
 
 /// The events of these deliveries that both selections of a gap take, and for which its handler has no job.

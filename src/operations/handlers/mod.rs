@@ -3,6 +3,7 @@
 pub(crate) mod api;
 pub(crate) mod catch_up;
 mod cli;
+pub(crate) mod misread;
 mod redrive;
 pub(crate) mod retire;
 mod routes;

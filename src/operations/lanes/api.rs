@@ -83,6 +83,9 @@ pub(crate) struct LaneHead {
     pub(crate) error: Option<String>,
     /// Why the job is dead, such as `permanent`, if it halted the lane by dying.
     pub(crate) dead: Option<String>,
+    /// Whether that dead job may have had its effect, so that a resume may repeat it.
+    #[serde(default)]
+    pub(crate) uncertain: bool,
 }
 
 /// The state of a lane after an operator's action, and the number of jobs that the action removed from it.
@@ -90,6 +93,9 @@ pub(crate) struct LaneHead {
 pub(crate) struct LaneChange {
     /// The number of jobs that the action removed from the lane.
     pub(crate) left: i64,
+    /// Whether a resume has queued a dead job again that may have had its effect.
+    #[serde(default)]
+    pub(crate) uncertain: bool,
     pub(crate) lane: Lane,
 }
 

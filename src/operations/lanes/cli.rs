@@ -123,7 +123,7 @@ async fn list(invocation: &Invocation, args: &List) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-fn result_line(action: LaneAction, LaneChange { left, lane }: &LaneChange) -> String {
+fn result_line(action: LaneAction, LaneChange { left, uncertain, lane }: &LaneChange) -> String {
     // An erasure takes a lane's key.
     let key = if lane.key.is_empty() { format!("Lane {}", text(&lane.id)) } else { text(&lane.key) };
     let name = format!("{key} of {}", text(&lane.handler));
@@ -134,6 +134,9 @@ fn result_line(action: LaneAction, LaneChange { left, lane }: &LaneChange) -> St
         LaneAction::Skip => format!("{name}: its first job is now marked dead. The lane is {state}."),
         LaneAction::Cancel => {
             format!("{name}: {} now marked dead. The lane is {state}.", counted(left, "job is", "jobs are"))
+        }
+        LaneAction::Resume if *uncertain => {
+            format!("{name} is {state}. The job that halted it runs again; an earlier run may have had its effect.")
         }
         LaneAction::Pause | LaneAction::Resume => format!("{name} is {state}."),
     }
@@ -176,6 +179,9 @@ fn details(lane: &Lane) -> Vec<String> {
         }
         if let Some(reason) = &head.dead {
             lines.push(format!("halted     by this job, which is dead ({reason}): resume to try it again, or skip it"));
+            if head.uncertain {
+                lines.push("uncertain  it may have had its effect: check that before you resume".to_owned());
+            }
         } else if let Some(seconds) = head.blocked_seconds {
             lines.push(format!("failing    for {seconds:.0} s, next try {}", text(&head.next_try)));
         }
@@ -206,7 +212,7 @@ mod tests {
     #[test]
     fn a_lane_without_its_key_is_named_by_its_id() {
         let lane = serde_json::to_value(halted(json!({"key": "", "state": "idle"}))).unwrap();
-        let change = LaneChange { left: 0, lane: serde_json::from_value(lane).unwrap() };
+        let change = LaneChange { left: 0, uncertain: false, lane: serde_json::from_value(lane).unwrap() };
         assert_eq!(result_line(LaneAction::Resume, &change), "Lane 00ff of billing is idle.");
     }
 

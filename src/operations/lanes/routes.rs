@@ -79,9 +79,11 @@ async fn act(
     if let Some(count) = count {
         confirm_jobs(read(&operator, &caller, &lane).await?.pending.into(), count)?;
     }
+    let uncertain =
+        act == LaneAction::Resume && read(&operator, &caller, &lane).await?.head.is_some_and(|it| it.uncertain);
     let left = super::act(&operator.pool, &lane, act, &caller.name).await.map_err(explain)?;
     (operator.work_queued)();
-    Ok(Json(LaneChange { left, lane: read(&operator, &caller, &lane).await? }))
+    Ok(Json(LaneChange { left, uncertain, lane: read(&operator, &caller, &lane).await? }))
 }
 
 fn explain(error: LaneError) -> ApiError {

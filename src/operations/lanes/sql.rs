@@ -10,6 +10,7 @@ use uuid::Uuid;
 
 use super::api::{Lane, LaneHead};
 use crate::sealing::DataKeys;
+use crate::store::dead::is_uncertain;
 use crate::store::lane_actions::DEAD_HEAD;
 use crate::store::scope::serves;
 use crate::store::statement::sql;
@@ -61,7 +62,7 @@ const SELECT: &str = "
                        where (j.failures > 0 or l.state = 'halted') and a.retention = j.retention
                          and (a.delivery, a.event, a.subscription, a.run) = (j.delivery, j.event, j.subscription, j.run)
                        order by a.attempt desc limit 1) end as error,
-           x.reason as dead,
+           x.reason as dead, x.is_uncertain is true as uncertain,
            (select count(*) from hookgate.dead d where d.lane = l.lane) as gaps,
            (select count(*) from hookgate.jobs o where o.home = l.lane) as outside,
            n.delivery as unapplied";
@@ -90,6 +91,10 @@ const FROM: &str = "
             select case when l.state = 'ready' and l.due > clock_timestamp() and j.failing_since is not null
                         then 'blocked' else l.state end as state) v";
 
+fn dead_head() -> String {
+    format!("select x.*, {} as is_uncertain from ({DEAD_HEAD}) x", is_uncertain("x"))
+}
+
 /// Scans up to `examine` lanes in key order, starting after the key `after`. Returns up to `limit` matches.
 pub(crate) async fn list(
     conn: &mut PgConnection,
@@ -99,8 +104,9 @@ pub(crate) async fn list(
     filter: &Filter,
     limit: i64,
 ) -> sqlx::Result<Vec<Lane>> {
+    let dead_head = dead_head();
     let query = format!(
-        "{SELECT} from ({}) l {FROM} left join lateral ({DEAD_HEAD}) x on true
+        "{SELECT} from ({}) l {FROM} left join lateral ({dead_head}) x on true
           where ($3::text is null or h.name = $3)
             and ($4::text is null or s.name = $4 or s.template = (select id from hookgate.sources where name = $4))
             and ($5::text is null or l.label = $5)
@@ -142,8 +148,9 @@ pub(crate) async fn one(
     lane: &LaneKey,
     tenant: Option<&str>,
 ) -> sqlx::Result<Option<Lane>> {
+    let dead_head = dead_head();
     let query = format!(
-        "{SELECT} from hookgate.lanes l {FROM} left join lateral ({DEAD_HEAD}) x on true
+        "{SELECT} from hookgate.lanes l {FROM} left join lateral ({dead_head}) x on true
           where l.lane = $1 and ($2::text is null or s.tenant = $2)"
     );
     ordering_keys::without_jit(&mut *conn).await?;

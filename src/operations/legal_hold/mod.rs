@@ -11,6 +11,7 @@ use sqlx::PgPool;
 use super::{Command, Feature, numbered};
 use crate::database::begin;
 use crate::store::audit::audit;
+use crate::store::renames;
 use crate::store::scope::Scope;
 use api::LegalHold;
 pub(crate) use sql::{HoldCounts, counts, keep_out};
@@ -21,6 +22,7 @@ pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &
 async fn add(pool: &PgPool, scope: &Scope, filter: &Value, reason: &str, actor: &str) -> sqlx::Result<LegalHold> {
     let mut tx = begin(pool).await?;
     let hold = sql::insert(&mut tx, scope, (actor, reason, filter)).await?;
+    renames::copy_holds(&mut tx).await?;
     let detail = json!({ "filter": filter, "reason": reason });
     audit(&mut tx, actor, "legal_hold.add", &hold.id.to_string(), &detail).await?;
     tx.commit().await?;

@@ -1,6 +1,6 @@
 //! Computes the values that the recording transaction writes for each event of a request.
 
-use hookgate_providers::{Event, IdNames};
+use hookgate_providers::{Event, IdNames, Provider};
 use serde::{Deserialize, Serialize};
 use sqlx::types::Json;
 use uuid::Uuid;
@@ -91,6 +91,11 @@ impl ArrivedEvent {
             filtered: self.filtered.clone(),
         }
     }
+}
+
+/// An event's id, type, key and version as they are stored.
+pub(crate) fn described(event: &Event, provider: &Provider) -> BatchEvent {
+    ArrivedEvent::new(Uuid::nil(), event, provider.id_names).describe()
 }
 
 /// Describes each event of a batch. Returns `None` if the request is not a batch. An array with one element

@@ -16,6 +16,10 @@ fn file(release: i64, events: &str, more: &str, to: &Destination) -> String {
     format!("registry.release = {release}\n{SHOP}{}{more}\n", forward("app", "shop", events, &to.url()))
 }
 
+fn shop_with(setting: &str) -> String {
+    SHOP.replace("provider", &format!("{setting}\nprovider"))
+}
+
 async fn next(destination: &mut Destination) -> String {
     destination.next().await.header("x-github-delivery").unwrap()
 }
@@ -159,11 +163,10 @@ async fn what_an_earlier_release_has_rolled_back_is_named_after_the_next_upgrade
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_whose_type_a_release_could_not_read_are_named_until_they_run() {
+async fn events_whose_type_a_first_file_could_not_read_are_named_until_they_run() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let app = forward("app", "shop", "push", &destination.url());
-    let wrong = SHOP.replace("provider", "event_type = ['json:/typo']\nprovider");
-    let new = Served::start(&database, &format!("{wrong}{app}"));
+    let new = Served::start(&database, &format!("{}{app}", shop_with("event_type = ['json:/typo']")));
     new.send("shop", "1", "push").await;
     new.stop();
     let old = Served::start(&database, &format!("{SHOP}{app}"));
@@ -173,6 +176,75 @@ async fn events_whose_type_a_release_could_not_read_are_named_until_they_run() {
     old.ask(&format!("replay {} --handler app --force", id.as_str().unwrap()));
     assert_eq!(next(&mut destination).await, "1");
     assert!(!old.ask("status").text.contains("no event type"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_survivor_reads_the_types_of_a_release_again_and_runs_what_they_kept_from_a_handler() {
+    let (database, mut destination) = (database().await, Destination::answering(&[]).await);
+    let (pool, mut everything) = (database.pool().await, Destination::answering(&[]).await);
+    let handlers = forward("app", "shop", "push", &destination.url()) + &forward("all", "shop", "*", &everything.url());
+    let old = Served::start(&database, &format!("{SHOP}{handlers}"));
+    let new = Served::start(&database, &format!("{}{handlers}", shop_with("event_type = ['json:/n']")));
+    for (id, event) in [("missed", "push"), ("other", "fork")] {
+        new.send("shop", id, event).await;
+        assert_eq!(next(&mut everything).await, id);
+    }
+    assert_eq!(count(&pool, "deliveries where event_type in ('missed', 'other')").await, 2);
+    new.stop();
+
+    until_taken_back(&pool).await;
+    assert_eq!(next(&mut destination).await, "missed");
+    eventually("the reading is forgotten", 1, async || count(&pool, "readings").await).await;
+    eventually("it is done", 0, async || count(&pool, "jobs").await).await;
+    assert_eq!(
+        (count(&pool, "attempts").await, count(&pool, "deliveries where event_type in ('push', 'fork')").await),
+        (3, 2)
+    );
+    assert_eq!(old.ask("status").code, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_restart_with_the_old_file_events_with_a_wrong_type_are_named_but_a_lasting_change_touches_none() {
+    let (database, mut destination) = (database().await, Destination::answering(&[]).await);
+    let (pool, app) = (database.pool().await, forward("app", "shop", "push", &destination.url()));
+    let old = Served::start(&database, &format!("{SHOP}{app}"));
+    old.send("shop", "push", "fork").await;
+    old.stop();
+    let new = Served::start(&database, &format!("{}{app}", shop_with("event_type = ['json:/n']")));
+    assert_eq!(new.send("shop", "missed", "push").await.outcome(), "unhandled");
+    assert_eq!(new.ask("status").code, 0);
+    new.stop();
+
+    let old = Served::start(&database, &format!("{SHOP}{app}"));
+    eventually("the reading is forgotten", 1, async || count(&pool, "readings").await).await;
+    assert!(old.ask("status").text.contains("1 event missed handler app"));
+    assert_eq!(old.json("handlers catch-up app")["queued"], 1);
+    assert_eq!(next(&mut destination).await, "missed");
+    assert_eq!(count(&pool, "deliveries where event_type = 'fork'").await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_gave_way_under_a_wrong_key_of_a_source_or_a_handler_is_named() {
+    let (by_id, by_type) = ("ordering_key = ['json:/n']", "ordering_key = ['header:x-github-event']");
+    for (source, handler) in [([by_id, by_type], ["", ""]), (["", ""], [by_id, by_type])] {
+        let (database, destination) = (database().await, Destination::answering(&[]).await);
+        let (pool, app) = (database.pool().await, forward("app", "shop", "push", &destination.url()));
+        let file = |at: usize| format!("{}{app}order = 'latest'\n{}\n", shop_with(source[at]), handler[at]);
+        let old = Served::start(&database, &file(0));
+        let new = Served::start(&database, &file(1));
+        eventually("the old one has noticed", 1, async || count(&pool, "processes where differences <> '{}'").await)
+            .await;
+        new.json("pause --handler app");
+        for id in ["1", "2", "3"] {
+            new.send("shop", id, "push").await;
+        }
+        new.json("resume --handler app");
+        eventually("it is done", 0, async || count(&pool, "jobs").await).await;
+        new.stop();
+        old.json("reload --force");
+        eventually("they are listed", 2, async || count(&pool, "missed_jobs where is_dropped").await).await;
+        assert!(old.ask("status").text.contains("has dropped 2"));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -136,8 +136,9 @@ async fn a_lane_that_halts_does_so_too_for_a_head_that_takes_its_workers_down() 
     scene.lane_is("halted", 1).await;
     assert_eq!(deaths(&scene.pool).await, ["poison"]);
     let shown = &scene.read("lanes?state=halted").await["items"][0];
-    assert_eq!(shown["gaps"], 1, "{shown}");
-    scene.act("resume").await;
+    assert_eq!((&shown["gaps"], &shown["head"]["uncertain"]), (&1.into(), &true.into()), "{shown}");
+    let resume = format!("lanes/{}/resume", shown["id"].as_str().unwrap());
+    assert_eq!(scene.post(&resume, serde_json::json!({})).await.1["uncertain"], true);
     let again = scene.calls.next().await;
     assert_eq!(again.delivery, first);
     again.succeed();

@@ -70,7 +70,7 @@ pub(crate) static ACTIONS: &[Action] = &[
     action("seal", 0, &[], replacing::seal),
     action("dump", 3, &[&["now", "overnight"]], replacing::dump),
     action("restore", 3, &[&["stopped", "away", "open"]], replacing::restore),
-    action("rollout", 1, &[&["equal", "raised"], &["stopped", "killed"]], replacing::rollout),
+    action("rollout", 1, &[&["equal", "raised"], &["stopped", "killed"], &["narrow", "mistyped"]], replacing::rollout),
     action("erase", 4, &[ANY_KEYS, &["finished", "unfinished"]], erasing::erase),
     action("delete-tenant", 2, &[&["tenant:a", "tenant:b"], &["erase", "keep"]], erasing::delete_tenant),
     action("hold", 2, &[ANY_KEYS], erasing::hold),

@@ -152,8 +152,8 @@ pub(super) fn drill(world: &mut World, _: Values) -> Checked {
     drill.stop()
 }
 
-/// Starts a process whose handler `app` takes fewer events, and ends it before any other has restarted. What `app`
-/// misses meanwhile must reach it.
+/// Starts a process whose handler `app` takes fewer events, and which may read wrong types too. Ends it before any other
+/// has restarted. What `app` misses meanwhile must reach it.
 pub(super) fn rollout(world: &mut World, values: Values) -> Checked {
     world.stop_second()?;
     deploying::worker(world, &["on"])?;
@@ -163,14 +163,20 @@ pub(super) fn rollout(world: &mut World, values: Values) -> Checked {
     deploying::insist(world, &[])?;
     world.settle()?;
     let own = world.gateway.file.clone();
-    let file = File { is_narrow: true, release: own.release + u32::from(values[0] == "raised"), ..own };
+    let release = own.release + u32::from(values[0] == "raised");
+    let file = File { is_narrow: true, is_mistyped: values[2] == "mistyped", release, ..own };
     let mut new = Gateway::new(world.folder.path().join("second"), file, ALL_ROLES);
     world.install(&new, &new.file);
     Rule::Said.forbid(!new.start()?, "a valid file is refused", new.last_words())?;
     world.ledger.in_force = new.file.clone();
     world.second = Some(new);
-    let missed = sending::shop_event(world, &["cus_1", "acct_10", "ok", "invoice.created"]);
-    sending::deliver(world, &[missed])?;
+    // The gateways take turns, so each receives one.
+    let mut missed = Vec::new();
+    for _ in 0..2 {
+        let event = sending::shop_event(world, &["cus_1", "acct_10", "ok", "invoice.created"]);
+        sending::deliver(world, &[event])?;
+        missed.push(event);
+    }
     world.settle()?;
     if values[1] == "killed" {
         world.second.take().into_iter().for_each(|mut new| new.kill());
@@ -178,7 +184,9 @@ pub(super) fn rollout(world: &mut World, values: Values) -> Checked {
         world.database.outwait_repairing();
     }
     world.stop_second()?;
-    world.ledger.work.entry((missed, "app")).or_default().is_owed = true;
+    for event in missed {
+        world.ledger.work.entry((event, "app")).or_default().is_owed = true;
+    }
     world.note("rolled back under a gateway");
     Ok(())
 }
