@@ -153,8 +153,8 @@ impl OwnProcess {
         let log_state = (file.intake_log, self.holds_requests());
         let marks = taking_back::marks(file);
         processes::put(&mut conn, &row, &received, &asks_for, log_state, (&file.secret_marks, &marks)).await?;
-        let (sources, marks): (Vec<&str>, Vec<i64>) = taking_back::readings(file).unzip();
-        readings::note(&mut conn, &sources, &marks, file.read_at.elapsed()).await?;
+        let own: Vec<_> = taking_back::readings(file).collect();
+        readings::note(&mut conn, &own, file.read_at.elapsed()).await?;
         let since = |name: &String| {
             let (since, was_reordered) = state.yielded.get(name).copied().unwrap_or((Instant::now(), false));
             (name.clone(), (since, was_reordered || found.reordered.contains(name)))

@@ -4,6 +4,7 @@
 //! without the one that is gone: that with the highest release, and among equals the newest file. Afterwards a running
 //! process has it, so nobody takes it again.
 
+use hookgate_providers::{Locate, Provider, find};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use sqlx::{PgConnection, PgPool};
@@ -15,6 +16,7 @@ use crate::config::ProcessRole;
 use crate::database::begin;
 use crate::store::audit::audit;
 use crate::store::configuration::{StoredHandler, StoredSource};
+use crate::store::readings::Reading;
 use crate::store::{processes, registry};
 
 /// The most parts that the log and the audit trail name.
@@ -84,11 +86,18 @@ fn mark(value: &Value) -> i64 {
     Sha256::digest(value.to_string().as_bytes()).iter().take(8).fold(0, |mark, byte| (mark << 8) | i64::from(*byte))
 }
 
-/// For each source that a process with this file receives, the mark of where it finds types, keys and versions.
-pub(super) fn readings(file: &FileSettings) -> impl Iterator<Item = (&str, i64)> {
+/// The reading of each source that a process with this file receives.
+pub(super) fn readings(file: &FileSettings) -> impl Iterator<Item = Reading<'_>> {
     file.providers.iter().map(|(source, it)| {
-        let places = format!("{:?}", (it.event_type, it.ordering_key, it.version));
-        (&**source, mark(&json!(["reading", source, it.name, places])))
+        // A provider's own rule may improve with a release of hookgate, and stays comparable then.
+        let written = |places: fn(&Provider) -> &[Locate]| match find(it.name) {
+            Some(built_in) if places(built_in) == places(it) => String::new(),
+            _ => format!("{:?}", places(it)),
+        };
+        let [types, keys, versions] =
+            [written(|it| it.event_type), written(|it| it.ordering_key), written(|it| it.version)];
+        let mark = mark(&json!(["reading", source, it.name, types, keys, versions]));
+        Reading { mark, source, provider: it.name, keys, versions }
     })
 }
 
@@ -103,7 +112,7 @@ pub(super) fn marks(file: &FileSettings) -> Vec<i64> {
             json!([it.kind, it.from, it.patterns, it.ordering, it.routing, file.handler_digests.get(&it.name)]);
         marks.push(mark(&json!(["handler", it.name, file.release, settings])));
     }
-    marks.extend(readings(file).map(|(_, mark)| mark));
+    marks.extend(readings(file).map(|reading| reading.mark));
     if file.runs(ProcessRole::Ingest) {
         marks.push(Part::Limits.mark());
         marks.extend(file.sources.iter().map(|source| Part::Source(source.name.clone()).mark()));

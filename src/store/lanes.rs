@@ -53,13 +53,26 @@ pub(super) const SEQUENCE: &str = "
                 from hookgate.routes s where s.id = l.subscription), 'received') as sequence";
 
 /// Claims lanes that [`super::pick::pick`] locked in this transaction.
+///
+/// Keys and versions that were read in different ways can't be compared. So with `order = "latest"`, the jobs from before
+/// such a change all run in order, unless they came late. After them, the lane forgets a version of the former kind.
 pub(crate) async fn take(conn: &mut PgConnection, lanes: &[LaneKey], token: Token) -> sqlx::Result<Vec<ClaimedLane>> {
     let query = format!(
         "update hookgate.lanes l
             set state = 'claimed', worker = $2, claim = $3, touched_at = now(),
-                in_order_to = case when l.in_order_to is null then null
-                                   when exists (select from hookgate.jobs j where j.lane = l.lane and j.seq <= l.in_order_to)
-                                   then l.in_order_to end
+                (in_order_to, version) = (
+                    select case when l.in_order_to is null then f.former
+                                when exists (select from hookgate.jobs j where j.lane = l.lane and j.seq <= l.in_order_to)
+                                then l.in_order_to else f.former end,
+                           case when l.mark_seq < f.versioned_since and f.former is null then null else l.version end
+                      from (select p.versioned_since,
+                                   case when p.placed_since > coalesce(l.mark_seq, 0) and p.ordering = 'latest'
+                                        then (select max(j.seq) from hookgate.jobs j
+                                               where j.lane = l.lane and j.seq < p.placed_since
+                                              having min(j.seq) > coalesce(l.mark_seq, 0)) end as former
+                              from hookgate.subscriptions p
+                             where p.id = (select coalesce(parent, id) from hookgate.subscriptions where id = l.subscription)
+                            offset 0) f)
            from unnest($1::bytea[]) as picked(lane)
           where l.lane = picked.lane
          returning l.lane, l.subscription, l.in_order_to, {SEQUENCE}"

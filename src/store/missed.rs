@@ -164,6 +164,9 @@ pub(crate) struct Gap {
     #[sqlx(flatten)]
     period: Period,
     pub(crate) runs: bool,
+    /// Whether the stored types say nothing, because they are read again.
+    #[sqlx(default)]
+    pub(crate) doubts_types: bool,
     cursor: Uuid,
 }
 
@@ -176,7 +179,8 @@ pub(crate) async fn lock_gap(conn: &mut PgConnection) -> sqlx::Result<Option<Gap
     sql!(query).optional(conn).await
 }
 
-/// A gap that is not stored, for each handler of a source, with the selection that the handler has now.
+/// A gap that is not stored, for each handler of a source, with the selection that the handler has now. It leaves
+/// out the time before a handler existed.
 pub(crate) async fn gaps_at(
     conn: &mut PgConnection,
     source: &str,
@@ -185,7 +189,9 @@ pub(crate) async fn gaps_at(
 ) -> sqlx::Result<Vec<Gap>> {
     let query = "\
          select 0::bigint as id, h.id as handler_id, h.name as handler, x.selection as before, x.selection as after,
-                $2 as began_at, $3 as ended_at, $4 as runs, $5 as cursor
+                greatest($2, case when not exists (select from hookgate.former_selections f where f.handler = h.id)
+                                  then h.selected_at end) as began_at,
+                $3 as ended_at, $4 as runs, true as doubts_types, $5 as cursor
            from hookgate.subscriptions u join hookgate.handlers h on h.id = u.handler,
                 lateral (select jsonb_build_array(h.sources, h.patterns, h.routing -> 'when') as selection) x
           where u.active and u.source = (select id from hookgate.sources where name = $1) order by h.id";
@@ -219,7 +225,8 @@ pub(crate) struct Candidate {
     pub(crate) declared: String,
     /// Whether the handler gets that source's events now.
     pub(crate) is_subscribed: bool,
-    /// Whether it is a command, has a conflict, or went to a handler that may have stood in for this one.
+    /// Whether it is a command, has a conflict, or went to a handler that may have stood in for this one, or in part to
+    /// this one.
     pub(crate) is_doubtful: bool,
 }
 
@@ -239,7 +246,7 @@ pub(crate) async fn candidates(conn: &mut PgConnection, gap: &Gap, ids: &[Uuid])
         |patterns| format!("exists (select from unnest({patterns}::text[]) as p(type) where {})", takes("p.type"));
     let query = format!(
         "select d.id, d.received_at, t.name as declared, u.active as is_subscribed,
-                t.provider = 'api' or d.conflict_with is not null or {} as is_doubtful
+                t.provider = 'api' or d.conflict_with is not null or {} or d.events > 1 and {} as is_doubtful
            from hookgate.deliveries d
            join hookgate.sources t on t.id = (select coalesce(template, id) from hookgate.sources where id = d.source)
            join hookgate.subscriptions u on u.source = t.id and u.handler = $2
@@ -254,28 +261,44 @@ pub(crate) async fn candidates(conn: &mut PgConnection, gap: &Gap, ids: &[Uuid])
                                   where h.name = any(w.handlers) and w.heartbeat_at > now() - interval '20 seconds'))
              and not exists (select from hookgate.missed_jobs m where m.delivery = d.id and m.handler = h.id)"
         ),
+        // A batch may be sent as a whole.
+        went_to("h.id = $2"),
         has_type("$5"),
         has_type("$6"),
         went_to("h.id = $2"),
         went_to("true")
     );
-    let [before, after] = [&gap.before, &gap.after].map(|it| it.events.iter().map(|one| like(one)).collect::<Vec<_>>());
+    let [before, after] = [&gap.before, &gap.after].map(|it| match gap.doubts_types {
+        true => vec![like("*")],
+        false => it.events.iter().map(|one| like(one)).collect(),
+    });
     let Period { began_at, ended_at } = gap.period;
     sql!(AssertSqlSafe(query), ids, gap.handler_id, began_at, ended_at, before, after, gap.runs).all(conn).await
 }
 
+/// An event that missed a handler, with the type that it is to get, if that is not the stored one.
+pub(crate) type Found<'a> = (&'a Candidate, i32, Option<&'a str>);
+
 /// Notes that these events missed a gap's handler.
-pub(crate) async fn add(conn: &mut PgConnection, gap: &Gap, events: &[(&Candidate, i32)]) -> sqlx::Result<()> {
+pub(crate) async fn add(conn: &mut PgConnection, gap: &Gap, events: &[Found<'_>]) -> sqlx::Result<()> {
     let query = "\
-         insert into hookgate.missed_jobs (handler, delivery, event, received_at, is_doubtful)
-         select $1, * from unnest($2::uuid[], $3::int[], $4::timestamptz[], $5::bool[]) on conflict do nothing";
+         insert into hookgate.missed_jobs (handler, delivery, event, received_at, is_doubtful, event_type)
+         select $1, * from unnest($2::uuid[], $3::int[], $4::timestamptz[], $5::bool[], $6::text[]) on conflict do nothing";
     sql!(query, gap.handler_id)
-        .bind_column(events, |(delivery, _)| delivery.id)
-        .bind_column(events, |(_, event)| *event)
-        .bind_column(events, |(delivery, _)| delivery.received_at)
-        .bind_column(events, |(delivery, _)| delivery.is_doubtful)
+        .bind_column(events, |(delivery, ..)| delivery.id)
+        .bind_column(events, |(_, event, _)| *event)
+        .bind_column(events, |(delivery, ..)| delivery.received_at)
+        .bind_column(events, |(delivery, ..)| delivery.is_doubtful)
+        .bind_column(events, |(.., event_type)| *event_type)
         .run(conn)
         .await
+}
+
+/// Takes those events of these deliveries off the lists that an earlier file has put there by its own types.
+pub(crate) async fn forget_retyped(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<()> {
+    let query =
+        "delete from hookgate.missed_jobs where delivery = any($1) and event_type is not null and closed_at is null";
+    sql!(query, ids).run(conn).await
 }
 
 /// Lists the events whose jobs were ended without a run during the last `period`, in which a handler had another file's
@@ -304,8 +327,8 @@ pub(crate) async fn add_dropped(
     sql!(query, handler, first, period.as_secs_f64(), was_reordered).run(conn).await
 }
 
-/// Lists the events of these deliveries that gave way to a newer one, by a key or version of their source that was wrong.
-pub(crate) async fn add_replaced(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<()> {
+/// Lists the events of these deliveries that have given way to a newer one since this time.
+pub(crate) async fn add_replaced(conn: &mut PgConnection, ids: &[Uuid], since: DateTime<Utc>) -> sqlx::Result<()> {
     let query = "\
          insert into hookgate.missed_jobs (handler, delivery, event, received_at, is_doubtful, is_dropped)
          select h.id, a.delivery, a.event, d.received_at, true, true
@@ -313,8 +336,9 @@ pub(crate) async fn add_replaced(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx:
            join hookgate.attempts a on (a.retention, a.delivery) = (d.retention, d.id)
            join hookgate.handlers h on h.id = (select handler from hookgate.subscriptions where id = a.subscription)
           where d.id = any($1) and a.delivery = any($1) and a.run = 0 and a.outcome in ('superseded', 'stale')
+            and a.ended_at >= $2
              on conflict do nothing";
-    sql!(query, ids).run(conn).await
+    sql!(query, ids, since).run(conn).await
 }
 
 /// SQL condition: the row is an open one of the handler named `$1`.
@@ -334,15 +358,15 @@ pub(crate) async fn oldest(
     sql!(AssertSqlSafe(query), handler, with_doubtful, limit, with_dropped).values(conn).await
 }
 
-/// Takes these deliveries off a handler's list, and returns their events in order. The caller has locked them.
+/// Takes these deliveries off a handler's list, and returns their events in order, with any new type. The caller has locked them.
 pub(crate) async fn take(
     conn: &mut PgConnection,
     handler: &str,
     ids: &[Uuid],
-) -> sqlx::Result<Vec<(Uuid, i32, DateTime<Utc>)>> {
+) -> sqlx::Result<Vec<(Uuid, i32, DateTime<Utc>, Option<String>)>> {
     let query = format!(
         "with taken as (update hookgate.missed_jobs set closed_at = now() where {OPEN} and not is_dropped and delivery = any($2)
-                        returning delivery, event, received_at)
+                        returning delivery, event, received_at, event_type)
          select * from taken order by delivery, event"
     );
     sql!(AssertSqlSafe(query), handler, ids).all(conn).await

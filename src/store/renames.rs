@@ -15,9 +15,7 @@ pub(crate) async fn connect(conn: &mut PgConnection, old: i32, new: i32) -> sqlx
              update hookgate.sources s set aliases = array_remove(f.ids, s.id) from family f where s.id = any(f.ids)
          )
          select (select name from hookgate.sources where id = $1), (select name from hookgate.sources where id = $2)";
-    let names = sql!(query, old, new).one(&mut *conn).await?;
-    copy_holds(conn).await?;
-    Ok(names)
+    sql!(query, old, new).one(conn).await
 }
 
 /// Copies each legal hold to the other names of its source, for releases that know no `aliases`. This one needs no copy.

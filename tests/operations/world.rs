@@ -238,7 +238,7 @@ impl World {
         if self.database.look("select 'gap' from hookgate.selection_gaps").is_ok_and(|gaps| !gaps.is_empty()) {
             return Err(busy("the search for events that missed a handler".to_owned()));
         }
-        let has_readings = self.database.look("select source from hookgate.readings where is_later");
+        let has_readings = self.database.look("select source from hookgate.readings where has_rival");
         if has_readings.is_ok_and(|found| !found.is_empty()) && !self.gateways().any(|it| it.file.is_mistyped) {
             return Err(busy("the search for events with a wrong type".to_owned()));
         }

@@ -24,11 +24,11 @@ use crate::registry::{RequestParts, RoutingTable, takes};
 use crate::sealing::DataKeys;
 use crate::store::audit::audit;
 use crate::store::deliveries::{self, Locked, Stored};
-use crate::store::missed::{self, Candidate, Gap, Selection};
+use crate::store::missed::{self, Candidate, Found, Gap, Selection};
 use crate::store::record::NewJob;
 use crate::store::registry::{self, Routing, Snapshot, SubscriptionRow};
 use crate::store::replays::{self, Queued};
-use crate::store::{batch_events, lanes};
+use crate::store::{batch_events, lanes, readings};
 use crate::telemetry::outage;
 use crate::wake::Wake;
 
@@ -38,6 +38,9 @@ pub(super) const AT_ONCE: i64 = 200;
 const NAMED: i64 = 20;
 const IDLE: Duration = Duration::from_secs(1);
 const TIME_LIMIT: Duration = Duration::from_secs(60);
+
+/// The types of events, by delivery and index, where they are not the stored ones.
+pub(super) type NewTypes = HashMap<(Uuid, i32), String>;
 
 /// Searches the gaps until the future is dropped.
 pub(crate) async fn search(pool: PgPool, keys: Arc<DataKeys>, wake: Arc<Wake>) {
@@ -65,7 +68,7 @@ async fn search_some(pool: &PgPool, keys: &DataKeys, wake: &Wake) -> sqlx::Resul
     let mut tx = begin(pool).await?;
     let Some(gap) = missed::lock_gap(&mut tx).await? else { return tx.rollback().await.map(|()| false) };
     let ids = missed::advance(&mut tx, &gap, AT_ONCE).await?;
-    let queued = examine(&mut tx, keys, &gap, &ids).await?;
+    let queued = examine(&mut tx, keys, &gap, &ids, &NewTypes::new()).await?;
     tx.commit().await?;
     if queued > 0 {
         tracing::info!(handler = gap.handler, events = queued, "handler.caught_up");
@@ -75,16 +78,22 @@ async fn search_some(pool: &PgPool, keys: &DataKeys, wake: &Wake) -> sqlx::Resul
 }
 
 /// Lists what a gap's handler has missed among these deliveries, and runs what needs no person. Returns how many events run.
-pub(super) async fn examine(tx: &mut PgConnection, keys: &DataKeys, gap: &Gap, ids: &[Uuid]) -> sqlx::Result<i64> {
+pub(super) async fn examine(
+    tx: &mut PgConnection,
+    keys: &DataKeys,
+    gap: &Gap,
+    ids: &[Uuid],
+    types: &NewTypes,
+) -> sqlx::Result<i64> {
     let candidates = missed::candidates(tx, gap, ids).await?;
     if candidates.is_empty() {
         return Ok(0);
     }
     registry::lock_shared(tx).await?;
-    let found = missed_events(tx, keys, gap, &candidates).await?;
+    let found = missed_events(tx, keys, gap, &candidates, types).await?;
     missed::add(tx, gap, &found).await?;
-    let sure = found.iter().filter(|(delivery, _)| gap.runs && !delivery.is_doubtful);
-    let sure: Vec<Uuid> = sure.map(|(delivery, _)| delivery.id).collect();
+    let sure = found.iter().filter(|(delivery, ..)| gap.runs && !delivery.is_doubtful);
+    let sure: Vec<Uuid> = sure.map(|(delivery, ..)| delivery.id).collect();
     Ok(queue(tx, keys, &gap.handler, &sure, "maintenance").await?.0)
 }
 
@@ -94,7 +103,8 @@ async fn missed_events<'a>(
     keys: &DataKeys,
     gap: &Gap,
     candidates: &'a [Candidate],
-) -> sqlx::Result<Vec<(&'a Candidate, i32)>> {
+    new_types: &'a NewTypes,
+) -> sqlx::Result<Vec<Found<'a>>> {
     let selections = [&gap.before.0, &gap.after.0];
     // A handler also keeps the old name of a renamed source, which its `from` does not match.
     let is_taken = |one: &&Candidate| {
@@ -113,16 +123,19 @@ async fn missed_events<'a>(
     for locked in &locked {
         let Some(&candidate) = candidates.get(&locked.id) else { continue };
         let mut events: Vec<i32> = locked.own.clone().unwrap_or_else(|| (0..locked.events).collect());
+        let new_type = |event: i32| new_types.get(&(locked.id, event)).map(String::as_str);
+        let type_of = |event: i32| new_type(event).map(str::to_owned).or_else(|| facts(locked, event).0);
         events.retain(|event| {
-            table.on(0).iter().all(|selection| selection.wants(facts(locked, *event).0.as_deref()))
+            gap.doubts_types == new_type(*event).is_some()
+                && table.on(0).iter().all(|selection| selection.wants(type_of(*event).as_deref()))
                 && !jobs.iter().any(|job| (job.delivery, job.event) == (locked.id, *event))
         });
         if !events.is_empty() && selections.iter().any(|selection| selection.when.is_some()) {
             let Some(stored) = deliveries::load(tx, keys, locked.id, None).await? else { continue };
-            let is_filtered = filtered(&table, locked, &stored);
+            let is_filtered = filtered(&table, locked, &stored, type_of);
             events.retain(|event| is_filtered.get(event.unsigned_abs() as usize) != Some(&true));
         }
-        found.extend(events.into_iter().map(|event| (candidate, event)));
+        found.extend(events.into_iter().map(|event| (candidate, event, new_type(event))));
     }
     Ok(found)
 }
@@ -145,13 +158,18 @@ fn table_of(selections: [&Selection; 2]) -> RoutingTable {
 }
 
 /// For each event of a delivery, whether a condition of [`table_of`] filters it out.
-fn filtered(table: &RoutingTable, locked: &Locked, stored: &Stored) -> Vec<bool> {
+fn filtered(
+    table: &RoutingTable,
+    locked: &Locked,
+    stored: &Stored,
+    type_of: impl Fn(i32) -> Option<String>,
+) -> Vec<bool> {
     let provider = find(&stored.provider).copied().unwrap_or(Provider::DEFAULT);
     let read =
         RequestParts { method: &stored.method, target: &stored.target, headers: &stored.headers, body: &stored.body };
     let first = batch_events::nth(locked.batch.as_ref(), 0);
     let array = first.and_then(|event| event.pointer.as_deref()?.rsplit_once('/')).map(|(array, _)| array);
-    let types: Vec<Option<String>> = (0..locked.events).map(|event| facts(locked, event).0).collect();
+    let types: Vec<Option<String>> = (0..locked.events).map(type_of).collect();
     let types: Vec<Option<&str>> = types.iter().map(Option::as_deref).collect();
     matching::filtered(&provider, read, array, &types, table.on(0)).iter().map(|by| !by.is_empty()).collect()
 }
@@ -176,7 +194,7 @@ async fn queue(
     let existing = replays::existing_jobs(tx, ids).await?;
     let (mut jobs, mut events, mut gone) = (Vec::<(NewJob, _)>::new(), Vec::new(), 0);
     let mut stored: Option<Stored> = None;
-    for (id, event, received_at) in missed::take(tx, handler, ids).await? {
+    for (id, event, received_at, new_type) in missed::take(tx, handler, ids).await? {
         let locked = locked.iter().find(|locked| locked.id == id);
         let subscription =
             locked.and_then(|locked| subscriptions.iter().find(|s| s.source == locked.source && s.handler == handler));
@@ -186,6 +204,9 @@ async fn queue(
         };
         if existing.iter().any(|job| (job.delivery, job.event, job.subscription) == (id, event, subscription.id)) {
             continue;
+        }
+        if let Some(new_type) = new_type {
+            readings::retype(tx, id, event, &new_type).await?;
         }
         events.push((id, event));
         if let Some((last, _)) = jobs.last_mut().filter(|(last, _)| last.delivery == id)

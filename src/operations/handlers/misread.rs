@@ -1,24 +1,24 @@
-//! Reads the deliveries of a release that was rolled back again, if it looked for types, keys or versions elsewhere.
+//! Reads the deliveries of a file that no process has any more again, if it looked for types, keys or versions elsewhere.
 //!
-//! Promise: such a delivery gets the values that the restored file reads. If it has missed a handler by its type, or was
-//! replaced by a newer event under its key or version, it is treated like any event that missed a handler.
+//! Promise: an event that has missed a handler by its type, or has given way to one whose key or version was read in
+//! another way, is treated like any event that missed a handler. Its stored type changes only when it gets its job.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use hookgate_providers::{Provider, Request};
 use sqlx::{PgConnection, PgPool};
+use uuid::Uuid;
 
-use super::catch_up::{AT_ONCE, examine, repeat};
+use super::catch_up::{AT_ONCE, NewTypes, examine, repeat};
 use crate::database::begin;
 use crate::headers;
 use crate::in_force::own_process::OwnProcess;
 use crate::lookout::Sign;
-use crate::operations::replay::facts;
 use crate::receive::arrival::described;
 use crate::sealing::DataKeys;
-use crate::store::batch_events::{self, BatchEvent};
-use crate::store::deliveries::{self, Locked, Stored};
+use crate::store::deliveries::{self, Stored};
 use crate::store::readings::{self, GivenUp};
 use crate::store::{missed, registry};
 use crate::wake::Wake;
@@ -33,9 +33,9 @@ pub(crate) async fn search(pool: PgPool, keys: Arc<DataKeys>, wake: Arc<Wake>, o
     }
 }
 
-/// Reads the next deliveries again. Returns whether there was anything to do.
+/// Takes the next step for a reading. Returns whether there was one.
 ///
-/// Transaction: the cursor, the corrected values, what was missed, and its jobs commit together.
+/// Transaction: the cursor, what was missed, and its jobs commit together.
 async fn search_some(pool: &PgPool, keys: &DataKeys, wake: &Wake, own: &OwnProcess) -> sqlx::Result<bool> {
     let Some((providers, unsettled)) = own.readings().await else { return Ok(false) };
     let mut tx = begin(pool).await?;
@@ -43,14 +43,21 @@ async fn search_some(pool: &PgPool, keys: &DataKeys, wake: &Wake, own: &OwnProce
     let Some((provider, reading)) = reading.and_then(|one| Some((*providers.get(&one.source)?, one))) else {
         return tx.rollback().await.map(|()| false);
     };
-    if reading.is_searched() {
+    let mut queued = 0;
+    if !reading.is_begun {
+        registry::lock(&mut tx).await?;
+        readings::begin_search(&mut tx, &reading).await?;
+    } else if reading.is_searched() || reading.has_other_provider {
         // A process with that reading may only be cut off. It notes it again when it sees a new generation.
         registry::lock(&mut tx).await?;
         readings::forget(&mut tx, &reading).await?;
         registry::raise(&mut tx).await?;
-        return tx.commit().await.map(|()| true);
+    } else {
+        let ids = readings::advance(&mut tx, &reading, AT_ONCE).await?;
+        if !ids.is_empty() {
+            queued = read_again(&mut tx, keys, &reading, &provider, &ids).await?;
+        }
     }
-    let queued = correct_some(&mut tx, keys, &reading, &provider).await?;
     tx.commit().await?;
     if queued > 0 {
         tracing::info!(source = reading.source, events = queued, "handler.caught_up");
@@ -59,57 +66,52 @@ async fn search_some(pool: &PgPool, keys: &DataKeys, wake: &Wake, own: &OwnProce
     Ok(true)
 }
 
-/// Returns the number of events that have got a job.
-async fn correct_some(
+/// Lists what handlers have missed among these deliveries. Returns the number of events that have got a job.
+async fn read_again(
     tx: &mut PgConnection,
     keys: &DataKeys,
     reading: &GivenUp,
     provider: &Provider,
+    ids: &[Uuid],
 ) -> sqlx::Result<i64> {
-    let ids = readings::advance(tx, reading, AT_ONCE).await?;
-    if ids.is_empty() {
-        return Ok(0);
-    }
     registry::lock_shared(tx).await?;
-    let (mut retyped, mut moved) = (Vec::new(), Vec::new());
-    for locked in deliveries::lock(tx, &ids).await?.iter().filter(|locked| locked.erased_at.is_none()) {
-        let Some(stored) = deliveries::load(tx, keys, locked.id, Some(&locked.retention)).await? else { continue };
-        let Some(events) = read_again(provider, locked, &stored) else { continue };
-        let (mut has_other_type, mut has_other_place) = (false, false);
-        for (index, event) in (0..).zip(&events) {
-            let (event_type, key, version) = facts(locked, index);
-            has_other_type |= event_type != event.event_type;
-            has_other_place |= key != event.key || version != event.version;
-        }
-        if has_other_type || has_other_place {
-            readings::correct(tx, locked, &events).await?;
-        }
-        retyped.extend(has_other_type.then_some(locked.id));
-        moved.extend(has_other_place.then_some(locked.id));
+    if let Some(since) = reading.mixed_since() {
+        missed::add_replaced(tx, ids, since).await?;
     }
-    missed::add_replaced(tx, &moved).await?;
-    let mut queued = 0;
-    if !retyped.is_empty() {
-        for gap in missed::gaps_at(tx, &reading.source, reading.period, reading.has_outlived).await? {
-            queued += examine(tx, keys, &gap, &retyped).await?;
+    missed::forget_retyped(tx, ids).await?;
+    let gaps = missed::gaps_at(tx, &reading.source, reading.period, reading.has_outlived).await?;
+    let mut candidates = BTreeSet::new();
+    for gap in &gaps {
+        candidates.extend(missed::candidates(tx, gap, ids).await?.into_iter().map(|candidate| candidate.id));
+    }
+    let mut types = NewTypes::new();
+    for id in candidates {
+        if let Some(stored) = deliveries::load(tx, keys, id, None).await? {
+            types.extend(other_types(provider, &stored).into_iter().map(|(event, new)| ((id, event), new)));
         }
+    }
+    let retyped: Vec<Uuid> = types.keys().map(|(id, _)| *id).collect();
+    let mut queued = 0;
+    for gap in gaps.iter().filter(|_| !retyped.is_empty()) {
+        queued += examine(tx, keys, gap, &retyped, &types).await?;
     }
     Ok(queued)
 }
 
-/// A stored delivery's events as this provider reads them. `None` if they are other events than those that are stored, or
-/// if the signed body contradicts one's type.
-fn read_again(provider: &Provider, locked: &Locked, stored: &Stored) -> Option<Vec<BatchEvent>> {
+/// The events of a delivery in which this provider finds another type than the stored one, and that type. A type that the
+/// signed body contradicts does not count.
+fn other_types(provider: &Provider, stored: &Stored) -> Vec<(i32, String)> {
     let headers = headers::decode(&stored.headers);
     let request = Request { method: &stored.method, url: &stored.target, headers: &headers, body: &stored.body };
-    let events = provider.claimed_events(&request);
-    if events.len() != locked.events.unsigned_abs() as usize || events.iter().any(|event| event.type_contradicted) {
-        return None;
-    }
-    let corrected = |(index, event)| {
-        let BatchEvent { event_type, key, version, .. } = described(event, provider);
-        let former = batch_events::nth(locked.batch.as_ref(), index).cloned().unwrap_or_default();
-        BatchEvent { event_type, key, version, ..former }
+    let former: Vec<&Option<String>> = match &stored.batch {
+        Some(events) => events.iter().map(|event| &event.event_type).collect(),
+        None => vec![&stored.event_type],
     };
-    Some((0..).zip(&events).map(corrected).collect())
+    let events = (0..).zip(provider.claimed_events(&request)).zip(former);
+    events
+        .filter_map(|((index, event), former)| {
+            let new = described(&event, provider).event_type?;
+            (!event.type_contradicted && former.as_ref() != Some(&new)).then_some((index, new))
+        })
+        .collect()
 }

@@ -187,7 +187,13 @@ pub(crate) async fn subscribe(
                           and u.routing -> 'ordering_key' is distinct from excluded.routing -> 'ordering_key'
                          then coalesce(u.routing -> 'former_keys', '{}')
                               || jsonb_build_object(u.routing ->> 'ordering_key', clock_timestamp())
-                         else u.routing -> 'former_keys' end))
+                         else u.routing -> 'former_keys' end)),
+                placed_since = case when (u.routing -> 'ordering_key', u.routing -> 'version')
+                                         is distinct from (excluded.routing -> 'ordering_key', excluded.routing -> 'version')
+                                    then (extract(epoch from clock_timestamp()) * 1000000)::bigint else u.placed_since end,
+                versioned_since = case when u.routing -> 'version' is distinct from excluded.routing -> 'version'
+                                       then (extract(epoch from clock_timestamp()) * 1000000)::bigint
+                                       else u.versioned_since end
           where (u.patterns, u.ordering, u.routing - 'former_keys', u.active)
                 is distinct from (excluded.patterns, excluded.ordering, excluded.routing, true)";
     let upserted = sql!(query, sources, handlers).affected(conn).await?;

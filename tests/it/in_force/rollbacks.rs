@@ -8,6 +8,7 @@ use super::routing::forward;
 use super::{SHOP, Served};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
+use crate::support::gateway::Signed;
 use crate::support::postgres::database;
 use crate::support::rows::count;
 use crate::support::work::execute;
@@ -31,6 +32,10 @@ async fn until_taken_back(pool: &PgPool) {
         assert!(Instant::now() < deadline, "nothing was taken back");
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
+}
+
+async fn read_again(pool: &PgPool) {
+    eventually("one reading is left", 1, async || count(pool, "readings").await).await;
 }
 
 async fn searched(pool: &PgPool) {
@@ -163,19 +168,17 @@ async fn what_an_earlier_release_has_rolled_back_is_named_after_the_next_upgrade
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_whose_type_a_first_file_could_not_read_are_named_until_they_run() {
+async fn events_whose_type_the_file_can_not_read_are_named_until_they_run() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let app = forward("app", "shop", "push", &destination.url());
-    let new = Served::start(&database, &format!("{}{app}", shop_with("event_type = ['json:/typo']")));
-    new.send("shop", "1", "push").await;
-    new.stop();
-    let old = Served::start(&database, &format!("{SHOP}{app}"));
-    let status = old.ask("status");
+    let gateway = Served::start(&database, &format!("{}{app}", shop_with("event_type = ['json:/typo']")));
+    gateway.send("shop", "1", "push").await;
+    let status = gateway.ask("status");
     assert!(status.code == 1 && status.text.contains("1 delivery at source shop had no event type"), "{status:?}");
-    let id = old.json("deliveries list --source shop --state unhandled")["items"][0]["id"].take();
-    old.ask(&format!("replay {} --handler app --force", id.as_str().unwrap()));
+    let id = gateway.json("deliveries list --source shop --state unhandled")["items"][0]["id"].take();
+    gateway.ask(&format!("replay {} --handler app --force", id.as_str().unwrap()));
     assert_eq!(next(&mut destination).await, "1");
-    assert!(!old.ask("status").text.contains("no event type"));
+    assert!(!gateway.ask("status").text.contains("no event type"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -193,34 +196,67 @@ async fn a_survivor_reads_the_types_of_a_release_again_and_runs_what_they_kept_f
     new.stop();
 
     until_taken_back(&pool).await;
-    assert_eq!(next(&mut destination).await, "missed");
-    eventually("the reading is forgotten", 1, async || count(&pool, "readings").await).await;
+    assert_eq!(destination.next().await.header("hookgate-event").unwrap(), "push");
+    read_again(&pool).await;
     eventually("it is done", 0, async || count(&pool, "jobs").await).await;
-    assert_eq!(
-        (count(&pool, "attempts").await, count(&pool, "deliveries where event_type in ('push', 'fork')").await),
-        (3, 2)
-    );
+    assert_eq!((count(&pool, "attempts").await, count(&pool, "deliveries where event_type = 'other'").await), (3, 1));
     assert_eq!(old.ask("status").code, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn after_a_restart_with_the_old_file_events_with_a_wrong_type_are_named_but_a_lasting_change_touches_none() {
+async fn what_a_former_file_kept_from_a_handler_by_its_type_is_named_for_as_long_as_that_file_stays_away() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let (pool, app) = (database.pool().await, forward("app", "shop", "push", &destination.url()));
-    let old = Served::start(&database, &format!("{SHOP}{app}"));
-    old.send("shop", "push", "fork").await;
-    old.stop();
-    let new = Served::start(&database, &format!("{}{app}", shop_with("event_type = ['json:/n']")));
-    assert_eq!(new.send("shop", "missed", "push").await.outcome(), "unhandled");
-    assert_eq!(new.ask("status").code, 0);
-    new.stop();
+    let (wrong, right) = (format!("{}{app}", shop_with("event_type = ['json:/n']")), format!("{SHOP}{app}"));
+    let gateway = Served::start(&database, &wrong);
+    for id in ["missed", "held"] {
+        assert_eq!(gateway.send("shop", id, "push").await.outcome(), "unhandled");
+    }
+    gateway.json("legal-holds add --source shop --event held --reason case");
+    // A handler that comes with the new file has missed nothing.
+    gateway.reload(&(right + &forward("later", "shop", "push", &destination.url())));
+    read_again(&pool).await;
+    let status = gateway.ask("status").text;
+    assert!(status.contains("2 events missed handler app") && !status.contains("later"), "{status}");
+    assert_eq!(count(&pool, "deliveries where event_type = 'push'").await, 0);
 
-    let old = Served::start(&database, &format!("{SHOP}{app}"));
-    eventually("the reading is forgotten", 1, async || count(&pool, "readings").await).await;
-    assert!(old.ask("status").text.contains("1 event missed handler app"));
-    assert_eq!(old.json("handlers catch-up app")["queued"], 1);
-    assert_eq!(next(&mut destination).await, "missed");
-    assert_eq!(count(&pool, "deliveries where event_type = 'fork'").await, 1);
+    assert_eq!(gateway.json("handlers catch-up app")["queued"], 2);
+    let mut ran = [next(&mut destination).await, next(&mut destination).await];
+    ran.sort();
+    assert_eq!(ran, ["held", "missed"]);
+    assert_eq!(count(&pool, "deliveries where event_type in ('push', 'held')").await, 2);
+    assert_eq!(count(&pool, "deliveries where event_type = 'held'").await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_event_gives_way_to_a_key_or_version_that_was_read_in_another_way() {
+    let (by_revision, by_time) = ("version = ['json:/revision']", "version = ['json:/time']");
+    for (source, handler) in [([by_time, by_revision], ["", ""]), (["", ""], [by_time, by_revision])] {
+        let (database, mut destination) = (database().await, Destination::answering(&[]).await);
+        let (pool, app) = (database.pool().await, forward("app", "shop", "push", &destination.url()));
+        let order = "order = 'latest'\nordering_key = ['json:/key']";
+        let file = |at: usize| format!("{}{app}{order}\n{}\n", shop_with(source[at]), handler[at]);
+        let gateway = Served::start(&database, &file(0));
+        let send = async |n: u32| {
+            let body = format!(r#"{{"key": "a", "revision": {n}, "time": {}}}"#, 1_700_000_000 + n);
+            Signed::github(&n.to_string(), "push", body).to("shop").send(gateway.ingest()).await;
+        };
+        send(1).await;
+        assert_eq!(next(&mut destination).await, "1");
+        gateway.json("pause --handler app");
+        send(2).await;
+        send(3).await;
+        gateway.reload(&file(1));
+        read_again(&pool).await;
+        send(5).await;
+        send(6).await;
+        gateway.json("resume --handler app");
+        for expected in ["2", "3", "6"] {
+            assert_eq!(next(&mut destination).await, expected);
+        }
+        send(4).await;
+        eventually("new versions count", 1, async || count(&pool, "attempts where outcome = 'stale'").await).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
