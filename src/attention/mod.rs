@@ -55,6 +55,7 @@ pub(crate) async fn find(conn: &mut PgConnection, receiving: &Receiving) -> sqlx
     check!("dead jobs", of_handlers::dead_jobs);
     check!("steps", of_handlers::unsettled);
     check!("lanes", of_handlers::stopped_lanes);
+    check!("former keys", of_handlers::former_lanes);
     check!("queues", of_handlers::queues);
     check!("conditions", of_conditions::unmatched);
     check!("outbox", of_outbox::late);

@@ -59,6 +59,21 @@ pub(super) async fn stopped_lanes(conn: &mut PgConnection, _: &Receiving) -> sql
     Ok(facts::stopped_lanes(conn).await?.into_iter().map(finding).collect())
 }
 
+pub(super) async fn former_lanes(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+    let finding = |(handler, jobs): (String, i64)| {
+        let summary = format!(
+            "{} of handler {handler} from before a change of `ordering_key` or `version` {} in the former lanes, so newer \
+             events of the same object may run first",
+            counted(jobs, "job", "jobs"),
+            if jobs == 1 { "waits" } else { "wait" }
+        );
+        let advice =
+            format!("`hookgate lanes list --handler {handler}` shows the lanes. This ends when the jobs have run");
+        Finding::new("lane.former", &handler, summary, advice).count(jobs).notice().info()
+    };
+    Ok(facts::in_former_lanes(conn).await?.into_iter().map(finding).collect())
+}
+
 pub(super) async fn queues(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
     let findings = |queue: &Backlog| {
         let found = [unserved(queue), late(queue), held(queue), retrying(queue)];

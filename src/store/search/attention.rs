@@ -241,6 +241,20 @@ pub(crate) async fn parked(conn: &mut PgConnection) -> sqlx::Result<Vec<(String,
     sql!(AssertSqlSafe(query), SOURCE, EXAMINED).all(conn).await
 }
 
+/// For each handler, how many of the oldest jobs are from before its keys or versions were read in another way.
+pub(crate) async fn in_former_lanes(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, i64)>> {
+    let query = "\
+         select h.name, count(*)
+           from (select subscription, seq, lane from hookgate.jobs
+                  where exists (select from hookgate.subscriptions where parent is null and placed_since > 0)
+                  order by delivery limit $1) j
+           join hookgate.subscriptions p
+             on p.id = (select coalesce(parent, id) from hookgate.subscriptions where id = j.subscription)
+           join hookgate.handlers h on h.id = p.handler
+          where j.lane is not null and j.seq < p.placed_since group by h.name order by h.name";
+    sql!(query, 5 * EXAMINED).all(conn).await
+}
+
 /// For each source with a handler, how many of the last day's deliveries have no event type and went to no handler.
 pub(crate) async fn untyped(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, i64)>> {
     let state = state(None);

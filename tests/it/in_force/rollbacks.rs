@@ -250,6 +250,7 @@ async fn no_event_gives_way_to_a_key_or_version_that_was_read_in_another_way() {
         read_again(&pool).await;
         send(5).await;
         send(6).await;
+        assert!(gateway.ask("status").text.contains("2 jobs of handler app from before a change"));
         gateway.json("resume --handler app");
         for expected in ["2", "3", "6"] {
             assert_eq!(next(&mut destination).await, expected);
