@@ -90,7 +90,7 @@ async fn a_message_goes_out_as_a_standard_webhook_and_names_the_delivery_that_it
     eventually("it is done", 0, async || unfinished(&pool).await).await;
     let before = count(&pool, "attempts").await;
     replay_by_force(&gateway, &delivery).await;
-    eventually("it ran again", before + 1, async || count(&pool, "attempts").await).await;
+    eventually("it failed once more, and then succeeded", before + 2, async || count(&pool, "attempts").await).await;
     eventually("its message is known", 0, async || count(&pool, "outbox").await).await;
     assert_eq!((number(&pool, MESSAGES).await, destination.has_more()), (1, false), "a replay does not send it again");
     gateway.shutdown().await;
