@@ -115,6 +115,11 @@ impl World<'_> {
 
     pub(super) async fn stop(&mut self, process: usize) -> Result<(), Violation> {
         let worker = Arc::clone(&self.processes[process].worker);
+        // A worker whose row crash recovery has deleted counts as new, as it would after its next heartbeat.
+        let row = sqlx::query("select from hookgate.workers where id = $1").bind(worker.id);
+        if row.fetch_optional(&mut self.stage.observer).await.map_err(text)?.is_none() {
+            self.reference.register(worker.id);
+        }
         worker.stop.cancel();
         Arc::clone(&worker).run(Duration::ZERO).await;
         for slot in std::mem::take(&mut self.processes[process].slots) {
