@@ -75,9 +75,10 @@ impl Drain {
                 Ok(kept) if kept.is_empty() => after = self.rest(after).await,
                 Ok(kept) => {
                     has_remains = true;
+                    let tried = kept.len();
                     let done;
                     (after, done) = self.record(kept, after).await;
-                    limit.adapt(done);
+                    limit.adapt(tried, done);
                 }
                 Err(error) => {
                     tracing::error!(%error, "intake.read_failed");

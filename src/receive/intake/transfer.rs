@@ -194,10 +194,15 @@ impl BatchLimit {
         (self.entries, self.configured.1)
     }
 
-    /// Halves the number of entries if none of the last batch was `done`, and doubles it otherwise. A slow database may
-    /// time out on large batches but still accept small ones.
-    pub(super) fn adapt(&mut self, done: usize) {
-        self.entries = if done == 0 { self.entries / 2 } else { self.entries * 2 }.clamp(1, self.configured.0);
+    /// Allows half of the entries that were `tried` if none of them was `done`, and doubles the limit otherwise. A slow
+    /// database may time out on large batches but still accept small ones, and each failed try costs seconds.
+    pub(super) fn adapt(&mut self, tried: usize, done: usize) {
+        match (tried, done) {
+            // A single entry did not fail for its batch's size.
+            (0 | 1, 0) => {}
+            (_, 0) => self.entries = tried / 2,
+            _ => self.entries = (self.entries * 2).min(self.configured.0),
+        }
     }
 }
 
@@ -209,4 +214,19 @@ pub(super) fn fitting<'e>(entries: impl Iterator<Item = &'e Entry>, (most, most_
         bytes <= most_bytes
     });
     fitting.count().max(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_batch_that_failed_is_not_tried_again_in_the_same_size() {
+        let mut limit = BatchLimit::new((256, 1 << 20));
+        let sizes = [(1, 0), (30, 0), (15, 0), (7, 7), (2, 0), (1, 0), (1, 1)].map(|(tried, done)| {
+            limit.adapt(tried, done);
+            limit.now().0
+        });
+        assert_eq!(sizes, [256, 15, 7, 14, 1, 1, 2]);
+    }
 }

@@ -80,7 +80,7 @@ impl Settler {
                 }
                 done += 1;
             }
-            self.limit.adapt(done - before);
+            self.limit.adapt(count, done - before);
         }
         self.halted_at = entries.get(done).map(|kept| (homes[done], kept.position.0));
         if let Some((halted_at, _)) = self.halted_at {
