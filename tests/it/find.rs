@@ -29,14 +29,20 @@ async fn get(running: &Running, path: &str, query: &[(&str, &str)]) -> (u16, Val
 
 /// Searches deliveries. Returns the provider's event id for each match, and whether there may be more results.
 async fn found(running: &Running, query: &[(&str, &str)]) -> (Vec<String>, bool) {
-    let (status, page) = get(running, "deliveries", query).await;
-    assert_eq!(status, 200, "{page}");
-    let ids = page["items"]
-        .as_array()
-        .expect("items")
-        .iter()
-        .map(|item| item["provider_id"].as_str().unwrap_or("").to_owned());
-    (ids.collect(), !page["next"].is_null())
+    let limit = query.iter().find(|(name, _)| *name == "limit").map_or(usize::MAX, |(_, limit)| limit.parse().unwrap());
+    let (mut ids, mut next) = (Vec::new(), None::<String>);
+    // A page also ends when its time is over.
+    loop {
+        let cursor = next.as_deref().map(|next| ("cursor", next));
+        let (status, page) = get(running, "deliveries", &query.iter().copied().chain(cursor).collect::<Vec<_>>()).await;
+        assert_eq!(status, 200, "{page}");
+        let items = page["items"].as_array().expect("items");
+        ids.extend(items.iter().map(|item| item["provider_id"].as_str().unwrap_or("").to_owned()));
+        next = page["next"].as_str().map(str::to_owned);
+        if next.is_none() || ids.len() >= limit {
+            return (ids, next.is_some());
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -75,7 +75,10 @@ async fn a_killed_postmaster_is_recovered_with_its_data_while_its_backends_still
     // Start a long statement. The backend that runs it outlives the killed postmaster, and keeps the old server's
     // shared memory in use. The next start must succeed all the same.
     let mut busy = connect(&server).await;
-    let work = tokio::spawn(async move { busy.execute("select count(*) from generate_series(1, 20000000)").await });
+    // It ends by the clock, so that it takes no longer on a busy machine.
+    let spin =
+        "do $$ begin while clock_timestamp() < statement_timestamp() + interval '4 seconds' loop end loop; end $$";
+    let work = tokio::spawn(async move { busy.execute(spin).await });
     wait_until_busy(&server).await;
     let pid = postmaster_pid(&server);
     assert!(signal("-KILL", pid));
@@ -147,7 +150,7 @@ async fn an_initdb_cut_short_leaves_nothing_in_the_way() {
 
 async fn wait_until_busy(server: &Embedded) {
     let mut connection = connect(server).await;
-    let busy = "select count(*) from pg_stat_activity where state = 'active' and query like '%generate_series%' \
+    let busy = "select count(*) from pg_stat_activity where state = 'active' and query like '%end loop%' \
                 and pid <> pg_backend_pid()";
     while connection.fetch_one(busy).await.expect("look").get::<i64, _>(0) == 0 {
         tokio::task::yield_now().await;
