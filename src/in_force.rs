@@ -21,7 +21,7 @@ use crate::config::{OUTBOX, ProcessRole, RetentionClass};
 use crate::registry;
 use crate::store::configuration::{self as store, Limits};
 use crate::store::registry::{self as registry_rows, HandlerRow, SourceRow};
-use crate::store::{missed, partitions, removed_sources};
+use crate::store::{gaps, partitions, removed_sources};
 use taking_back::Part;
 pub(crate) use written::FileSettings;
 
@@ -81,9 +81,9 @@ async fn claim(tx: &mut PgConnection, file: &FileSettings, claim: Claim<'_>) -> 
     if handlers.iter().any(|handler| handler.from == OUTBOX) {
         sources.push(registry::internal_source(OUTBOX));
     }
-    missed::note_changes(tx, &handlers, (file.release, &file.fingerprint), matches!(claim, Claim::Back(_))).await?;
+    gaps::note_changes(tx, &handlers, (file.release, &file.fingerprint), matches!(claim, Claim::Back(_))).await?;
     registry::declare_on(tx, &sources, &handlers, file.release, &file.sources).await?;
-    missed::note_restored(tx).await?;
+    gaps::note_restored(tx).await?;
     if has_sources {
         removed_sources::unmark(tx, &names).await?;
         changed |= store::set_digests(tx, "source", &source_digests, file.release).await?;

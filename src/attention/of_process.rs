@@ -9,6 +9,7 @@ use super::{Finding, Receiving};
 use crate::deliver::stall;
 use crate::in_force::report::{self, About, Notice};
 use crate::plural::counted;
+use crate::store::gaps;
 use crate::store::missed::{self, Missed};
 use crate::store::search::attention as facts;
 use crate::store::{processes, workers};
@@ -89,7 +90,7 @@ pub(super) async fn missed_events(conn: &mut PgConnection, _: &Receiving) -> sql
         Finding::new("handler.missed", &handler, summary, advice).count(events).detail(detail)
     };
     let mut found: Vec<Finding> = missed::by_handler(conn).await?.into_iter().map(finding).collect();
-    for handler in missed::unsearched(conn).await? {
+    for handler in gaps::unsearched(conn).await? {
         let summary = format!("Events may have missed handler {handler}, and the search for them has not ended");
         found.push(Finding::new("handler.unsearched", &handler, summary, "If this lasts, see the log").notice());
     }

@@ -42,6 +42,7 @@ pub(crate) fn configured(
     let mut forwarder = Forwarder::new(forward, dialer)?;
     forwarder.composer.schemes = schemes.clone();
     let per_event = forwarder.composer.is_per_event();
+    let script = forwarder.script.as_ref().map(|script| script.id);
     let forwarder = Arc::new(forwarder);
     let batching = match (&forward.batch, Packer::of(&forwarder.settings)?) {
         (Some(batch), Some(packer)) => {
@@ -50,7 +51,7 @@ pub(crate) fn configured(
         }
         _ => None,
     };
-    let handler = Handler { breaker, per_event, batching, ..named.complete(HandlerKind::Forward, forwarder) };
+    let handler = Handler { breaker, per_event, script, batching, ..named.complete(HandlerKind::Forward, forwarder) };
     Ok(handler.holding(forward.hold_when.as_ref(), forward.repeats.hold_for))
 }
 

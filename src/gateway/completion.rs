@@ -26,7 +26,7 @@ use crate::receive::write::Writer;
 use crate::repair::scheduler;
 use crate::startup::Stage;
 use crate::store::marks::Incarnation;
-use crate::store::{configuration, missed, registry};
+use crate::store::{configuration, gaps, registry};
 use crate::telemetry::outage;
 
 /// The pause between two tries.
@@ -318,7 +318,7 @@ impl Completion {
             in_force::put(&mut tx, file, false).await?;
             if is_again {
                 registry::raise_beyond_all(&mut tx).await?;
-                missed::note_put_back(&mut tx, &file.fingerprint).await?;
+                gaps::note_put_back(&mut tx, &file.fingerprint).await?;
             }
             tx.commit().await
         };

@@ -4,6 +4,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use uuid::Uuid;
+
 use super::{Batching, Call, Context, HandlerError, Run};
 use crate::condition::{Condition, HoldWhen};
 use crate::config::{HandlerPolicy, OnFailure, Order, Rate};
@@ -65,6 +67,8 @@ pub struct Handler {
     pub(crate) hold_when: Option<HoldWhen>,
     /// Whether this forward sends each event of a batch by itself.
     pub(crate) per_event: bool,
+    /// A forward's script, as attempts name it.
+    pub(crate) script: Option<Uuid>,
     /// Set if the handler takes many events at once. Workers then call this in place of `runner`.
     pub(crate) batching: Option<Batching>,
     pub(crate) runner: Arc<dyn Run>,
@@ -110,6 +114,7 @@ impl Handler {
             patterns: self.patterns.clone(),
             ordering: self.order.as_str(),
             routing: self.routing(),
+            script: self.script,
         }
     }
 

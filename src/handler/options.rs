@@ -264,6 +264,7 @@ impl Named {
             approval: self.approval,
             hold_when: None,
             per_event: false,
+            script: None,
             batching: None,
             runner,
         };

@@ -28,8 +28,6 @@ pub(super) struct Comparison {
     pub(super) highest: i64,
     /// What the process would put in force, if no other had it.
     pub(super) contested: Vec<Contested>,
-    /// The handlers whose order, key or version is in force otherwise.
-    pub(super) reordered: Vec<String>,
 }
 
 pub(super) async fn compare(conn: &mut PgConnection, file: &FileSettings) -> sqlx::Result<Comparison> {
@@ -70,18 +68,13 @@ pub(super) async fn compare(conn: &mut PgConnection, file: &FileSettings) -> sql
         }
     }
     let mut missing = Vec::new();
-    let mut reordered = Vec::new();
     for handler in &file.handlers {
         let Some(stored) = handlers.get(&handler.name) else {
             missing.push(format!("handler {} gets no events, because no worker has registered it", handler.name));
             continue;
         };
         let has_other_digest = works && is_other(file.handler_digests.get(&handler.name), &stored.digest);
-        let settings = of_handler(handler, stored);
-        if settings.iter().any(|setting| ["order", "ordering_key", "version"].contains(setting)) {
-            reordered.push(handler.name.clone());
-        }
-        let is_different = differs("handler", &handler.name, settings, has_other_digest);
+        let is_different = differs("handler", &handler.name, of_handler(handler, stored), has_other_digest);
         // Only a start or a reload brings a retired handler back.
         if works && !stored.is_retired && (is_different || stored.release > file.release) {
             contested.push(Contested::handler(stored));
@@ -115,7 +108,7 @@ pub(super) async fn compare(conn: &mut PgConnection, file: &FileSettings) -> sql
     if let Some(fingerprint) = leading.fingerprint.filter(|_| receives && !differences.is_empty()) {
         contested.extend((fingerprint != file.fingerprint).then(|| Contested::limits(&fingerprint)));
     }
-    Ok(Comparison { limits, asks_for, differences, is_routed_otherwise, lacks_handlers, highest, contested, reordered })
+    Ok(Comparison { limits, asks_for, differences, is_routed_otherwise, lacks_handlers, highest, contested })
 }
 
 fn of_source(own: &SourceRow, stored: &StoredSource) -> Vec<&'static str> {

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use hookgate_providers::Provider;
@@ -17,13 +17,13 @@ use super::report::{self, About, Notice};
 use super::taking_back::{self, Contested};
 use super::{FileSettings, announcement};
 use crate::config::{ProcessRole, Retention};
-use crate::database::{polled, query, single, with_timeout};
-use crate::lookout::Lookout;
+use crate::database::{begin, polled, query, single, with_timeout};
+use crate::lookout::{Lookout, Sign};
 use crate::receive::intake::Logs;
 use crate::store::configuration::Limits;
 use crate::store::processes::{self, ProcessRow};
 use crate::store::search::Stamp;
-use crate::store::{missed, readings, registry};
+use crate::store::{readings, registry, treatments};
 use crate::telemetry::outage;
 
 /// How often to look whether the configuration in force has changed.
@@ -60,8 +60,6 @@ pub(crate) struct FileState {
     compared: Option<i64>,
     asks_for_less: bool,
     contested: Vec<Contested>,
-    /// The handlers that are in force otherwise than the file has them: since when, and whether with another order.
-    yielded: BTreeMap<String, (Instant, bool)>,
     /// What was abandoned at the last beats, and at how many in a row.
     abandoned: (Vec<Contested>, u32),
     logged: Vec<Notice>,
@@ -75,9 +73,6 @@ impl FileState {
     }
 
     pub(crate) fn replace(&mut self, file: FileSettings) {
-        if file.fingerprint != self.file.fingerprint {
-            self.yielded.clear();
-        }
         (self.file, self.compared, self.contested) = (file, None, Vec::new());
     }
 }
@@ -108,7 +103,6 @@ impl OwnProcess {
                 compared: None,
                 asks_for_less: false,
                 contested: Vec::new(),
-                yielded: BTreeMap::new(),
                 abandoned: Default::default(),
                 logged: Vec::new(),
                 is_unshared: false,
@@ -155,22 +149,15 @@ impl OwnProcess {
         processes::put(&mut conn, &row, &received, &asks_for, log_state, (&file.secret_marks, &marks)).await?;
         let own: Vec<_> = taking_back::readings(file).collect();
         readings::note(&mut conn, &own, file.read_at.elapsed()).await?;
-        let since = |name: &String| {
-            let (since, was_reordered) = state.yielded.get(name).copied().unwrap_or((Instant::now(), false));
-            (name.clone(), (since, was_reordered || found.reordered.contains(name)))
-        };
-        let yielded: BTreeMap<_, _> = found.contested.iter().filter_map(Contested::handler_name).map(since).collect();
-        for (handler, (since, was_reordered)) in state.yielded.iter().filter(|(name, _)| !yielded.contains_key(*name)) {
-            // The other file was in force for a moment before this process noticed.
-            missed::add_dropped(&mut conn, handler, since.elapsed() + BEAT, *was_reordered).await?;
-        }
+        let own: Vec<_> = taking_back::treatments(file).collect();
+        treatments::note(&mut conn, &own, file.release, file.read_at.elapsed()).await?;
         let notices: Vec<Notice> =
             Notice::of_process(&row).into_iter().chain(report::shared(&mut conn).await?).collect();
         conn.done().await?;
 
         log(&state.logged, &notices);
         (state.compared, state.asks_for_less) = (Some(generation), row.asks_for_less);
-        (state.contested, state.yielded) = (found.contested, yielded);
+        state.contested = found.contested;
         state.logged.clone_from(&notices);
         let is_in_force = row.differences.is_empty() && !row.asks_for_less;
         let (is_routed_otherwise, lacks_handlers) = (found.is_routed_otherwise, found.lacks_handlers);
@@ -222,7 +209,30 @@ impl OwnProcess {
                 outage::noted("configuration", &self.beat(&lookout).await);
             }
         };
-        tokio::join!(following, beating);
+        let settling = async {
+            loop {
+                lookout.wait(&[Sign::Treatments], POLL).await;
+                outage::noted("configuration", &with_timeout(TIME_LIMIT, self.settle_treatments()).await);
+            }
+        };
+        tokio::join!(following, beating, settling);
+    }
+
+    /// Ends the treatments that no process has any more, for the handlers whose settings in force are this file's.
+    async fn settle_treatments(&self) -> sqlx::Result<()> {
+        let state = self.lock().await;
+        let unsettled: Vec<String> = state.contested.iter().filter_map(Contested::handler_name).cloned().collect();
+        if !treatments::are_given_up(&mut *single(&self.pool).await?, self.id, &unsettled).await? {
+            return Ok(());
+        }
+        let mut tx = begin(&self.pool).await?;
+        registry::lock(&mut tx).await?;
+        if state.compared == Some(registry::generation(&mut tx).await?) {
+            treatments::settle(&mut tx, self.id, &unsettled).await?;
+            // A process with such a treatment may only be cut off. It notes it again when it sees a new generation.
+            registry::raise(&mut tx).await?;
+        }
+        tx.commit().await
     }
 
     async fn poll(&self, state: &mut FileState) -> sqlx::Result<()> {

@@ -17,6 +17,7 @@ use crate::database::begin;
 use crate::store::audit::audit;
 use crate::store::configuration::{StoredHandler, StoredSource};
 use crate::store::readings::Reading;
+use crate::store::treatments::Treatment;
 use crate::store::{processes, registry};
 
 /// The most parts that the log and the audit trail name.
@@ -101,6 +102,15 @@ pub(super) fn readings(file: &FileSettings) -> impl Iterator<Item = Reading<'_>>
     })
 }
 
+/// The treatment of each handler that a process with this file runs.
+pub(super) fn treatments(file: &FileSettings) -> impl Iterator<Item = Treatment<'_>> {
+    file.handlers.iter().filter(|_| file.runs(ProcessRole::Worker)).map(|it| {
+        let ordering = json!([it.ordering, it.routing.ordering_key, it.routing.version]).to_string();
+        let mark = mark(&json!(["treatment", it.name, ordering, it.script]));
+        Treatment { mark, handler: &it.name, ordering, script: it.script }
+    })
+}
+
 /// The marks of a process with this file. It has its settings whatever its roles, because it can force them.
 pub(super) fn marks(file: &FileSettings) -> Vec<i64> {
     let mut marks = vec![Contested::limits(&file.fingerprint).mark];
@@ -113,6 +123,7 @@ pub(super) fn marks(file: &FileSettings) -> Vec<i64> {
         marks.push(mark(&json!(["handler", it.name, file.release, settings])));
     }
     marks.extend(readings(file).map(|reading| reading.mark));
+    marks.extend(treatments(file).map(|treatment| treatment.mark));
     if file.runs(ProcessRole::Ingest) {
         marks.push(Part::Limits.mark());
         marks.extend(file.sources.iter().map(|source| Part::Source(source.name.clone()).mark()));
@@ -174,4 +185,21 @@ pub(super) async fn come_back(pool: &PgPool, process: Uuid, file: &FileSettings)
     super::put(&mut tx, file, false).await?;
     processes::end_overruling(&mut tx, process).await?;
     tx.commit().await
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use crate::config::{Mode, Settings};
+
+    /// Another mark would count as another reading after an upgrade, and the source's lanes would forget their versions.
+    #[test]
+    fn the_mark_of_a_reading_is_that_of_earlier_releases() {
+        let file = "[source.shop]\nprovider = 'github'\nsecrets = [{ literal = 'a secret of some length' }]\n\
+                    event_type = ['header:x-kind']\nordering_key = ['json:/id', 'form:id']\nversion = ['query:v']\n";
+        let file = FileSettings::of(&Settings::from_toml(file, &BTreeMap::new(), Mode::Dev).unwrap(), Vec::new());
+        assert_eq!(readings(&file).map(|reading| reading.mark).collect::<Vec<_>>(), [-2_955_462_979_184_583_745]);
+    }
 }

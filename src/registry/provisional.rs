@@ -48,5 +48,6 @@ fn unknown_handler(source: &SourceSettings, may_respond: bool) -> HandlerRow {
         patterns: vec!["*".to_owned()],
         ordering: "lane",
         routing: Routing { respond: may_respond && source.respond_within.is_some(), ..Routing::default() },
+        script: None,
     }
 }

@@ -8,7 +8,7 @@ use chrono::{DateTime, Utc};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::missed::{Period, REMEMBERED};
+use super::gaps::{Period, REMEMBERED};
 use super::processes::RUNNING;
 use super::scope::is_held;
 use super::statement::sql;
@@ -99,7 +99,7 @@ pub(crate) async fn lock_given_up(
     unsettled: &[String],
 ) -> sqlx::Result<Option<GivenUp>> {
     let query = format!(
-        "select g.mark, g.source, g.cursor, greatest(g.began_at, now() - {REMEMBERED}) as began_at,
+        "select g.mark, g.source, g.cursor, greatest(g.began_at, coalesce(g.ended_at, now()) - {REMEMBERED}) as began_at,
                 coalesce(g.ended_at, clock_timestamp()) as ended_at, g.ended_at is not null as is_begun,
                 p.file_since < g.began_at as has_outlived, g.provider <> e.provider as has_other_provider,
                 (g.provider, g.keys) <> (e.provider, e.keys) as has_other_keys,

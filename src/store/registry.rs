@@ -9,6 +9,7 @@ use chrono::{DateTime, Utc};
 use serde::{Deserialize, Serialize};
 use sqlx::types::Json;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
+use uuid::Uuid;
 
 use super::sources::subscribe_endpoints;
 use super::statement::sql;
@@ -38,6 +39,8 @@ pub(crate) struct HandlerRow {
     pub(crate) patterns: Vec<String>,
     pub(crate) ordering: &'static str,
     pub(crate) routing: Routing,
+    /// A forward's script, as attempts name it. It goes into the table `treatments`.
+    pub(crate) script: Option<Uuid>,
 }
 
 /// The options that control how a handler's jobs are created. Every option has a default, so that rows written by older

@@ -7,7 +7,7 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
 use super::registry::generation_sql;
 use super::statement::sql;
-use super::{endpoints, incidents, outbox, readings, unserved};
+use super::{endpoints, incidents, outbox, readings, treatments, unserved};
 use crate::config::builtin_source;
 
 /// Something that a task waits for. A sign may show although its task then finds nothing to do. It must never be absent
@@ -24,6 +24,8 @@ pub(crate) enum Sign {
     Gaps,
     /// A release that was rolled back has read events otherwise.
     Readings,
+    /// No process has a handler's former order or script any more.
+    Treatments,
     Erasures,
     Restores,
     Repairs,
@@ -41,13 +43,14 @@ pub(crate) enum Sign {
 }
 
 impl Sign {
-    const ALL: [Self; 16] = [
+    const ALL: [Self; 17] = [
         Self::Jobs,
         Self::Messages,
         Self::Takers,
         Self::Replays,
         Self::Gaps,
         Self::Readings,
+        Self::Treatments,
         Self::Erasures,
         Self::Restores,
         Self::Repairs,
@@ -79,6 +82,7 @@ impl Sign {
             Self::Replays => running("bulk_replays"),
             Self::Gaps => "exists (select from hookgate.selection_gaps)".to_owned(),
             Self::Readings => format!("exists (select {})", readings::given_up()),
+            Self::Treatments => format!("exists (select {})", treatments::given_up()),
             Self::Erasures => running("erasures"),
             Self::Restores => running("restores"),
             Self::Repairs => "exists (select from hookgate.repair_sources where due_at <= now())".to_owned(),

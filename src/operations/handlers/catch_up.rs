@@ -24,7 +24,8 @@ use crate::registry::{RequestParts, RoutingTable, takes};
 use crate::sealing::DataKeys;
 use crate::store::audit::audit;
 use crate::store::deliveries::{self, Locked, Stored};
-use crate::store::missed::{self, Candidate, Found, Gap, Selection};
+use crate::store::gaps::{self, Candidate, Gap, Selection};
+use crate::store::missed::{self, Found};
 use crate::store::record::NewJob;
 use crate::store::registry::{self, Routing, Snapshot, SubscriptionRow};
 use crate::store::replays::{self, Queued};
@@ -66,9 +67,12 @@ pub(super) async fn repeat<F: Future<Output = sqlx::Result<bool>>>(step: impl Fn
 /// Transaction: the gap's cursor, what was found, and its jobs commit together.
 async fn search_some(pool: &PgPool, keys: &DataKeys, wake: &Wake) -> sqlx::Result<bool> {
     let mut tx = begin(pool).await?;
-    let Some(gap) = missed::lock_gap(&mut tx).await? else { return tx.rollback().await.map(|()| false) };
-    let ids = missed::advance(&mut tx, &gap, AT_ONCE).await?;
-    let queued = examine(&mut tx, keys, &gap, &ids, &NewTypes::new()).await?;
+    let Some(gap) = gaps::lock_gap(&mut tx).await? else { return tx.rollback().await.map(|()| false) };
+    let ids = gaps::advance(&mut tx, &gap, AT_ONCE).await?;
+    let queued = match gap.dropped_since {
+        Some(_) => missed::add_dropped(&mut tx, &gap, &ids).await.map(|()| 0)?,
+        None => examine(&mut tx, keys, &gap, &ids, &NewTypes::new()).await?,
+    };
     tx.commit().await?;
     if queued > 0 {
         tracing::info!(handler = gap.handler, events = queued, "handler.caught_up");
@@ -85,7 +89,7 @@ pub(super) async fn examine(
     ids: &[Uuid],
     types: &NewTypes,
 ) -> sqlx::Result<i64> {
-    let candidates = missed::candidates(tx, gap, ids).await?;
+    let candidates = gaps::candidates(tx, gap, ids).await?;
     if candidates.is_empty() {
         return Ok(0);
     }

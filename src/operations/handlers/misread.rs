@@ -20,7 +20,7 @@ use crate::receive::arrival::described;
 use crate::sealing::DataKeys;
 use crate::store::deliveries::{self, Stored};
 use crate::store::readings::{self, GivenUp};
-use crate::store::{missed, registry};
+use crate::store::{gaps, missed, registry};
 use crate::wake::Wake;
 
 const IDLE: Duration = Duration::from_secs(1);
@@ -79,10 +79,10 @@ async fn read_again(
         missed::add_replaced(tx, ids, since).await?;
     }
     missed::forget_retyped(tx, ids).await?;
-    let gaps = missed::gaps_at(tx, &reading.source, reading.period, reading.has_outlived).await?;
+    let gaps = gaps::gaps_at(tx, &reading.source, reading.period, reading.has_outlived).await?;
     let mut candidates = BTreeSet::new();
     for gap in &gaps {
-        candidates.extend(missed::candidates(tx, gap, ids).await?.into_iter().map(|candidate| candidate.id));
+        candidates.extend(gaps::candidates(tx, gap, ids).await?.into_iter().map(|candidate| candidate.id));
     }
     let mut types = NewTypes::new();
     for id in candidates {

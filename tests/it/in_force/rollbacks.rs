@@ -301,12 +301,53 @@ async fn what_the_script_of_a_release_has_dropped_is_named_until_it_is_replayed(
     }
     new.stop();
     old.json("reload --force");
+    eventually("it is listed", 1, async || count(&pool, "missed_jobs where is_dropped").await).await;
     let status = old.ask("status");
     assert!(status.code == 1 && status.text.contains("script has dropped 1"), "{status:?}");
     let left = old.json("handlers catch-up app --yes");
     old.ask(&format!("replay {} --handler app --force", left["deliveries"][0].as_str().unwrap()));
     while next(&mut destination).await != sent.to_string() {}
     assert!(!old.ask("status").text.contains("missed"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_files_have_dropped_that_ran_alone_is_named_once_an_earlier_one_is_back() {
+    let (database, destination) = (database().await, Destination::answering(&[]).await);
+    let pool = database.pool().await;
+    let right = "transform = 'event => null'\norder = 'lane'\nordering_key = ['header:x-github-event']";
+    let other_script = right.replace("null", "{ return null }");
+    let other_order = right.replace("'lane'", "'latest'");
+    let mut listed = Vec::new();
+    for (at, settings) in [right, &other_script, &other_order, right].into_iter().enumerate() {
+        let gateway = Served::start(&database, &file(0, "*", settings, &destination));
+        eventually("one treatment is in use", 1, async || count(&pool, "treatments where ended_at is null").await)
+            .await;
+        gateway.json("pause --handler app");
+        for n in 0..3 {
+            gateway.send("shop", &format!("{at}-{n}"), "push").await;
+        }
+        gateway.json("resume --handler app");
+        eventually("it is done", 0, async || count(&pool, "jobs").await).await;
+        searched(&pool).await;
+        listed.push(count(&pool, "missed_jobs where is_dropped").await);
+        assert_eq!(gateway.ask("status").text.contains("has dropped 5"), at == 3);
+        gateway.stop();
+    }
+    // Three by the other script and two by the other order. What the right script skips was meant.
+    assert_eq!(listed, [0, 0, 0, 5]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_search_of_a_reading_that_is_older_than_a_week_comes_to_an_end() {
+    let (database, destination) = (database().await, Destination::answering(&[]).await);
+    let (pool, app) = (database.pool().await, forward("app", "shop", "push", &destination.url()));
+    let wrong = Served::start(&database, &format!("{}{app}", shop_with("event_type = ['json:/n']")));
+    assert_eq!(wrong.send("shop", "1", "push").await.outcome(), "unhandled");
+    wrong.stop();
+    execute(&pool, "update hookgate.readings set began_at = now() - interval '30 days'").await;
+    let right = Served::start(&database, &format!("{SHOP}{app}"));
+    read_again(&pool).await;
+    assert!(right.ask("status").text.contains("1 event missed handler app"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
