@@ -68,22 +68,20 @@ pub(super) async fn missed_events(conn: &mut PgConnection, _: &Receiving) -> sql
             counted(events, "event missed", "events missed")
         );
         let command = format!("hookgate handlers catch-up {handler}");
-        let mut run = format!("Run them with `{command}`");
         if doubtful > 0 {
             summary += &format!(
                 "; {doubtful} may repeat an effect, as a command, a conflict, or an event that went to a handler which was \
                  added or changed meanwhile"
             );
-            run = format!("Check them with `{command} --dry-run`, then run them with `{command} --yes`");
         }
         if dropped > 0 {
-            summary += &format!("; that file's order or script has dropped {dropped}");
-            let replay = format!("with `hookgate replay ID --handler {handler} --force`");
-            run = match dropped < events {
-                true => format!("{run}, and the dropped ones {replay}"),
-                false => format!("List them with `{command} --dry-run`, then run each {replay}"),
-            };
+            summary +=
+                &format!("; that file's order or script has dropped {dropped}, and newer events may have run since");
         }
+        let run = match doubtful + dropped {
+            0 => format!("Run them with `{command}`"),
+            _ => format!("Check them with `{command} --dry-run`, then run them with `{command} --yes`"),
+        };
         let advice = format!("{run}, or dismiss them with `{command} --dismiss`");
         let detail =
             json!({ "events": events, "doubtful": doubtful, "dropped": dropped, "oldest": oldest, "newest": newest });

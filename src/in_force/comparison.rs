@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use sqlx::PgConnection;
 
-use super::taking_back::Contested;
+use super::taking_back::{Contested, order_of};
 use super::written::{FileSettings, class_setting, shown};
 use crate::config::ProcessRole;
 use crate::store::configuration::{self as store, Limits, StoredHandler, StoredSource};
 use crate::store::registry::{HandlerRow, SourceRow};
+use crate::store::treatments::Treatment;
 
 /// The most differences that are named one by one.
 const NAMED: usize = 10;
@@ -28,6 +29,8 @@ pub(super) struct Comparison {
     pub(super) highest: i64,
     /// What the process would put in force, if no other had it.
     pub(super) contested: Vec<Contested>,
+    /// The orders in force of the file's handlers.
+    pub(super) orders: Vec<Treatment>,
 }
 
 pub(super) async fn compare(conn: &mut PgConnection, file: &FileSettings) -> sqlx::Result<Comparison> {
@@ -68,11 +71,13 @@ pub(super) async fn compare(conn: &mut PgConnection, file: &FileSettings) -> sql
         }
     }
     let mut missing = Vec::new();
+    let mut orders = Vec::new();
     for handler in &file.handlers {
         let Some(stored) = handlers.get(&handler.name) else {
             missing.push(format!("handler {} gets no events, because no worker has registered it", handler.name));
             continue;
         };
+        orders.push(order_of(stored));
         let has_other_digest = works && is_other(file.handler_digests.get(&handler.name), &stored.digest);
         let is_different = differs("handler", &handler.name, of_handler(handler, stored), has_other_digest);
         // Only a start or a reload brings a retired handler back.
@@ -108,7 +113,7 @@ pub(super) async fn compare(conn: &mut PgConnection, file: &FileSettings) -> sql
     if let Some(fingerprint) = leading.fingerprint.filter(|_| receives && !differences.is_empty()) {
         contested.extend((fingerprint != file.fingerprint).then(|| Contested::limits(&fingerprint)));
     }
-    Ok(Comparison { limits, asks_for, differences, is_routed_otherwise, lacks_handlers, highest, contested })
+    Ok(Comparison { limits, asks_for, differences, is_routed_otherwise, lacks_handlers, highest, contested, orders })
 }
 
 fn of_source(own: &SourceRow, stored: &StoredSource) -> Vec<&'static str> {

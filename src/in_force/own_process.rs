@@ -145,12 +145,13 @@ impl OwnProcess {
         let asks_for: Vec<String> =
             found.asks_for.iter().map(|(setting, value)| format!("{setting}={value}")).collect();
         let log_state = (file.intake_log, self.holds_requests());
-        let marks = taking_back::marks(file);
+        let applied: Vec<_> = taking_back::treatments(file).chain(found.orders).collect();
+        let mut marks = taking_back::marks(file);
+        marks.extend(applied.iter().map(|treatment| treatment.mark));
         processes::put(&mut conn, &row, &received, &asks_for, log_state, (&file.secret_marks, &marks)).await?;
         let own: Vec<_> = taking_back::readings(file).collect();
         readings::note(&mut conn, &own, file.read_at.elapsed()).await?;
-        let own: Vec<_> = taking_back::treatments(file).collect();
-        treatments::note(&mut conn, &own, file.release, file.read_at.elapsed()).await?;
+        treatments::note(&mut conn, &applied).await?;
         let notices: Vec<Notice> =
             Notice::of_process(&row).into_iter().chain(report::shared(&mut conn).await?).collect();
         conn.done().await?;
@@ -218,18 +219,18 @@ impl OwnProcess {
         tokio::join!(following, beating, settling);
     }
 
-    /// Ends the treatments that no process has any more, for the handlers whose settings in force are this file's.
+    /// Ends the treatments that no process has any more.
+    ///
+    /// Transaction: they end together with the gaps that they open.
     async fn settle_treatments(&self) -> sqlx::Result<()> {
         let state = self.lock().await;
-        let unsettled: Vec<String> = state.contested.iter().filter_map(Contested::handler_name).cloned().collect();
-        if !treatments::are_given_up(&mut *single(&self.pool).await?, self.id, &unsettled).await? {
-            return Ok(());
-        }
+        let [handlers, sources] = [Contested::handler_name, Contested::source_name]
+            .map(|name| state.contested.iter().filter_map(name).cloned().collect::<Vec<String>>());
         let mut tx = begin(&self.pool).await?;
-        registry::lock(&mut tx).await?;
-        if state.compared == Some(registry::generation(&mut tx).await?) {
-            treatments::settle(&mut tx, self.id, &unsettled).await?;
+        let is_current = state.compared == Some(registry::generation(&mut tx).await?);
+        if is_current && treatments::settle(&mut tx, self.id, &handlers, &sources).await? {
             // A process with such a treatment may only be cut off. It notes it again when it sees a new generation.
+            registry::lock(&mut tx).await?;
             registry::raise(&mut tx).await?;
         }
         tx.commit().await

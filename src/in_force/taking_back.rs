@@ -4,6 +4,8 @@
 //! without the one that is gone: that with the highest release, and among equals the newest file. Afterwards a running
 //! process has it, so nobody takes it again.
 
+use std::time::Duration;
+
 use hookgate_providers::{Locate, Provider, find};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -17,7 +19,7 @@ use crate::database::begin;
 use crate::store::audit::audit;
 use crate::store::configuration::{StoredHandler, StoredSource};
 use crate::store::readings::Reading;
-use crate::store::treatments::Treatment;
+use crate::store::treatments::{Aspect, Treatment};
 use crate::store::{processes, registry};
 
 /// The most parts that the log and the audit trail name.
@@ -102,13 +104,38 @@ pub(super) fn readings(file: &FileSettings) -> impl Iterator<Item = Reading<'_>>
     })
 }
 
-/// The treatment of each handler that a process with this file runs.
-pub(super) fn treatments(file: &FileSettings) -> impl Iterator<Item = Treatment<'_>> {
-    file.handlers.iter().filter(|_| file.runs(ProcessRole::Worker)).map(|it| {
-        let ordering = json!([it.ordering, it.routing.ordering_key, it.routing.version]).to_string();
-        let mark = mark(&json!(["treatment", it.name, ordering, it.script]));
-        Treatment { mark, handler: &it.name, ordering, script: it.script }
-    })
+/// The order that is in force for a handler. It applies from its declaration on, a moment before any process notes it.
+pub(super) fn order_of(it: &StoredHandler) -> Treatment {
+    let mark = mark(&json!(["order", it.name, it.ordering, it.routing.ordering_key, it.routing.version]));
+    let age = Duration::from_secs(1);
+    Treatment {
+        mark,
+        aspect: Aspect::Order,
+        name: it.name.clone(),
+        setting: mark,
+        script: None,
+        release: it.release,
+        age,
+    }
+}
+
+/// The treatments that a process with this file applies, whether or not the file is in force.
+pub(super) fn treatments(file: &FileSettings) -> impl Iterator<Item = Treatment> {
+    let age = file.read_at.elapsed();
+    let treatment = move |aspect: Aspect, name: &str, setting: Value, script: Option<Uuid>| Treatment {
+        mark: mark(&json!([aspect.as_str(), name, setting, script])),
+        aspect,
+        name: name.to_owned(),
+        setting: mark(&setting),
+        script,
+        release: file.release,
+        age,
+    };
+    let run = file.handlers.iter().filter(|it| it.kind == "forward" && file.runs(ProcessRole::Worker));
+    let scripts = run.map(move |it| treatment(Aspect::Script, &it.name, json!(file.scripts.get(&it.name)), it.script));
+    let sources = readings(file)
+        .map(move |it| treatment(Aspect::Source, it.source, json!([it.provider, it.keys, it.versions]), None));
+    scripts.chain(sources)
 }
 
 /// The marks of a process with this file. It has its settings whatever its roles, because it can force them.
@@ -123,7 +150,6 @@ pub(super) fn marks(file: &FileSettings) -> Vec<i64> {
         marks.push(mark(&json!(["handler", it.name, file.release, settings])));
     }
     marks.extend(readings(file).map(|reading| reading.mark));
-    marks.extend(treatments(file).map(|treatment| treatment.mark));
     if file.runs(ProcessRole::Ingest) {
         marks.push(Part::Limits.mark());
         marks.extend(file.sources.iter().map(|source| Part::Source(source.name.clone()).mark()));

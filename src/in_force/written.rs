@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hookgate_providers::Provider;
-use serde_json::Value;
+use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use crate::config::{
-    OnConflict, ProcessRole, RetentionClass, Settings, SourceSettings, show_duration, show_size, significant,
+    OnConflict, ProcessRole, Reference, RetentionClass, Settings, SourceSettings, show_duration, show_size, significant,
 };
 use crate::receive::secret_usage::usage_id_of;
 use crate::store::configuration::{
@@ -32,6 +32,8 @@ pub(crate) struct FileSettings {
     pub(super) handlers: Vec<HandlerRow>,
     pub(super) source_digests: BTreeMap<String, String>,
     pub(super) handler_digests: BTreeMap<String, String>,
+    /// For each forward with a script, a digest of its text and of the values in `transform_env` that are no secrets.
+    pub(super) scripts: BTreeMap<String, String>,
     /// The providers of the sources whose webhooks its process receives. A caller is told if no handler takes its command.
     pub(super) providers: Arc<BTreeMap<String, Provider>>,
     /// Nothing was declared or received by this file before then.
@@ -69,7 +71,13 @@ impl FileSettings {
         let pulls = config.pulls.iter().map(|pull| (pull.name.to_string(), digest(significant(pull))));
         let receives = config.server.roles.contains(&ProcessRole::Ingest);
         let received = config.sources.values().filter(|source| receives && !source.provider.takes_commands());
+        let scripts = config.forwards.iter().filter_map(|forward| {
+            let literals = forward.transform_env.entries().filter(|(.., reference)| **reference == Reference::Literal);
+            let literals: Vec<_> = literals.map(|(name, value, _)| [name, value]).collect();
+            Some((forward.name.to_string(), digest(json!([forward.transform.as_ref()?.text, literals]))))
+        });
         Self {
+            scripts: scripts.collect(),
             providers: Arc::new(received.map(|source| (source.name.to_string(), source.provider)).collect()),
             read_at: Instant::now(),
             release: config.registry.release,

@@ -151,36 +151,35 @@ impl Period {
 /// A time in which a handler had neither the selection `before` nor `after`.
 #[derive(Debug, Clone, FromRow)]
 pub(crate) struct Gap {
-    id: i64,
+    pub(super) id: i64,
     pub(super) handler_id: i32,
     pub(crate) handler: String,
     pub(crate) before: Json<Selection>,
     pub(crate) after: Json<Selection>,
     #[sqlx(flatten)]
-    pub(super) period: Period,
+    period: Period,
     pub(crate) runs: bool,
     /// Whether the stored types say nothing, because they are read again.
     #[sqlx(default)]
     pub(crate) doubts_types: bool,
-    /// Set if the search is only for what other [`super::treatments`] have dropped since then.
+    /// Set if the search is only for what other [`super::treatments`] have dropped.
     #[sqlx(default)]
-    pub(crate) dropped_since: Option<DateTime<Utc>>,
-    /// Since when one of them had another order, key or version.
-    #[sqlx(default)]
-    pub(super) reordered_since: Option<DateTime<Utc>>,
-    /// The script that the handler has back.
-    #[sqlx(default)]
-    pub(super) script: Option<Uuid>,
+    pub(crate) aspect: Option<String>,
     cursor: Uuid,
 }
 
-/// Locks the oldest gap that no other gateway is searching. Those come first whose events may run.
+/// Locks the oldest gap that no other gateway is searching. Those come first whose events may run. One for a script
+/// waits for the attempts that may still run the other script.
 pub(crate) async fn lock_gap(conn: &mut PgConnection) -> sqlx::Result<Option<Gap>> {
     let query = "\
          select id, handler as handler_id, (select name from hookgate.handlers where id = g.handler) as handler,
-                before, after, began_at, ended_at, runs, dropped_since, reordered_since, script, cursor
-           from hookgate.selection_gaps g order by dropped_since is not null, id limit 1 for update skip locked";
-    sql!(query).optional(conn).await
+                before, after, began_at, ended_at, runs, aspect, cursor
+           from hookgate.selection_gaps g
+          where case when aspect = 'script' and cursor = $1
+                     then (select true from hookgate.jobs j join hookgate.subscriptions u on u.id = j.subscription
+                            where u.handler = g.handler and j.state = 'running' and j.started_at < g.ended_at limit 1) end is null
+          order by aspect is not null, id limit 1 for update skip locked";
+    sql!(query, Uuid::nil()).optional(conn).await
 }
 
 /// A gap that is not stored, for each handler of a source, with the selection that the handler has now. It leaves
@@ -202,22 +201,24 @@ pub(crate) async fn gaps_at(
     sql!(query, source, period.began_at, period.ended_at, runs, Uuid::nil()).all(conn).await
 }
 
-/// Returns up to `limit` further deliveries that may have been recorded in a gap, and moves its cursor past them. The gap
-/// goes with the last of them.
-pub(crate) async fn advance(conn: &mut PgConnection, gap: &Gap, limit: i64) -> sqlx::Result<Vec<Uuid>> {
-    let (ids, cursor) = gap.period.next(conn, gap.cursor, limit).await?;
+/// Up to `limit` further deliveries that may have been recorded in a gap, and the next cursor unless they are the last.
+pub(crate) async fn next(conn: &mut PgConnection, gap: &Gap, limit: i64) -> sqlx::Result<(Vec<Uuid>, Option<Uuid>)> {
+    gap.period.next(conn, gap.cursor, limit).await
+}
+
+/// Moves a gap's cursor. Without one, the gap goes.
+pub(crate) async fn advance(conn: &mut PgConnection, gap: &Gap, cursor: Option<Uuid>) -> sqlx::Result<()> {
     match cursor {
-        Some(id) => sql!("update hookgate.selection_gaps set cursor = $2 where id = $1", gap.id, id).run(conn).await?,
+        Some(id) => sql!("update hookgate.selection_gaps set cursor = $2 where id = $1", gap.id, id).run(conn).await,
         None => {
             // A dismissed event is remembered for as long as a gap can find it again.
             let query = format!(
                 "with searched as (delete from hookgate.selection_gaps where id = $1)
                  delete from hookgate.missed_jobs where closed_at < now() - {REMEMBERED}"
             );
-            sql!(AssertSqlSafe(query), gap.id).run(conn).await?;
+            sql!(AssertSqlSafe(query), gap.id).run(conn).await
         }
     }
-    Ok(ids)
 }
 
 /// A delivery that may have missed a gap's handler.

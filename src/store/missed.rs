@@ -37,29 +37,51 @@ pub(crate) async fn forget_retyped(conn: &mut PgConnection, ids: &[Uuid]) -> sql
     sql!(query, ids).run(conn).await
 }
 
-/// Lists the events of these deliveries whose jobs were ended without a run, and whose attempt `a` of the handler `h` meets
-/// a condition. Its parameters begin with `$2`.
+/// SQL from `from` on: each attempt `x` that a handler has made for an event.
+fn attempts_for(delivery: &str, event: &str, handler: &str) -> String {
+    format!(
+        "from hookgate.attempts x
+        where x.delivery = {delivery} and (x.event = {event} or {event} = any(x.elements))
+          and (select handler from hookgate.subscriptions where id = x.subscription) = {handler}"
+    )
+}
+
+/// Lists those events of the deliveries `$1` that have never been handled, and whose last attempt `a` for the subscription `u`
+/// meets a condition. An event that was taken off the list before that attempt returns to it.
 fn adding_dropped(condition: &str) -> AssertSqlSafe<String> {
     AssertSqlSafe(format!(
-        "insert into hookgate.missed_jobs (handler, delivery, event, received_at, is_doubtful, is_dropped)
-         select h.id, a.delivery, a.event, d.received_at, true, true
-           from hookgate.deliveries d
-           join hookgate.attempts a on (a.retention, a.delivery) = (d.retention, d.id)
-           join hookgate.handlers h on h.id = (select handler from hookgate.subscriptions where id = a.subscription)
-          where d.id = any($1) and a.delivery = any($1) and a.run = 0 and {condition}
-             on conflict do nothing"
+        "with found as materialized (
+             select u.handler, a.delivery, e.event, d.received_at, a.ended_at
+               from hookgate.deliveries d
+               join hookgate.attempts a on (a.retention, a.delivery) = (d.retention, d.id)
+              cross join lateral (select handler from hookgate.subscriptions where id = a.subscription offset 0) u
+              cross join unnest(coalesce(a.elements, array[a.event])) as e(event)
+              where d.id = any($1) and a.delivery = any($1) and d.erased_at is null and {condition}
+                and (select true {} and (x.outcome = 'ok' or x.ended_at > a.ended_at) limit 1) is null
+                and (select true from hookgate.jobs j
+                      where (j.delivery, j.subscription) = (a.delivery, a.subscription)
+                        and (j.event = e.event or e.event = any(j.elements)) limit 1) is null
+         ), returned as (
+             update hookgate.missed_jobs m set closed_at = null, is_doubtful = true, is_dropped = true
+               from found f
+              where (m.delivery, m.event, m.handler) = (f.delivery, f.event, f.handler) and m.closed_at < f.ended_at
+         )
+         insert into hookgate.missed_jobs (handler, delivery, event, received_at, is_doubtful, is_dropped)
+         select handler, delivery, event, received_at, true, true from found on conflict do nothing",
+        attempts_for("a.delivery", "e.event", "u.handler")
     ))
 }
 
-/// Lists the events of these deliveries that another file's order or script has dropped for a gap's handler.
+/// Lists the events of these deliveries that other treatments have dropped for a gap's handler.
 pub(crate) async fn add_dropped(conn: &mut PgConnection, gap: &Gap, ids: &[Uuid]) -> sqlx::Result<()> {
     let query = adding_dropped(
-        "h.id = $2 and (a.outcome in ('superseded', 'stale') and a.ended_at between $3 and $4
-                        or a.outcome = 'skipped' and a.ended_at >= $5 and a.script is distinct from $6)",
+        "exists (select from hookgate.selection_gaps g
+                  where g.id = $2 and g.handler = u.handler and a.ended_at >= g.dropped_since
+                    and case g.aspect when 'script' then a.outcome = 'skipped' and a.script <> all(g.scripts)
+                                      else a.outcome in ('superseded', 'stale') and a.ended_at <= g.ended_at end
+                    and (g.source is null or g.source = (select coalesce(template, id) from hookgate.sources where id = d.source)))",
     );
-    sql!(query, ids, gap.handler_id, gap.reordered_since, gap.period.ended_at, gap.dropped_since, gap.script)
-        .run(conn)
-        .await
+    sql!(query, ids, gap.id).run(conn).await
 }
 
 /// Lists the events of these deliveries that have given way to a newer one since this time.
@@ -70,32 +92,54 @@ pub(crate) async fn add_replaced(conn: &mut PgConnection, ids: &[Uuid], since: D
 /// SQL condition: the row is an open one of the handler named `$1`.
 const OPEN: &str = "handler = (select id from hookgate.handlers where name = $1) and closed_at is null";
 
-/// The oldest `limit` deliveries that missed a handler. Only a replay runs those that were dropped.
+/// The oldest `limit` deliveries that missed a handler.
 pub(crate) async fn oldest(
     conn: &mut PgConnection,
     handler: &str,
-    (with_doubtful, with_dropped): (bool, bool),
+    with_doubtful: bool,
     limit: i64,
 ) -> sqlx::Result<Vec<Uuid>> {
     let query = format!(
-        "select distinct delivery from hookgate.missed_jobs where {OPEN} and ($2 or not is_doubtful) and ($4 or not is_dropped)
-          order by 1 limit $3"
+        "select distinct delivery from hookgate.missed_jobs where {OPEN} and ($2 or not is_doubtful) order by 1 limit $3"
     );
-    sql!(AssertSqlSafe(query), handler, with_doubtful, limit, with_dropped).values(conn).await
+    sql!(AssertSqlSafe(query), handler, with_doubtful, limit).values(conn).await
 }
 
-/// Takes these deliveries off a handler's list, and returns their events in order, with any new type. The caller has locked them.
+/// An event that is taken off a handler's list.
+#[derive(Debug, FromRow)]
+pub(crate) struct Taken {
+    pub(crate) delivery: Uuid,
+    pub(crate) event: i32,
+    pub(crate) received_at: DateTime<Utc>,
+    /// The type that it is to get, if that is not the stored one.
+    pub(crate) event_type: Option<String>,
+    /// If it was dropped and has not been handled since, the number of the last attempt of its first run.
+    pub(crate) dropped_at: Option<i32>,
+    /// Whether an order has dropped it. A newer event may then have run in another lane.
+    pub(crate) gave_way: bool,
+}
+
+/// Takes these deliveries off a handler's list, and returns their events in order. The caller has locked them.
 pub(crate) async fn take(
     conn: &mut PgConnection,
     handler: &str,
     ids: &[Uuid],
-) -> sqlx::Result<Vec<(Uuid, i32, DateTime<Utc>, Option<String>)>> {
+    with_dropped: bool,
+) -> sqlx::Result<Vec<Taken>> {
     let query = format!(
-        "with taken as (update hookgate.missed_jobs set closed_at = now() where {OPEN} and not is_dropped and delivery = any($2)
-                        returning delivery, event, received_at, event_type)
-         select * from taken order by delivery, event"
+        "with taken as (update hookgate.missed_jobs set closed_at = now()
+                         where {OPEN} and ($3 or not is_dropped) and delivery = any($2)
+                        returning delivery, event, handler, received_at, event_type, is_dropped)
+         select t.delivery, t.event, t.received_at, t.event_type, p.dropped_at, p.gave_way is true as gave_way
+           from taken t
+           left join lateral (select coalesce(max(x.attempt) filter (where x.run = 0), 0) as dropped_at,
+                                     bool_or(x.outcome in ('superseded', 'stale')) as gave_way
+                              {} and t.is_dropped
+                              having not bool_or(x.outcome = 'ok')) p on true
+          order by t.delivery, t.event",
+        attempts_for("t.delivery", "t.event", "t.handler")
     );
-    sql!(AssertSqlSafe(query), handler, ids).all(conn).await
+    sql!(AssertSqlSafe(query), handler, ids, with_dropped).all(conn).await
 }
 
 /// The place of a missed event's job: that of its receipt.

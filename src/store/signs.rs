@@ -24,7 +24,7 @@ pub(crate) enum Sign {
     Gaps,
     /// A release that was rolled back has read events otherwise.
     Readings,
-    /// No process has a handler's former order or script any more.
+    /// No process has a former order, script, key or version any more.
     Treatments,
     Erasures,
     Restores,

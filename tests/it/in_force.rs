@@ -1,6 +1,7 @@
 //! One configuration is in force, and the database says which. These tests run the real program, as an operator does.
 
 mod checking;
+mod dropped;
 mod incomplete_files;
 mod renames;
 mod retention;

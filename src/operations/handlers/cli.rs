@@ -52,7 +52,7 @@ pub(crate) enum Command {
         /// Take the events off the list without running them
         #[arg(long, conflicts_with = "yes")]
         dismiss: bool,
-        /// Also run those that may repeat an effect
+        /// Also run those that may repeat an effect, and those that an order or a script has dropped
         #[arg(long)]
         yes: bool,
         /// Only show the events
@@ -165,6 +165,7 @@ fn caught_up(done: &CaughtUp) -> Vec<String> {
             done.doubtful,
             "in doubt: a command, a conflict, or given to a handler that may have stood in (--yes runs these)",
         ),
+        (done.dropped, "dropped by the other file's order or script (--yes runs these)"),
     ];
     let line = |(count, what)| format!("{} {what}.", counted(count, "missed event is", "missed events are"));
     let mut lines: Vec<String> = counts.into_iter().filter(|(count, _)| *count > 0).map(line).collect();
@@ -172,11 +173,6 @@ fn caught_up(done: &CaughtUp) -> Vec<String> {
         lines.push(format!("No event is known to have missed {}, so nothing was changed.", text(&done.handler)));
     }
     lines.extend(done.deliveries.iter().map(|id| format!("  hookgate deliveries show {id}")));
-    if done.dropped > 0 {
-        lines.push(
-            "An event that an order or a script has dropped runs only by `hookgate replay ID --force`.".to_owned(),
-        );
-    }
     lines
 }
 

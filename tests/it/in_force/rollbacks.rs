@@ -13,15 +13,15 @@ use crate::support::postgres::database;
 use crate::support::rows::count;
 use crate::support::work::execute;
 
-fn file(release: i64, events: &str, more: &str, to: &Destination) -> String {
+pub(super) fn file(release: i64, events: &str, more: &str, to: &Destination) -> String {
     format!("registry.release = {release}\n{SHOP}{}{more}\n", forward("app", "shop", events, &to.url()))
 }
 
-fn shop_with(setting: &str) -> String {
+pub(super) fn shop_with(setting: &str) -> String {
     SHOP.replace("provider", &format!("{setting}\nprovider"))
 }
 
-async fn next(destination: &mut Destination) -> String {
+pub(super) async fn next(destination: &mut Destination) -> String {
     destination.next().await.header("x-github-delivery").unwrap()
 }
 
@@ -38,7 +38,7 @@ async fn read_again(pool: &PgPool) {
     eventually("one reading is left", 1, async || count(pool, "readings").await).await;
 }
 
-async fn searched(pool: &PgPool) {
+pub(super) async fn searched(pool: &PgPool) {
     eventually("the gaps are searched", 0, async || count(pool, "selection_gaps").await).await;
 }
 
@@ -258,83 +258,6 @@ async fn no_event_gives_way_to_a_key_or_version_that_was_read_in_another_way() {
         send(4).await;
         eventually("new versions count", 1, async || count(&pool, "attempts where outcome = 'stale'").await).await;
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn what_gave_way_under_a_wrong_key_of_a_source_or_a_handler_is_named() {
-    let (by_id, by_type) = ("ordering_key = ['json:/n']", "ordering_key = ['header:x-github-event']");
-    for (source, handler) in [([by_id, by_type], ["", ""]), (["", ""], [by_id, by_type])] {
-        let (database, destination) = (database().await, Destination::answering(&[]).await);
-        let (pool, app) = (database.pool().await, forward("app", "shop", "push", &destination.url()));
-        let file = |at: usize| format!("{}{app}order = 'latest'\n{}\n", shop_with(source[at]), handler[at]);
-        let old = Served::start(&database, &file(0));
-        let new = Served::start(&database, &file(1));
-        eventually("the old one has noticed", 1, async || count(&pool, "processes where differences <> '{}'").await)
-            .await;
-        new.json("pause --handler app");
-        for id in ["1", "2", "3"] {
-            new.send("shop", id, "push").await;
-        }
-        new.json("resume --handler app");
-        eventually("it is done", 0, async || count(&pool, "jobs").await).await;
-        new.stop();
-        old.json("reload --force");
-        eventually("they are listed", 2, async || count(&pool, "missed_jobs where is_dropped").await).await;
-        assert!(old.ask("status").text.contains("has dropped 2"));
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn what_the_script_of_a_release_has_dropped_is_named_until_it_is_replayed() {
-    let (database, mut destination) = (database().await, Destination::answering(&[]).await);
-    let pool = database.pool().await;
-    let old = Served::start(&database, &file(0, "*", "", &destination));
-    let new = Served::start(&database, &file(0, "*", "transform = 'event => null'", &destination));
-    let yields = async || count(&pool, "processes where differences <> '{}'").await;
-    eventually("the old process has noticed", 1, yields).await;
-    // Either process may run a job.
-    let mut sent = 0;
-    while count(&pool, "attempts where outcome = 'skipped'").await == 0 {
-        sent += 1;
-        new.send("shop", &sent.to_string(), "push").await;
-        eventually("it has run", sent, async || count(&pool, "attempts").await).await;
-    }
-    new.stop();
-    old.json("reload --force");
-    eventually("it is listed", 1, async || count(&pool, "missed_jobs where is_dropped").await).await;
-    let status = old.ask("status");
-    assert!(status.code == 1 && status.text.contains("script has dropped 1"), "{status:?}");
-    let left = old.json("handlers catch-up app --yes");
-    old.ask(&format!("replay {} --handler app --force", left["deliveries"][0].as_str().unwrap()));
-    while next(&mut destination).await != sent.to_string() {}
-    assert!(!old.ask("status").text.contains("missed"));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn what_files_have_dropped_that_ran_alone_is_named_once_an_earlier_one_is_back() {
-    let (database, destination) = (database().await, Destination::answering(&[]).await);
-    let pool = database.pool().await;
-    let right = "transform = 'event => null'\norder = 'lane'\nordering_key = ['header:x-github-event']";
-    let other_script = right.replace("null", "{ return null }");
-    let other_order = right.replace("'lane'", "'latest'");
-    let mut listed = Vec::new();
-    for (at, settings) in [right, &other_script, &other_order, right].into_iter().enumerate() {
-        let gateway = Served::start(&database, &file(0, "*", settings, &destination));
-        eventually("one treatment is in use", 1, async || count(&pool, "treatments where ended_at is null").await)
-            .await;
-        gateway.json("pause --handler app");
-        for n in 0..3 {
-            gateway.send("shop", &format!("{at}-{n}"), "push").await;
-        }
-        gateway.json("resume --handler app");
-        eventually("it is done", 0, async || count(&pool, "jobs").await).await;
-        searched(&pool).await;
-        listed.push(count(&pool, "missed_jobs where is_dropped").await);
-        assert_eq!(gateway.ask("status").text.contains("has dropped 5"), at == 3);
-        gateway.stop();
-    }
-    // Three by the other script and two by the other order. What the right script skips was meant.
-    assert_eq!(listed, [0, 0, 0, 5]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

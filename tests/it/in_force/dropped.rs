@@ -1,0 +1,219 @@
+//! The order or script of a release that is rolled back has ended jobs without a run: they are named until they run.
+
+use sqlx::PgPool;
+
+use super::rollbacks::{file, next, searched, shop_with};
+use super::routing::forward;
+use super::{SHOP, Served};
+use crate::support::destination::Destination;
+use crate::support::eventually::eventually;
+use crate::support::postgres::{TestDatabase, database};
+use crate::support::rows::count;
+use crate::support::work::execute;
+
+const SKIPS: &str = "transform = 'event => null'";
+const SKIPS_TOO: &str = "transform = 'event => { return null }'";
+const BY_ID: &str = "ordering_key = ['json:/n']";
+const BY_TYPE: &str = "ordering_key = ['header:x-github-event']";
+
+/// Gateways that run one after another.
+struct Releases {
+    database: TestDatabase,
+    pool: PgPool,
+    destination: Destination,
+}
+
+impl Releases {
+    async fn new() -> Self {
+        let database = database().await;
+        Self { pool: database.pool().await, database, destination: Destination::answering(&[]).await }
+    }
+
+    /// Starts a gateway with these settings for its source and its handler, and waits until the former file is dealt with.
+    async fn start(&self, release: i64, source: &str, handler: &str) -> Served {
+        let file = file(release, "*", handler, &self.destination).replace(SHOP, &shop_with(source));
+        let gateway = Served::start(&self.database, &file);
+        let unsettled =
+            "(select from hookgate.treatments where has_rival union all select from hookgate.readings where has_rival)";
+        let query = format!("select count(*) from {unsettled} x");
+        let unsettled = async || sqlx::query_scalar(sqlx::AssertSqlSafe(&*query)).fetch_one(&self.pool).await.unwrap();
+        eventually("the former file is given up", 0_i64, unsettled).await;
+        searched(&self.pool).await;
+        gateway
+    }
+
+    /// Sends events that wait together, and lets them run.
+    async fn send(&self, gateway: &Served, ids: &[&str]) {
+        gateway.json("pause --handler app");
+        for id in ids {
+            gateway.send("shop", id, "push").await;
+        }
+        gateway.json("resume --handler app");
+        self.done().await;
+    }
+
+    async fn done(&self) {
+        eventually("it is done", 0, async || count(&self.pool, "jobs").await).await;
+    }
+
+    async fn listed(&self) -> i64 {
+        count(&self.pool, "missed_jobs where is_dropped and closed_at is null").await
+    }
+
+    /// Gives each of these settings of the handler three events. Returns how many events were on the list at each start.
+    async fn listed_by(&self, settings: &[&str]) -> Vec<i64> {
+        let mut listed = Vec::new();
+        for (at, settings) in settings.iter().enumerate() {
+            let gateway = self.start(0, "", settings).await;
+            listed.push(self.listed().await);
+            self.send(&gateway, &[0, 1, 2].map(|n| format!("{at}-{n}")).each_ref().map(String::as_str)).await;
+            gateway.stop();
+        }
+        listed
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_gave_way_under_a_wrong_key_of_a_source_or_a_handler_is_named() {
+    for (source, handler) in [([BY_ID, BY_TYPE], ["", ""]), (["", ""], [BY_ID, BY_TYPE])] {
+        let (database, destination) = (database().await, Destination::answering(&[]).await);
+        let (pool, app) = (database.pool().await, forward("app", "shop", "push", &destination.url()));
+        let file = |at: usize| format!("{}{app}order = 'latest'\n{}\n", shop_with(source[at]), handler[at]);
+        let old = Served::start(&database, &file(0));
+        let new = Served::start(&database, &file(1));
+        eventually("the old one has noticed", 1, async || count(&pool, "processes where differences <> '{}'").await)
+            .await;
+        new.json("pause --handler app");
+        for id in ["1", "2", "3"] {
+            new.send("shop", id, "push").await;
+        }
+        new.json("resume --handler app");
+        eventually("it is done", 0, async || count(&pool, "jobs").await).await;
+        new.stop();
+        old.json("reload --force");
+        eventually("they are listed", 2, async || count(&pool, "missed_jobs where is_dropped").await).await;
+        assert!(old.ask("status").text.contains("has dropped 2"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_the_script_of_a_release_has_dropped_is_named_until_it_runs() {
+    let (database, mut destination) = (database().await, Destination::answering(&[]).await);
+    let pool = database.pool().await;
+    let old = Served::start(&database, &file(0, "*", "", &destination));
+    let new = Served::start(&database, &file(0, "*", "transform = 'event => null'", &destination));
+    let yields = async || count(&pool, "processes where differences <> '{}'").await;
+    eventually("the old process has noticed", 1, yields).await;
+    // Either process may run a job.
+    let mut sent = 0;
+    while count(&pool, "attempts where outcome = 'skipped'").await == 0 {
+        sent += 1;
+        new.send("shop", &sent.to_string(), "push").await;
+        eventually("it has run", sent, async || count(&pool, "attempts").await).await;
+    }
+    new.stop();
+    old.json("reload --force");
+    eventually("it is listed", 1, async || count(&pool, "missed_jobs where is_dropped").await).await;
+    let status = old.ask("status");
+    assert!(status.code == 1 && status.text.contains("script has dropped 1"), "{status:?}");
+    assert_eq!(old.ask("handlers catch-up app").code, 1);
+    assert_eq!(old.json("handlers catch-up app --yes")["queued"], 1);
+    while next(&mut destination).await != sent.to_string() {}
+    assert!(!old.ask("status").text.contains("missed"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_files_have_dropped_that_ran_alone_is_named_once_an_earlier_one_is_back() {
+    let [right, other_script, other_order] = [(SKIPS, "lane"), (SKIPS_TOO, "lane"), (SKIPS, "latest")]
+        .map(|(script, order)| format!("{script}\norder = '{order}'\n{BY_TYPE}"));
+    // Three by the other script, and then two by the other order. What the right script skips was meant.
+    let listed = Releases::new().await.listed_by(&[&right, &other_script, &other_order, &right]).await;
+    assert_eq!(listed, [0, 0, 3, 5]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_script_is_known_by_its_text_and_also_counts_if_it_is_the_earlier_one() {
+    let limited = format!("{SKIPS}\ntransform_limits = {{ time = '2s' }}");
+    assert_eq!(Releases::new().await.listed_by(&[SKIPS, &limited, SKIPS]).await, [0, 0, 0]);
+    assert_eq!(Releases::new().await.listed_by(&[SKIPS, SKIPS_TOO, &limited, SKIPS_TOO]).await, [0, 0, 3, 6]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_return_to_the_file_from_before_an_upgrade_is_a_rollback() {
+    let releases = Releases::new().await;
+    releases.start(0, "", "").await.stop();
+    execute(
+        &releases.pool,
+        "delete from hookgate.treatments; update hookgate.setting_digests set first_digest = digest",
+    )
+    .await;
+    assert_eq!(releases.listed_by(&[SKIPS, ""]).await, [0, 3]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_a_wrong_key_of_a_source_has_dropped_runs_by_the_right_one_and_is_marked() {
+    let mut releases = Releases::new().await;
+    releases.start(0, BY_ID, "order = 'latest'").await.stop();
+    let wrong = releases.start(0, BY_TYPE, "order = 'latest'").await;
+    releases.send(&wrong, &["1", "2", "3"]).await;
+    wrong.stop();
+    let right = releases.start(0, BY_ID, "order = 'latest'").await;
+    assert!(right.ask("status").text.contains("has dropped 2"));
+    assert_eq!(right.json("handlers catch-up app --yes")["queued"], 2);
+    releases.done().await;
+    let mut got = Vec::new();
+    for _ in 0..3 {
+        got.push(next(&mut releases.destination).await);
+    }
+    got.sort();
+    assert_eq!(got, ["1", "2", "3"]);
+    assert_eq!(count(&releases.pool, "attempts where outcome = 'ok' and out_of_order").await, 2);
+    assert!(!right.ask("status").text.contains("missed"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dropped_event_does_not_override_a_newer_one_that_has_run_since() {
+    let releases = Releases::new().await;
+    let latest = format!("order = 'latest'\n{BY_TYPE}");
+    assert_eq!(releases.listed_by(&[&latest, &format!("{latest}\n{SKIPS}"), &latest]).await, [0, 0, 1]);
+    let right = releases.start(0, "", &latest).await;
+    assert_eq!(right.json("handlers catch-up app --yes")["queued"], 1);
+    releases.done().await;
+    assert_eq!(count(&releases.pool, "attempts where outcome = 'ok'").await, 2);
+    assert_eq!(count(&releases.pool, "attempts where outcome = 'stale' and attempt = 2").await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_event_that_is_dropped_again_is_named_again_unless_it_was_handled_or_erased() {
+    let mut releases = Releases::new().await;
+    let (right, wrong) = ("", SKIPS);
+    releases.start(0, "", right).await.stop();
+    let gateway = releases.start(0, "", wrong).await;
+    releases.send(&gateway, &["1", "2"]).await;
+    gateway.stop();
+    execute(&releases.pool, "update hookgate.deliveries set erased_at = now() where provider_id = '1'").await;
+    let gateway = releases.start(0, "", right).await;
+    assert_eq!(releases.listed().await, 1);
+    gateway.json("pause --handler app");
+    gateway.json("handlers catch-up app --yes");
+    gateway.stop();
+
+    let gateway = releases.start(0, "", wrong).await;
+    releases.send(&gateway, &[]).await;
+    gateway.stop();
+    let gateway = releases.start(0, "", right).await;
+    assert_eq!(gateway.json("handlers catch-up app --yes")["queued"], 1);
+    assert_eq!(next(&mut releases.destination).await, "2");
+    releases.done().await;
+    gateway.stop();
+
+    // Once more, with a search that reaches back to those attempts.
+    releases.start(0, "", wrong).await.stop();
+    execute(
+        &releases.pool,
+        "delete from hookgate.missed_jobs; update hookgate.treatments set left_at = left_at - interval '1 hour'",
+    )
+    .await;
+    releases.start(0, "", right).await.stop();
+    assert_eq!(releases.listed().await, 0);
+}
