@@ -30,4 +30,4 @@ alter table hookgate.selection_gaps
   add column aspect text,
   add column dropped_since timestamptz,
   add column scripts uuid[],       -- those that are like the script which the handler has back
-  add column source integer;
+  add column sources integer[];

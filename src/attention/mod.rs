@@ -24,7 +24,7 @@ use crate::receive::release::Receiving;
 use crate::sqlstate::ErrorClass;
 pub(crate) use finding::Finding;
 pub(crate) use of_intake::backlog;
-pub(crate) use of_process::no_worker;
+pub(crate) use of_process::{no_worker, replaying_dropped};
 pub(crate) use problem::{Problem, problems};
 
 /// Returns all findings. `conn` must be in a transaction, which may be read-only. `receiving` is what this

@@ -59,6 +59,16 @@ pub(super) async fn configuration(conn: &mut PgConnection, _: &Receiving) -> sql
     Ok(report::notices(conn).await?.into_iter().map(finding).collect())
 }
 
+/// How to run the events that another file has dropped, and what a person must know first. No rule can tell which of
+/// them are still wanted.
+pub(crate) fn replaying_dropped(handler: &str) -> String {
+    format!(
+        "`hookgate replay ID --handler {handler}` runs what a script has skipped; for many, try `--since` with `--plan`. \
+         What `order = \"latest\"` has ended needs `--force`, which overrides any newer state and repeats the rest of a \
+         batch. The caller of a dropped command was told that it failed, and may have sent it again"
+    )
+}
+
 /// Finds the events that missed a handler while another file was in force.
 pub(super) async fn missed_events(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
     let finding = |Missed { handler, events, doubtful, dropped, oldest, newest }| {
@@ -68,21 +78,22 @@ pub(super) async fn missed_events(conn: &mut PgConnection, _: &Receiving) -> sql
             counted(events, "event missed", "events missed")
         );
         let command = format!("hookgate handlers catch-up {handler}");
+        let mut run = format!("Run them with `{command}`");
         if doubtful > 0 {
             summary += &format!(
                 "; {doubtful} may repeat an effect, as a command, a conflict, or an event that went to a handler which was \
                  added or changed meanwhile"
             );
+            run = format!("Check them with `{command} --dry-run`, then run them with `{command} --yes`");
         }
+        if dropped == events {
+            run = format!("List them with `{command} --dry-run` and replay them");
+        }
+        let mut advice = format!("{run}, or dismiss them with `{command} --dismiss`");
         if dropped > 0 {
-            summary +=
-                &format!("; that file's order or script has dropped {dropped}, and newer events may have run since");
+            summary += &format!("; that file's order or script has dropped {dropped}");
+            advice += &format!(". {}", replaying_dropped(&handler));
         }
-        let run = match doubtful + dropped {
-            0 => format!("Run them with `{command}`"),
-            _ => format!("Check them with `{command} --dry-run`, then run them with `{command} --yes`"),
-        };
-        let advice = format!("{run}, or dismiss them with `{command} --dismiss`");
         let detail =
             json!({ "events": events, "doubtful": doubtful, "dropped": dropped, "oldest": oldest, "newest": newest });
         Finding::new("handler.missed", &handler, summary, advice).count(events).detail(detail)

@@ -37,15 +37,6 @@ pub(crate) async fn forget_retyped(conn: &mut PgConnection, ids: &[Uuid]) -> sql
     sql!(query, ids).run(conn).await
 }
 
-/// SQL from `from` on: each attempt `x` that a handler has made for an event.
-fn attempts_for(delivery: &str, event: &str, handler: &str) -> String {
-    format!(
-        "from hookgate.attempts x
-        where x.delivery = {delivery} and (x.event = {event} or {event} = any(x.elements))
-          and (select handler from hookgate.subscriptions where id = x.subscription) = {handler}"
-    )
-}
-
 /// Lists those events of the deliveries `$1` that have never been handled, and whose last attempt `a` for the subscription `u`
 /// meets a condition. An event that was taken off the list before that attempt returns to it.
 fn adding_dropped(condition: &str) -> AssertSqlSafe<String> {
@@ -57,7 +48,10 @@ fn adding_dropped(condition: &str) -> AssertSqlSafe<String> {
               cross join lateral (select handler from hookgate.subscriptions where id = a.subscription offset 0) u
               cross join unnest(coalesce(a.elements, array[a.event])) as e(event)
               where d.id = any($1) and a.delivery = any($1) and d.erased_at is null and {condition}
-                and (select true {} and (x.outcome = 'ok' or x.ended_at > a.ended_at) limit 1) is null
+                and (select true from hookgate.attempts x
+                      where (x.retention, x.delivery, x.subscription) = (a.retention, a.delivery, a.subscription)
+                        and (x.event = e.event or e.event = any(x.elements))
+                        and (x.outcome = 'ok' or x.ended_at > a.ended_at) limit 1) is null
                 and (select true from hookgate.jobs j
                       where (j.delivery, j.subscription) = (a.delivery, a.subscription)
                         and (j.event = e.event or e.event = any(j.elements)) limit 1) is null
@@ -67,8 +61,7 @@ fn adding_dropped(condition: &str) -> AssertSqlSafe<String> {
               where (m.delivery, m.event, m.handler) = (f.delivery, f.event, f.handler) and m.closed_at < f.ended_at
          )
          insert into hookgate.missed_jobs (handler, delivery, event, received_at, is_doubtful, is_dropped)
-         select handler, delivery, event, received_at, true, true from found on conflict do nothing",
-        attempts_for("a.delivery", "e.event", "u.handler")
+         select handler, delivery, event, received_at, true, true from found on conflict do nothing"
     ))
 }
 
@@ -79,7 +72,8 @@ pub(crate) async fn add_dropped(conn: &mut PgConnection, gap: &Gap, ids: &[Uuid]
                   where g.id = $2 and g.handler = u.handler and a.ended_at >= g.dropped_since
                     and case g.aspect when 'script' then a.outcome = 'skipped' and a.script <> all(g.scripts)
                                       else a.outcome in ('superseded', 'stale') and a.ended_at <= g.ended_at end
-                    and (g.source is null or g.source = (select coalesce(template, id) from hookgate.sources where id = d.source)))",
+                    and (g.aspect <> 'source'
+                         or (select coalesce(template, id) from hookgate.sources where id = d.source) = any(g.sources)))",
     );
     sql!(query, ids, gap.id).run(conn).await
 }
@@ -92,54 +86,42 @@ pub(crate) async fn add_replaced(conn: &mut PgConnection, ids: &[Uuid], since: D
 /// SQL condition: the row is an open one of the handler named `$1`.
 const OPEN: &str = "handler = (select id from hookgate.handlers where name = $1) and closed_at is null";
 
-/// The oldest `limit` deliveries that missed a handler.
+/// The oldest `limit` deliveries that missed a handler. Only a replay runs those that were dropped.
 pub(crate) async fn oldest(
     conn: &mut PgConnection,
     handler: &str,
-    with_doubtful: bool,
+    (with_doubtful, with_dropped): (bool, bool),
     limit: i64,
 ) -> sqlx::Result<Vec<Uuid>> {
     let query = format!(
-        "select distinct delivery from hookgate.missed_jobs where {OPEN} and ($2 or not is_doubtful) order by 1 limit $3"
+        "select distinct delivery from hookgate.missed_jobs where {OPEN} and ($2 or not is_doubtful) and ($4 or not is_dropped)
+          order by 1 limit $3"
     );
-    sql!(AssertSqlSafe(query), handler, with_doubtful, limit).values(conn).await
+    sql!(AssertSqlSafe(query), handler, with_doubtful, limit, with_dropped).values(conn).await
 }
 
-/// An event that is taken off a handler's list.
-#[derive(Debug, FromRow)]
-pub(crate) struct Taken {
-    pub(crate) delivery: Uuid,
-    pub(crate) event: i32,
-    pub(crate) received_at: DateTime<Utc>,
-    /// The type that it is to get, if that is not the stored one.
-    pub(crate) event_type: Option<String>,
-    /// If it was dropped and has not been handled since, the number of the last attempt of its first run.
-    pub(crate) dropped_at: Option<i32>,
-    /// Whether an order has dropped it. A newer event may then have run in another lane.
-    pub(crate) gave_way: bool,
-}
-
-/// Takes these deliveries off a handler's list, and returns their events in order. The caller has locked them.
+/// Takes these deliveries off a handler's list, and returns their events in order, with any new type. The caller has locked them.
 pub(crate) async fn take(
     conn: &mut PgConnection,
     handler: &str,
     ids: &[Uuid],
-    with_dropped: bool,
-) -> sqlx::Result<Vec<Taken>> {
+) -> sqlx::Result<Vec<(Uuid, i32, DateTime<Utc>, Option<String>)>> {
     let query = format!(
-        "with taken as (update hookgate.missed_jobs set closed_at = now()
-                         where {OPEN} and ($3 or not is_dropped) and delivery = any($2)
-                        returning delivery, event, handler, received_at, event_type, is_dropped)
-         select t.delivery, t.event, t.received_at, t.event_type, p.dropped_at, p.gave_way is true as gave_way
-           from taken t
-           left join lateral (select coalesce(max(x.attempt) filter (where x.run = 0), 0) as dropped_at,
-                                     bool_or(x.outcome in ('superseded', 'stale')) as gave_way
-                              {} and t.is_dropped
-                              having not bool_or(x.outcome = 'ok')) p on true
-          order by t.delivery, t.event",
-        attempts_for("t.delivery", "t.event", "t.handler")
+        "with taken as (update hookgate.missed_jobs set closed_at = now() where {OPEN} and not is_dropped and delivery = any($2)
+                        returning delivery, event, received_at, event_type)
+         select * from taken order by delivery, event"
     );
-    sql!(AssertSqlSafe(query), handler, ids, with_dropped).all(conn).await
+    sql!(AssertSqlSafe(query), handler, ids).all(conn).await
+}
+
+/// Takes the dropped events off a handler's list that have expired or were erased. Returns their number.
+pub(crate) async fn close_gone(conn: &mut PgConnection, handler: &str) -> sqlx::Result<u64> {
+    let query = format!(
+        "update hookgate.missed_jobs m set closed_at = now()
+          where {OPEN} and is_dropped
+            and (select true from hookgate.deliveries d where d.id = m.delivery and d.erased_at is null limit 1) is null"
+    );
+    sql!(AssertSqlSafe(query), handler).affected(conn).await
 }
 
 /// The place of a missed event's job: that of its receipt.

@@ -14,6 +14,12 @@ pub(crate) const RUNNING: &str = "seen_at > clock_timestamp() - interval '20 sec
 /// SQL condition: the process is running, or may only be cut off from the database.
 pub(super) const RECENT: &str = "seen_at > now() - interval '1 day'";
 
+/// SQL condition: a running process that meets a condition has this mark. With `is true`, Postgres hashes the marks once,
+/// and only if a row asks. A join may read them all for each row.
+pub(super) fn has_mark(processes: &str, mark: &str) -> String {
+    format!("(({mark} in (select unnest(marks) from hookgate.processes where {RUNNING} and {processes})) is true)")
+}
+
 /// A running process.
 #[derive(Debug, Clone, Serialize, Deserialize, FromRow, JsonSchema)]
 #[schemars(rename = "Process")]

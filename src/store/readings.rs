@@ -9,7 +9,7 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::gaps::{Period, REMEMBERED};
-use super::processes::RUNNING;
+use super::processes::{RUNNING, has_mark};
 use super::scope::is_held;
 use super::statement::sql;
 
@@ -50,16 +50,15 @@ pub(crate) async fn note(conn: &mut PgConnection, readings: &[Reading<'_>], age:
     sql!(query).run(conn).await
 }
 
-/// SQL from `from` on: each reading `g` that is given up, with each other one `e` and each process `p` that has that.
+/// SQL from `from` on: each reading `g` that is given up, with each other one `e` of the processes that meet a condition.
 /// Nothing is given up while an intake log may still hold requests that were read so.
-pub(super) fn given_up() -> String {
+pub(super) fn given_up(processes: &str) -> String {
     format!(
-        "from hookgate.readings g
-         join hookgate.readings e on e.has_rival and e.source = g.source
-         join hookgate.processes p on {RUNNING} and e.mark = any(p.marks)
-        where g.has_rival
-          and not exists (select from hookgate.processes
-                           where {RUNNING} and (g.mark = any(marks) or holds_requests and intake_log <> 'off'))"
+        "from hookgate.readings g join hookgate.readings e on e.has_rival and e.source = g.source
+        where g.has_rival and not {} and {}
+          and not exists (select from hookgate.processes where {RUNNING} and holds_requests and intake_log <> 'off')",
+        has_mark("true", "g.mark"),
+        has_mark(processes, "e.mark")
     )
 }
 
@@ -101,12 +100,13 @@ pub(crate) async fn lock_given_up(
     let query = format!(
         "select g.mark, g.source, g.cursor, greatest(g.began_at, coalesce(g.ended_at, now()) - {REMEMBERED}) as began_at,
                 coalesce(g.ended_at, clock_timestamp()) as ended_at, g.ended_at is not null as is_begun,
-                p.file_since < g.began_at as has_outlived, g.provider <> e.provider as has_other_provider,
+                (select file_since from hookgate.processes where id = $1) < g.began_at as has_outlived,
+                g.provider <> e.provider as has_other_provider,
                 (g.provider, g.keys) <> (e.provider, e.keys) as has_other_keys,
                 (g.provider, g.versions) <> (e.provider, e.versions) as has_other_versions,
                 greatest(g.began_at, e.began_at) as both_since
-         {} and p.id = $1 and g.source <> all($2) order by g.began_at limit 1 for update of g skip locked",
-        given_up()
+         {} and g.source <> all($2) order by g.began_at limit 1 for update of g skip locked",
+        given_up("id = $1")
     );
     sql!(AssertSqlSafe(query), process, unsettled).optional(conn).await
 }

@@ -147,16 +147,12 @@ pub(crate) struct Queued<'a> {
     pub(crate) seq: Option<i64>,
     /// Set if the job may be recorded late.
     pub(crate) place: Option<Place>,
-    /// The number of the last attempt that this run has had.
-    pub(crate) attempt: i32,
-    /// Whether a newer event may have run, whatever the job's lane says.
-    pub(crate) is_overtaken: bool,
 }
 
 impl<'a> Queued<'a> {
     /// Prepares `job` to be queued for its first run, at the end of its lane.
     pub(crate) fn first(job: &'a NewJob) -> Self {
-        Self { job, run: 0, seq: None, place: None, attempt: 0, is_overtaken: false }
+        Self { job, run: 0, seq: None, place: None }
     }
 }
 
@@ -169,7 +165,7 @@ const AT_ONCE: usize = 250;
 pub(crate) async fn queue(conn: &mut PgConnection, jobs: &[Queued<'_>]) -> sqlx::Result<u64> {
     let mut queued = 0;
     for jobs in jobs.chunks(AT_ONCE) {
-        let rows = jobs.iter().enumerate().map(|(n, Queued { job, run, seq, place, attempt, is_overtaken })| {
+        let rows = jobs.iter().enumerate().map(|(n, Queued { job, run, seq, place })| {
             let (lane, label) =
                 job.lane.as_ref().map(|(lane, label)| (format!("\\x{}", hex::encode(lane)), label)).unzip();
             json!({
@@ -177,7 +173,6 @@ pub(crate) async fn queue(conn: &mut PgConnection, jobs: &[Queued<'_>]) -> sqlx:
                 "retention": job.retention, "version": job.version, "lane": lane, "label": label, "seq": seq,
                 "elements": job.elements, "eager": job.eager, "received_at": place.map(|place| place.received_at),
                 "answered_at": place.map(|place| place.answered_at), "is_unsure": place.map(|place| place.is_unsure),
-                "attempt": attempt, "is_overtaken": is_overtaken,
             })
         });
         queued += sql!(AssertSqlSafe(queue_sql()), rows.collect::<Value>()).affected(conn).await?;
@@ -192,8 +187,7 @@ fn queue_sql() -> String {
         select w.*, row_number() over (partition by w.lane order by w.n desc) as from_end
           from jsonb_to_recordset($1) as w(n int, delivery uuid, event int, subscription int, run int, retention text,
                                            version bigint, lane bytea, label text, seq bigint, elements int[],
-                                           eager bool, received_at timestamptz, answered_at timestamptz, is_unsure bool,
-                                           attempt int, is_overtaken bool)
+                                           eager bool, received_at timestamptz, answered_at timestamptz, is_unsure bool)
          where not exists (select from hookgate.jobs j
                             where (j.delivery, j.event, j.subscription, j.run) = (w.delivery, w.event, w.subscription, w.run))
     ), lane as (
@@ -210,11 +204,10 @@ fn queue_sql() -> String {
         returning lane, next_seq, done_seq
     )
     insert into hookgate.jobs
-           (delivery, event, subscription, run, retention, class, lane, seq, version, elements, attempt, out_of_order)
+           (delivery, event, subscription, run, retention, class, lane, seq, version, elements, out_of_order)
     select j.delivery, j.event, j.subscription, j.run, j.retention, 2, j.lane,
            coalesce(j.seq, case when j.lane is not null then {seq} end),
-           j.version, j.elements, j.attempt,
-           j.is_overtaken and j.lane is not null or coalesce(l.done_seq > j.seq, j.lane is not null and {out_of_order})
+           j.version, j.elements, coalesce(l.done_seq > j.seq, j.lane is not null and {out_of_order})
       from wanted j left join lane l on l.lane = j.lane
      order by j.n
         on conflict do nothing")

@@ -9,7 +9,7 @@ use sqlx::{AssertSqlSafe, PgConnection};
 use uuid::Uuid;
 
 use super::gaps::REMEMBERED;
-use super::processes::RUNNING;
+use super::processes::has_mark;
 use super::statement::sql;
 use crate::states::states;
 
@@ -80,13 +80,13 @@ async fn note_rivals(conn: &mut PgConnection) -> sqlx::Result<()> {
     sql!(query).run(conn).await
 }
 
-/// SQL from `from` on: each treatment `g` that is given up, with each rival `e` and each process `p` that has that.
-pub(super) fn given_up() -> String {
+/// SQL from `from` on: each treatment `g` that is given up, with each rival `e` of the processes that meet a condition.
+pub(super) fn given_up(processes: &str) -> String {
     format!(
-        "from hookgate.treatments g
-         join hookgate.treatments e on e.has_rival and (e.name, e.aspect) = (g.name, g.aspect)
-         join hookgate.processes p on {RUNNING} and e.mark = any(p.marks)
-        where g.has_rival and not exists (select from hookgate.processes where {RUNNING} and g.mark = any(marks))"
+        "from hookgate.treatments g join hookgate.treatments e on e.has_rival and (e.name, e.aspect) = (g.name, g.aspect)
+        where g.has_rival and not {} and {}",
+        has_mark("true", "g.mark"),
+        has_mark(processes, "e.mark")
     )
 }
 
@@ -105,14 +105,14 @@ pub(crate) async fn settle(
         "with given_up as materialized (
              select g.mark, g.aspect, g.name, g.began_at, g.setting <> e.setting as is_other, e.setting, e.began_at as next_at,
                     e.began_at < g.began_at as is_outlived, e.release < g.release as is_lowered
-             {} and p.id = $1
+             {}
                 and g.name <> all(case g.aspect when 'script' then $2::text[] when 'source' then $3::text[] else '{{}}' end)
                 for update of g skip locked
          ), opened as (
              insert into hookgate.selection_gaps
-                    (handler, before, after, began_at, ended_at, runs, aspect, dropped_since, scripts, source)
+                    (handler, before, after, began_at, ended_at, runs, aspect, dropped_since, scripts, sources)
              select h.id, x.nothing, x.nothing, now() - {REMEMBERED}, clock_timestamp(), false, u.aspect,
-                    least(u.began_at, case when not u.is_outlived then k.left_at end), k.scripts, s.id
+                    min(least(u.began_at, case when not u.is_outlived then k.left_at end)), k.scripts, array_agg(s.id)
                from given_up u
               cross join (select jsonb_build_array('', '[]'::jsonb, null) as nothing) x
               cross join lateral (select max(left_at) as left_at, array_remove(array_agg(script), null) as scripts
@@ -126,13 +126,14 @@ pub(crate) async fn settle(
                      or exists (select from hookgate.setting_digests
                                  where kind = case u.aspect when 'source' then 'source' else 'handler' end
                                    and name = u.name and digest = first_digest))
+              group by h.id, u.aspect, k.scripts, x.nothing
          )
          -- If a rollout that has failed is tried again, that is no rollback.
          update hookgate.treatments t
             set is_ended = true, has_rival = false,
                 left_at = case when not u.is_other then t.left_at when not (u.is_outlived or u.is_lowered) then u.next_at end
            from given_up u where u.mark = t.mark",
-        given_up()
+        given_up("id = $1")
     );
     let are_any = sql!(AssertSqlSafe(query), process, handlers, sources).affected(&mut *conn).await? > 0;
     if are_any {

@@ -165,7 +165,7 @@ pub(crate) struct Handover {
 pub(crate) struct CatchUpRequest {
     /// Take the events off the list without running them.
     pub(crate) dismiss: bool,
-    /// Also run the `doubtful` and the `dropped` events.
+    /// Also run the `doubtful` events.
     pub(crate) force: bool,
     /// Only count the events.
     pub(crate) dry_run: bool,
@@ -189,7 +189,7 @@ pub(crate) struct CaughtUp {
     /// How many of those may repeat an effect: commands, conflicts, and events that went to a handler which was added or
     /// changed meanwhile.
     pub(crate) doubtful: i64,
-    /// How many of those another file's order or script has dropped. They run only with `force`.
+    /// How many of those another file's order or script has dropped. Only a replay runs them.
     pub(crate) dropped: i64,
     /// The oldest 20 deliveries that are still on the list.
     pub(crate) deliveries: Vec<Uuid>,

@@ -1,8 +1,7 @@
 //! Finds the events that missed a handler while another file was in force, and runs or dismisses them.
 //!
 //! Promise: an event that the handler took before a change and takes again after a later one gets its first job, in the
-//! place of its receipt, or stays on the list that `status` names. One that the other file dropped goes on with its first
-//! run, so that `order = "latest"` can still find it stale.
+//! place of its receipt, or stays on the list that `status` names.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,12 +14,10 @@ use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
 use super::api::{CatchUpRequest, CaughtUp};
-use super::misread;
 use crate::api::ApiError;
-use crate::api::configured::Configured;
-use crate::database::{begin, single, with_timeout};
+use crate::database::{begin, query, single, with_timeout};
 use crate::lookout::Sign;
-use crate::operations::replay::{facts, job, job_by};
+use crate::operations::replay::{facts, job};
 use crate::operations::{BATCHES, must_exist};
 use crate::receive::{matching, stored_keys};
 use crate::registry::{RequestParts, RoutingTable, takes};
@@ -28,10 +25,10 @@ use crate::sealing::DataKeys;
 use crate::store::audit::audit;
 use crate::store::deliveries::{self, Locked, Stored};
 use crate::store::gaps::{self, Candidate, Gap, Selection};
-use crate::store::missed::{self, Found, Taken};
+use crate::store::missed::{self, Found};
 use crate::store::record::NewJob;
 use crate::store::registry::{self, Routing, Snapshot, SubscriptionRow};
-use crate::store::replays::{self, ExistingJob, Queued, WorkState};
+use crate::store::replays::{self, Queued};
 use crate::store::{batch_events, lanes, readings};
 use crate::telemetry::outage;
 use crate::wake::Wake;
@@ -102,7 +99,7 @@ pub(super) async fn examine(
     missed::add(tx, gap, &found).await?;
     let sure = found.iter().filter(|(delivery, ..)| gap.runs && !delivery.is_doubtful);
     let sure: Vec<Uuid> = sure.map(|(delivery, ..)| delivery.id).collect();
-    Ok(queue(tx, keys, &gap.handler, &sure, "maintenance", None).await?.0)
+    Ok(queue(tx, keys, &gap.handler, &sure, "maintenance").await?.0)
 }
 
 /// The events of these deliveries that both selections of a gap take, and for which its handler has no job.
@@ -183,15 +180,13 @@ fn filtered(
 }
 
 /// Gives a handler the first jobs for those events of these deliveries that are on its list. Returns the number of events
-/// that got one, and of those whose content is gone. Those that were dropped get one only with `dropped`, which says how their
-/// sources are read now. The caller holds the registry's shared lock.
+/// that got one, and of those whose content is gone. The caller holds the registry's shared lock.
 async fn queue(
     tx: &mut PgConnection,
     keys: &DataKeys,
     handler: &str,
     ids: &[Uuid],
     actor: &str,
-    dropped: Option<&Configured>,
 ) -> sqlx::Result<(i64, i64)> {
     if ids.is_empty() || registry::is_retired(tx, handler).await? {
         return Ok((0, 0));
@@ -204,8 +199,7 @@ async fn queue(
     let existing = replays::existing_jobs(tx, ids).await?;
     let (mut jobs, mut events, mut gone) = (Vec::<(NewJob, _)>::new(), Vec::new(), 0);
     let mut stored: Option<Stored> = None;
-    for taken in missed::take(tx, handler, ids, dropped.is_some()).await? {
-        let Taken { delivery: id, event, .. } = taken;
+    for (id, event, received_at, new_type) in missed::take(tx, handler, ids).await? {
         let locked = locked.iter().find(|locked| locked.id == id);
         let subscription =
             locked.and_then(|locked| subscriptions.iter().find(|s| s.source == locked.source && s.handler == handler));
@@ -213,14 +207,11 @@ async fn queue(
             gone += 1;
             continue;
         };
-        let state =
-            existing.iter().find(|job| (job.delivery, job.event, job.subscription) == (id, event, subscription.id));
-        let is_over = |job: &ExistingJob| matches!(job.state, WorkState::Skipped | WorkState::Ended);
-        if state.is_some_and(|job| taken.dropped_at.is_none() || !is_over(job)) {
+        if existing.iter().any(|job| (job.delivery, job.event, job.subscription) == (id, event, subscription.id)) {
             continue;
         }
-        if let Some(new_type) = &taken.event_type {
-            readings::retype(tx, id, event, new_type).await?;
+        if let Some(new_type) = new_type {
+            readings::retype(tx, id, event, &new_type).await?;
         }
         events.push((id, event));
         if let Some((last, _)) = jobs.last_mut().filter(|(last, _)| last.delivery == id)
@@ -229,30 +220,15 @@ async fn queue(
             elements.push(event);
             continue;
         }
-        let is_read = taken.gave_way || subscription.routing.placement().is_some();
-        if is_read && stored.as_ref().is_none_or(|stored| stored.id != id) {
+        if subscription.routing.placement().is_some() && stored.as_ref().is_none_or(|stored| stored.id != id) {
             stored = deliveries::load(tx, keys, id, None).await?;
         }
         let stored = stored.as_ref().filter(|stored| stored.id == id);
-        // The stored key and version may be what dropped it.
-        let read = stored.zip(dropped).filter(|_| taken.gave_way).and_then(|(stored, configured)| {
-            let provider = configured.provider_of(&stored.source).filter(|provider| !provider.takes_commands())?;
-            misread::events_by(&provider, stored).into_iter().nth(usize::try_from(event).ok()?)
-        });
-        let job = match read {
-            Some((read, _)) => job_by(stored, locked, event, subscription, (read.key, read.version)),
-            None => job(stored, locked, event, subscription),
-        };
-        jobs.push((job, taken));
+        jobs.push((job(stored, locked, event, subscription), missed::place(received_at)));
     }
     lanes::lock(tx, &events, &jobs.iter().map(|(job, _)| job).collect::<Vec<_>>()).await?;
-    let queued = jobs.iter().map(|(job, taken)| Queued {
-        place: Some(missed::place(taken.received_at)),
-        attempt: taken.dropped_at.unwrap_or(0),
-        is_overtaken: taken.gave_way,
-        ..Queued::first(job)
-    });
-    replays::queue(tx, &queued.collect::<Vec<_>>()).await?;
+    let queued: Vec<_> = jobs.iter().map(|(job, place)| Queued { place: Some(*place), ..Queued::first(job) }).collect();
+    replays::queue(tx, &queued).await?;
     let queued = events.len() as i64;
     if queued + gone > 0 {
         audit(tx, actor, "handler.catch_up", handler, &json!({ "queued": queued, "gone": gone })).await?;
@@ -264,7 +240,6 @@ async fn queue(
 pub(super) async fn catch_up(
     pool: &PgPool,
     keys: &DataKeys,
-    configured: &Configured,
     handler: &str,
     asked: &CatchUpRequest,
     actor: &str,
@@ -285,18 +260,21 @@ pub(super) async fn catch_up(
         if registry::is_retired(&mut tx, handler).await? {
             return Err(ApiError::Conflict(format!("handler '{}' is retired", handler.escape_debug())));
         }
-        let ids = missed::oldest(&mut tx, handler, asked.force, AT_ONCE).await?;
-        let (queued, gone) = queue(&mut tx, keys, handler, &ids, actor, asked.force.then_some(configured)).await?;
+        let ids = missed::oldest(&mut tx, handler, (asked.force, false), AT_ONCE).await?;
+        let (queued, gone) = queue(&mut tx, keys, handler, &ids, actor).await?;
         tx.commit().await?;
         (done.queued, done.gone, done.more) = (done.queued + queued, done.gone + gone, ids.len() as i64 == AT_ONCE);
         if !done.more {
             break;
         }
     }
+    if !asked.dry_run {
+        done.gone += query(pool, async |conn| missed::close_gone(conn, handler).await).await? as i64;
+    }
     let mut conn = single(pool).await?;
     if let Some(left) = missed::by_handler(&mut conn).await?.into_iter().find(|left| left.handler == handler) {
         (done.left, done.doubtful, done.dropped) = (left.events, left.doubtful, left.dropped);
-        done.deliveries = missed::oldest(&mut conn, handler, true, NAMED).await?;
+        done.deliveries = missed::oldest(&mut conn, handler, (true, true), NAMED).await?;
     }
     Ok(done)
 }

@@ -3,6 +3,7 @@
 use super::api::{
     CatchUpRequest, CaughtUp, DeclaredHandler, Handler, Handover, RedriveRequest, RetireRequest, Retirement,
 };
+use crate::attention::replaying_dropped;
 use crate::config::Name;
 use crate::plural::counted;
 use crate::terminal::format::text;
@@ -52,7 +53,7 @@ pub(crate) enum Command {
         /// Take the events off the list without running them
         #[arg(long, conflicts_with = "yes")]
         dismiss: bool,
-        /// Also run those that may repeat an effect, and those that an order or a script has dropped
+        /// Also run those that may repeat an effect
         #[arg(long)]
         yes: bool,
         /// Only show the events
@@ -165,7 +166,6 @@ fn caught_up(done: &CaughtUp) -> Vec<String> {
             done.doubtful,
             "in doubt: a command, a conflict, or given to a handler that may have stood in (--yes runs these)",
         ),
-        (done.dropped, "dropped by the other file's order or script (--yes runs these)"),
     ];
     let line = |(count, what)| format!("{} {what}.", counted(count, "missed event is", "missed events are"));
     let mut lines: Vec<String> = counts.into_iter().filter(|(count, _)| *count > 0).map(line).collect();
@@ -173,6 +173,10 @@ fn caught_up(done: &CaughtUp) -> Vec<String> {
         lines.push(format!("No event is known to have missed {}, so nothing was changed.", text(&done.handler)));
     }
     lines.extend(done.deliveries.iter().map(|id| format!("  hookgate deliveries show {id}")));
+    if done.dropped > 0 {
+        let dropped = counted(done.dropped, "of them was", "of them were");
+        lines.push(format!("{dropped} dropped by an order or a script. {}.", replaying_dropped(&text(&done.handler))));
+    }
     lines
 }
 

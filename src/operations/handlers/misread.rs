@@ -18,7 +18,6 @@ use crate::in_force::own_process::OwnProcess;
 use crate::lookout::Sign;
 use crate::receive::arrival::described;
 use crate::sealing::DataKeys;
-use crate::store::batch_events::BatchEvent;
 use crate::store::deliveries::{self, Stored};
 use crate::store::readings::{self, GivenUp};
 use crate::store::{gaps, missed, registry};
@@ -99,29 +98,20 @@ async fn read_again(
     Ok(queued)
 }
 
-/// The events of a delivery as this provider reads them, each with whether the signed body contradicts its type.
-pub(super) fn events_by(provider: &Provider, stored: &Stored) -> Vec<(BatchEvent, bool)> {
-    let headers = headers::decode(&stored.headers);
-    let request = Request { method: &stored.method, url: &stored.target, headers: &headers, body: &stored.body };
-    provider
-        .claimed_events(&request)
-        .iter()
-        .map(|event| (described(event, provider), event.type_contradicted))
-        .collect()
-}
-
 /// The events of a delivery in which this provider finds another type than the stored one, and that type. A type that the
 /// signed body contradicts does not count.
 fn other_types(provider: &Provider, stored: &Stored) -> Vec<(i32, String)> {
+    let headers = headers::decode(&stored.headers);
+    let request = Request { method: &stored.method, url: &stored.target, headers: &headers, body: &stored.body };
     let former: Vec<&Option<String>> = match &stored.batch {
         Some(events) => events.iter().map(|event| &event.event_type).collect(),
         None => vec![&stored.event_type],
     };
-    let events = (0..).zip(events_by(provider, stored)).zip(former);
+    let events = (0..).zip(provider.claimed_events(&request)).zip(former);
     events
-        .filter_map(|((index, (event, is_contradicted)), former)| {
-            let new = event.event_type?;
-            (!is_contradicted && former.as_ref() != Some(&new)).then_some((index, new))
+        .filter_map(|((index, event), former)| {
+            let new = described(&event, provider).event_type?;
+            (!event.type_contradicted && former.as_ref() != Some(&new)).then_some((index, new))
         })
         .collect()
 }

@@ -56,9 +56,7 @@ async fn catch_up(
     Path(name): Path<String>,
     Body(asked): Body<CatchUpRequest>,
 ) -> JsonResult<CaughtUp> {
-    let configured = &operator.settings().configured;
-    let done =
-        super::catch_up::catch_up(&operator.pool, &operator.data_keys, configured, &name, &asked, &caller.name).await?;
+    let done = super::catch_up::catch_up(&operator.pool, &operator.data_keys, &name, &asked, &caller.name).await?;
     if done.queued > 0 {
         (operator.work_queued)();
     }

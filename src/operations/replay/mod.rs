@@ -251,17 +251,6 @@ pub(super) fn facts(locked: &Locked, event: i32) -> (Option<String>, Option<Stri
 /// extracted in the same way as when the event first arrived.
 pub(super) fn job(stored: Option<&Stored>, locked: &Locked, event: i32, subscription: &SubscriptionRow) -> NewJob {
     let (_, key, version) = facts(locked, event);
-    job_by(stored, locked, event, subscription, (key, version))
-}
-
-/// Like [`job`], with this key and version in place of the stored ones.
-pub(super) fn job_by(
-    stored: Option<&Stored>,
-    locked: &Locked,
-    event: i32,
-    subscription: &SubscriptionRow,
-    (key, version): (Option<String>, Option<i64>),
-) -> NewJob {
     let placed = stored.zip(subscription.routing.placement()).map(|(stored, placement)| {
         let element = batch_events::nth(locked.batch.as_ref(), event).and_then(|event| event.pointer.as_deref());
         let received = RequestParts {

@@ -1,4 +1,4 @@
-//! The order or script of a release that is rolled back has ended jobs without a run: they are named until they run.
+//! The order or script of a release that is rolled back has ended jobs without a run: they are named until they are replayed.
 
 use sqlx::PgPool;
 
@@ -97,7 +97,7 @@ async fn what_gave_way_under_a_wrong_key_of_a_source_or_a_handler_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_the_script_of_a_release_has_dropped_is_named_until_it_runs() {
+async fn what_the_script_of_a_release_has_dropped_is_named_until_it_is_replayed() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
     let old = Served::start(&database, &file(0, "*", "", &destination));
@@ -116,8 +116,8 @@ async fn what_the_script_of_a_release_has_dropped_is_named_until_it_runs() {
     eventually("it is listed", 1, async || count(&pool, "missed_jobs where is_dropped").await).await;
     let status = old.ask("status");
     assert!(status.code == 1 && status.text.contains("script has dropped 1"), "{status:?}");
-    assert_eq!(old.ask("handlers catch-up app").code, 1);
-    assert_eq!(old.json("handlers catch-up app --yes")["queued"], 1);
+    let left = old.json("handlers catch-up app --yes");
+    old.json(&format!("replay {} --handler app", left["deliveries"][0].as_str().unwrap()));
     while next(&mut destination).await != sent.to_string() {}
     assert!(!old.ask("status").text.contains("missed"));
 }
@@ -151,69 +151,52 @@ async fn a_return_to_the_file_from_before_an_upgrade_is_a_rollback() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_wrong_key_of_a_source_has_dropped_runs_by_the_right_one_and_is_marked() {
-    let mut releases = Releases::new().await;
+async fn what_a_wrong_key_of_a_source_has_dropped_is_named_with_a_warning_until_it_is_erased() {
+    let releases = Releases::new().await;
     releases.start(0, BY_ID, "order = 'latest'").await.stop();
     let wrong = releases.start(0, BY_TYPE, "order = 'latest'").await;
     releases.send(&wrong, &["1", "2", "3"]).await;
     wrong.stop();
     let right = releases.start(0, BY_ID, "order = 'latest'").await;
-    assert!(right.ask("status").text.contains("has dropped 2"));
-    assert_eq!(right.json("handlers catch-up app --yes")["queued"], 2);
-    releases.done().await;
-    let mut got = Vec::new();
-    for _ in 0..3 {
-        got.push(next(&mut releases.destination).await);
-    }
-    got.sort();
-    assert_eq!(got, ["1", "2", "3"]);
-    assert_eq!(count(&releases.pool, "attempts where outcome = 'ok' and out_of_order").await, 2);
-    assert!(!right.ask("status").text.contains("missed"));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_dropped_event_does_not_override_a_newer_one_that_has_run_since() {
-    let releases = Releases::new().await;
-    let latest = format!("order = 'latest'\n{BY_TYPE}");
-    assert_eq!(releases.listed_by(&[&latest, &format!("{latest}\n{SKIPS}"), &latest]).await, [0, 0, 1]);
-    let right = releases.start(0, "", &latest).await;
-    assert_eq!(right.json("handlers catch-up app --yes")["queued"], 1);
-    releases.done().await;
-    assert_eq!(count(&releases.pool, "attempts where outcome = 'ok'").await, 2);
-    assert_eq!(count(&releases.pool, "attempts where outcome = 'stale' and attempt = 2").await, 1);
+    let status = right.ask("status").text;
+    assert!(status.contains("has dropped 2") && status.contains("overrides any newer state"), "{status}");
+    execute(&releases.pool, "update hookgate.deliveries set erased_at = now() where provider_id = '1'").await;
+    let left = right.json("handlers catch-up app --yes");
+    assert_eq!([&left["queued"], &left["gone"], &left["dropped"]], [0, 1, 1]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_event_that_is_dropped_again_is_named_again_unless_it_was_handled_or_erased() {
     let mut releases = Releases::new().await;
-    let (right, wrong) = ("", SKIPS);
-    releases.start(0, "", right).await.stop();
-    let gateway = releases.start(0, "", wrong).await;
+    releases.start(0, "", "").await.stop();
+    let gateway = releases.start(0, "", SKIPS).await;
     releases.send(&gateway, &["1", "2"]).await;
     gateway.stop();
     execute(&releases.pool, "update hookgate.deliveries set erased_at = now() where provider_id = '1'").await;
-    let gateway = releases.start(0, "", right).await;
-    assert_eq!(releases.listed().await, 1);
+    let replay = |gateway: &Served| {
+        let left = gateway.json("handlers catch-up app --dry-run");
+        assert_eq!(left["dropped"], 1);
+        gateway.json(&format!("replay {} --handler app", left["deliveries"][0].as_str().unwrap()));
+    };
+    let gateway = releases.start(0, "", "").await;
     gateway.json("pause --handler app");
-    gateway.json("handlers catch-up app --yes");
+    replay(&gateway);
     gateway.stop();
 
-    let gateway = releases.start(0, "", wrong).await;
+    let gateway = releases.start(0, "", SKIPS).await;
     releases.send(&gateway, &[]).await;
     gateway.stop();
-    let gateway = releases.start(0, "", right).await;
-    assert_eq!(gateway.json("handlers catch-up app --yes")["queued"], 1);
+    let gateway = releases.start(0, "", "").await;
+    replay(&gateway);
     assert_eq!(next(&mut releases.destination).await, "2");
     releases.done().await;
     gateway.stop();
 
     // Once more, with a search that reaches back to those attempts.
-    releases.start(0, "", wrong).await.stop();
-    execute(
-        &releases.pool,
-        "delete from hookgate.missed_jobs; update hookgate.treatments set left_at = left_at - interval '1 hour'",
-    )
-    .await;
-    releases.start(0, "", right).await.stop();
+    releases.start(0, "", SKIPS).await.stop();
+    let forget =
+        "delete from hookgate.missed_jobs; update hookgate.treatments set left_at = left_at - interval '1 hour'";
+    execute(&releases.pool, forget).await;
+    releases.start(0, "", "").await.stop();
     assert_eq!(releases.listed().await, 0);
 }
