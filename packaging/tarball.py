@@ -9,7 +9,7 @@ from shell import ROOT
 def files(release: Release) -> Files:
     documents = release.licenses | {
         "README.md": ABOUT.encode(),
-        "hookgate.default.toml": (ROOT / "hookgate.default.toml").read_bytes(),
+        "hookgate.default.toml": (ROOT / "crates/config/hookgate.default.toml").read_bytes(),
     }
     return {
         "bin/hookgate": release.binary.read_bytes(),

@@ -7,17 +7,17 @@ use std::time::Duration;
 use sqlx::PgPool;
 
 use crate::Error;
-use crate::config::{self, Config, ConfigError, Mode, Problem, ProcessRole, Settings, Severity};
-use crate::database::{self, Pools, Route};
-use crate::embedded::{Embedded, Options};
-use crate::handler::{Handler, SharedState};
-use crate::maintenance::key_rotation::{self, Rewrapped};
-use crate::maintenance::watching_standbys;
-use crate::outbound::Names;
-use crate::receive::intake::bucket::{Resealed, reseal};
-use crate::receive::keys::TestServer;
-use crate::sealing::DataKeys;
-use crate::store::registry;
+use hookgate_base::outbound::Names;
+use hookgate_base::sealing::DataKeys;
+use hookgate_config::{self as config, Config, ConfigError, Mode, Problem, ProcessRole, Settings, Severity};
+use hookgate_deliver::handler::{Handler, SharedState};
+use hookgate_embedded::{Embedded, Options};
+use hookgate_operations::maintenance::key_rotation::{self, Rewrapped};
+use hookgate_operations::maintenance::watching_standbys;
+use hookgate_receive::intake::bucket::{Resealed, reseal};
+use hookgate_receive::keys::TestServer;
+use hookgate_store::database::{self, Pools, Route};
+use hookgate_store::sql::registry;
 
 mod acceptance;
 mod completion;
@@ -37,6 +37,8 @@ mod worker;
 
 use acceptance::AcceptedConfig;
 pub use endpoints::{Endpoint, EndpointError, EndpointFilter, EndpointSpec, Endpoints};
+use hookgate_base::internal::*;
+use hookgate_config::internal::*;
 use listeners::Listeners;
 use provided::Provided;
 pub use running::Running;
@@ -80,7 +82,11 @@ impl Builder {
     /// Sets the configuration. This is not needed with [`Builder::run_cli`], which loads the configuration itself. A
     /// gateway without a configuration has no sources and listens on loopback only.
     #[must_use]
-    pub fn settings(mut self, settings: Settings) -> Self {
+    pub fn settings(self, settings: crate::config::Settings) -> Self {
+        self.running_on(settings.0)
+    }
+
+    pub(crate) fn running_on(mut self, settings: Settings) -> Self {
         self.settings = Some(Ok(settings));
         self
     }
@@ -97,9 +103,9 @@ impl Builder {
     #[must_use]
     pub fn reload_settings_with(
         mut self,
-        load: impl Fn() -> Result<Settings, ConfigError> + Send + Sync + 'static,
+        load: impl Fn() -> Result<crate::config::Settings, ConfigError> + Send + Sync + 'static,
     ) -> Self {
-        self.program.loader = Some(Loader(Box::new(load)));
+        self.program.loader = Some(Loader(Box::new(move || Ok(load()?.0))));
         self
     }
 
@@ -209,7 +215,7 @@ impl Builder {
             ))
         };
         let Some(log) = log.map_err(|why| unsealed(&why))? else { return Ok((rewrapped, Resealed::default())) };
-        let keys = DataKeys::new(config.secrets.keys.clone(), false);
+        let keys = DataKeys::new(config.secrets.keys().clone(), false);
         Ok((rewrapped, reseal(log, keys).await.map_err(|why| unsealed(&why))?))
     }
 
@@ -317,7 +323,7 @@ impl Database {
                 let mut options = Options::new(&settings.data);
                 options.pg_bin.clone_from(&settings.pg_bin);
                 let embedded = Embedded::start(&options).await.map_err(Error::embedded)?;
-                crate::git_ignore::folder(embedded.data_folder(), crate::git_ignore::DATA);
+                hookgate_base::git_ignore::folder(embedded.data_folder(), hookgate_base::git_ignore::DATA);
                 let mut route = Route::from(&embedded.connect_options());
                 let folder = std::fs::canonicalize(&settings.data).unwrap_or_else(|_| settings.data.clone());
                 // As it is written, too, so that the working folder can be moved.

@@ -29,74 +29,23 @@
 //! }
 //! ```
 
-// Unit tests include the integration tests' database helpers. Those helpers import from `hookgate::`, so that name must
-// also work inside this crate.
-#[cfg(test)]
-extern crate self as hookgate;
+mod cli;
+pub mod config;
+#[cfg(any(test, fuzzing))]
+mod fuzzed;
+mod gateway;
+pub mod telemetry;
+pub mod testing;
 
 #[doc(hidden)]
-pub mod admin;
-mod answers;
-mod api;
-mod archive;
-mod attention;
-mod aws;
-mod batcher;
-mod breaker;
-mod bucket;
-mod cli;
-mod condition;
-pub mod config;
-mod database;
-mod deliver;
-mod destination;
-mod endpoint;
-mod error;
-mod explain;
-mod fields;
-mod gateway;
-mod git_ignore;
-mod handler;
-mod headers;
-mod hops;
-mod in_force;
-mod job;
-mod lock;
-mod lookout;
-mod maintenance;
-#[cfg(feature = "mcp")]
-mod mcp;
-mod operations;
-mod outbound;
-mod outbox;
-mod ownership;
-mod plural;
-mod proxy;
-mod proxy_keys;
-mod receive;
-mod registry;
-mod repair;
-mod retry_after;
-mod scram;
-mod sealing;
-mod serve;
-mod sqlstate;
-mod startup;
-mod states;
-mod store;
-pub mod telemetry;
-mod terminal;
-pub mod testing;
-mod transform;
-mod unpack;
-mod wake;
+pub use hookgate_operations::admin;
 
 #[cfg(fuzzing)]
 #[doc(hidden)]
-pub use receive::fuzzed::receive_any;
+pub use fuzzed::receive_any;
 #[cfg(all(fuzzing, feature = "transform"))]
 #[doc(hidden)]
-pub use transform::fuzzed::transform_any;
+pub use hookgate_transform::fuzzed::transform_any;
 
 /// The database crate behind [`Context::tx`], re-exported so that your program can use the same version.
 pub use sqlx;
@@ -104,10 +53,10 @@ pub use sqlx;
 #[doc(inline)]
 pub use hookgate_embedded as embedded;
 
-pub use condition::{About, Condition, Scalar};
-pub use error::Error;
 pub use gateway::{Builder, Endpoint, EndpointError, EndpointFilter, EndpointSpec, Endpoints, Gateway, Running};
-pub use handler::{
+pub use hookgate_base::condition::{About, Condition, Scalar};
+pub use hookgate_base::error::Error;
+pub use hookgate_deliver::handler::{
     Batch, BatchContext, BatchEvent, BatchFn, Compensation, Context, DefinitionError, Delivery, Dependency,
     DependencyCall, Fail, FromDelivery, Handler, HandlerError, HandlerFn, Named, On, OnFailure, Order, Publish, Raw,
     Step, compensation, on,

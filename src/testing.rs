@@ -43,12 +43,13 @@ use sqlx::postgres::{PgConnection, PgPool};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use crate::database::begin_with;
 use crate::gateway::Builder;
-use crate::handler::{Context, ContextParts, Delivery, Handler, Journal, Rehearsal, SharedState};
-use crate::outbound::Names;
-use crate::receive::keys::TestServer;
-use crate::store::{JobKey, Token, handler_tx, outbox};
+use hookgate_base::outbound::Names;
+use hookgate_deliver::handler::{Context, ContextParts, Delivery, Handler, Journal, Rehearsal, SharedState};
+use hookgate_deliver::internal::*;
+use hookgate_receive::keys::TestServer;
+use hookgate_store::database::begin_with;
+use hookgate_store::sql::{JobKey, Token, handler_tx, outbox};
 pub use outcome::Outcome;
 pub use torture::{Torn, torture};
 
@@ -74,58 +75,58 @@ pub fn event(source: &str, event_type: &str, payload: serde_json::Value) -> Even
 impl Event {
     /// Replaces the payload with raw bytes, for example to test form data or invalid JSON.
     pub fn body(mut self, content_type: &str, body: impl Into<Bytes>) -> Self {
-        self.delivery.content_type = Some(content_type.to_owned());
-        self.delivery.body = body.into();
+        self.delivery.facts_mut().content_type = Some(content_type.to_owned());
+        self.delivery.facts_mut().body = body.into();
         self
     }
 
     /// Adds an HTTP header to the event's request.
     pub fn header(mut self, name: HeaderName, value: HeaderValue) -> Self {
-        self.delivery.headers.append(name, value);
+        self.delivery.facts_mut().headers.append(name, value);
         self
     }
 
     /// Sets the request's method, and its path after the source's name, such as `/refund`.
     pub fn request(mut self, method: &str, path: &str) -> Self {
-        self.delivery.envelope.method = method.to_owned();
-        self.delivery.envelope.path = Some(path.to_owned()).filter(|path| !path.is_empty());
+        self.delivery.facts_mut().envelope.method = method.to_owned();
+        self.delivery.facts_mut().envelope.path = Some(path.to_owned()).filter(|path| !path.is_empty());
         self
     }
 
     /// Sets the request's query, without `?`.
     pub fn query(mut self, query: &str) -> Self {
-        self.delivery.envelope.query = Some(query.to_owned());
+        self.delivery.facts_mut().envelope.query = Some(query.to_owned());
         self
     }
 
     /// Sets the name of the caller that sent the command.
     pub fn caller(mut self, caller: &str) -> Self {
-        self.delivery.envelope.caller = Some(caller.to_owned());
+        self.delivery.facts_mut().envelope.caller = Some(caller.to_owned());
         self
     }
 
     /// Marks the event as fetched from its provider's API.
     pub fn fetched(mut self) -> Self {
-        self.delivery.envelope.fetched = true;
+        self.delivery.facts_mut().envelope.fetched = true;
         self
     }
 
     /// Sets the source's tenant.
     pub fn tenant(mut self, tenant: &str) -> Self {
-        self.delivery.envelope.tenant = Some(tenant.to_owned());
+        self.delivery.facts_mut().envelope.tenant = Some(tenant.to_owned());
         self
     }
 
     /// Sets the metadata of the endpoint that received the event.
     pub fn metadata(mut self, metadata: serde_json::Value) -> Self {
-        self.delivery.envelope.metadata = Some(metadata);
+        self.delivery.facts_mut().envelope.metadata = Some(metadata);
         self
     }
 
     /// Sets the event's ordering key and its sequence number in that key's lane.
     pub fn in_lane(mut self, ordering_key: &str, sequence: i64) -> Self {
-        self.delivery.ordering_key = Some(ordering_key.to_owned());
-        self.delivery.sequence = Some(sequence);
+        self.delivery.facts_mut().ordering_key = Some(ordering_key.to_owned());
+        self.delivery.facts_mut().sequence = Some(sequence);
         self
     }
 
@@ -137,7 +138,7 @@ impl Event {
 
     /// Marks the event as an operator's replay.
     pub fn replayed(mut self) -> Self {
-        self.delivery.replay = true;
+        self.delivery.facts_mut().replay = true;
         self
     }
 
@@ -159,7 +160,7 @@ pub fn with_key_hosts(builder: Builder, at: SocketAddr, root_pem: &[u8]) -> Buil
 /// that the name does not exist.
 #[must_use]
 pub fn with_names(builder: Builder, lead: impl Fn(&str) -> Vec<IpAddr> + Send + Sync + 'static) -> Builder {
-    with_moving_names(builder, crate::outbound::RECHECK, lead)
+    with_moving_names(builder, hookgate_base::outbound::RECHECK, lead)
 }
 
 /// Like [`with_names`]. Forwards check every `recheck` whether a name has moved, instead of every 15 seconds.
@@ -239,20 +240,21 @@ pub async fn run_and_inspect<T>(
 ) -> Result<(Report, T), sqlx::Error> {
     let rehearsal = Arc::new(Rehearsal::default());
     let token = Token { worker: Uuid::now_v7(), n: 1 };
-    let transaction = begin_with(pool, &handler_tx::mark(token, handler.timeout)).await?;
+    let transaction = begin_with(pool, &handler_tx::mark(token, handler.timeout())).await?;
     let trial = Trial { handler, delivery: event.delivery, state: Arc::new(event.state), pool };
-    let mut cx = Context::within(trial.parts(&rehearsal, trial.delivery.replay, event.attempt, token), transaction);
+    let mut cx =
+        Context::within(trial.parts(&rehearsal, trial.delivery.is_replay(), event.attempt, token), transaction);
     // The event's state is to be dropped with the context, before `inspect` runs.
     drop(trial);
-    let ended = tokio::time::timeout(handler.timeout, handler.runner.run(&mut cx)).await;
+    let ended = tokio::time::timeout(handler.timeout(), handler.runner().run(&mut cx)).await;
     let idempotency_key = cx.idempotency_key().to_owned();
     let (outcome, error) = match ended {
         Ok(Ok(())) => (Outcome::Ok, None),
         Ok(Err(error)) => (Outcome::of(&error.outcome()), Some(error.describe())),
-        Err(_) => (Outcome::Timeout, Some(format!("timed out after {:?}", handler.timeout))),
+        Err(_) => (Outcome::Timeout, Some(format!("timed out after {:?}", handler.timeout()))),
     };
     let mut report = Report { outcome, error, idempotency_key, answer: None, messages: Vec::new() };
-    report.answer = cx.answer.take().filter(|_| report.outcome == Outcome::Ok).map(|answer| Answer {
+    report.answer = cx.notes_mut().answer.take().filter(|_| report.outcome == Outcome::Ok).map(|answer| Answer {
         status: answer.status.as_u16(),
         content_type: String::from_utf8_lossy(answer.headers.get(CONTENT_TYPE).map_or(b"", |text| text.as_bytes()))
             .into_owned(),
@@ -288,15 +290,15 @@ impl Trial<'_> {
         ContextParts {
             pool: Some(self.pool.clone()),
             token,
-            job: JobKey { delivery: self.delivery.id, event: 0, subscription: 0, run: i32::from(replay) },
-            delivery: Arc::new(Delivery { replay, ..self.delivery.clone() }),
+            job: JobKey { delivery: self.delivery.id(), event: 0, subscription: 0, run: i32::from(replay) },
+            delivery: Arc::new(Delivery::of(DeliveryFacts { replay, ..self.delivery.clone().into_facts() })),
             attempt,
-            deadline: Instant::now() + self.handler.timeout,
-            handler: Arc::clone(&self.handler.name),
+            deadline: Instant::now() + self.handler.timeout(),
+            handler: self.handler.name().into(),
             intent: 0,
             state: Arc::clone(&self.state),
             breakers: None,
-            responds: self.handler.responds,
+            responds: self.handler.responds(),
             journal: Journal::Rehearsed(Arc::clone(rehearsal)),
         }
     }

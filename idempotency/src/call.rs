@@ -128,7 +128,8 @@ impl Call {
 
     /// Tries once to claim the key. Returns `None` if another request with the key is running.
     async fn try_claim(&self, scope: &Scope, lease: Option<Lease>) -> Result<Option<Claimed>, Box<Response>> {
-        let (id, settings) = (scope.id(), &self.0.settings);
+        let id = scope.id();
+        let settings = &self.0.settings;
         if settings.running.has(id) {
             return Ok(None);
         }

@@ -58,7 +58,8 @@ where
                 Ok(received) => received,
                 Err(problem) => return Ok(problem.into_response()),
             };
-            let (ended, lease) = (call.clone(), settings.lease);
+            let ended = call.clone();
+            let lease = settings.lease;
             let handler = async move {
                 let response = inner.call(request).await?.into_response();
                 Ok(ended.end(response).await)
@@ -72,7 +73,8 @@ where
 /// fingerprint. A missing key is not an error here, because the extractors check for it.
 async fn prepare_call(settings: Arc<Idempotency>, request: Request) -> Result<(Call, Request), Problem> {
     let (mut parts, mut body) = request.into_parts();
-    let (mut fingerprint, mut former) = ([0; 16], None);
+    let mut fingerprint = [0; 16];
+    let mut former = None;
     if parts.headers.contains_key(IDEMPOTENCY_KEY) {
         let longest = settings.longest_request;
         let bytes = to_bytes(body, longest).await.map_err(|_| Problem::BodyTooLarge(longest))?;

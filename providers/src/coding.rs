@@ -149,8 +149,12 @@ impl Read for Brotli<'_> {
         if self.is_done {
             return Ok(0);
         }
-        let (mut left, mut room, mut written) = (self.body.len() - self.at, out.len(), 0);
-        let (body, at, state) = (self.body, &mut self.at, &mut self.state);
+        let mut left = self.body.len() - self.at;
+        let mut room = out.len();
+        let mut written = 0;
+        let body = self.body;
+        let at = &mut self.at;
+        let state = &mut self.state;
         let result = BrotliDecompressStream(&mut left, at, body, &mut room, &mut written, out, &mut 0, state);
         self.is_done = matches!(result, BrotliResult::ResultSuccess);
         match result {

@@ -63,8 +63,8 @@ impl Provider {
     /// Whether [`verify_with_keys`] would decompress this request. If the compressed bytes are signed, it does so only
     /// for an authentic one. A caller can thus set memory aside first, and none for a forgery.
     pub fn decompresses(&self, request: &Request<'_>, secrets: &[Secret], keys: &Keys, now: i64) -> bool {
-        let (family, clock) =
-            (self.scheme.family(self.families, request.headers), Clock { now, tolerance_s: self.tolerance_s });
+        let family = self.scheme.family(self.families, request.headers);
+        let clock = Clock { now, tolerance_s: self.tolerance_s };
         (1..=MAX_SECRETS).contains(&secrets.len())
             && (self.signed == SignedForm::Decoded || self.scheme.check(request, family, secrets, clock, keys).is_ok())
     }

@@ -7,13 +7,13 @@ use serde_json::json;
 use sqlx::postgres::PgPoolOptions;
 
 use super::serve::{Stop, refused};
-use crate::config::{LoadOptions, Mode, Settings};
-use crate::embedded::{Embedded, EmbeddedError, Options, Restore};
-use crate::error::with_causes;
 use crate::gateway::{Builder, Gateway};
-use crate::git_ignore;
-use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::{Invocation, print_stderr};
+use hookgate_base::error::with_causes;
+use hookgate_base::git_ignore;
+use hookgate_config::{LoadOptions, Mode, Settings};
+use hookgate_embedded::{Embedded, EmbeddedError, Options, Restore};
+use hookgate_operations::terminal::exit::{Exit, Failure};
+use hookgate_operations::terminal::{Invocation, print_stderr};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -56,11 +56,14 @@ pub(super) async fn back_up(invocation: &Invocation, builder: Builder, args: &Ba
         written = server.back_up(&args.file, args.overwrite) => written.map_err(failed),
         () = stop.signalled() => Err(Failure::no("stopped before the backup was complete; no file was written")),
     };
-    let (folder, major) = (server.data_folder().display().to_string(), server.major());
+    let folder = server.data_folder().display().to_string();
+    let major = server.major();
     if let Err(error) = server.stop().await {
         print_stderr(format!("warning: {}", with_causes(&error)));
     }
-    let (bytes, file, screen) = (written?, args.file.display().to_string(), invocation.screen);
+    let bytes = written?;
+    let file = args.file.display().to_string();
+    let screen = invocation.screen;
     screen.line(format!("Backed up {folder} (Postgres {major}) to {file}, {bytes} bytes. The file does not hold:"));
     for (_, what) in LEFT_OUT {
         screen.line(format!("  - {what}"));
@@ -85,8 +88,9 @@ pub(super) async fn restore(invocation: &Invocation, builder: Builder, args: &Re
     let done = restore.finish().await.map_err(failed)?;
     git_ignore::folder(&done.folder, git_ignore::DATA);
 
-    let (file, folder, screen) =
-        (args.file.display().to_string(), done.folder.display().to_string(), invocation.screen);
+    let file = args.file.display().to_string();
+    let folder = done.folder.display().to_string();
+    let screen = invocation.screen;
     let set_aside = done.set_aside.map(|path| path.display().to_string());
     screen.line(format!("Restored {file} to {folder} (Postgres {}).", done.major));
     if let Some(path) = &set_aside {
@@ -112,7 +116,7 @@ pub(super) async fn restore(invocation: &Invocation, builder: Builder, args: &Re
 async fn load_and_migrate(restore: &mut Restore) -> Result<(), Failure> {
     restore.load().await.map_err(failed)?;
     let pool = PgPoolOptions::new().connect_lazy_with(restore.connect_options());
-    Gateway::builder().settings(defaults()?).pool(&pool).migrate().await.map_err(refused)
+    Gateway::builder().running_on(defaults()?).pool(&pool).migrate().await.map_err(refused)
 }
 
 /// Where hookgate's own Postgres is. Fails with the advice `instead` if the gateway uses another.
@@ -130,7 +134,7 @@ fn own_postgres(invocation: &Invocation, builder: Builder, file: &Path, instead:
     }
     let mut options = Options::new(&config.database.data);
     options.pg_bin.clone_from(&config.database.pg_bin);
-    super::migrate::print_warnings(&builder.settings(config));
+    super::migrate::print_warnings(&builder.running_on(config));
     Ok(options)
 }
 

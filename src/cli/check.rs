@@ -2,10 +2,10 @@
 
 use serde_json::json;
 
-use crate::config::{ConfigError, LoadOptions, Mode, Problem, ProcessRole, Settings, Severity};
 use crate::gateway::Builder;
-use crate::terminal::Invocation;
-use crate::terminal::exit::{Exit, Failure};
+use hookgate_config::{ConfigError, LoadOptions, Mode, Problem, ProcessRole, Settings, Severity};
+use hookgate_operations::terminal::Invocation;
+use hookgate_operations::terminal::exit::{Exit, Failure};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Exits with 0 when the gateway would start, and with 1 when it would refuse to.")]
@@ -36,7 +36,7 @@ pub(super) fn run(invocation: &Invocation, builder: Builder, args: &Args) -> Res
     } else if !args.roles.is_empty() {
         config.server.roles = args.roles.iter().copied().collect();
     }
-    let problems = builder.environment(&invocation.options).settings(config.clone()).check();
+    let problems = builder.environment(&invocation.options).running_on(config.clone()).check();
     let exit = verdict(&problems, args.strict);
     if args.all {
         screen.line(config.to_toml());

@@ -2,8 +2,8 @@
 
 use clap_complete::Shell;
 
-use crate::terminal::Invocation;
-use crate::terminal::exit::{Exit, Failure};
+use hookgate_operations::terminal::Invocation;
+use hookgate_operations::terminal::exit::{Exit, Failure};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\

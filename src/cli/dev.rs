@@ -1,10 +1,10 @@
 //! `dev`: runs everything in one process on a developer's machine.
 
 use super::{demo, serve};
-use crate::config::{LogFormat, Mode, ProcessRole};
 use crate::gateway::Builder;
-use crate::terminal::Invocation;
-use crate::terminal::exit::{Exit, Failure};
+use hookgate_config::{LogFormat, Mode, ProcessRole};
+use hookgate_operations::terminal::Invocation;
+use hookgate_operations::terminal::exit::{Exit, Failure};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\

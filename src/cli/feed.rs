@@ -8,10 +8,10 @@ use std::time::Duration;
 use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
 use uuid::Uuid;
 
-use crate::operations::deliveries::api::{Delivery, DeliverySummary};
-use crate::terminal::client::{ApiResponse, Client};
-use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::print_stderr;
+use hookgate_operations::features::deliveries::api::{Delivery, DeliverySummary};
+use hookgate_operations::terminal::client::{ApiResponse, Client};
+use hookgate_operations::terminal::exit::{Exit, Failure};
+use hookgate_operations::terminal::print_stderr;
 
 /// Time between two requests to the API.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -172,7 +172,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::operations::deliveries::samples;
+    use hookgate_operations::features::deliveries::samples;
 
     #[test]
     fn each_delivery_comes_once_in_the_order_received_also_one_that_appears_late() {

@@ -5,11 +5,11 @@ use std::time::Duration;
 use reqwest::{Response, Url};
 use serde_json::{Value, json};
 
-use crate::config::{ServerSettings, Settings};
-use crate::error::with_causes;
-use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::table::sanitize;
-use crate::terminal::{Invocation, local_url};
+use hookgate_base::error::with_causes;
+use hookgate_config::{ServerSettings, Settings};
+use hookgate_operations::terminal::exit::{Exit, Failure};
+use hookgate_operations::terminal::table::sanitize;
+use hookgate_operations::terminal::{Invocation, local_url};
 
 /// A gateway answers within a second, even if its database does not.
 const TIME_LIMIT: Duration = Duration::from_millis(2500);
@@ -78,7 +78,8 @@ async fn ask(listeners: &[Url], path: &str) -> Result<Response, Failure> {
 }
 
 async fn judge(response: Response) -> Result<(), Failure> {
-    let (url, status) = (response.url().clone(), response.status());
+    let url = response.url().clone();
+    let status = response.status();
     let answer: Value = response.json().await.unwrap_or_default();
     if status.is_success() && (answer["ready"] == true || answer["status"] == "ok") {
         return Ok(());

@@ -14,17 +14,18 @@ use uuid::Uuid;
 
 use super::feed::{Contact, Feed, POLL_INTERVAL, Start};
 use super::watch::clock;
-use crate::api::masking::HeaderLine;
-use crate::config::{Name, is_of_a_hop, parse_duration};
-use crate::error::with_causes;
-use crate::handler::envelope::{Envelope, FORM};
-use crate::headers::{HeaderPattern, is_kept};
-use crate::operations::deliveries::api::{Delivery, DeliveryState};
-use crate::operations::sources::api::SourceDetail;
-use crate::terminal::client::{self, Api, ApiResponse, Client};
-use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::text;
-use crate::terminal::{Invocation, print_stderr};
+use hookgate_base::error::with_causes;
+use hookgate_base::headers::{HeaderPattern, is_kept};
+use hookgate_config::internal::*;
+use hookgate_config::{Name, is_of_a_hop, parse_duration};
+use hookgate_operations::api::masking::HeaderLine;
+use hookgate_operations::features::deliveries::api::{Delivery, DeliveryState};
+use hookgate_operations::features::sources::api::SourceDetail;
+use hookgate_operations::terminal::client::{self, Api, ApiResponse, Client};
+use hookgate_operations::terminal::exit::{Exit, Failure};
+use hookgate_operations::terminal::format::text;
+use hookgate_operations::terminal::{Invocation, print_stderr};
+use hookgate_store::envelope::{Envelope, FORM};
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -207,7 +208,7 @@ pub(super) async fn envelope(api: &Client, delivery: &Delivery) -> Result<Envelo
 
 /// The metadata of a source that is an endpoint. It is empty if the API does not show the endpoint, as after its deletion.
 async fn metadata(api: &Client, source: &str) -> Result<Option<serde_json::Value>, Failure> {
-    if !crate::config::is_endpoint(source) {
+    if !hookgate_config::is_endpoint(source) {
         return Ok(None);
     }
     match api.get::<serde_json::Value>(&format!("endpoints/{source}"), &[]).await {

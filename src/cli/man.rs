@@ -3,8 +3,8 @@
 use clap::{Arg, Command};
 
 use super::help;
-use crate::terminal::Invocation;
-use crate::terminal::exit::{Exit, Failure};
+use hookgate_operations::terminal::Invocation;
+use hookgate_operations::terminal::exit::{Exit, Failure};
 
 /// The heading of the options that many commands repeat. The page lists them once.
 const OPERATOR_API: &str = "Operator API";

@@ -14,9 +14,9 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 
-use crate::error::with_causes;
-use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::{Invocation, print_stderr};
+use hookgate_base::error::with_causes;
+use hookgate_operations::terminal::exit::{Exit, Failure};
+use hookgate_operations::terminal::{Invocation, print_stderr};
 
 /// Not `HOOKGATE_TOKEN`: an agent must never be handed an operator's token by accident.
 const TOKEN: &str = "HOOKGATE_MCP_TOKEN";
@@ -48,11 +48,13 @@ pub(super) struct Args {
 
 pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure> {
     let gateway = Gateway { http: client(invocation, args)?, url: args.url.clone() };
-    let (mut lines, mut output) = (BufReader::new(tokio::io::stdin()).split(b'\n'), tokio::io::stdout());
+    let mut lines = BufReader::new(tokio::io::stdin()).split(b'\n');
+    let mut output = tokio::io::stdout();
     let mut relays: JoinSet<(String, Value)> = JoinSet::new();
     let mut open: HashMap<String, AbortHandle> = HashMap::new();
     // The version that `initialize` agreed on. From 2026-07-28 on, each request names its own.
-    let (mut agreed, mut is_reading) = (None::<String>, true);
+    let mut agreed = None::<String>;
+    let mut is_reading = true;
     while is_reading || !relays.is_empty() {
         let answer = tokio::select! {
             line = lines.next_segment(), if is_reading => {
@@ -138,7 +140,8 @@ struct Gateway {
 impl Gateway {
     /// Returns the answer to a request. Sending it again is safe, because its key does not depend on the attempt.
     async fn relay(&self, message: &Value, line: Vec<u8>, agreed: Option<String>) -> Value {
-        let (params, method) = (&message["params"], message["method"].as_str());
+        let params = &message["params"];
+        let method = message["method"].as_str();
         let version = params["_meta"][VERSION].as_str().or(agreed.as_deref()).filter(|_| method != Some("initialize"));
         let mut headers = HeaderMap::new();
         for (header, text) in
@@ -148,7 +151,8 @@ impl Gateway {
                 headers.insert(header, value);
             }
         }
-        let (end, mut pause) = (Instant::now() + PATIENCE, Duration::from_millis(100));
+        let end = Instant::now() + PATIENCE;
+        let mut pause = Duration::from_millis(100);
         let why = loop {
             let why = match self.post(headers.clone(), line.clone()).await {
                 Ok((_, Some(mut answer))) => {

@@ -2,15 +2,15 @@
 
 use serde_json::json;
 
-use crate::config::Mode;
 use crate::gateway::Builder;
-use crate::telemetry;
-use crate::terminal::Invocation;
-use crate::terminal::exit::{Exit, Failure};
+use hookgate_config::Mode;
+use hookgate_operations::terminal::Invocation;
+use hookgate_operations::terminal::exit::{Exit, Failure};
+use hookgate_telemetry as telemetry;
 
 pub(super) async fn run(invocation: &Invocation, builder: Builder) -> Result<Exit, Failure> {
     let config = invocation.config(Mode::Serve)?;
-    let builder = builder.settings(config);
+    let builder = builder.running_on(config);
     print_warnings(&builder);
     builder.migrate().await.map_err(super::serve::refused)?;
     invocation.screen.line("The schema is up to date.");
@@ -22,7 +22,7 @@ pub(super) async fn run(invocation: &Invocation, builder: Builder) -> Result<Exi
 /// sends later warnings, such as what a migration waits for, to standard error.
 pub(super) fn print_warnings(builder: &Builder) {
     if let Some(warning) = builder.unused_database() {
-        crate::terminal::print_stderr(warning);
+        hookgate_operations::terminal::print_stderr(warning);
     }
     // sqlx would warn of each migration that takes over a second. If the program has a logger, that one stays.
     let _ = telemetry::init(telemetry::Format::Text, "warn,sqlx=error");

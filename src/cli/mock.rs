@@ -8,9 +8,9 @@ use serde_json::json;
 
 use super::probe::{read, refused};
 use super::serve::Stop;
-use crate::terminal::Invocation;
-use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::table::sanitize;
+use hookgate_operations::terminal::Invocation;
+use hookgate_operations::terminal::exit::{Exit, Failure};
+use hookgate_operations::terminal::table::sanitize;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "GET /mock/state returns the number of effects and all requests. Press Ctrl-C to stop.")]

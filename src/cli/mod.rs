@@ -38,9 +38,9 @@ use std::process::ExitCode;
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::gateway::Builder;
-use crate::operations::{self, FEATURES};
-use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::{Invocation, print_stderr};
+use hookgate_operations::features::{self as operations, FEATURES};
+use hookgate_operations::terminal::exit::{Exit, Failure};
+use hookgate_operations::terminal::{Invocation, print_stderr};
 
 /// Receives webhooks: verified, deduplicated, durably queued, processed in order, replayed.
 #[derive(Debug, Parser)]
@@ -152,7 +152,8 @@ pub(crate) async fn run(builder: Builder, version: &'static str, args: impl Into
 }
 
 async fn dispatch(cli: Cli, builder: Builder, matches: &ArgMatches) -> Result<Exit, Failure> {
-    let (mut invocation, name) = (Invocation::new(cli.config, cli.json), matches.subcommand_name());
+    let mut invocation = Invocation::new(cli.config, cli.json);
+    let name = matches.subcommand_name();
     let env_file = cli.env_file.as_deref().or_else(|| init::implied_env_file(matches));
     // `init` creates the file.
     if let Some(file) = env_file.filter(|file| name != Some("init") || file.exists())

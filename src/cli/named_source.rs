@@ -1,8 +1,8 @@
 //! Finds the source that `send` or `explain` is given, with the secrets that sign its requests.
 
-use crate::config::{Name, Settings, SourceSettings, declared_name, is_endpoint};
-use crate::terminal::Invocation;
-use crate::terminal::exit::{Exit, Failure};
+use hookgate_config::{Name, Settings, SourceSettings, declared_name, is_endpoint};
+use hookgate_operations::terminal::Invocation;
+use hookgate_operations::terminal::exit::{Exit, Failure};
 
 /// The configured source of this name. For an endpoint, it is its template with the secret in the variable `secret_env`.
 pub(super) fn with_secrets(

@@ -1,8 +1,8 @@
 //! `openapi`: prints the description of the operator API.
 
-use crate::admin::openapi;
-use crate::terminal::Invocation;
-use crate::terminal::exit::{Exit, Failure};
+use hookgate_operations::admin::openapi;
+use hookgate_operations::terminal::Invocation;
+use hookgate_operations::terminal::exit::{Exit, Failure};
 
 pub(super) fn run(invocation: &Invocation) -> Result<Exit, Failure> {
     // The output is JSON even without `--json`.

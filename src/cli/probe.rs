@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 
 use hookgate_probe::{Finding, Outcome, Refused, Scenario, Surroundings};
 
-use crate::config::{from_other_toml, read_utf8};
-use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::table::Table;
-use crate::terminal::{Invocation, print_stderr};
+use hookgate_config::{from_other_toml, read_utf8};
+use hookgate_operations::terminal::exit::{Exit, Failure};
+use hookgate_operations::terminal::table::Table;
+use hookgate_operations::terminal::{Invocation, print_stderr};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Exits with 0 if every check passed, 1 if one failed, and 2 if the scenario can't be run.")]

@@ -2,10 +2,10 @@
 
 use serde_json::json;
 
-use crate::config::Mode;
 use crate::gateway::Builder;
-use crate::terminal::Invocation;
-use crate::terminal::exit::{Exit, Failure};
+use hookgate_config::Mode;
+use hookgate_operations::terminal::Invocation;
+use hookgate_operations::terminal::exit::{Exit, Failure};
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -20,7 +20,7 @@ pub(super) struct Args {
 
 pub(super) async fn run(invocation: &Invocation, args: &Args, builder: Builder) -> Result<Exit, Failure> {
     let config = invocation.config(Mode::Serve)?;
-    let builder = builder.settings(config);
+    let builder = builder.running_on(config);
     super::migrate::print_warnings(&builder);
     let (done, log) = builder.rewrap(args.forget).await.map_err(super::serve::refused)?;
     let screen = invocation.screen;

@@ -5,8 +5,8 @@ use hookgate_providers::{Headers, Locate, Provider, Secret, Unsigned, sign, sign
 use serde_json::{Value, json};
 
 use super::send::unsignable;
-use crate::destination::compose::input::tokens;
-use crate::terminal::exit::Failure;
+use hookgate_operations::terminal::exit::Failure;
+use hookgate_transform::of_delivery::tokens;
 
 /// The parameters for building a sample webhook request.
 #[derive(Debug, Clone, Copy)]

@@ -11,14 +11,14 @@ use tokio::signal::unix::{Signal, SignalKind};
 
 use super::service_manager::ServiceManager;
 use super::watch;
-use crate::config::{ConfigError, LogFormat, Mode, ProcessRole, Settings, TokenHash};
-use crate::error::with_causes;
 use crate::gateway::{Builder, Running};
-use crate::startup::Stage;
-use crate::telemetry;
-use crate::terminal::client::Client;
-use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::{Invocation, local_url, print_stderr};
+use hookgate_base::error::with_causes;
+use hookgate_base::startup::Stage;
+use hookgate_config::{ConfigError, LogFormat, Mode, ProcessRole, Settings, TokenHash};
+use hookgate_operations::terminal::client::Client;
+use hookgate_operations::terminal::exit::{Exit, Failure};
+use hookgate_operations::terminal::{Invocation, local_url, print_stderr};
+use hookgate_telemetry as telemetry;
 
 /// Stop signals within this time count as one. A wrapper such as `npx` passes on a ctrl-C that the terminal has already
 /// sent to the gateway.
@@ -69,7 +69,8 @@ pub(super) async fn run_until_signal(
     // Install the signal handlers before the gateway starts, so that a signal during startup is not lost.
     let manager = ServiceManager::of(invocation);
     let hangup = if manager.is_present() && !is_interactive() { OnHangup::Reload } else { on_hangup() };
-    let (stop, hangups) = (Stop::listen_with(hangup)?, reloads(hangup)?);
+    let stop = Stop::listen_with(hangup)?;
+    let hangups = reloads(hangup)?;
     // To print events, this command calls the gateway's own operator API. If the configuration lists tokens, the call
     // needs one of them. Pick one that is written in plain text, because a token can't be recovered from its hash.
     let tokens = || config.operator.tokens.iter().map(|token| token.secret.expose());
@@ -80,7 +81,7 @@ pub(super) async fn run_until_signal(
     // seem older than `begun`, and would not be printed.
     let begun = chrono::Utc::now();
     let running = tokio::select! {
-        started = builder.settings(config).reload_settings_with(read).start() => started.map_err(refused)?,
+        started = builder.running_on(config).reload_settings_with(move || read().map(crate::config::Settings)).start() => started.map_err(refused)?,
         () = Stop::listen()?.overdue() => return Err(Failure::no("stopped before the start was complete")),
     };
     announce(invocation, &running);

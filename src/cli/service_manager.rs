@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use sd_notify::NotifyState;
 
-use crate::error::with_causes;
-use crate::terminal::Invocation;
+use hookgate_base::error::with_causes;
+use hookgate_operations::terminal::Invocation;
 
 /// How long a notification may wait if the manager's socket is full.
 const TIME_LIMIT: Duration = Duration::from_secs(5);

@@ -4,10 +4,11 @@ use chrono::Utc;
 
 use super::feed::{Feed, Start};
 use super::watch;
-use crate::config::Name;
-use crate::terminal::Invocation;
-use crate::terminal::client::{Api, Client};
-use crate::terminal::exit::{Exit, Failure};
+use hookgate_config::Name;
+use hookgate_config::internal::*;
+use hookgate_operations::terminal::Invocation;
+use hookgate_operations::terminal::client::{Api, Client};
+use hookgate_operations::terminal::exit::{Exit, Failure};
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -23,7 +24,8 @@ pub(super) struct Args {
 }
 
 pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure> {
-    let (api, screen) = (Client::connect(invocation, &args.api)?, invocation.screen);
+    let api = Client::connect(invocation, &args.api)?;
+    let screen = invocation.screen;
     let filters = args.source.iter().map(|source| ("source", source.to_string())).collect();
     let mut feed = Feed::new(filters, Start::At(Utc::now()));
     // Unlike later requests, this first one fails the command if the gateway is unreachable or refuses the token.

@@ -10,17 +10,17 @@ use chrono::{DateTime, Utc};
 use uuid::Uuid;
 
 use super::feed::{Contact, Feed};
-use crate::api::cursor::Page;
-use crate::operations::deliveries::api::{
+use hookgate_operations::api::cursor::Page;
+use hookgate_operations::features::deliveries::api::{
     Attempt, AttemptOutcome, Delivery, DeliveryState, DeliverySummary, Job, JobState,
 };
-use crate::operations::quarantine;
-use crate::operations::quarantine::api::RecentRefusals;
-use crate::terminal::client::Client;
-use crate::terminal::exit::Failure;
-use crate::terminal::format::text;
-use crate::terminal::print_stderr;
-use crate::terminal::screen::Screen;
+use hookgate_operations::features::quarantine;
+use hookgate_operations::features::quarantine::api::RecentRefusals;
+use hookgate_operations::terminal::client::Client;
+use hookgate_operations::terminal::exit::Failure;
+use hookgate_operations::terminal::format::text;
+use hookgate_operations::terminal::print_stderr;
+use hookgate_operations::terminal::screen::Screen;
 
 /// Time between two requests to the API.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
@@ -236,7 +236,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::operations::deliveries::samples::{self, ID};
+    use hookgate_operations::features::deliveries::samples::{self, ID};
 
     #[test]
     fn a_delivery_is_told_once_and_its_copy_too() {

@@ -5,15 +5,18 @@ use std::sync::Arc;
 
 use super::Program;
 use crate::Error;
-use crate::config::{
-    IntakeLog, Name, Order, Pattern, Problem, ProcessRole, Settings, Severity, conditions_of_handler, events,
-    events_of_handler,
+use hookgate_base::condition::Pattern;
+use hookgate_base::internal::*;
+use hookgate_base::outbound::Resolver;
+use hookgate_config::{
+    IntakeLog, Name, Order, Problem, ProcessRole, Settings, Severity, conditions_of_handler, events, events_of_handler,
 };
-use crate::database::Route;
-use crate::destination::{Dialer, forward};
-use crate::handler::{Handler, HandlerKind, pull, refuse_two_answers};
-use crate::outbound::Resolver;
-use crate::proxy::{self, Proxy};
+use hookgate_deliver::handler::{Handler, HandlerKind, pull, refuse_two_answers};
+use hookgate_deliver::internal::*;
+use hookgate_destination::forward;
+use hookgate_net::dialer::Dialer;
+use hookgate_proxy::{self as proxy, Proxy};
+use hookgate_store::database::Route;
 
 /// A configuration that a gateway can run with.
 pub(super) struct AcceptedConfig {
@@ -48,7 +51,7 @@ impl Program {
         refuse_file_as_folder(&config)?;
         for source in config.sources.values().filter(|source| source.repair.is_some()) {
             let resolver = Resolver::of_operators(&config.outbound.allow, self.names.clone());
-            crate::repair::check(source, &config, resolver)
+            hookgate_repair::check(source, &config, resolver)
                 .map_err(|why| Error::contradiction(format!("`source.{}`: {why}", source.name)))?;
         }
         let handlers = self.all_handlers(&config, &mut remarks)?;
@@ -95,10 +98,10 @@ impl Program {
         let mut names = BTreeSet::new();
         for handler in &handlers {
             handler.check().map_err(Error::configuration)?;
-            if !names.insert(Arc::clone(&handler.name)) {
+            if !names.insert(handler.name()) {
                 return Err(Error::contradiction(format!(
                     "two handlers are named `{}`: give one of them, in the program, as [[forward]] or as [[pull]], another name",
-                    handler.name
+                    handler.name()
                 )));
             }
         }
@@ -112,27 +115,30 @@ impl Program {
 /// `pull_request` is extended to match them too.
 fn of_provider(handler: &mut Handler, config: &Settings, remarks: &mut Vec<Problem>) {
     // Skip an invalid pattern here, because the handler's validation reports it.
-    let Ok(from) = handler.from.parse::<Pattern>() else { return };
-    if handler.kind == HandlerKind::Rust {
-        remarks.extend(events_of_handler(config, &handler.name, &from, &handler.patterns));
-        remarks.extend(conditions_of_handler(config, &format!("the handler `{}`", handler.name), &from, &handler.when));
+    let Ok(from) = handler.sources().parse::<Pattern>() else { return };
+    if handler.kind() == HandlerKind::Rust {
+        remarks.extend(events_of_handler(config, handler.name(), &from, handler.patterns()));
+        remarks.extend(conditions_of_handler(
+            config,
+            &format!("the handler `{}`", handler.name()),
+            &from,
+            handler.when(),
+        ));
     }
     let providers = events::providers_of(config, &from);
-    handler.patterns = events::widened(&handler.patterns, &providers);
-    let widened = |patterns: &[String]| events::widened(patterns, &providers);
-    handler.when.iter_mut().for_each(|condition| condition.widen(&widened));
+    handler.widen(&|patterns| events::widened(patterns, &providers));
 }
 
 /// Says that local intake logs keep no order between gateways. One file can't tell how many run, so this is a note.
 fn order_in_local_log(config: &Settings, handlers: &[Handler]) -> Option<Problem> {
-    let ordered = handlers.iter().find(|handler| handler.order != Order::None)?;
+    let ordered = handlers.iter().find(|handler| handler.order() != Order::None)?;
     (config.intake.log == IntakeLog::Local).then(|| Problem {
         severity: Severity::Note,
         sentence: format!(
             "`intake.log` is \"local\" and the handler `{}` has an `order`: if several gateways receive webhooks, events \
              that one of them buffers can be overtaken, and are then marked `out_of_order` or `stale`. To keep their \
              order, set `intake.log` to \"s3\" on all of them",
-            ordered.name
+            ordered.name()
         ),
     })
 }
@@ -141,9 +147,10 @@ fn order_in_local_log(config: &Settings, handlers: &[Handler]) -> Option<Problem
 fn unhandled_tools<'a>(config: &'a Settings, handlers: &'a [Handler]) -> impl Iterator<Item = Problem> {
     let matches = |pattern: &str, text: &str| pattern.parse::<Pattern>().is_ok_and(|pattern| pattern.matches(text));
     config.tools.iter().filter_map(move |tool| {
-        let (source, operation) = (tool.source.as_ref()?.as_str(), tool.operation());
-        let mut subscribers = handlers.iter().filter(|handler| matches(&handler.from, source));
-        let is_handled = subscribers.any(|handler| handler.patterns.iter().any(|it| matches(it, operation)));
+        let source = tool.source.as_ref()?.as_str();
+        let operation = tool.operation();
+        let mut subscribers = handlers.iter().filter(|handler| matches(handler.sources(), source));
+        let is_handled = subscribers.any(|handler| handler.patterns().iter().any(|it| matches(it, operation)));
         (!is_handled).then(|| Problem {
             severity: Severity::Warning,
             sentence: format!(

@@ -14,20 +14,21 @@ use sqlx::PgPool;
 use super::parts::{ProcessState, forget_former_breakers};
 use super::reload::Reload;
 use crate::Error;
-use crate::config::Settings;
-use crate::database::{self, Loss, Pools, Route, begin, query, single};
-use crate::deliver;
-use crate::error::with_causes;
-use crate::in_force::{self, FileSettings};
-use crate::maintenance::key_rotation::{self, Unusable};
-use crate::receive::directory::Directory;
-use crate::receive::pairing_handshake::Pairing;
-use crate::receive::write::Writer;
-use crate::repair::scheduler;
-use crate::startup::Stage;
-use crate::store::marks::Incarnation;
-use crate::store::{configuration, gaps, registry};
-use crate::telemetry::outage;
+use hookgate_base::error::with_causes;
+use hookgate_base::internal::*;
+use hookgate_base::startup::Stage;
+use hookgate_config::Settings;
+use hookgate_deliver as deliver;
+use hookgate_operations::in_force::{self, FileSettings};
+use hookgate_operations::maintenance::key_rotation::{self, Unusable};
+use hookgate_receive::directory::Directory;
+use hookgate_receive::pairing_handshake::Pairing;
+use hookgate_receive::write::Writer;
+use hookgate_repair::scheduler;
+use hookgate_store::database::{self, Loss, Pools, Route, begin, query, single};
+use hookgate_store::outage;
+use hookgate_store::sql::marks::Incarnation;
+use hookgate_store::sql::{configuration, gaps, registry};
 
 /// The pause between two tries.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -93,7 +94,8 @@ impl Completion {
     /// Returns when the database may be used. If this `is_again`, every fault is waited out: a restore passes through many,
     /// and the intake log must go on taking requests.
     async fn complete(&self, is_again: bool) -> Result<(), Error> {
-        let (began, mut told) = (Instant::now(), None::<Instant>);
+        let began = Instant::now();
+        let mut told = None::<Instant>;
         let mut last = String::new();
         loop {
             let tried = if is_again { self.watched(self.rejoin()).await } else { self.try_once().await };
@@ -116,7 +118,8 @@ impl Completion {
                 told = None;
             }
             if told.is_none_or(|told| told.elapsed() >= REMINDER) {
-                let (error, seconds) = (outage.as_str(), began.elapsed().as_secs());
+                let error = outage.as_str();
+                let seconds = began.elapsed().as_secs();
                 match told.replace(Instant::now()) {
                     None => tracing::error!(error, "start.waiting: no database yet, so {}; retrying", self.meanwhile()),
                     Some(_) => tracing::error!(error, seconds, "start.still_waiting"),

@@ -7,12 +7,12 @@ use arc_swap::ArcSwap;
 use serde_json::{Map, Value};
 use sqlx::PgPool;
 
-use crate::admin::Settings;
-use crate::database::single;
-use crate::endpoint::{EndpointName, EndpointState, RepairOptions};
-use crate::operations::endpoints::api::{Effect, EndpointChanged, EndpointShown};
-use crate::operations::endpoints::{self as actions, Asked, Change, Refusal, Selection, Values};
-use crate::startup::Startup;
+use hookgate_base::startup::Startup;
+use hookgate_operations::admin::Settings;
+use hookgate_operations::features::endpoints::api::{Effect, EndpointChanged, EndpointShown};
+use hookgate_operations::features::endpoints::{self as actions, Asked, Change, Refusal, Selection, Values};
+use hookgate_store::database::single;
+use hookgate_store::endpoint::{EndpointName, EndpointState, RepairOptions};
 
 /// The name under which the audit trail shows a program's changes, unless it gives another.
 const PROGRAM: &str = "program";
@@ -53,7 +53,7 @@ impl Endpoints {
     /// Makes changes under this name in the audit trail, instead of `program`.
     #[must_use]
     pub fn by(&self, actor: &str) -> Self {
-        Self { actor: crate::store::storable(actor, 256).into(), ..self.clone() }
+        Self { actor: hookgate_store::sql::storable(actor, 256).into(), ..self.clone() }
     }
 
     /// Creates an endpoint or changes it. What `spec` leaves out stays as it is. A repeat returns the same URL.

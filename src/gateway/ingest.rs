@@ -10,23 +10,26 @@ use tokio::task::JoinSet;
 use super::operator_role::IngestState;
 use super::parts::ProcessState;
 use super::running::Running;
-use crate::config::IntakeLog;
-use crate::receive::body::BodyLimits;
-use crate::receive::command::Commands;
-use crate::receive::database_clock::{self, DatabaseClock};
-use crate::receive::directory::{self, Directory};
-use crate::receive::intake::{self, Intake, Local};
-use crate::receive::keys::{KeyStore, Outbound, TestServer};
-use crate::receive::pairing_handshake::{self, Pairing};
-use crate::receive::quarantine::Quarantine;
-use crate::receive::recorder::{Recorder, Settings};
-use crate::receive::release::Receiving;
-use crate::receive::secret_usage::Uses;
-use crate::receive::write::Writer;
-use crate::receive::{self, Ingest, respond, secret_usage, strays};
-use crate::registry::RoutingTable;
-use crate::startup::Startup;
-use crate::{Error, hops};
+use crate::Error;
+use hookgate_base::hops;
+use hookgate_base::internal::*;
+use hookgate_base::startup::Startup;
+use hookgate_config::IntakeLog;
+use hookgate_config::internal::*;
+use hookgate_receive::body::BodyLimits;
+use hookgate_receive::command::Commands;
+use hookgate_receive::database_clock::{self, DatabaseClock};
+use hookgate_receive::directory::{self, Directory};
+use hookgate_receive::intake::{self, Intake, Local};
+use hookgate_receive::keys::{KeyStore, Outbound, TestServer};
+use hookgate_receive::pairing_handshake::{self, Pairing};
+use hookgate_receive::quarantine::Quarantine;
+use hookgate_receive::recorder::{Recorder, Settings};
+use hookgate_receive::release::Receiving;
+use hookgate_receive::secret_usage::Uses;
+use hookgate_receive::write::Writer;
+use hookgate_receive::{self as receive, Ingest, respond, secret_usage, strays};
+use hookgate_store::registry::RoutingTable;
 
 /// The routes of the ingest role, and the tasks that store what they receive.
 pub(super) struct Receiver {
@@ -87,7 +90,8 @@ pub(super) async fn start(
     ingest_state.receiving = Receiving::of(&ingest);
     ingest_state.receiving.logs.own.clone_from(&ingest_state.intake);
     ingest_state.receiving.logs.leftover = super::intake_logs::empty_leftover(process, running, &ingest.writer).await;
-    let (pool, lookout) = (&process.pools.ingest, &process.wake.lookout);
+    let pool = &process.pools.ingest;
+    let lookout = &process.wake.lookout;
     running.background(respond::poll_answers(
         Arc::clone(&process.answers),
         Arc::clone(&process.data_keys),
@@ -97,15 +101,17 @@ pub(super) async fn start(
     running.background(database_clock::sync_forever(Arc::clone(&ingest.clock), pool.clone(), lookout.clone()));
     running.background(pairing_handshake::refresh_forever(Arc::clone(&ingest.pairing)));
     running.background(directory::follow_forever(Arc::clone(&ingest.directory), lookout.clone()));
-    let (uses, operators) = (Arc::clone(&ingest.uses), process.pools.operator.clone());
+    let uses = Arc::clone(&ingest.uses);
+    let operators = process.pools.operator.clone();
     running.background(secret_usage::store_forever(Arc::clone(&uses), operators.clone()));
     running.background(strays::store_forever(Arc::clone(&ingest.strays.list), operators.clone()));
-    let (grace, startup) = (process.config.server.shutdown_grace, process.startup.clone());
+    let grace = process.config.server.shutdown_grace;
+    let startup = process.startup.clone();
     let writers = Writers { tasks, uses, pool: operators, grace, startup };
     let unfinished = (Arc::clone(&ingest.writer), Arc::clone(&ingest.pairing), Arc::clone(&ingest.directory));
     let router = receive::router(Arc::clone(&ingest));
     #[cfg(feature = "mcp")]
-    let router = crate::mcp::beside_sources(router, Arc::clone(&process.tools), ingest.limits.clone());
+    let router = hookgate_proxy::mcp::beside_sources(router, Arc::clone(&process.tools), ingest.limits.clone());
     Ok((Receiver { router, ingest: Arc::downgrade(&ingest), writers, unfinished }, ingest_state))
 }
 
@@ -142,14 +148,19 @@ async fn ingest(
     let intake = intake(process, recorder, Arc::clone(&writer), &mut writers).await?;
     let ingest_state = IngestState { recording, intake: intake.occupancy(), ..IngestState::default() };
     // The quarantine uses the operator pool, so that refused requests can't take connections from valid ones.
-    let (pool, keys) = (pools.operator.clone(), Arc::clone(data_keys));
+    let pool = pools.operator.clone();
+    let keys = Arc::clone(data_keys);
     let (quarantine, keeping) = Quarantine::new(pool, keys, *config.quarantine);
     writers.spawn(startup.then(keeping.run()));
 
-    let pairing =
-        Pairing::new(pools.ingest.clone(), pools.replication.clone(), config.secrets.keys.clone(), Arc::clone(sources));
+    let pairing = Pairing::new(
+        pools.ingest.clone(),
+        pools.replication.clone(),
+        config.secrets.keys().clone(),
+        Arc::clone(sources),
+    );
     let pairing = Arc::new(pairing);
-    let directory = Directory::new(Arc::clone(sources), Arc::clone(&writer), config.secrets.endpoint_keys.clone());
+    let directory = Directory::new(Arc::clone(sources), Arc::clone(&writer), config.secrets.endpoint_keys().clone());
     let scheme = if config.server.tls.is_some() { "https" } else { "http" };
     let ingest = Ingest {
         sources: Arc::clone(sources),
@@ -202,7 +213,8 @@ async fn intake(
         Error::contradiction(format!("the intake log in {} can't be used: {why}", config.intake.folder.display()))
     };
     // Use a blocking thread, because opening the log after a crash reads the whole file.
-    let (path, token) = (folder.path.clone(), open_logs.token());
+    let path = folder.path.clone();
+    let token = open_logs.token();
     let opened = tokio::task::spawn_blocking(move || Local::open(&path, token)).await;
     let log = opened.map_err(|error| unusable(&error))?.map_err(|error| unusable(&error))?;
     let with_log = Intake::with_log(recorder, writer, (Arc::new(log), folder), Arc::clone(sources), settings, tasks);

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use super::parts::ProcessState;
 use super::running::Running;
 use crate::Error;
-use crate::config::IntakeLog;
-use crate::receive::intake::bucket::Inspector;
-use crate::receive::intake::{Folder, Leftover, Occupancy};
-use crate::receive::write::Writer;
+use hookgate_config::IntakeLog;
+use hookgate_receive::intake::bucket::Inspector;
+use hookgate_receive::intake::{Folder, Leftover, Occupancy};
+use hookgate_receive::write::Writer;
 
 /// Starts watching the bucket log, if there is one.
 pub(super) fn inspect(

@@ -8,12 +8,17 @@ use tokio::net::TcpListener;
 use super::parts::ProcessState;
 use super::reload::Reload;
 use super::running::Running;
-use crate::admin::{self, Operator, Pulls, Recording, Refusals, ReloadRequest, Reloader, Searches};
-use crate::config::ProcessRole;
-use crate::receive::arrival::receipt_key;
-use crate::receive::intake::Occupancy;
-use crate::receive::release::Receiving;
-use crate::{Error, serve, telemetry};
+use crate::Error;
+use hookgate_config::ProcessRole;
+use hookgate_deliver::Pulls;
+use hookgate_operations::admin::{self, Operator, ReloadRequest, Reloader, Searches};
+use hookgate_receive::intake::Occupancy;
+use hookgate_receive::readiness::Recording;
+use hookgate_receive::refusal_log::Refusals;
+use hookgate_receive::release::Receiving;
+use hookgate_receive::serve;
+use hookgate_store::hashes::receipt_key;
+use hookgate_telemetry as telemetry;
 
 /// The ingest state that the operator API shows. Empty if this process has no ingest role.
 #[derive(Debug, Default)]
@@ -36,7 +41,8 @@ pub(super) fn start(
     let shares_port = process.config.server.platform && !reload.program.provided.server;
     let operator = Arc::new(operator(process, ingest_state, Arc::clone(&reload))?);
     let reloader = Reloader(Arc::new(move |actor, asked| Box::pin(Arc::clone(&reload).run(actor, asked))));
-    let (settings, stop) = (process.config.server.clone(), running.stop_operator.clone());
+    let settings = process.config.server.clone();
+    let stop = running.stop_operator.clone();
     running.background(admin::sample_forever(Arc::clone(&operator), stop.clone()));
     running.at_once(admin::miss_samples(Arc::clone(&operator), process.startup.clone()));
     let router = admin::router(Arc::clone(&operator)).layer(axum::Extension(reloader));

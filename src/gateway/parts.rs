@@ -15,32 +15,38 @@ use super::public_port::{self, Served};
 use super::reload::Reload;
 use super::running::Running;
 use super::{Database, Listeners, Program, ingest, worker};
-use crate::answers::Answers;
-use crate::archive::Archive;
-use crate::config::{self, ProcessRole, Settings};
-use crate::database::Pools;
-use crate::embedded::Embedded;
-use crate::handler::{Handler, SharedState};
-use crate::in_force::FileSettings;
-use crate::in_force::own_process::OwnProcess;
-use crate::maintenance::key_rotation;
-use crate::operations::handlers::{catch_up, misread};
-use crate::operations::status::health::Vitals;
-use crate::operations::{bulk_replay, erasure};
-use crate::outbound::Resolver;
-use crate::ownership::Stores;
-use crate::proxy::Proxy;
-use crate::receive::keys::TestServer;
-use crate::receive::readiness::Recording;
-use crate::receive::sources::Sources;
-use crate::registry::RoutingTable;
-use crate::repair::scheduler::Scheduler;
-use crate::sealing::DataKeys;
-use crate::startup::Startup;
-use crate::store::breakers;
-use crate::telemetry::traces::Tracer;
-use crate::wake::Wake;
-use crate::{Error, admin, destination, maintenance, outbox, wake};
+use crate::Error;
+use hookgate_base::answers::Answers;
+use hookgate_base::outbound::Resolver;
+use hookgate_base::sealing::DataKeys;
+use hookgate_base::startup::Startup;
+use hookgate_config::internal::*;
+use hookgate_config::{self as config, ProcessRole, Settings};
+use hookgate_deliver::handler::{Handler, SharedState};
+use hookgate_deliver::internal::*;
+use hookgate_destination as destination;
+use hookgate_embedded::Embedded;
+use hookgate_operations::archive::Archive;
+use hookgate_operations::features::handlers::{catch_up, misread};
+use hookgate_operations::features::status::health::Vitals;
+use hookgate_operations::features::{bulk_replay, erasure};
+use hookgate_operations::in_force::FileSettings;
+use hookgate_operations::in_force::own_process::OwnProcess;
+use hookgate_operations::maintenance::key_rotation;
+use hookgate_operations::{admin, maintenance};
+use hookgate_proxy::Proxy;
+use hookgate_receive::keys::TestServer;
+use hookgate_receive::outbox;
+use hookgate_receive::ownership::Stores;
+use hookgate_receive::readiness::Recording;
+use hookgate_receive::sources::Sources;
+use hookgate_repair::scheduler::Scheduler;
+use hookgate_store::database::Pools;
+use hookgate_store::registry::RoutingTable;
+use hookgate_store::sql::breakers;
+use hookgate_store::wake;
+use hookgate_store::wake::Wake;
+use hookgate_telemetry::traces::Tracer;
 
 /// State shared by all roles in a process: the configuration, connection pools and notification channels.
 #[derive(Debug)]
@@ -62,7 +68,7 @@ pub(super) struct ProcessState {
     pub(super) sources: Arc<Sources>,
     /// The tools of the file. A reload replaces them.
     #[cfg(feature = "mcp")]
-    pub(super) tools: Arc<crate::mcp::Tools>,
+    pub(super) tools: Arc<hookgate_proxy::mcp::Tools>,
     /// A reload replaces each proxy, and neither adds nor removes one.
     pub(super) proxies: BTreeMap<config::Name, Arc<ArcSwap<Proxy>>>,
     /// Gets back the missed events of the sources that this process receives.
@@ -87,8 +93,10 @@ pub(super) async fn start(
     let archive = Archive::start(&config).await?;
     let proxies = program.proxies(&config)?.into_iter();
     let proxies = proxies.map(|(name, proxy)| (name, Arc::new(ArcSwap::new(proxy)))).collect();
-    let (pools, route, startup) = (database.pools.clone(), Arc::clone(&database.route), Startup::begin());
-    let data_keys = Arc::new(DataKeys::new(config.secrets.keys.clone(), config.secrets.seal_payloads));
+    let pools = database.pools.clone();
+    let route = Arc::clone(&database.route);
+    let startup = Startup::begin();
+    let data_keys = Arc::new(DataKeys::new(config.secrets.keys().clone(), config.secrets.seal_payloads));
     let rows: Vec<_> = handlers.iter().map(Handler::row).collect();
     let table = RoutingTable::provisional(&config, &rows);
     let file = FileSettings::of(&config, rows);
@@ -115,14 +123,14 @@ pub(super) async fn start(
     let sources = Arc::new(Sources::new(&config));
     let resolver = Resolver::of_operators(&config.outbound.allow, program.names.clone());
     let repair = Arc::new(Scheduler::new(pools.operator.clone(), &config, &resolver));
-    let tls = || destination::Dialer::new(resolver.clone()).tls(config.traces.standard.tls.as_ref());
+    let tls = || hookgate_net::dialer::Dialer::new(resolver.clone()).tls(config.traces.standard().tls.as_ref());
     let tracer = Tracer::new(&config.traces, resolver.clone(), tls).map(|(tracer, sending)| {
         running.at_once(sending);
         tracer
     });
     let process = Arc::new(ProcessState {
         #[cfg(feature = "mcp")]
-        tools: Arc::new(crate::mcp::Tools::new(&config)),
+        tools: Arc::new(hookgate_proxy::mcp::Tools::new(&config)),
         config: Arc::new(config),
         pools,
         wake,
@@ -179,7 +187,8 @@ pub(super) async fn start(
         ingest_state.receiving.clone(),
         lookout.clone(),
     ));
-    let (pool, receiving) = (process.pools.operator.clone(), ingest_state.receiving.clone());
+    let pool = process.pools.operator.clone();
+    let receiving = ingest_state.receiving.clone();
     running.background(maintenance::approval_alerts::watch(pool, receiving, lookout.clone(), reload.dashboard_url()));
     let repairing = Arc::clone(&process.repair).run(ingest_state.receiving.clone(), lookout.clone());
     let repairing = running.stop_ingest.clone().run_until_cancelled_owned(repairing);
@@ -212,7 +221,7 @@ pub(super) async fn start(
         lookout.clone(),
     ));
     if let Some(archive) = &process.archive {
-        running.background(crate::operations::archive::run(
+        running.background(hookgate_operations::features::archive::run(
             pool.clone(),
             Arc::clone(data_keys),
             archive.clone(),
@@ -258,7 +267,7 @@ pub(super) async fn forget_former_breakers(
     handlers: &[Handler],
 ) -> sqlx::Result<()> {
     let forwards: Vec<&str> = config.forwards.iter().map(|forward| forward.name.as_str()).collect();
-    let current: Vec<&str> = handlers.iter().filter_map(|handler| handler.breaker.as_deref()).collect();
+    let current: Vec<&str> = handlers.iter().filter_map(|handler| handler.breaker()).collect();
     breakers::forget_former(conn, &forwards, &current, &destination::schemes()).await
 }
 

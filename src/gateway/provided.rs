@@ -4,8 +4,10 @@ use sqlx::PgPool;
 
 use super::Database;
 use crate::Error;
-use crate::config::{DatabaseUrl, DatabaseVariables, ProcessRole, Settings};
-use crate::database::Route;
+use hookgate_base::internal::*;
+use hookgate_config::internal::*;
+use hookgate_config::{DatabaseUrl, DatabaseVariables, ProcessRole, Settings};
+use hookgate_store::database::Route;
 
 /// The resources that the embedding application supplies itself. By default, it supplies none.
 #[derive(Debug, Clone, Default)]

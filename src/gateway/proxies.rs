@@ -7,12 +7,13 @@ use tokio_util::task::TaskTracker;
 
 use super::parts::ProcessState;
 use super::running::Running;
-use crate::config::Name;
-use crate::proxy_keys::ProxyKeys;
-use crate::receive::Ingest;
-use crate::receive::body::BodyLimits;
-use crate::serve::{self, Certificates};
-use crate::{Error, proxy};
+use crate::Error;
+use hookgate_config::Name;
+use hookgate_proxy as proxy;
+use hookgate_proxy::keys::ProxyKeys;
+use hookgate_receive::Ingest;
+use hookgate_receive::body::BodyLimits;
+use hookgate_receive::serve::{self, Certificates};
 
 pub(super) fn start(
     process: &Arc<ProcessState>,
@@ -43,14 +44,15 @@ pub(super) fn start(
         tracing::info!(proxy = name.as_str(), %address, "proxy.listening");
         let router = proxy::router(Arc::clone(current), Arc::clone(&shared));
         #[cfg(feature = "mcp")]
-        let router = crate::mcp::beside_proxy(
+        let router = hookgate_proxy::mcp::beside_proxy(
             name.as_str(),
             router,
             Arc::clone(&process.tools),
             shared.limits.clone(),
             ingest.clone(),
         );
-        let (server, shared) = (server.clone(), Arc::clone(&shared));
+        let server = server.clone();
+        let shared = Arc::clone(&shared);
         let serving = process.startup.serving(async move {
             let grace_over = async {
                 shared.stop.cancelled().await;

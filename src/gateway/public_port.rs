@@ -10,10 +10,11 @@ use tokio::net::TcpListener;
 use super::ingest::Receiver;
 use super::parts::ProcessState;
 use super::running::Running;
-use crate::admin::{probes, shared_port};
-use crate::operations::status::health::Vitals;
-use crate::serve::{self, Certificates};
-use crate::{Error, receive};
+use crate::Error;
+use hookgate_operations::admin::{probes, shared_port};
+use hookgate_operations::features::status::health::Vitals;
+use hookgate_receive as receive;
+use hookgate_receive::serve::{self, Certificates};
 
 /// What a process serves at `server.ingest`, besides the health checks.
 pub(super) struct Served {
@@ -37,7 +38,9 @@ pub(super) fn start(
     }
     // The socket's own address may be `::`, although `::1` can't be reached, as in many containers.
     let address = listener.local_addr().ok().map(|bound| SocketAddr::new(settings.ingest.ip(), bound.port()));
-    let (mut router, mut writers, mut ingest) = (Router::new(), None, Weak::new());
+    let mut router = Router::new();
+    let mut writers = None;
+    let mut ingest = Weak::new();
     if let Some(receiver) = receiver {
         running.ingest_addr = address;
         (router, writers, ingest) = (receiver.router, Some(receiver.writers), receiver.ingest);
@@ -68,7 +71,8 @@ pub(super) fn start(
 /// Starts the listener at `server.health`. It answers until the process has stopped.
 pub(super) fn start_health(process: &ProcessState, running: &mut Running, listener: TcpListener, vitals: Vitals) {
     let router = probes::router(vitals, running.stop_ingest.clone()).fallback(receive::unknown_path);
-    let (settings, stop) = (process.config.server.clone(), running.stop_operator.clone());
+    let settings = process.config.server.clone();
+    let stop = running.stop_operator.clone();
     running
         .at_once(process.startup.serving(async move { serve::serve(listener, router, &settings, None, stop).await }));
 }

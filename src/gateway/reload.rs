@@ -15,18 +15,20 @@ use tokio::sync::Mutex;
 use super::acceptance::AcceptedConfig;
 use super::parts::{ProcessState, forget_former_breakers, written};
 use super::{Loader, Program, worker};
-use crate::admin::{ReloadRequest, Reloaded};
-use crate::config::{Changes, ProcessRole, Settings};
-use crate::database::{begin, polled, single, with_timeout};
-use crate::deliver::Worker;
-use crate::handler::Handler;
-use crate::in_force::report::{self, Notice};
-use crate::in_force::{self, FileSettings};
-use crate::outbound::Resolver;
-use crate::repair::scheduler;
-use crate::store::audit::audit;
-use crate::store::{configuration, workers};
-use crate::{Error, admin};
+use crate::Error;
+use hookgate_base::internal::*;
+use hookgate_base::outbound::Resolver;
+use hookgate_config::{Changes, ProcessRole, Settings};
+use hookgate_deliver::Worker;
+use hookgate_deliver::handler::Handler;
+use hookgate_operations::admin;
+use hookgate_operations::admin::{ReloadRequest, Reloaded};
+use hookgate_operations::in_force::report::{self, Notice};
+use hookgate_operations::in_force::{self, FileSettings};
+use hookgate_repair::scheduler;
+use hookgate_store::database::{begin, polled, single, with_timeout};
+use hookgate_store::sql::audit::audit;
+use hookgate_store::sql::{configuration, workers};
 
 /// How long the database may take to store the new sources and handlers.
 const TIME_LIMIT: Duration = Duration::from_secs(30);
@@ -77,7 +79,8 @@ impl Reload {
             ));
         }
         // With thousands of sources this takes long, and requests must not wait for the thread.
-        let (this, before) = (Arc::clone(self), Arc::clone(&config));
+        let this = Arc::clone(self);
+        let before = Arc::clone(&config);
         let prepared = match tokio::task::spawn_blocking(move || this.prepare(&before)).await {
             Ok(prepared) => prepared?,
             Err(ended) => resume_unwind(ended.into_panic()),
@@ -199,12 +202,13 @@ impl Reload {
         scheduler::enrol(&mut tx, config, Some((before, &changes.sources))).await?;
         if let Some(worker) = &self.worker {
             forget_former_breakers(&mut tx, before, handlers).await?;
-            let names = handlers.iter().map(|handler| handler.name.to_string()).collect();
+            let names = handlers.iter().map(|handler| handler.name().to_string()).collect();
             let row = worker.introduction_of(names, config.registry.release, file.fingerprint.clone());
             workers::introduce(&mut tx, &row).await?;
         }
         let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
-        let (before, after) = (former_fingerprint, &file.fingerprint);
+        let before = former_fingerprint;
+        let after = &file.fingerprint;
         let detail = json!({ "changes": changes.lines, "before": before, "after": after, "force": force });
         audit(&mut tx, actor, "config.reload", &host, &detail).await?;
         tx.commit().await

@@ -16,12 +16,13 @@ use super::completion::Completion;
 use super::endpoints::Endpoints;
 use super::reload::Reload;
 use crate::Error;
-use crate::admin::{self, ReloadRequest};
-use crate::config::Name;
-use crate::database::{query, with_timeout};
-use crate::deliver::Worker;
-use crate::startup::{Stage, Startup};
-use crate::store::workers;
+use hookgate_base::internal::*;
+use hookgate_base::startup::{Stage, Startup};
+use hookgate_config::Name;
+use hookgate_deliver::Worker;
+use hookgate_operations::admin::{self, ReloadRequest};
+use hookgate_store::database::{query, with_timeout};
+use hookgate_store::sql::workers;
 
 /// The timeout for deleting the worker's row at shutdown. It applies even if `server.shutdown_grace` is shorter.
 const LEAVING: Duration = Duration::from_secs(5);
@@ -100,7 +101,9 @@ impl Running {
     /// Completes the start in a task, and again whenever the database is replaced. If the start fails, the gateway takes
     /// no more webhooks, and counts as stopped.
     pub(super) fn complete(&mut self, completion: Completion) {
-        let (startup, stop, stopped) = (self.startup.clone(), self.stop_ingest.clone(), self.stopped.clone());
+        let startup = self.startup.clone();
+        let stop = self.stop_ingest.clone();
+        let stopped = self.stopped.clone();
         // In a task of its own, a panic ends the start too. The task ends with the gateway, which cancels `stop`.
         let completing = tokio::spawn(stop.clone().run_until_cancelled_owned(completion.run()));
         tokio::spawn(async move {
@@ -342,7 +345,7 @@ mod tests {
     use sqlx::postgres::PgConnectOptions;
 
     use super::*;
-    use crate::config::{Mode, Settings};
+    use hookgate_config::{Mode, Settings};
 
     #[tokio::test]
     async fn a_role_that_panics_is_told_to_the_program() {

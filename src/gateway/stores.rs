@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use super::running::Running;
 use crate::Error;
-use crate::archive::{Archive, catalog};
-use crate::bucket::{Bucket, DEED};
-use crate::config::{BucketUrl, ProcessRole, Settings};
-use crate::database::{Pools, polled, query};
-use crate::ownership::{Ownership, Shelf, Stores};
+use hookgate_base::internal::*;
+use hookgate_config::{BucketUrl, ProcessRole, Settings};
+use hookgate_net::bucket::{Bucket, DEED};
+use hookgate_operations::archive::{Archive, catalog};
+use hookgate_receive::ownership::{Ownership, Shelf, Stores};
+use hookgate_store::database::{Pools, polled, query};
 
 /// The pause after the database could not be asked for its id.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -26,7 +27,8 @@ pub(super) fn start(
         stores.folder = Some(Ownership::new("intake.folder", name, pools));
     }
     if let Some(url) = config.intake.bucket() {
-        let (ownership, bucket) = (of_bucket_log(url, pools), open(url, config)?);
+        let ownership = of_bucket_log(url, pools);
+        let bucket = open(url, config)?;
         stores.bucket = Some(ownership.clone());
         running.at_once(async move { ownership.keep(Shelf::Bucket(bucket, DEED.to_owned()), || false).await });
     }
@@ -65,7 +67,8 @@ pub(super) fn bucket_log(config: &Settings, stores: &Stores) -> Result<Option<Bu
 /// Like [`bucket_log`], for a command that runs no gateway.
 pub(super) async fn bucket_log_once(config: &Settings, pools: &Pools) -> Result<Option<Bucket>, Error> {
     let Some(url) = config.intake.bucket() else { return Ok(None) };
-    let (ownership, bucket) = (of_bucket_log(url, pools), open(url, config)?);
+    let ownership = of_bucket_log(url, pools);
+    let bucket = open(url, config)?;
     let judged = ownership.glance(&Shelf::Bucket(bucket.clone(), DEED.to_owned())).await;
     judged.map_err(|why| Error::contradiction(why.to_string()))?;
     Ok(Some(bucket.guarded(ownership.standing())))

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use super::parts::ProcessState;
 use super::running::Running;
-use crate::config::{self, Settings};
-use crate::deliver::{self, Worker};
-use crate::handler::{Handler, SharedState};
-use crate::{breaker, wake};
+use hookgate_config::{self as config, Settings};
+use hookgate_deliver::handler::{Handler, SharedState};
+use hookgate_deliver::internal::*;
+use hookgate_deliver::{self as deliver, Worker};
+use hookgate_store::{breaker, wake};
 
 /// The large payloads of all running jobs may together use `server.bytes_in_flight / RUNNING_PART` bytes of memory.
 /// This budget is separate from the budget for incoming request bodies.
@@ -32,7 +33,8 @@ pub(super) fn start(
     };
     let worker = Arc::new(Worker::new(pools, settings(config), handlers, shared));
     running.background({
-        let (worker, pool) = (Arc::clone(&worker), pools.operator.clone());
+        let worker = Arc::clone(&worker);
+        let pool = pools.operator.clone();
         async move { deliver::beat(&worker, &pool).await }
     });
     running.background(deliver::watch(Arc::clone(&worker), pools.operator.clone()));
@@ -49,7 +51,7 @@ pub(super) fn start(
 /// Copies the global setting `worker.rescues` into the handler's policy. The setting is the number of worker crashes
 /// after which a job is marked dead.
 pub(super) fn limited(mut handler: Handler, config: &Settings) -> Handler {
-    handler.policy.rescues = config.worker.rescues;
+    handler.policy_mut().rescues = config.worker.rescues;
     handler
 }
 

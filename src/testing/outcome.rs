@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::job::{self, HELD};
+use hookgate_store::job::{self, HELD};
 
 /// How an attempt ended.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -14,9 +14,10 @@ use uuid::Uuid;
 
 use super::tables::{Tables, Volatile};
 use super::{Event, Trial};
-use crate::handler::{Context, Handler, HandlerError, Records, Rehearsal};
-use crate::job::Outcome;
-use crate::store::{Token, handler_tx};
+use hookgate_deliver::handler::{Context, Handler, HandlerError, Records, Rehearsal};
+use hookgate_deliver::internal::*;
+use hookgate_store::job::Outcome;
+use hookgate_store::sql::{Token, handler_tx};
 use other_system::OtherSystem;
 
 /// The maximum number of attempts per event. Only the first attempt is made to crash, so the second must succeed.
@@ -199,7 +200,7 @@ impl Trial<'_> {
         let mut stalled = Box::pin(async move {
             // Ignore the stalled attempt's result. In production, the second attempt would have taken over the job, so
             // this result would be refused.
-            let _ = tokio::time::timeout(self.handler.timeout, self.handler.runner.run(&mut cx)).await;
+            let _ = tokio::time::timeout(self.handler.timeout(), self.handler.runner().run(&mut cx)).await;
             match cx.into_transaction() {
                 Some(transaction) => transaction.rollback().await,
                 None => Ok(()),
@@ -212,7 +213,7 @@ impl Trial<'_> {
         }
         let after = format!("after {when}");
         let mut rival = Box::pin(self.effects_from(2, &rehearsal, 1, &after));
-        let Ok(effects) = tokio::time::timeout(STALL.min(self.handler.timeout / 2), &mut rival).await else {
+        let Ok(effects) = tokio::time::timeout(STALL.min(self.handler.timeout() / 2), &mut rival).await else {
             drop(stalled);
             return rival.await.map(Some);
         };
@@ -240,7 +241,8 @@ impl Trial<'_> {
         times: i32,
         when: &str,
     ) -> Result<Effects, Torn> {
-        let (mut transaction, mut is_held) = (self.pool.begin().await?, false);
+        let mut transaction = self.pool.begin().await?;
+        let mut is_held = false;
         for run in 0..times {
             (transaction, is_held) = self.until_done(rehearsal, run, first, transaction, when).await?;
         }
@@ -264,18 +266,18 @@ impl Trial<'_> {
         for attempt in first..=ATTEMPTS {
             let token = Token { worker: Uuid::now_v7(), n: 1 };
             transaction.execute("savepoint torture").await?;
-            let mark = handler_tx::mark(token, self.handler.timeout);
+            let mark = handler_tx::mark(token, self.handler.timeout());
             sqlx::raw_sql(AssertSqlSafe(mark)).execute(&mut *transaction).await?;
             let mut cx = Context::within(self.parts(rehearsal, run > 0, attempt, token), transaction);
             let whole = async {
-                self.handler.runner.run(&mut cx).await?;
+                self.handler.runner().run(&mut cx).await?;
                 rehearsal.reach("before its transaction was committed".to_owned()).await;
                 Ok::<(), HandlerError>(())
             };
             let ended = tokio::select! {
                 biased;
                 () = rehearsal.crashed() => None,
-                ended = tokio::time::timeout(self.handler.timeout, whole) => Some(ended),
+                ended = tokio::time::timeout(self.handler.timeout(), whole) => Some(ended),
             };
             let Some(open) = cx.into_transaction() else {
                 unreachable!("a context keeps the transaction it was made with");
@@ -298,7 +300,7 @@ impl Trial<'_> {
                     return Ok((transaction, true));
                 }
                 Some(Ok(Err(error))) => return Err(fails(error.describe())),
-                Some(Err(_)) => return Err(fails(format!("timed out after {:?}", self.handler.timeout))),
+                Some(Err(_)) => return Err(fails(format!("timed out after {:?}", self.handler.timeout()))),
             }
         }
         Err(fails("it crashed twice".to_owned()))

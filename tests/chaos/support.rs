@@ -3,6 +3,5 @@
 #[path = "../it/support/gateway.rs"]
 #[allow(dead_code)]
 pub(crate) mod gateway;
-#[path = "../it/support/postgres.rs"]
-#[allow(dead_code)]
-pub(crate) mod postgres;
+
+pub(crate) use hookgate_testkit::postgres;

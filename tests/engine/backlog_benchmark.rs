@@ -1,5 +1,5 @@
 //! Measures how much a large backlog slows other jobs. `docs/RELIABILITY.md` has the limits. To run it:
-//! `cargo test --release --lib deliver::backlog_benchmark -- --ignored --nocapture`.
+//! `cargo test --release --test engine backlog_benchmark -- --ignored --nocapture`.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -9,16 +9,18 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use super::model::postgres::{TestDatabase, Watchdog, server_of_its_own};
-use super::{Settings, Shared, Worker, claiming, introduce};
-use crate::answers::Answers;
-use crate::breaker;
-use crate::config::{self, Mode};
-use crate::database::Pools;
-use crate::embedded::Embedded;
-use crate::handler::{Context, Handler, HandlerError, Order, Raw, on};
-use crate::registry;
-use crate::store::registry::SourceRow;
+use hookgate_base::answers::Answers;
+use hookgate_config::Order;
+use hookgate_config::{self as config, Mode};
+use hookgate_deliver::handler::{Context, Handler, HandlerError, Raw, on};
+use hookgate_deliver::internal::*;
+use hookgate_deliver::{Settings, Shared, Worker, claiming, introduce};
+use hookgate_embedded::Embedded;
+use hookgate_store::breaker;
+use hookgate_store::database::Pools;
+use hookgate_store::registry;
+use hookgate_store::sql::registry::SourceRow;
+use hookgate_testkit::postgres::{TestDatabase, Watchdog, server_of_its_own};
 
 const PLACES: usize = 10;
 const KEYS: u64 = 10_000;
@@ -63,15 +65,13 @@ impl Turnstile {
 /// Builds a test handler that sleeps for `takes` in each job.
 fn handler(turnstile: &Turnstile, takes: Duration) -> Handler {
     let turnstile = turnstile.clone();
-    let mut handler = on("s", &["*"]).name("lane").order(Order::Lane).run(move |_: Raw, _: &mut Context| {
+    on("s", &["*"]).name("lane").order(Order::Lane).concurrency(PLACES).run(move |_: Raw, _: &mut Context| {
         let turnstile = turnstile.clone();
         async move {
             turnstile.pass(takes).await;
             Ok::<_, HandlerError>(())
         }
-    });
-    handler.concurrency = PLACES;
-    handler
+    })
 }
 
 /// Sleeps with microsecond precision. Tokio's timers round up to whole milliseconds, which would distort the measured

@@ -7,7 +7,7 @@ import { createInterface } from 'node:readline';
 
 import { Gateway } from './gateway.mjs';
 
-const scenarioOf = (example) => readFileSync(new URL(`../../probe/examples/${example}/probe.toml`, import.meta.url), 'utf8');
+const scenarioOf = (example) => readFileSync(new URL(`../../crates/probe/examples/${example}/probe.toml`, import.meta.url), 'utf8');
 const NOTES = `
 [request]
 path = "/notes"

@@ -13,8 +13,8 @@ fn each_crate_shows_a_git_dependency_on_its_own_package() {
     let root = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
     let workspace = &manifest(&root)["workspace"];
     let repository = workspace["package"]["repository"].as_str().unwrap();
-    let members = workspace["members"].as_array().unwrap().iter().map(|member| member.as_str().unwrap());
-    for folder in members.filter(|member| *member != "bench").map(|member| root.join(member)) {
+    let for_users = [".", "providers", "idempotency", "crates/embedded", "crates/probe", "packaging/commit"];
+    for folder in for_users.map(|member| root.join(member)) {
         let package = &manifest(&folder)["package"];
         let name = package["name"].as_str().unwrap();
         let page = package.get("readme").map_or("src/lib.rs", |readme| readme.as_str().unwrap());

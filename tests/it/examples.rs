@@ -45,6 +45,21 @@ fn every_test_that_a_page_names_is_there() {
     assert!(named > 90, "{named}");
 }
 
+/// `store/sql/record.rs` is short for `crates/store/src/sql/record.rs`.
+#[test]
+fn every_file_that_the_architecture_and_design_pages_name_exists() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    for page in ["docs/ARCHITECTURE.md", "docs/DESIGN.md"] {
+        let text = fs::read_to_string(root.join(page)).unwrap();
+        let words = text.split(|c: char| !c.is_alphanumeric() && !"_/.".contains(c));
+        let files = words.filter(|word| word.contains('/') && (word.ends_with(".rs") || word.ends_with(".sql")));
+        let places =
+            |file: &str| [file.to_owned(), format!("src/{file}"), format!("crates/{}", file.replacen('/', "/src/", 1))];
+        let missing = files.filter(|file| !places(file).iter().any(|place| root.join(place).exists()));
+        assert_eq!(missing.collect::<Vec<_>>(), [""; 0], "{page}");
+    }
+}
+
 /// Checks that each mutation patch still applies. The full `tests/mutants/run` takes minutes, and runs too rarely to
 /// catch outdated patches.
 #[test]

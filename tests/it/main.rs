@@ -36,7 +36,6 @@ mod hosting;
 mod idle;
 mod in_force;
 mod incidents;
-mod layers;
 mod leftovers;
 mod legal_holds;
 mod limits;

@@ -17,15 +17,11 @@ mod gateway;
 mod history;
 mod invariants;
 mod ledger;
-#[path = "../it/support/postgres.rs"]
-#[allow(dead_code)]
-mod postgres;
 mod provider;
-#[path = "../it/support/s3/server.rs"]
-#[allow(dead_code)]
-mod s3;
 mod search;
 mod wire;
+
+use hookgate_testkit::{postgres, s3};
 mod world;
 
 use std::str::FromStr;

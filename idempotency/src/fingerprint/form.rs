@@ -64,7 +64,8 @@ fn encoded(bytes: &[u8]) -> Vec<u8> {
 /// Rewrites a multipart body without its boundary (<https://www.rfc-editor.org/rfc/rfc2046#section-5.1.1>). Only the
 /// parts of `multipart/form-data` are sorted.
 fn multipart(content_type: &Header, body: &[u8], depth: usize) -> Option<Vec<u8>> {
-    let (kind, depth) = (content_type.value.to_ascii_lowercase(), depth.checked_sub(1)?);
+    let kind = content_type.value.to_ascii_lowercase();
+    let depth = depth.checked_sub(1)?;
     let boundary = content_type.parameter(b"boundary").filter(|_| kind.starts_with(b"multipart/"))?;
     if !(1..=LONGEST_BOUNDARY).contains(&boundary.len()) {
         return None;
@@ -94,10 +95,13 @@ fn part(text: &[u8], depth: usize) -> Option<(Vec<u8>, Vec<u8>)> {
     if !lines.next()?.trim_ascii().is_empty() {
         return None;
     }
-    let (mut field, mut content, mut headers) = (Vec::new(), content.to_vec(), Vec::new());
+    let mut field = Vec::new();
+    let mut content = content.to_vec();
+    let mut headers = Vec::new();
     for line in lines {
         let (name, value) = split(line, b":")?;
-        let (name, mut header) = (name.to_ascii_lowercase(), Header::of(value));
+        let name = name.to_ascii_lowercase();
+        let mut header = Header::of(value);
         if name == b"content-disposition" {
             field = header.parameter(b"name").unwrap_or_default().to_vec();
         } else if name == b"content-type"

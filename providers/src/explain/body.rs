@@ -116,7 +116,8 @@ fn encoded(trial: &Trial<'_>) -> Vec<(BodyChange, Vec<u8>)> {
         // Also try encoding everything after the first `=` as one value. If the original form had a single field whose
         // value contained `&`, the decoded body looks like several fields.
         if let Some(equals) = body.iter().position(|byte| *byte == b'=') {
-            let (name, value) = (String::from_utf8_lossy(&body[..equals]).into_owned(), encode(&body[equals + 1..]));
+            let name = String::from_utf8_lossy(&body[..equals]).into_owned();
+            let value = encode(&body[equals + 1..]);
             signed.push((BodyChange::FormDecoded, format!("{name}={}", value.replace('+', "%20")).into_bytes()));
             signed.push((BodyChange::FormDecoded, format!("{name}={value}").into_bytes()));
         }

@@ -16,7 +16,8 @@ pub(super) fn finding(refused: &Refused<'_>) -> Finding {
     let is_old = |now: i64| {
         authenticate(&provider, &refused.request, refused.secrets, refused.keys, now) == Err(Reject::TimestampTooOld)
     };
-    let (mut not_old, mut old) = (-1, LAST);
+    let mut not_old = -1;
+    let mut old = LAST;
     while old - not_old > 1 {
         let middle = not_old + (old - not_old) / 2;
         if is_old(middle) {

@@ -76,7 +76,8 @@ impl<'t> Document<'t> {
         let mut document = Self { text, objects: Vec::new(), members: Vec::new() };
         // `pending` is a stack of the members of all unclosed objects. `open` records where each object's members begin
         // on that stack. When an object closes, its members are at the top.
-        let (mut pending, mut open) = (Vec::<Member>::new(), Vec::<(usize, usize)>::new());
+        let mut pending = Vec::<Member>::new();
+        let mut open = Vec::<(usize, usize)>::new();
         let mut at = 0;
         while let Some(byte) = text.as_bytes().get(at) {
             match byte {

@@ -159,7 +159,8 @@ impl Deref for Held<'_> {
 
 fn named(text: &[u8], key: impl FnOnce(&[u8], &[u8]) -> Vec<u8>) -> Result<Key, SecretError> {
     let colon = text.iter().position(|byte| *byte == b':').ok_or(SecretError::NotNamed)?;
-    let (name, secret) = (&text[..colon], &text[colon + 1..]);
+    let name = &text[..colon];
+    let secret = &text[colon + 1..];
     if name.is_empty() || secret.is_empty() {
         return Err(SecretError::NotNamed);
     }

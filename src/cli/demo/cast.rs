@@ -8,8 +8,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hookgate_providers::{Provider, Secret};
 
-use crate::config::{OUTBOX, Settings, builtin_source};
 use crate::{Context, Handler, HandlerError, Raw, on};
+use hookgate_config::{OUTBOX, Settings, builtin_source};
 
 /// The source that uses a custom `hmac` scheme instead of a built-in provider.
 const DESCRIBED: &str = "partner";
@@ -71,7 +71,7 @@ fn secret() -> String {
 
 /// Creates a simulated webhook sender for each source in the configuration.
 pub(super) fn senders(config: &Settings) -> Vec<Sender> {
-    let sender = |source: &crate::config::SourceSettings| {
+    let sender = |source: &hookgate_config::SourceSettings| {
         Some(Sender {
             source: source.name.to_string(),
             provider: source.provider,
@@ -114,7 +114,7 @@ async fn bill(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
 mod tests {
     use super::*;
     use crate::cli::demo::stage::Stage;
-    use crate::config::{LoadOptions, Severity};
+    use hookgate_config::{LoadOptions, Severity};
 
     #[test]
     fn the_demo_has_a_sender_for_each_of_its_providers_and_one_described() {

@@ -15,11 +15,11 @@ use serde_json::json;
 
 use super::serve::{self, Stop};
 use crate::gateway::{Builder, Gateway, Running};
-use crate::terminal::client::Client;
-use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::screen::Screen;
-use crate::terminal::{Invocation, local_url};
 use cast::Sender;
+use hookgate_operations::terminal::client::Client;
+use hookgate_operations::terminal::exit::{Exit, Failure};
+use hookgate_operations::terminal::screen::Screen;
+use hookgate_operations::terminal::{Invocation, local_url};
 use stage::Stage;
 use stand_in::StandIn;
 use story::Story;
@@ -44,7 +44,7 @@ pub(super) async fn run(invocation: &Invocation, exit: bool, database: Option<&s
     serve::log(&config)?;
 
     let handlers = cast::handlers().into_iter();
-    let builder = handlers.fold(Gateway::builder(), |builder, handler| builder.handler(handler)).settings(config);
+    let builder = handlers.fold(Gateway::builder(), |builder, handler| builder.handler(handler)).running_on(config);
     let running = tokio::select! {
         started = start(screen, builder, &stage) => started?,
         () = &mut stopped => return Ok(Exit::Done),
@@ -78,7 +78,7 @@ async fn choose_database(screen: Screen, stage: &mut Stage, sources: &str) -> Re
     }
     let asking = async {
         let config = stage.resolve(&(stage.configuration(stage.free_addresses()) + sources))?;
-        Gateway::builder().settings(config).registered().await.map_err(serve::refused)
+        Gateway::builder().running_on(config).registered().await.map_err(serve::refused)
     };
     let registered = asking.await;
     let why = match &registered {
@@ -155,7 +155,7 @@ fn write_config(text: &str) -> std::io::Result<()> {
     let file = Path::new(LEFT);
     if let Some(folder) = file.parent() {
         std::fs::create_dir_all(folder)?;
-        crate::git_ignore::folder(folder, crate::git_ignore::DATA);
+        hookgate_base::git_ignore::folder(folder, hookgate_base::git_ignore::DATA);
     }
     std::fs::write(file, text)
 }

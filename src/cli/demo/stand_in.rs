@@ -13,7 +13,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
 use super::cast::REPAIRED;
-use crate::lock::locked;
+use hookgate_base::lock::locked;
 
 /// It stops when it is dropped.
 pub(super) struct StandIn {
@@ -59,7 +59,8 @@ impl StandIn {
     /// Lists an event as delivered, whether or not its webhook arrives.
     pub(super) fn list(&self, event_id: &str, event_type: &str) {
         let (event, action) = event_type.split_once('.').map_or((event_type, None), |(one, two)| (one, Some(two)));
-        let (id, now) = (rand::random::<u32>(), Utc::now());
+        let id = rand::random::<u32>();
+        let now = Utc::now();
         let delivery = json!({"id": id, "guid": event_id, "delivered_at": now, "event": event, "action": action});
         locked(&self.hook).deliveries.push(delivery);
     }

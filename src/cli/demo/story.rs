@@ -15,13 +15,13 @@ use super::stand_in::StandIn;
 use super::verdict::{Repair, RequestKind, Sent};
 use crate::cli::sample::{Signed, Wish, signed};
 use crate::cli::send;
-use crate::operations::deliveries::api::{Attempt, AttemptOutcome, Delivery, DeliveryState};
-use crate::operations::quarantine::api::RecentRefusals;
-use crate::repair::report::Completeness;
-use crate::terminal::client::{self, Client};
-use crate::terminal::exit::Failure;
-use crate::terminal::format::text;
-use crate::terminal::screen::Screen;
+use hookgate_operations::features::deliveries::api::{Attempt, AttemptOutcome, Delivery, DeliveryState};
+use hookgate_operations::features::quarantine::api::RecentRefusals;
+use hookgate_operations::terminal::client::{self, Client};
+use hookgate_operations::terminal::exit::Failure;
+use hookgate_operations::terminal::format::text;
+use hookgate_operations::terminal::screen::Screen;
+use hookgate_repair::report::Completeness;
 
 /// How long to wait for the last jobs after everything was sent.
 const DEADLINE: Duration = Duration::from_secs(30);
@@ -134,7 +134,8 @@ impl Story {
     async fn send(&mut self, kind: RequestKind, sender: &Sender, request: Signed) -> Result<(), Failure> {
         let url = send::ingest_url(self.ingest.clone(), &sender.source)?;
         let answer = send::post(&self.http, &url, request).await?;
-        let (status, word) = (answer.status.as_u16(), answer.word());
+        let status = answer.status.as_u16();
+        let word = answer.word();
         let label = match kind {
             RequestKind::Deliver => "",
             RequestKind::Copy => " (the same request again)",
@@ -217,7 +218,7 @@ fn describe_attempt(attempt: &Attempt) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::operations::deliveries::samples;
+    use hookgate_operations::features::deliveries::samples;
 
     #[test]
     fn an_attempt_is_told_with_its_number_and_its_error() {

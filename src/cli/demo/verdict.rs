@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use super::cast::FAILS_ONCE;
-use crate::operations::deliveries::api::{Attempt, Delivery, DeliveryState};
+use hookgate_operations::features::deliveries::api::{Attempt, Delivery, DeliveryState};
 
 /// The kind of request that the demo sends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -128,7 +128,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::operations::deliveries::samples;
+    use hookgate_operations::features::deliveries::samples;
 
     fn attempt(handler: &str, attempt: u32, outcome: &str) -> Attempt {
         samples::attempt(json!({"handler": handler, "attempt": attempt, "outcome": outcome}))

@@ -11,11 +11,12 @@ use chrono::{DateTime, SecondsFormat, Utc};
 use hookgate_providers::{Request, Secret};
 use serde_json::json;
 
-use crate::config::{Mode, Name, Settings, SourceSettings, fault};
-use crate::explain::{self, CapturedRequest, Treatment};
-use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::{Invocation, local_url};
 use captured::Captured;
+use hookgate_config::explain::{self, CapturedRequest, Treatment};
+use hookgate_config::internal::*;
+use hookgate_config::{Mode, Name, Settings, SourceSettings, fault};
+use hookgate_operations::terminal::exit::{Exit, Failure};
+use hookgate_operations::terminal::{Invocation, local_url};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\

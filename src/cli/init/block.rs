@@ -118,7 +118,7 @@ mod tests {
     use super::*;
     use crate::cli::init::guide::guide;
     use crate::cli::init::notes::notes;
-    use crate::config::{Config, Mode, Severity};
+    use hookgate_config::{Config, Mode, Severity};
 
     fn block(name: &str, provider: &str) -> String {
         let notes = hookgate_providers::find(provider).map(notes).unwrap_or_default();

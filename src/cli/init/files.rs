@@ -9,8 +9,8 @@ use std::path::Path;
 
 use reqwest::Url;
 
-use crate::config::{env_file, is_utf16, read_utf8};
-use crate::terminal::exit::Failure;
+use hookgate_config::{env_file, is_utf16, read_utf8};
+use hookgate_operations::terminal::exit::Failure;
 
 /// The parts of an existing configuration that `init` needs. `init` does not use `Config::load`, which fails if a
 /// secret is not set yet.

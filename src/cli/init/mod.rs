@@ -16,13 +16,13 @@ use hookgate_providers::find;
 use serde_json::json;
 
 use super::{providers, send};
-use crate::config::Name;
 use crate::gateway::Builder;
-use crate::git_ignore;
-use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::{Invocation, local_url};
 use files::Existing;
 use guide::{Guide, SecretOrigin, guide, tunnels};
+use hookgate_base::git_ignore;
+use hookgate_config::Name;
+use hookgate_operations::terminal::exit::{Exit, Failure};
+use hookgate_operations::terminal::{Invocation, local_url};
 
 const ENV_FILE: &str = ".env";
 

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::terminal::screen::Screen;
+use hookgate_operations::terminal::screen::Screen;
 
 /// The options of `[source.NAME.hmac]`, as tuples of name, default value and description.
 const OPTIONS: [(&str, &str, &str); 12] = [
@@ -56,7 +56,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::config::{Config, Mode};
+    use hookgate_config::{Config, Mode};
 
     #[test]
     fn the_example_is_accepted_and_every_option_is_one() {

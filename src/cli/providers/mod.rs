@@ -5,9 +5,9 @@ mod properties;
 
 use hookgate_providers::{ALL, Provider, Warning, find};
 
-use crate::terminal::Invocation;
-use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::table::Table;
+use hookgate_operations::terminal::Invocation;
+use hookgate_operations::terminal::exit::{Exit, Failure};
+use hookgate_operations::terminal::table::Table;
 use properties::LONGEST_LABEL;
 
 #[derive(Debug, clap::Subcommand)]
@@ -56,7 +56,8 @@ fn alike(written: &str, known: &str) -> bool {
         return true;
     }
     let pairs = |text: &str| -> Vec<[u8; 2]> { text.as_bytes().windows(2).map(|pair| [pair[0], pair[1]]).collect() };
-    let (ours, theirs) = (pairs(&written), pairs(known));
+    let ours = pairs(&written);
+    let theirs = pairs(known);
     let shared = ours.iter().filter(|pair| theirs.contains(pair)).count();
     3 * shared >= ours.len().max(theirs.len()).max(1)
 }

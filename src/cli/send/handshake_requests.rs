@@ -6,7 +6,7 @@ use hookgate_providers::{Headers, Locate, Provider, Secret, Unsigned, sign};
 use serde_json::{Value, json};
 
 use crate::cli::sample::{Signed, put, query};
-use crate::terminal::exit::Failure;
+use hookgate_operations::terminal::exit::Failure;
 
 /// The challenge to send. A string of 32 hex digits is a valid challenge for every provider.
 const CHALLENGE: &str = "0123456789abcdef0123456789abcdef";

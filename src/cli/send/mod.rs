@@ -13,13 +13,13 @@ use uuid::Uuid;
 
 use super::sample::{Signed, Wish, signed};
 use super::{named_source, providers};
-use crate::config::{Mode, Settings, SourceSettings, declared_name, is_endpoint};
-use crate::error::with_causes;
-use crate::operations::endpoints::api::EndpointShown;
-use crate::terminal::client::{Api, Client};
-use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::table::{Table, sanitize};
-use crate::terminal::{Invocation, client, local_url};
+use hookgate_base::error::with_causes;
+use hookgate_config::{Mode, Settings, SourceSettings, declared_name, is_endpoint};
+use hookgate_operations::features::endpoints::api::EndpointShown;
+use hookgate_operations::terminal::client::{Api, Client};
+use hookgate_operations::terminal::exit::{Exit, Failure};
+use hookgate_operations::terminal::table::{Table, sanitize};
+use hookgate_operations::terminal::{Invocation, client, local_url};
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -124,7 +124,8 @@ struct Plan<'a> {
 impl Plan<'_> {
     async fn carry_out(&self, invocation: &Invocation) -> Result<Exit, Failure> {
         let http = client::http()?;
-        let (mut shown, mut as_told) = (Vec::new(), true);
+        let mut shown = Vec::new();
+        let mut as_told = true;
         let (mut id, mut request) = self.request()?;
         for n in 0..self.args.times {
             // With `--same-id` or `--id`, resend the same bytes. A rebuilt body would contain a new timestamp. The
@@ -181,7 +182,8 @@ impl Plan<'_> {
             verify_token,
             now: chrono::Utc::now().timestamp(),
         };
-        let (mut shown, mut shaken) = (Vec::new(), true);
+        let mut shown = Vec::new();
+        let mut shaken = true;
         for request in handshake_requests::requests(&wish)? {
             let method = request.method;
             let answer = post(&http, &self.to, request).await?;

@@ -9,18 +9,19 @@ use hookgate_providers::{ALL, Headers, Provider, Request, find};
 use uuid::Uuid;
 
 use super::Args;
-use crate::api::Page;
 use crate::cli::sample::{Wish, unsigned};
 use crate::cli::{listen, providers};
-use crate::config::{ForwardSettings, Settings, is_utf16};
-use crate::handler::Delivery;
-use crate::handler::envelope::Envelope;
-use crate::headers;
-use crate::operations::deliveries::api;
-use crate::operations::deliveries::events::DeliveryEvent;
-use crate::registry::{Placement, RequestParts};
-use crate::terminal::exit::Failure;
-use crate::terminal::{Api, Client, Id, Invocation};
+use hookgate_base::headers;
+use hookgate_config::{ForwardSettings, Settings, is_utf16};
+use hookgate_deliver::handler::Delivery;
+use hookgate_deliver::internal::*;
+use hookgate_operations::api::Page;
+use hookgate_operations::features::deliveries::api;
+use hookgate_operations::features::deliveries::events::DeliveryEvent;
+use hookgate_operations::terminal::exit::Failure;
+use hookgate_operations::terminal::{Api, Client, Id, Invocation};
+use hookgate_store::envelope::Envelope;
+use hookgate_store::registry::{Placement, RequestParts};
 
 /// A request and its events.
 pub(super) struct Received {
@@ -38,19 +39,19 @@ impl Received {
         let parts = RequestParts {
             method: request.method(),
             target: &format!("/?{}", request.query().unwrap_or_default()),
-            headers: &headers::encode_map(&request.headers),
-            body: &request.body,
+            headers: &headers::encode_map(request.headers()),
+            body: request.body(),
         };
-        let placed = parts.place(request.provider, &pointers, &[&placement]).into_iter().flatten();
+        let placed = parts.place(request.facts().provider, &pointers, &[&placement]).into_iter().flatten();
         events.into_iter().zip(placed).map(move |(event, placed)| {
-            let delivery = Delivery {
+            let delivery = Delivery::of(DeliveryFacts {
                 event: event.event,
                 event_id: event.provider_id,
                 event_type: event.event_type,
                 ordering_key: placed.ordering_key.or(event.ordering_key),
                 element: event.pointer,
-                ..request.clone()
-            };
+                ..request.clone().into_facts()
+            });
             (delivery.with_query_as_body(), event.key.unwrap_or_else(Uuid::new_v4).to_string())
         })
     }
@@ -70,15 +71,15 @@ pub(super) async fn stored(
     let handler = [("handler", forward.name.to_string())];
     let events = client.get::<Page<DeliveryEvent>>(&format!("deliveries/{id}/events"), &handler).await?;
     let summary = &found.summary;
-    let request = Delivery {
+    let request = Delivery::of(DeliveryFacts {
         id,
         provider: find(&summary.provider).unwrap_or(&Provider::DEFAULT),
         received_at: summary.received_at.0,
         headers: headers::decode_map(&headers::encode(&listen::received(&found.headers, None))),
         content_type: summary.content_type.clone(),
         envelope: listen::envelope(&client, &found).await?,
-        ..Delivery::made_up(&summary.source, "", body.into())
-    };
+        ..Delivery::made_up(&summary.source, "", body.into()).into_facts()
+    });
     Ok(Received { request, events: events.items.clone() })
 }
 
@@ -96,7 +97,8 @@ pub(super) fn made(
             .advise(format!("name a sample{sample}, or add --data FILE, --data - or --delivery ID")));
     }
     let data = args.data.as_deref().map(read).transpose()?;
-    let (id, event) = (Uuid::now_v7().to_string(), args.event.as_deref().unwrap_or_default());
+    let id = Uuid::now_v7().to_string();
+    let event = args.event.as_deref().unwrap_or_default();
     let now = Utc::now().timestamp();
     let wish = Wish { provider: &provider, event, id: &id, data: data.as_deref(), url: "", token: None, now };
     let (own, body) = unsigned(&wish)?;
@@ -117,13 +119,13 @@ pub(super) fn made(
         key: None,
     });
     let content_type = lines.single("content-type").ok().flatten();
-    let request = Delivery {
+    let request = Delivery::of(DeliveryFacts {
         provider: find(provider.name).unwrap_or(&Provider::DEFAULT),
         headers: headers::decode_map(&headers::encode(&lines)),
         content_type: content_type.map(|value| value.escape_ascii().to_string()),
         envelope: Envelope { tenant, metadata, ..Envelope::default() },
-        ..Delivery::made_up(&source, event, Bytes::from(body))
-    };
+        ..Delivery::made_up(&source, event, Bytes::from(body)).into_facts()
+    });
     Ok(Received { request, events: events.collect() })
 }
 

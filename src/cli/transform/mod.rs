@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 
 use serde_json::json;
 
-use crate::config::{ForwardSettings, Mode, Reference, ScriptSource, Settings};
-use crate::destination::compose::{Composer, OwnSchemes, Verdict};
-use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::{Api, Id, Invocation};
+use hookgate_config::{ForwardSettings, Mode, Reference, ScriptSource, Settings};
+use hookgate_destination::compose::{Composer, OwnSchemes, Verdict};
+use hookgate_operations::terminal::exit::{Exit, Failure};
+use hookgate_operations::terminal::{Api, Id, Invocation};
 
 /// The forward in which a script runs that is tried without one.
 const STAND_IN: &str = "[source.any]\nprovider = 'telegram'\nsecrets = ['unused']\n\

@@ -4,10 +4,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 
-use crate::destination::compose::{Preview, Shown, Verdict};
-use crate::handler::Delivery;
-use crate::terminal::Screen;
-use crate::terminal::table::sanitize;
+use hookgate_deliver::handler::Delivery;
+use hookgate_deliver::internal::*;
+use hookgate_destination::compose::{Preview, Shown, Verdict};
+use hookgate_operations::terminal::Screen;
+use hookgate_operations::terminal::table::sanitize;
 
 /// Prints an event's message in the form of an HTTP request. All else is a comment that begins with `#`.
 pub(super) fn print(screen: Screen, event: &Delivery, preview: &Preview, is_first: bool) {
@@ -15,9 +16,13 @@ pub(super) fn print(screen: Screen, event: &Delivery, preview: &Preview, is_firs
     if !is_first {
         screen.line("");
     }
-    let place = if event.element.is_some() { format!("event {} of a batch: ", event.event) } else { String::new() };
+    let place = if event.facts().element.is_some() {
+        format!("event {} of a batch: ", event.facts().event)
+    } else {
+        String::new()
+    };
     let id = event.event_id().map(|id| format!(" ({id})")).unwrap_or_default();
-    line(sanitize(&format!("# {place}{} from {}{id}", event.event_type().unwrap_or("an event"), event.source)));
+    line(sanitize(&format!("# {place}{} from {}{id}", event.event_type().unwrap_or("an event"), event.facts().source)));
     for logged in preview.log.iter().flat_map(|logged| logged.lines()) {
         line(format!("# console: {logged}"));
     }
@@ -25,7 +30,7 @@ pub(super) fn print(screen: Screen, event: &Delivery, preview: &Preview, is_firs
         Verdict::Sent(shown) => &**shown,
         Verdict::Skipped => return screen.line("# skipped: the script returned null, so nothing would be sent"),
         // The failure of a single event is the command's error.
-        Verdict::Failed(_) if event.element.is_none() => return,
+        Verdict::Failed(_) if event.facts().element.is_none() => return,
         Verdict::Failed(why) => return line(format!("# failed: {why}")),
     };
     let args = args.as_ref().map(|args| json!(args).to_string());
@@ -54,7 +59,7 @@ pub(super) fn json(event: &Delivery, preview: &Preview) -> Value {
         Verdict::Skipped => json!({"outcome": "skipped"}),
         Verdict::Failed(why) => json!({"outcome": "failed", "error": why}),
     };
-    all["index"] = event.event.into();
+    all["index"] = event.facts().event.into();
     all["type"] = event.event_type().into();
     all["id"] = event.event_id().into();
     all["log"] = json!(preview.log);

@@ -8,8 +8,8 @@ use chrono::{DateTime, NaiveDateTime, Utc};
 use serde_json::Value;
 use uuid::Uuid;
 
-use crate::handler::SharedState;
 use crate::testing::Event;
+use hookgate_deliver::handler::SharedState;
 
 const FAULT: &str = "a new idempotency key for every call";
 /// Parts of the names of members that describe a request, not the object that the request made.

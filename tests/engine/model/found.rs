@@ -10,13 +10,14 @@ use super::operation::{End, Operation, Sending, Subscribers};
 use super::reference::Policy;
 use super::stage::Stage;
 use super::world::World;
-use super::{history, postgres, reference};
-use crate::deliver::Worker;
-use crate::deliver::attempt::{Attempt, AttemptResult};
-use crate::deliver::claim::Claim;
-use crate::job::{Outcome, Transition};
-use crate::operations::lanes::LaneAction;
-use crate::store::job_updates::Applied;
+use super::{history, reference};
+use hookgate_deliver::Worker;
+use hookgate_deliver::attempt::{Attempt, AttemptResult};
+use hookgate_deliver::claim::Claim;
+use hookgate_operations::features::lanes::LaneAction;
+use hookgate_store::job::{Outcome, Transition};
+use hookgate_store::sql::job_updates::Applied;
+use hookgate_testkit::postgres;
 
 /// A worker that was taken for dead succeeds while another runs the same job. Only the claim's token tells them apart.
 #[tokio::test]

@@ -5,8 +5,6 @@
 //! [`reference`] computes the expected results. `docs/RELIABILITY.md` lists what is covered, and `tests/mutants/run`
 //! checks that the model detects deliberately added bugs.
 //!
-//! The test needs the engine's private items, so it is compiled as the module `deliver::model` of the library's tests.
-//!
 //! `HOOKGATE_MODEL_HISTORIES` and `HOOKGATE_MODEL_SECONDS` set the test's length, and `HOOKGATE_MODEL_SEED` sets the
 //! first seed. To reproduce a failure, set the failing seed and run one history. The test stops at the first failure,
 //! unless `HOOKGATE_MODEL_FAILURES` allows more.
@@ -15,9 +13,6 @@ mod count;
 mod found;
 mod history;
 mod operation;
-#[expect(dead_code, reason = "the integration tests' own, which need more of it")]
-#[path = "../../it/support/postgres.rs"]
-pub(crate) mod postgres;
 mod process;
 mod races;
 mod reference;
@@ -94,7 +89,7 @@ impl Run {
     /// Runs random test cases until the limit on cases, time or failures is reached.
     #[tokio::main(flavor = "current_thread")]
     async fn work(&self) {
-        let mut stage = Stage::set(postgres::database().await.options()).await.expect("a stage");
+        let mut stage = Stage::set(hookgate_testkit::postgres::database().await.options()).await.expect("a stage");
         let mut own = Ledger::default();
         let began = Instant::now();
         loop {
@@ -111,7 +106,7 @@ impl Run {
                 Err(failure) => {
                     self.failures.lock().expect("no thread panicked").push(*failure);
                     // The failed case may still hold locks, so continue in a new database.
-                    stage = Stage::set(postgres::database().await.options()).await.expect("a stage");
+                    stage = Stage::set(hookgate_testkit::postgres::database().await.options()).await.expect("a stage");
                 }
             }
             if own.histories.is_multiple_of(VACUUM_EVERY) {

@@ -4,7 +4,7 @@
 //! stays valid when other operations are removed. This makes it possible to shrink a failing history.
 
 use super::reference::Key;
-use crate::operations::lanes::LaneAction;
+use hookgate_operations::features::lanes::LaneAction;
 
 /// A single step in a randomly generated test case.
 #[derive(Debug, Clone, PartialEq, Eq)]

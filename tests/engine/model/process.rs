@@ -11,15 +11,18 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use super::super::claim::Claim;
-use super::super::{Settings, Shared, Wake, Worker, claiming};
 use super::operation::End;
 use super::reference::{self, Policy, Violation, Work};
-use crate::answers::Answers;
-use crate::breaker;
-use crate::database::Pools;
-use crate::handler::{Context, Fail, Handler, HandlerError, OnFailure, Order, Raw, SharedState, on};
-use crate::registry::RoutingTable;
+use hookgate_base::answers::Answers;
+use hookgate_config::{OnFailure, Order};
+use hookgate_deliver::claim::Claim;
+use hookgate_deliver::handler::{Context, Fail, Handler, HandlerError, Raw, SharedState, on};
+use hookgate_deliver::internal::*;
+use hookgate_deliver::{Settings, Shared, Worker, claiming};
+use hookgate_store::breaker;
+use hookgate_store::database::Pools;
+use hookgate_store::registry::RoutingTable;
+use hookgate_store::wake::Wake;
 
 /// The workers' lease. It is longer than any test, so a worker looks dead only when the test simulates that.
 pub(super) const LEASE: Duration = Duration::from_secs(3600);
@@ -164,27 +167,31 @@ fn handlers(policy: Policy) -> Vec<Handler> {
         Policy::Halt => OnFailure::Halt,
     };
     let mut handlers = vec![
-        on("s", &["both", "ordered"]).name("ordered").order(Order::Lane).on_failure(on_failure).run(ordered),
-        on("s", &["both", "free"]).name("free").run(free),
+        on("s", &["both", "ordered"])
+            .name("ordered")
+            .order(Order::Lane)
+            .on_failure(on_failure)
+            .concurrency(PLACES)
+            .timeout(DAY)
+            .run(ordered),
+        on("s", &["both", "free"]).name("free").concurrency(PLACES).timeout(DAY).run(free),
     ];
     for handler in &mut handlers {
-        handler.concurrency = PLACES;
-        handler.timeout = DAY;
-        handler.policy.attempts = Meant::ATTEMPTS as u32;
-        handler.policy.give_up_after = None;
-        handler.policy.rescues = Meant::RESCUES as u32;
+        handler.policy_mut().attempts = Meant::ATTEMPTS as u32;
+        handler.policy_mut().give_up_after = None;
+        handler.policy_mut().rescues = Meant::RESCUES as u32;
         // Disable backoff, so that only the handler sets retry delays. The delay of `End::Short` is below `block_for`,
         // so the failed job blocks its lane. The delay of `End::Long` is above it.
-        handler.policy.backoff_base = wait;
-        handler.policy.backoff_cap = 20 * DAY;
-        handler.policy.block_for = 5 * DAY;
-        handler.policy.snooze_limit = SNOOZE * Meant::SNOOZES as u32 + SNOOZE / 2;
+        handler.policy_mut().backoff_base = wait;
+        handler.policy_mut().backoff_cap = 20 * DAY;
+        handler.policy_mut().block_for = 5 * DAY;
+        handler.policy_mut().snooze_limit = SNOOZE * Meant::SNOOZES as u32 + SNOOZE / 2;
     }
     handlers
 }
 
 /// The handlers' rows in the registry.
-pub(super) fn rows(policy: Policy) -> Vec<crate::store::registry::HandlerRow> {
+pub(super) fn rows(policy: Policy) -> Vec<hookgate_store::sql::registry::HandlerRow> {
     handlers(policy).iter().map(Handler::row).collect()
 }
 

@@ -6,11 +6,11 @@ use std::time::Duration;
 use super::operation::{End, Operation, Sending, Subscribers};
 use super::reference::{self, EventState, Handler, Held, Key, State, Violation, When, Work};
 use super::world::{Beside, Doing, Message, Observed, World, text};
-use crate::operations::lanes::LaneAction;
-use crate::receive::arrival::Arrival;
-use crate::receive::reply::Status;
-use crate::registry::RoutingTable;
-use crate::store::record::{self, Batch};
+use hookgate_operations::features::lanes::LaneAction;
+use hookgate_receive::arrival::Arrival;
+use hookgate_receive::reply::Status;
+use hookgate_store::registry::RoutingTable;
+use hookgate_store::sql::record::{self, Batch};
 use sqlx::PgConnection;
 
 /// Blocks any transaction that records the attempt of a running job, by inserting conflicting rows without committing

@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::count::Ledger;
 use super::operation::{End, Subscribers};
-use crate::store::Token;
+use hookgate_store::sql::Token;
 
 /// An error message that describes a violated invariant.
 pub(super) type Violation = String;

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::reference::{Attempt, Dead, Handler, Job, JobId, Key, Lane, LaneState, Reference, State, Violation, When};
 use super::stage::Names;
-use crate::store::Token;
+use hookgate_store::sql::Token;
 
 /// All unfinished and dead jobs and all lanes, in one snapshot.
 const ROWS: &str = "

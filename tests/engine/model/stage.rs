@@ -13,20 +13,21 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
-use super::super::Wake;
 use super::operation::Subscribers;
 use super::process::{self, Process};
 use super::reference::{Handler, JobId, Key, Policy, Violation};
-use crate::config::Retention;
-use crate::database::ENGINE;
-use crate::receive::arrival::{Arrival, RawRequest, Verification, lane};
-use crate::receive::database_clock::DatabaseClock;
-use crate::receive::recorder::{NotDurable, Recorded, Recorder, Settings};
-use crate::receive::write::Writer;
-use crate::registry::{self, RoutingTable};
-use crate::store::registry::SourceRow;
-use crate::store::session::BY_INDEX;
-use crate::store::{JobKey, LaneKey, partitions};
+use hookgate_config::Retention;
+use hookgate_receive::arrival::{Arrival, RawRequest, Verification};
+use hookgate_receive::database_clock::DatabaseClock;
+use hookgate_receive::recorder::{NotDurable, Recorded, Recorder, Settings};
+use hookgate_receive::write::Writer;
+use hookgate_store::database::ENGINE;
+use hookgate_store::hashes::lane;
+use hookgate_store::registry::{self, RoutingTable};
+use hookgate_store::sql::registry::SourceRow;
+use hookgate_store::sql::session::BY_INDEX;
+use hookgate_store::sql::{JobKey, LaneKey, partitions};
+use hookgate_store::wake::Wake;
 
 const SECRET: &str = "whsec_of_the_model";
 pub(super) const KEYS: [&str; 3] = ["a", "b", "c"];
@@ -169,6 +170,7 @@ impl Stage {
             let day = Duration::from_secs(24 * 3600);
             let kept = Retention { receipts: 100 * day, short: day, standard: day, long: day };
             let (clock, wake) = (Arc::clone(&clock), Arc::clone(&wakes[0]));
+            hookgate_receive::database_timeouts::QUERY_SECONDS.store(60, std::sync::atomic::Ordering::Relaxed);
             let writer = Writer::new(
                 pool.clone(),
                 clock,

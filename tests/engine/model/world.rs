@@ -13,7 +13,6 @@ use futures_util::FutureExt;
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
-use super::super::{introduce, rescue};
 use super::operation::{End, Operation, Sending, Subscribers};
 use super::process::{Command, LEASE, PLACES, Polled, Process, Slot, Started};
 use super::reference::{
@@ -21,13 +20,12 @@ use super::reference::{
 };
 use super::rows::{self, Rows};
 use super::stage::Stage;
-use crate::operations::lanes::{self, LaneError};
-use crate::operations::replay::ReplayError;
-use crate::operations::replay::api::Replayed;
-use crate::receive::arrival::Arrival;
-use crate::receive::recorder::{NotDurable, Recorded};
-use crate::receive::reply::Status;
-use crate::store;
+use hookgate_deliver::introduce;
+use hookgate_operations::features::lanes::{self, LaneError};
+use hookgate_operations::features::replay::ReplayError;
+use hookgate_operations::features::replay::api::Replayed;
+use hookgate_receive::recorder::{NotDurable, Recorded};
+use hookgate_store::sql as store;
 
 /// The timeout for one operation. It is long enough for a very slow machine.
 const TIME_LIMIT: Duration = Duration::from_secs(120);

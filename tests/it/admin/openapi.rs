@@ -19,12 +19,12 @@ fn operations() -> impl Iterator<Item = (String, &'static str, &'static Value)> 
     })
 }
 
-/// The routes that serve web pages. Every other route must be listed in `src/admin/route_table.rs`.
+/// The routes that serve web pages. Every other route must be listed in `crates/operations/src/admin/route_table.rs`.
 const PAGES: [&str; 2] = ["/", "/dashboard/{*path}"];
 
 #[test]
 fn every_route_of_the_listener_is_described() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/admin");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/operations/src/admin");
     let files = fs::read_dir(folder).unwrap().map(|file| file.unwrap().path()).filter(|path| path.is_file());
     for file in files {
         let code = fs::read_to_string(&file).unwrap();
@@ -32,7 +32,7 @@ fn every_route_of_the_listener_is_described() {
             assert!(
                 PAGES.contains(&path) || operations().any(|(_, known, _)| known == path),
                 "{}: the route {path} is missing in /openapi.json. Remove the `.route(…)`, and add a line to \
-                 src/admin/route_table.rs: `.get(\"/things\", \"Lists the things\", &[LIMIT, CURSOR], things::list)` or \
+                 crates/operations/src/admin/route_table.rs: `.get(\"/things\", \"Lists the things\", &[LIMIT, CURSOR], things::list)` or \
                  `.post(Operate, …)`. The handler's types describe the rest; see \"Adding an API route\" in \
                  CONTRIBUTING.md",
                 file.display()

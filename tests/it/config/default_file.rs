@@ -34,8 +34,10 @@ fn elements(value: &Value) -> Vec<&Value> {
 
 #[test]
 fn the_default_file_and_the_reference_are_those_that_the_code_declares() {
-    let files =
-        [("hookgate.default.toml", reference::default_file()), ("docs/reference/configuration.md", reference::page())];
+    let files = [
+        ("crates/config/hookgate.default.toml", reference::default_file()),
+        ("docs/reference/configuration.md", reference::page()),
+    ];
     for (name, generated) in files {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(name);
         if std::env::var_os("HOOKGATE_RENEW").is_some() {

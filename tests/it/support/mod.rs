@@ -15,22 +15,20 @@ pub(crate) mod moving;
 pub(crate) mod nats_identities;
 pub(crate) mod one_forward;
 pub(crate) mod pgbouncer;
-pub(crate) mod postgres;
 pub(crate) mod process;
 pub(crate) mod providers;
 pub(crate) mod proxy;
 pub(crate) mod puppet;
 mod python;
 pub(crate) mod rows;
-#[allow(dead_code, unused_imports, reason = "the tests of `src/bucket` use more of it")]
-pub(crate) mod s3;
 pub(crate) mod scripted;
 #[path = "../../chaos/database.rs"]
 #[allow(dead_code, reason = "the soak does more to it")]
 pub(crate) mod server;
 pub(crate) mod site;
-pub(crate) mod skipped;
 pub(crate) mod told;
 pub(crate) mod wire;
 pub(crate) mod witness;
 pub(crate) mod work;
+
+pub(crate) use hookgate_testkit::{postgres, s3, skipped};

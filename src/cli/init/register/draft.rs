@@ -10,9 +10,9 @@ use super::super::{block, notes};
 use super::edit::{self, quoted};
 use super::flags::{Flags, TOKENS, contradicts};
 use super::rewrite::{self, Rewrites, SHARED};
-use crate::config::OneSource;
-use crate::terminal::Invocation;
-use crate::terminal::exit::Failure;
+use hookgate_config::OneSource;
+use hookgate_operations::terminal::Invocation;
+use hookgate_operations::terminal::exit::Failure;
 
 pub(super) struct Draft<'a> {
     invocation: &'a Invocation,
@@ -42,7 +42,9 @@ impl<'a> Draft<'a> {
         };
         let before = files::read_text(file)?;
         let existing = Existing::parse(file, &before, &invocation.options.env)?;
-        let (file, text, port) = (file.to_owned(), before.clone(), existing.ingest().port());
+        let file = file.to_owned();
+        let text = before.clone();
+        let port = existing.ingest().port();
         let mut draft = Self { invocation, file, name, before, text, additions: Vec::new(), port };
         let is_new = !existing.has_source(name);
         if is_new {

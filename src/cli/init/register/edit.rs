@@ -14,7 +14,8 @@ pub(super) fn with_option(text: &str, source: &str, option: &str, value: &str) -
     let written = written(text, source)?;
     let neighbours = ["secrets", "provider"].into_iter().filter_map(|name| written.get_key_value(name));
     let mut candidates = neighbours.flat_map(|(key, neighbour)| {
-        let (start, end) = (key.span().start, neighbour.span().end);
+        let start = key.span().start;
+        let end = neighbour.span().end;
         // The indentation, and the `source.NAME.` of a dotted key.
         let prefix = text[..start].rsplit(['\n', '\u{feff}']).next().unwrap_or_default();
         let line_end = text[end..].find(['\r', '\n']).map_or(text.len(), |length| end + length);

@@ -1,8 +1,9 @@
 //! Chooses the event types that an endpoint must have. This module does no I/O.
 
-use crate::config::events::{Doubt, doubt};
-use crate::config::{Interest, Pattern, Source};
-use crate::terminal::exit::Failure;
+use hookgate_base::condition::Pattern;
+use hookgate_config::events::{Doubt, doubt};
+use hookgate_config::{Interest, Source};
+use hookgate_operations::terminal::exit::Failure;
 
 /// The patterns to subscribe to: those that are `given` on the command line, and those of the source's handlers.
 /// `notes` gets a sentence for each that is left out.

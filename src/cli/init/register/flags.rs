@@ -3,9 +3,10 @@
 use reqwest::Url;
 
 use super::edit::quoted;
-use crate::config::{Pattern, Reference, RepairSettings, has_credentials};
-use crate::terminal::Invocation;
-use crate::terminal::exit::Failure;
+use hookgate_base::condition::Pattern;
+use hookgate_config::{Reference, RepairSettings, has_credentials};
+use hookgate_operations::terminal::Invocation;
+use hookgate_operations::terminal::exit::Failure;
 
 /// The providers at which hookgate creates endpoints, with the variables that usually hold their tokens.
 pub(super) const TOKENS: [(&str, [&str; 2]); 2] =

@@ -25,15 +25,17 @@ use secrecy::{ExposeSecret as _, SecretString};
 use super::guide::{Guide, SecretOrigin};
 use super::{block, config_file, files};
 use crate::cli::serve::Stop;
-use crate::config::{Interest, OneSource, Pattern};
 use crate::gateway::Builder;
-use crate::git_ignore;
-use crate::repair::api::{Endpoint, Registered};
-use crate::terminal::exit::{Exit, Failure};
-use crate::terminal::format::text;
-use crate::terminal::{Invocation, print_stderr};
 use draft::Draft;
 pub(super) use flags::Flags;
+use hookgate_base::condition::Pattern;
+use hookgate_base::git_ignore;
+use hookgate_config::{Interest, OneSource};
+use hookgate_deliver::internal::*;
+use hookgate_operations::terminal::exit::{Exit, Failure};
+use hookgate_operations::terminal::format::text;
+use hookgate_operations::terminal::{Invocation, print_stderr};
+use hookgate_repair::api::{Endpoint, Registered};
 use remote::Remote;
 use report::Report;
 use rewrite::Rewrites;
@@ -114,7 +116,8 @@ impl Task<'_> {
 
         notes.extend(remote.shortfalls(&events, &endpoint, own.get(1..).unwrap_or_default()));
         let changes = changes.iter().map(|change| remote.masked(change)).collect();
-        let (url, is_new) = (remote.shown_url(), existing.is_none());
+        let url = remote.shown_url();
+        let is_new = existing.is_none();
         let events = if is_new { wanted.events } else { events };
         Report { task: self, draft: &draft, loaded: &loaded, slot, url, endpoint, is_new, events, changes, notes }
             .print();
@@ -194,7 +197,7 @@ fn prepare(draft: &Draft<'_>, slot: Option<&Slot>, chosen: Option<&SecretString>
 /// The handlers of the program that runs this command. `check` reports a pattern that can't be read.
 fn own_handlers(builder: &Builder) -> impl Iterator<Item = Interest> {
     builder.handlers().iter().filter_map(|handler| {
-        let events = handler.patterns.iter().filter_map(|text| text.parse::<Pattern>().ok()).collect();
-        Some(Interest { handler: handler.name().to_owned(), from: handler.from.parse().ok()?, events })
+        let events = handler.patterns().iter().filter_map(|text| text.parse::<Pattern>().ok()).collect();
+        Some(Interest { handler: handler.name().to_owned(), from: handler.sources().parse().ok()?, events })
     })
 }

@@ -2,13 +2,13 @@
 
 use reqwest::Url;
 
-use crate::config::{OneSource, Reference, Severity, Source, has_credentials};
-use crate::outbound::{Resolver, is_public};
-use crate::repair::api::{Endpoint, ProviderApi, Registered, Wanted};
-use crate::repair::client::{ApiError, ErrorKind};
-use crate::repair::endpoint::{SourceUrl, lacking};
-use crate::terminal::exit::Failure;
-use crate::terminal::format::text;
+use hookgate_base::outbound::{Resolver, is_public};
+use hookgate_config::{OneSource, Reference, Severity, Source, has_credentials};
+use hookgate_operations::terminal::exit::Failure;
+use hookgate_operations::terminal::format::text;
+use hookgate_repair::api::{Endpoint, ProviderApi, Registered, Wanted};
+use hookgate_repair::client::{ApiError, ErrorKind};
+use hookgate_repair::endpoint::{SourceUrl, lacking};
 
 pub(super) struct Remote<'a> {
     loaded: &'a OneSource,
@@ -22,7 +22,8 @@ impl<'a> Remote<'a> {
     /// Makes no request. Fails if the provider could not deliver to the source.
     pub(super) fn open(loaded: &'a OneSource, tunnels: &str, notes: &mut Vec<String>) -> Result<Self, Failure> {
         let OneSource { source, settings, .. } = loaded;
-        let (name, title) = (&source.name, source.provider.title);
+        let name = &source.name;
+        let title = source.provider.title;
         if !source.enabled {
             return Err(Failure::no(format!("[source.{name}] is disabled, so it would answer {title} with 404"))
                 .advise("remove its `enabled = false`"));
@@ -43,7 +44,7 @@ impl<'a> Remote<'a> {
         let reach = reach(title, &whole, api_url);
         notes
             .extend(reach.map_err(|why| Failure::no(why).advise(format!("give the gateway's public URL. {tunnels}")))?);
-        let api = crate::repair::open(source, settings, Resolver::of_operators(&settings.outbound.allow, None))
+        let api = hookgate_repair::open(source, settings, Resolver::of_operators(&settings.outbound.allow, None))
             .map_err(|why| Failure::no(format!("`source.{name}.repair`: {why}")))?;
         Ok(Self { loaded, api, url, whole })
     }
@@ -73,7 +74,8 @@ impl<'a> Remote<'a> {
             repair.is_some_and(|it| it.app_id.is_some() && it.repository.is_none() && it.organization.is_none());
         for Endpoint { id, url, .. } in all.iter().filter(|_| own.is_empty()) {
             let Ok(url) = Url::parse(url) else { continue };
-            let (id, origin) = (text(id), url.origin().ascii_serialization());
+            let id = text(id);
+            let origin = url.origin().ascii_serialization();
             if has_one_hook {
                 return Err(Failure::no(format!("the App has only one hook, and that is in use for {origin}"))
                     .advise(format!("to move it here, set `repair.endpoint = {id}`")));

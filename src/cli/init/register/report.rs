@@ -7,9 +7,9 @@ use super::super::run_options;
 use super::Task;
 use super::draft::Draft;
 use super::slot::Slot;
-use crate::config::{OneSource, Reference, env_file};
-use crate::repair::api::Endpoint;
-use crate::terminal::format::text;
+use hookgate_config::{OneSource, Reference, env_file};
+use hookgate_operations::terminal::format::text;
+use hookgate_repair::api::Endpoint;
 
 pub(super) struct Report<'a> {
     pub(super) task: &'a Task<'a>,

@@ -6,7 +6,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use super::super::files::cannot;
-use crate::terminal::exit::Failure;
+use hookgate_operations::terminal::exit::Failure;
 
 /// The modes of new files.
 pub(super) const PRIVATE: u32 = 0o600;

@@ -11,9 +11,9 @@ use super::super::block::variable_for;
 use super::super::files::refuse_utf16;
 use super::draft::Draft;
 use super::rewrite::{self, PRIVATE, Rewrites};
-use crate::config::{OneSource, Reference, env_file};
-use crate::terminal::Invocation;
-use crate::terminal::exit::Failure;
+use hookgate_config::{OneSource, Reference, env_file};
+use hookgate_operations::terminal::Invocation;
+use hookgate_operations::terminal::exit::Failure;
 
 /// It is longer than a secret, so storing that needs no more room on the disk.
 const RESERVED: &str =

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 
 use uuid::Uuid;
 
-use super::{Attempt, Handler, Held, JobId, LaneState, Policy, Reason, Reference, State, Token, When};
+use super::{Attempt, Handler, Held, JobId, LaneState, Policy, Reason, Reference, State, When};
+use hookgate_store::sql::Token;
 
 impl Reference {
     fn running_in(&self, held: Held) -> Option<JobId> {

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::{
-    Attempt, Dead, End, Handler, Held, JobId, Key, Lane, LaneState, Policy, Reference, State, Token, Transition,
-    Violation, Went, When, Work,
+    Attempt, Dead, End, Handler, Held, JobId, Key, Lane, LaneState, Policy, Reference, State, Transition, Violation,
+    Went, When, Work,
 };
+use hookgate_store::sql::Token;
 
 impl Reference {
     pub(super) fn holder(&self, held: Held) -> Option<Token> {

@@ -3,9 +3,13 @@
 use uuid::Uuid;
 
 use super::{
-    Act, Arrival, Beside, End, Event, EventState, Handler, Held, Key, Kind, Message, NotDurable, Observed, Recorded,
-    Replayed, Sending, Slot, Started, State, Status, Subscribers, Violation, Went, World, reference,
+    Act, Beside, End, Event, EventState, Handler, Held, Key, Kind, Message, Observed, Sending, Slot, Started, State,
+    Subscribers, Violation, Went, World, reference,
 };
+use hookgate_operations::features::replay::api::Replayed;
+use hookgate_receive::arrival::Arrival;
+use hookgate_receive::recorder::{NotDurable, Recorded};
+use hookgate_receive::reply::Status;
 
 impl World<'_> {
     /// Builds a request for each of `sendings`. An event that was never acknowledged counts as new when it is sent

@@ -1,9 +1,10 @@
 //! Executes operators' actions in the model-based test, such as pausing a handler or approving a job.
 
-use super::{Key, LaneError, Operation, Violation, World, lanes, text};
-use crate::operations::approval::{self, Decision};
-use crate::operations::pauses;
-use crate::store::pauses::Scope;
+use super::{Key, Operation, Violation, World, text};
+use hookgate_operations::features::approval::{self, Decision};
+use hookgate_operations::features::lanes::{self, LaneError};
+use hookgate_operations::features::pauses;
+use hookgate_store::sql::pauses::Scope;
 
 impl World<'_> {
     pub(super) async fn pause_handler(&mut self, pauses: bool) -> Result<bool, Violation> {

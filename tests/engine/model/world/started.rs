@@ -2,12 +2,13 @@
 
 use super::{
     Command, Doing, End, EventState, Handler, Held, JobId, LEASE, Observed, Operation, PLACES, Polled, Process, Slot,
-    Started, Violation, Work, World, rescue, text,
+    Started, Violation, Work, World, text,
 };
-use crate::operations::replay::api::ReplayRequest;
-use crate::operations::{lanes, replay};
-use crate::sealing::DataKeys;
-use crate::store;
+use hookgate_base::sealing::DataKeys;
+use hookgate_deliver::rescue;
+use hookgate_operations::features::replay::api::ReplayRequest;
+use hookgate_operations::features::{lanes, replay};
+use hookgate_store::sql as store;
 
 impl World<'_> {
     /// Starts an operation without waiting for its end. Returns `None` if the operation is impossible in this state.

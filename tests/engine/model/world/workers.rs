@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-use super::{Command, Doing, Operation, Polled, Violation, Work, World, introduce, reference, text};
-use crate::deliver::unclaim::{UnclaimReason, sweep, unclaim};
-use crate::store::workers;
+use super::{Command, Doing, Operation, Polled, Violation, Work, World, reference, text};
+use hookgate_deliver::introduce;
+use hookgate_deliver::unclaim::{UnclaimReason, sweep, unclaim};
+use hookgate_store::sql::workers;
 
 impl World<'_> {
     pub(super) async fn poll_in_vain(&mut self, process: usize, later: bool) -> Result<bool, Violation> {

@@ -1,0 +1,110 @@
+//! A queue whose items are taken in batches: all that arrived while the previous batch was worked on. An idle process
+//! thus adds no delay, and a busy one shares each commit among many items.
+
+use std::fmt;
+
+use tokio::sync::{Semaphore, mpsc, oneshot};
+
+/// The capacity of a queue whose length something else limits.
+pub const UNLIMITED: usize = Semaphore::MAX_PERMITS;
+
+/// Creates a queue for `capacity` items, which are taken `most` at a time.
+pub fn queue<T>(capacity: usize, most: usize) -> (Batcher<T>, Batches<T>) {
+    let (sender, receiver) = mpsc::channel(capacity);
+    (Batcher(sender), Batches { receiver, most })
+}
+
+/// The end of a queue at which items are added.
+pub struct Batcher<T>(mpsc::Sender<T>);
+
+/// An item whose sender waits for a result.
+pub type Awaited<T, R> = (T, oneshot::Sender<R>);
+
+/// The queue is full, or nothing takes its batches any more.
+#[derive(Debug)]
+pub struct NoRoom;
+
+impl<T> Batcher<T> {
+    /// Adds an item without waiting. `item` is called only if there is room.
+    pub fn push(&self, item: impl FnOnce() -> T) -> Result<(), NoRoom> {
+        self.0.try_reserve().map(|room| room.send(item())).map_err(|_| NoRoom)
+    }
+}
+
+impl<T, R> Batcher<Awaited<T, R>> {
+    /// Adds an item without waiting, and returns the channel on which its result arrives.
+    pub fn submit(&self, item: T) -> Result<oneshot::Receiver<R>, NoRoom> {
+        let (reply, result) = oneshot::channel();
+        self.push(|| (item, reply)).map(|()| result)
+    }
+}
+
+impl<T> Clone for Batcher<T> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
+    }
+}
+
+/// Leaves out the items, which may hold payloads.
+impl<T> fmt::Debug for Batcher<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// The end of a queue at which batches are taken.
+#[derive(Debug)]
+pub struct Batches<T> {
+    receiver: mpsc::Receiver<T>,
+    most: usize,
+}
+
+impl<T> Batches<T> {
+    /// Waits for at least one item. Returns `None` once every [`Batcher`] is dropped and the queue is empty.
+    pub async fn next(&mut self) -> Option<Vec<T>> {
+        let mut batch = Vec::with_capacity(self.waiting().min(self.most));
+        (self.receiver.recv_many(&mut batch, self.most).await > 0).then_some(batch)
+    }
+
+    /// Lets the tasks that are ready run first, and adds their items to `batch`. The first of many items wakes the
+    /// taker, and would otherwise be a batch of its own.
+    pub async fn top_up(&mut self, batch: &mut Vec<T>) {
+        loop {
+            tokio::task::yield_now().await;
+            let before = batch.len();
+            batch.extend(std::iter::from_fn(|| self.receiver.try_recv().ok()).take(self.most.saturating_sub(before)));
+            if batch.len() == before {
+                return;
+            }
+        }
+    }
+
+    /// The number of items in the queue.
+    pub fn waiting(&self) -> usize {
+        self.receiver.len()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::queue;
+
+    #[tokio::test]
+    async fn what_has_room_is_taken_in_order_and_in_batches_even_after_the_batcher_is_gone() {
+        let (batcher, mut batches) = queue(3, 2);
+        assert_eq!([1, 2, 3, 4].map(|n| batcher.push(|| n).is_ok()), [true, true, true, false]);
+        drop(batcher);
+        assert_eq!(batches.next().await, Some(vec![1, 2]));
+        assert_eq!(batches.next().await, Some(vec![3]));
+        assert_eq!(batches.next().await, None);
+    }
+
+    #[tokio::test]
+    async fn a_batch_is_topped_up_with_the_items_of_ready_tasks_as_far_as_it_has_room() {
+        let (batcher, mut batches) = queue(9, 3);
+        tokio::spawn(async move { [2, 3, 4].map(|n| batcher.push(|| n)) });
+        let mut batch = vec![1];
+        batches.top_up(&mut batch).await;
+        assert_eq!((batch, batches.waiting()), (vec![1, 2, 3], 1));
+    }
+}

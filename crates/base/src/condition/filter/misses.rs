@@ -1,0 +1,145 @@
+//! Says which tests keep an event from its handler, and on which values.
+
+use std::fmt;
+
+use hookgate_providers::Provider;
+use hookgate_providers::fields::{Cause, Reading, Value as Sent};
+use serde_json::json;
+
+use super::{Filter, Is, Pattern, Subject, Test};
+use crate::headers::{is_credential, is_sensitive};
+use hookgate_providers::fields::{Field, Found};
+
+/// The most characters that are shown of a value or an operand.
+const SHOWN: usize = 120;
+const MASK: &str = "***";
+
+/// A test that an event failed. It is displayed with the event's value, so it must be neither stored nor logged.
+pub struct Miss {
+    /// The test as it is written. It has nothing from the event.
+    pub test: String,
+    pub flaw: Option<Flaw>,
+    found: String,
+}
+
+/// Why a test could not have matched, whatever the event was about.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Flaw {
+    /// The field is absent, and the test compares it.
+    Absent,
+    /// The field is absent, and the test asks for that. So its author knows that it may be.
+    Awaited,
+    /// The value is of this type, such as `a number`, which the test can't match.
+    Type(&'static str),
+}
+
+impl fmt::Display for Miss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} does not hold: {}", self.test, self.found)
+    }
+}
+
+impl Filter {
+    /// The tests because of which the event is excluded, or `None` if it is not. `provider` tells which headers and
+    /// parameters are credentials.
+    pub fn misses(&self, subject: Subject<'_>, provider: &Provider) -> Option<Vec<Miss>> {
+        let mut misses = Vec::new();
+        self.tests.iter().for_each(|test| test.blame(true, subject, provider, &mut misses));
+        self.excludes(subject).then_some(misses)
+    }
+}
+
+impl Test {
+    /// Adds the innermost tests because of which this one is not as `wanted`.
+    fn blame(&self, wanted: bool, subject: Subject<'_>, provider: &Provider, misses: &mut Vec<Miss>) {
+        if self.verdict(subject) != Some(!wanted) {
+            return;
+        }
+        let Miss { test, flaw, found } = match self {
+            Self::Not(test) => return test.blame(!wanted, subject, provider, misses),
+            Self::Any(tests) | Self::All(tests) => {
+                return tests.iter().for_each(|test| test.blame(wanted, subject, provider, misses));
+            }
+            Self::Event(patterns) => {
+                let patterns: Vec<&str> = patterns.iter().map(Pattern::as_str).collect();
+                let found = match subject.event_type.unwrap_or_default() {
+                    "" => "the event has no type".to_owned(),
+                    name => format!("the event's type is {}", cut(&json!(name).to_string())),
+                };
+                Miss { test: format!("{{ event = {} }}", cut(&json!(patterns).to_string())), flaw: None, found }
+            }
+            Self::Field(field, is, written) => {
+                let is_secret = match field {
+                    Field::Header(name) => is_credential(name, Some(provider)),
+                    Field::Query(name) | Field::Form(name) => is_sensitive(name) || provider.vouches_in_query(name),
+                    _ => false,
+                };
+                let (flaw, found) = described(is, &subject.find(field), is_secret);
+                let masked = written.split_once(" = ").filter(|_| is_secret && !matches!(is, Is::There(_)));
+                let masked = masked.map(|(operator, _)| format!("{operator} = {MASK}"));
+                Miss { test: shown(field, masked.as_ref().unwrap_or(written)), flaw, found }
+            }
+        };
+        misses.push(match wanted {
+            true => Miss { test, flaw, found },
+            false => Miss { test: format!("{{ not = {test} }}"), flaw: None, found },
+        });
+    }
+}
+
+/// A test of a field as the configuration has it.
+pub(super) fn shown(field: &Field, comparison: &str) -> String {
+    let field = field.to_string();
+    let (kind, name) = field.split_once(':').unwrap_or_default();
+    format!("{{ {kind} = {}, {} }}", json!(name), cut(comparison))
+}
+
+fn described(is: &Is, found: &Found<'_>, is_secret: bool) -> (Option<Flaw>, String) {
+    let absent = Some(if matches!(is, Is::There(_)) { Flaw::Awaited } else { Flaw::Absent });
+    let show = |value: &Sent<'_>| match value {
+        _ if is_secret => MASK.to_owned(),
+        Sent::Json(json) if json.starts_with(['{', '[']) => kind(json).to_owned(),
+        Sent::Json(json) => cut(json),
+        Sent::Text(text) => cut(&json!(text).to_string()),
+    };
+    match found {
+        Found::Absent => (absent, "the event has no such field".to_owned()),
+        Found::Value(value) => match other_type(is, value) {
+            Some(kind) if kind != show(value) => {
+                (Some(Flaw::Type(kind)), format!("the value is {}, which is {kind}", show(value)))
+            }
+            kind => (kind.map(Flaw::Type), format!("the value is {}", show(value))),
+        },
+        Found::Unclear(doubt) if doubt.cause == Cause::OtherFormat => (absent, doubt.cause.to_string()),
+        Found::Unclear(doubt) => {
+            let values = doubt.readings.iter().filter_map(|reading| match reading {
+                Reading::Value(value) => Some(format!(" {}", show(value))),
+                Reading::Absent | Reading::Unreadable => None,
+            });
+            let values = values.take(5).collect::<Vec<_>>().join(",");
+            (None, format!("{}{}{values}", doubt.cause, if values.is_empty() { "" } else { ":" }))
+        }
+    }
+}
+
+/// The type of a JSON value, if the test can't match that type. Null says nothing about a field's type.
+pub(super) fn other_type(is: &Is, value: &Sent<'_>) -> Option<&'static str> {
+    match value {
+        Sent::Json(json) if *json != "null" && is.compare(value, true).is_err() => Some(kind(json)),
+        _ => None,
+    }
+}
+
+fn kind(json: &str) -> &'static str {
+    match json.as_bytes().first() {
+        Some(b'"') => "a string",
+        Some(b'{') => "an object",
+        Some(b'[') => "a list",
+        Some(b't' | b'f') => "a boolean",
+        _ => "a number",
+    }
+}
+
+fn cut(text: &str) -> String {
+    text.char_indices().nth(SHOWN).map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]))
+}

@@ -1,0 +1,122 @@
+//! Encodes received headers for one `bytea` column, as length-prefixed names and values. The order of the headers and
+//! the exact bytes of their values are preserved.
+//!
+//! `jsonb` is unsuitable, because header values are bytes, names may repeat, and the order matters.
+
+mod of_proxies;
+mod pattern;
+
+use hookgate_providers::{Headers, Provider, Scheme};
+use http::{HeaderMap, HeaderName, HeaderValue};
+
+pub use of_proxies::is_of_a_proxy;
+pub use pattern::{HeaderPattern, is_kept};
+
+/// The header with the id of the operation that a published message belongs to.
+pub const OPERATION: &str = "hookgate-operation-id";
+
+/// The placeholder that replaces the secret URL key before a request's path is stored. A well-formed path never
+/// contains this text, because braces must be escaped in a URL. But hyper accepts unescaped braces, so a received path
+/// can still contain it.
+pub const URL_KEY_REMOVED: &str = "{url_key}";
+
+/// A header or query parameter is sensitive if its name contains one of these strings. In addition, each provider's
+/// definition lists the locations of that provider's signatures and tokens.
+const SENSITIVE: [&str; 10] =
+    ["authoriz", "cookie", "secret", "token", "key", "signature", "hmac", "passw", "credential", "auth"];
+
+/// Whether a header or parameter with this name probably holds a credential or a signature.
+pub fn is_sensitive(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    name == "sig" || name.ends_with("-sig") || SENSITIVE.iter().any(|part| name.contains(part))
+}
+
+/// Whether a received header holds a credential or a signature, by its name or by what its provider says. Such a value
+/// is not shown.
+pub fn is_credential(name: &str, provider: Option<&Provider>) -> bool {
+    is_sensitive(name) || provider.is_some_and(|provider| provider.vouches_in_header(&name.to_ascii_lowercase()))
+}
+
+/// Whether the name of a received header, in lower case, suggests a credential that is no mere signature.
+pub fn is_login(name: &str, provider: &Provider) -> bool {
+    const HARMLESS: [&str; 4] = ["signature", "hmac", "event-key", "idempotency-key"];
+    is_sensitive(name) && !provider.vouches_in_header(name) && !HARMLESS.iter().any(|part| name.contains(part))
+}
+
+/// Whether a received header, named in lower case, may hold the source's secret itself, and not just a signature.
+pub fn is_secret(name: &str, provider: &Provider) -> bool {
+    fn sends_secret(scheme: &Scheme) -> bool {
+        match scheme {
+            Scheme::FirstCarried(schemes) | Scheme::OnlyCarried(schemes) => schemes.iter().any(sends_secret),
+            scheme => matches!(scheme, Scheme::Token(_) | Scheme::Basic),
+        }
+    }
+    name == "authorization" || sends_secret(&provider.scheme) && provider.vouches_in_header(name)
+}
+
+/// Writes each name and value after its length (u32, little endian).
+pub fn encode(headers: &Headers) -> Vec<u8> {
+    let mut out = Vec::with_capacity(1024);
+    for (name, value) in headers.iter() {
+        for part in [name.as_bytes(), value] {
+            out.extend_from_slice(&(part.len() as u32).to_le_bytes());
+            out.extend_from_slice(part);
+        }
+    }
+    out
+}
+
+/// Reads what [`encode`] wrote. If the bytes are damaged, returns the headers before the damage instead of failing, so
+/// that the delivery can still be shown.
+pub fn decode(mut bytes: &[u8]) -> Headers {
+    let mut headers = Headers::new();
+    while let Some((name, after_name)) = part(bytes) {
+        let Some((value, rest)) = part(after_name) else {
+            break;
+        };
+        headers.push(&String::from_utf8_lossy(name), value);
+        bytes = rest;
+    }
+    headers
+}
+
+/// Encodes the headers of a response, in the same format as [`encode`].
+pub fn encode_map(headers: &HeaderMap) -> Vec<u8> {
+    encode(&headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect())
+}
+
+/// Reads what [`encode_map`] wrote.
+pub fn decode_map(bytes: &[u8]) -> HeaderMap {
+    decode(bytes)
+        .iter()
+        .filter_map(|(name, value)| Some((HeaderName::try_from(name).ok()?, HeaderValue::from_bytes(value).ok()?)))
+        .collect()
+}
+
+fn part(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (length, rest) = bytes.split_first_chunk::<4>()?;
+    rest.split_at_checked(u32::from_le_bytes(*length) as usize)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn what_is_written_is_read_back(pairs in proptest::collection::vec(("[a-z-]{1,20}", any::<Vec<u8>>()), 0..20)) {
+            let mut headers = Headers::new();
+            for (name, value) in &pairs {
+                headers.push(name, value.as_slice());
+            }
+            let back = decode(&encode(&headers));
+            prop_assert!(headers.iter().eq(back.iter()));
+        }
+
+        #[test]
+        fn damage_never_panics(bytes in any::<Vec<u8>>()) {
+            decode(&bytes);
+        }
+    }
+}

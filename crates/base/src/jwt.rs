@@ -1,0 +1,37 @@
+//! Signs JSON Web Tokens with RS256: <https://www.rfc-editor.org/rfc/rfc7518#section-3.3>. This module does no I/O.
+
+use base64::Engine;
+use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
+use ring::rand::SystemRandom;
+use ring::signature::{RSA_PKCS1_SHA256, RsaKeyPair};
+use serde_json::{Value, json};
+
+const NO_KEY: &str = "`private_key` is not an RSA private key in PEM: use the whole .pem file, as it was downloaded";
+
+pub struct Key(RsaKeyPair);
+
+impl Key {
+    /// Reads PKCS#1 and PKCS#8. In an environment variable, the line breaks are often spaces or `\n`, or all is in
+    /// base64.
+    pub fn parse(text: &str) -> Result<Self, &'static str> {
+        let pem = decoded(text).and_then(|pem| String::from_utf8(pem).ok()).unwrap_or_else(|| text.to_owned());
+        if pem.contains("ENCRYPTED") {
+            return Err("`private_key` has a passphrase: remove it with `openssl rsa -in KEY -out PLAIN`");
+        }
+        let body = pem.split("-----").skip_while(|part| !part.ends_with("PRIVATE KEY")).nth(1);
+        let der = body.and_then(decoded).ok_or(NO_KEY)?;
+        RsaKeyPair::from_der(&der).or_else(|_| RsaKeyPair::from_pkcs8(&der)).map(Self).map_err(|_| NO_KEY)
+    }
+
+    pub fn sign(&self, claims: &Value) -> Result<String, &'static str> {
+        let parts = [json!({ "alg": "RS256", "typ": "JWT" }).to_string(), claims.to_string()];
+        let signed = parts.map(|part| BASE64_URL_SAFE_NO_PAD.encode(part)).join(".");
+        let mut signature = vec![0; self.0.public().modulus_len()];
+        self.0.sign(&RSA_PKCS1_SHA256, &SystemRandom::new(), signed.as_bytes(), &mut signature).map_err(|_| NO_KEY)?;
+        Ok(format!("{signed}.{}", BASE64_URL_SAFE_NO_PAD.encode(signature)))
+    }
+}
+
+fn decoded(text: &str) -> Option<Vec<u8>> {
+    BASE64_STANDARD.decode(text.replace("\\n", "").replace("\\r", "").split_whitespace().collect::<String>()).ok()
+}

@@ -1,0 +1,217 @@
+//! Decides which addresses hookgate may connect to.
+//!
+//! Promise: hookgate connects only to addresses that it has checked. A host name is resolved once per connection, and
+//! the client receives only the allowed addresses. An attacker therefore gains nothing by changing the DNS record after
+//! the check (DNS rebinding).
+
+mod moves;
+pub(crate) mod network;
+mod place;
+
+use std::fmt;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+
+pub use moves::{FollowingClient, RECHECK, Renewable, is_address};
+pub use network::Network;
+use place::HostKind;
+
+/// The party that controls which IP address a destination resolves to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Controller {
+    /// The operator: the destination is an IP literal, or a name that exists only in the operator's network.
+    Operator,
+    /// The owner of the domain name.
+    Owner,
+}
+
+impl Controller {
+    /// Decides who controls a host name's address. The operator controls names without a dot, and names reserved for
+    /// private networks (RFC 6761, 6762, 8375, and `.internal`). The operator also controls names under `.svc`, which
+    /// is not a public domain but is used for services in clusters.
+    fn of(name: &str) -> Self {
+        let name = name.trim_end_matches('.').to_ascii_lowercase();
+        let is_own = match name.rsplit_once('.') {
+            None => true,
+            Some((rest, last)) => {
+                matches!(last, "localhost" | "local" | "internal" | "test" | "svc")
+                    || last == "arpa" && rest.rsplit('.').next() == Some("home")
+            }
+        };
+        if is_own { Self::Operator } else { Self::Owner }
+    }
+}
+
+/// Whether a URL's host can be on the internet. A name is not resolved.
+pub fn is_public(host: &str) -> bool {
+    match host.trim_matches(['[', ']']).parse() {
+        Ok(address) => HostKind::of(address) == HostKind::Public,
+        Err(_) => Controller::of(host) == Controller::Owner,
+    }
+}
+
+/// A destination's address is not allowed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("leads to {address}, {what}: if that is right, add \"{address}\" or its network to `outbound.allow`")]
+pub struct Unexpected {
+    address: IpAddr,
+    what: &'static str,
+}
+
+/// Checks whether hookgate may connect to `address`, given who controls the destination (`controller`). `allow` is the
+/// operator's list of additional networks.
+pub fn judge(controller: Controller, address: IpAddr, allow: &[Network]) -> Result<(), Unexpected> {
+    let what = match (HostKind::of(address), controller) {
+        (HostKind::Public, _) | (HostKind::Private, Controller::Operator) => return Ok(()),
+        (HostKind::Private, Controller::Owner) => "an address of a private network",
+        (HostKind::Special(what), _) => what,
+    };
+    if allow.iter().any(|network| network.contains(address)) { Ok(()) } else { Err(Unexpected { address, what }) }
+}
+
+/// Replaces the system's name resolution in tests.
+#[derive(Clone)]
+pub struct Names {
+    pub lead: Arc<Lead>,
+    /// Replaces [`RECHECK`].
+    pub recheck: Duration,
+}
+
+pub type Lead = dyn Fn(&str) -> Vec<IpAddr> + Send + Sync;
+
+/// Resolves names as the system does, and leaves out addresses that are not allowed.
+#[derive(Debug, Clone)]
+pub struct Resolver {
+    controller: fn(&str) -> Controller,
+    allow: Arc<[Network]>,
+    names: Option<Names>,
+}
+
+impl Resolver {
+    /// Creates a resolver for destinations that the operator configured.
+    pub fn of_operators(allow: &[Network], names: Option<Names>) -> Self {
+        Self { controller: Controller::of, allow: allow.into(), names }
+    }
+
+    /// Creates a resolver for outgoing requests that a webhook's sender can trigger, such as key fetches. The resolver
+    /// allows only public addresses.
+    pub fn of_strangers() -> Self {
+        Self { controller: |_| Controller::Owner, allow: Arc::default(), names: None }
+    }
+
+    async fn look_up(&self, name: &str) -> io::Result<Vec<SocketAddr>> {
+        match &self.names {
+            None => Ok(tokio::net::lookup_host((name, 0)).await?.collect()),
+            Some(names) => Ok((names.lead)(name).into_iter().map(|address| (address, 0).into()).collect()),
+        }
+    }
+
+    /// Like [`Self::right_addresses`], for the host of a URL, which may be an address itself.
+    pub async fn addresses_of(&self, host: &str) -> Result<Vec<IpAddr>, Box<dyn std::error::Error + Send + Sync>> {
+        match host.trim_matches(['[', ']']).parse() {
+            Ok(address) => Ok(judge(Controller::Operator, address, &self.allow).map(|()| vec![address])?),
+            Err(_) => Ok(self.right_addresses(host).await?.iter().map(SocketAddr::ip).collect()),
+        }
+    }
+
+    /// Resolves a name and returns its allowed addresses. If all are refused, the error describes the last refused
+    /// address.
+    pub async fn right_addresses(
+        &self,
+        name: &str,
+    ) -> Result<Vec<SocketAddr>, Box<dyn std::error::Error + Send + Sync>> {
+        let mut why: Box<dyn std::error::Error + Send + Sync> = "the name has no address".into();
+        let mut right = Vec::new();
+        for address in self.look_up(name).await? {
+            match judge((self.controller)(name), address.ip(), &self.allow) {
+                Ok(()) => right.push(address),
+                Err(unexpected) => why = unexpected.into(),
+            }
+        }
+        if right.is_empty() { Err(why) } else { Ok(right) }
+    }
+}
+
+impl Resolve for Resolver {
+    fn resolve(&self, name: Name) -> Resolving {
+        let resolver = self.clone();
+        Box::pin(async move { Ok(Box::new(resolver.right_addresses(name.as_str()).await?.into_iter()) as Addrs) })
+    }
+}
+
+impl fmt::Debug for Names {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Names")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_is_the_operators_where_no_stranger_can_own_it() {
+        for own in [
+            "localhost",
+            "app",
+            "APP.",
+            "x.localhost",
+            "ledger.internal",
+            "app.ns.svc.cluster.local",
+            "app.ns.svc",
+            "shop.test",
+            "nas.home.arpa",
+        ] {
+            assert_eq!(Controller::of(own), Controller::Operator, "{own}");
+        }
+        for anybodys in [
+            "example.com",
+            "localhost.example.com",
+            "internal.com",
+            "home.arpa.com",
+            "arpa.net",
+            "x.arpa",
+            "test.com",
+            "app.lan",
+        ] {
+            assert_eq!(Controller::of(anybodys), Controller::Owner, "{anybodys}");
+        }
+    }
+
+    #[test]
+    fn private_addresses_are_for_the_operators_word_and_special_ones_for_his_list() {
+        let list = ["10.0.0.0/8".parse().unwrap(), "169.254.169.254".parse().unwrap()];
+        // The three booleans say whether the address is allowed for `Controller::Operator`, for `Controller::Owner`,
+        // and for `Controller::Owner` with an allow list.
+        let table = [
+            ("1.1.1.1", [true, true, true]),
+            ("10.1.2.3", [true, false, true]),
+            ("127.0.0.1", [true, false, false]),
+            ("169.254.169.254", [false, false, true]),
+            ("169.254.169.253", [false, false, false]),
+            ("::ffff:10.1.2.3", [false, false, true]),
+            ("0.0.0.0", [false, false, false]),
+        ];
+        for (address, expected) in table {
+            let right = |controller, allow: &[Network]| judge(controller, address.parse().unwrap(), allow).is_ok();
+            let found =
+                [right(Controller::Operator, &[]), right(Controller::Owner, &[]), right(Controller::Owner, &list)];
+            assert_eq!(found, expected, "{address}");
+        }
+    }
+
+    #[tokio::test]
+    async fn of_a_names_addresses_only_the_right_ones_are_connected_to() {
+        let names = Names {
+            lead: Arc::new(|_| vec!["10.0.0.1".parse().unwrap(), "1.1.1.1".parse().unwrap()]),
+            recheck: RECHECK,
+        };
+        let resolver = Resolver::of_operators(&[], Some(names));
+        assert_eq!(resolver.right_addresses("example.com").await.unwrap(), ["1.1.1.1:0".parse().unwrap()]);
+        assert_eq!(resolver.right_addresses("app.internal").await.unwrap().len(), 2);
+    }
+}

@@ -1,0 +1,128 @@
+//! Keeps compressed bodies from stalling the gateway. A few kilobytes may unpack to 64 MB, which takes a second.
+//!
+//! So whoever unpacks a body first weighs it, and counts that size against its limits. Weighing keeps nothing, and is done
+//! in turns. The work on such a body is done [`aside`].
+
+use std::future::poll_fn;
+use std::num::NonZero;
+use std::pin::Pin;
+
+use hookgate_providers::{Coding, Headers, MAX_DECODED};
+use http::HeaderMap;
+use http::header::CONTENT_ENCODING;
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use crate::headers;
+
+/// A body that unpacks to less is like any other. Most events do.
+const SMALL: usize = 64 << 10;
+/// A body that unpacks to less does not wait for larger ones.
+const MEDIUM: usize = 1 << 20;
+
+/// A compressed body that may be expensive to unpack.
+#[derive(Clone, Copy)]
+pub struct Packed<'b> {
+    coding: Coding,
+    body: &'b [u8],
+}
+
+impl<'b> Packed<'b> {
+    pub fn of(headers: &Headers, body: &'b [u8]) -> Option<Self> {
+        let coding = Coding::of(headers)?;
+        let is_cheap = match coding {
+            Coding::Identity => true,
+            Coding::Gzip | Coding::Deflate => coding.decoded_len(body, SMALL) < SMALL,
+            // The others may fill a window of megabytes before they give their first byte.
+            _ => false,
+        };
+        (!is_cheap).then_some(Self { coding, body })
+    }
+
+    pub fn of_map(headers: &HeaderMap, body: &'b [u8]) -> Option<Self> {
+        Self::of(&codings(headers)?, body)
+    }
+
+    /// `headers` are in their stored form.
+    pub fn of_stored(headers: &[u8], body: &'b [u8]) -> Option<Self> {
+        let name = CONTENT_ENCODING;
+        let name = name.as_str().as_bytes();
+        headers.windows(name.len()).any(|it| it == name).then(|| Self::of(&headers::decode(headers), body))?
+    }
+
+    /// The unpacked size, or `most` if it is larger.
+    pub fn size_up_to(self, most: usize) -> usize {
+        aside(true, || self.coding.decoded_len(self.body, most))
+    }
+
+    /// Waits for a turn at each of `turns`, and returns the memory that unpacking takes. Keep the turn while unpacking.
+    pub async fn weigh<'t>(self, turns: &[&'t Turns]) -> (usize, Vec<SemaphorePermit<'t>>) {
+        let turn = take(turns, false).await;
+        let size = self.size_up_to(MEDIUM);
+        if size < MEDIUM {
+            return (size, turn);
+        }
+        drop(turn);
+        let turn = take(turns, true).await;
+        (self.size_up_to(MAX_DECODED), turn)
+    }
+}
+
+/// The size of a body once it is unpacked.
+pub fn size(headers: &HeaderMap, body: &[u8]) -> usize {
+    match codings(headers).as_ref().and_then(Coding::of) {
+        None | Some(Coding::Identity) => body.len(),
+        Some(coding) => aside(Packed::of_map(headers, body).is_some(), || coding.decoded_len(body, MAX_DECODED)),
+    }
+}
+
+fn codings(headers: &HeaderMap) -> Option<Headers> {
+    let lines = headers.get_all(CONTENT_ENCODING).iter().map(|coding| ("content-encoding", coding.as_bytes()));
+    headers.contains_key(CONTENT_ENCODING).then(|| lines.collect())
+}
+
+/// Limits how many bodies are unpacked at once: so many of medium size, and as many large ones.
+#[derive(Debug)]
+pub struct Turns {
+    medium: Semaphore,
+    large: Semaphore,
+}
+
+impl Turns {
+    /// For the bodies of one sender.
+    pub fn single() -> Self {
+        Self::new(1)
+    }
+
+    /// For the bodies of all senders: half of the processors, but more than one sender can take.
+    pub fn shared() -> Self {
+        Self::new((std::thread::available_parallelism().map_or(1, NonZero::get) / 2).max(2))
+    }
+
+    fn new(at_once: usize) -> Self {
+        Self { medium: Semaphore::new(at_once), large: Semaphore::new(at_once) }
+    }
+}
+
+async fn take<'t>(turns: &[&'t Turns], is_large: bool) -> Vec<SemaphorePermit<'t>> {
+    let mut taken = Vec::with_capacity(turns.len());
+    for &turns in turns {
+        let turns = if is_large { &turns.large } else { &turns.medium };
+        taken.extend(turns.acquire().await.ok());
+    }
+    taken
+}
+
+/// Does `work`. If it `is_heavy`, another thread takes over this one's tasks meanwhile. A runtime with a single thread
+/// can't do that.
+pub fn aside<T>(is_heavy: bool, work: impl FnOnce() -> T) -> T {
+    if is_heavy && Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread) {
+        return tokio::task::block_in_place(work);
+    }
+    work()
+}
+
+/// Like [`aside`], for a future that may unpack a body at any of its steps.
+pub fn polled_aside<F: Future>(is_heavy: bool, mut future: Pin<&mut F>) -> impl Future<Output = F::Output> {
+    poll_fn(move |cx| aside(is_heavy, || future.as_mut().poll(cx)))
+}

@@ -1,0 +1,167 @@
+//! Runs the check that each option declares, and finds settings that are valid alone but contradict each other.
+
+mod api_sources;
+mod buckets;
+mod capacity;
+mod commands;
+mod conditions;
+mod coverage;
+mod credentials;
+mod destinations;
+mod handlers;
+mod providers;
+mod proxies;
+mod public_urls;
+mod repair;
+mod sign_in;
+mod tables;
+mod templates;
+mod times;
+mod tools;
+mod unmatched_patterns;
+mod wiring;
+
+use std::fmt;
+
+pub use conditions::suspicions as conditions_of_handler;
+pub use handlers::shared_event;
+pub use unmatched_patterns::of_handler as events_of_handler;
+
+use super::error::Errors;
+use super::{Config, ConfigError, Fault, HandlerPolicy, Name, Settings};
+use hookgate_base::condition::Pattern;
+
+/// An error, warning or note about a combination of settings.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Problem {
+    /// How severe the problem is. An error prevents the gateway from starting.
+    pub severity: Severity,
+    /// A sentence that names every setting involved.
+    pub sentence: String,
+}
+
+/// How much a [`Problem`] matters.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Severity {
+    /// The finding is only informational.
+    Note,
+    /// The configuration works, but probably not as intended.
+    Warning,
+    /// The configuration cannot work, or would lose data. The gateway refuses to start.
+    Error,
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let severity = match self.severity {
+            Severity::Note => "note",
+            Severity::Warning => "warning",
+            Severity::Error => "error",
+        };
+        write!(f, "{severity}: {}", self.sentence)
+    }
+}
+
+impl Config {
+    /// Like [`Settings::contradictions`].
+    pub fn contradictions(&self) -> Vec<Problem> {
+        let refused = |error: ConfigError| vec![Problem { severity: Severity::Error, sentence: error.to_string() }];
+        Settings::try_from(self.clone()).map_or_else(refused, |settings| settings.contradictions())
+    }
+
+    /// Like [`Settings::refuse_contradictions`].
+    pub fn refuse_contradictions(&self) -> Result<Vec<Problem>, ConfigError> {
+        Settings::try_from(self.clone())?.refuse_contradictions()
+    }
+}
+
+impl Settings {
+    /// Checks for settings that can't work or contradict each other. Returns the problems, most severe first.
+    pub fn contradictions(&self) -> Vec<Problem> {
+        let mut found = Findings(Vec::new());
+        let sections = self.sections().map(|(section, group)| (section.name.to_owned(), group));
+        let entries = self.entries().map(|(kind, name, group)| (format!("{kind}.{name}"), group));
+        for (table, group) in sections.chain(entries) {
+            for Fault { option, why } in group.faults() {
+                found.error(format!("`{table}.{option}` {why}"));
+            }
+        }
+        times::check(self, &mut found);
+        capacity::check(self, &mut found);
+        wiring::check(self, &mut found);
+        sign_in::check(self, &mut found);
+        buckets::check(self, &mut found);
+        destinations::check(self, &mut found);
+        credentials::check(self, &mut found);
+        commands::check(self, &mut found);
+        tables::check(self, &mut found);
+        unmatched_patterns::check(self, &mut found);
+        conditions::check(self, &mut found);
+        handlers::check(self, &mut found);
+        providers::check(self, &mut found);
+        public_urls::check(self, &mut found);
+        proxies::check(self, &mut found);
+        repair::check(self, &mut found);
+        templates::check(self, &mut found);
+        api_sources::check(self, &mut found);
+        tools::check(self, &mut found);
+        coverage::check(self, &mut found);
+        if self.secrets.seal_payloads && self.secrets.sealing_key.is_none() {
+            found.error(
+                "`secrets.seal_payloads` is on and `secrets.sealing_key` is not set, so payloads can't be encrypted: \
+                 make a key with `openssl rand -base64 32` and refer to it there",
+            );
+        }
+        self.written.doubts.iter().for_each(|doubt| found.note(&doubt.sentence));
+        found.0.sort_by_key(|problem| std::cmp::Reverse(problem.severity));
+        found.0
+    }
+
+    /// Fails if any contradiction is an error. Otherwise returns the warnings and notes, to be shown once.
+    pub fn refuse_contradictions(&self) -> Result<Vec<Problem>, ConfigError> {
+        let (errors, bearable): (Vec<_>, Vec<_>) =
+            self.contradictions().into_iter().partition(|problem| problem.severity == Severity::Error);
+        Errors(errors.into_iter().map(|problem| problem.sentence).collect()).none_or(bearable)
+    }
+}
+
+/// The settings that `[[forward]]` and `[[pull]]` have in common.
+struct ConfiguredHandler<'a> {
+    /// The handler's section in the configuration, such as `forward.billing`.
+    section: String,
+    name: &'a Name,
+    from: &'a Pattern,
+    events: &'a [Pattern],
+    policy: &'a HandlerPolicy,
+}
+
+impl Settings {
+    /// All `[[forward]]` and `[[pull]]` handlers.
+    fn handlers(&self) -> impl Iterator<Item = ConfiguredHandler<'_>> {
+        let forwards = self.forwards.iter().map(|it| ("forward", &it.name, &it.from, &it.events, &it.policy));
+        let pulls = self.pulls.iter().map(|it| ("pull", &it.name, &it.from, &it.events, &it.policy));
+        forwards.chain(pulls).map(|(kind, name, from, events, policy)| ConfiguredHandler {
+            section: format!("{kind}.{name}"),
+            name,
+            from,
+            events,
+            policy,
+        })
+    }
+}
+
+struct Findings(Vec<Problem>);
+
+impl Findings {
+    fn error(&mut self, sentence: impl Into<String>) {
+        self.0.push(Problem { severity: Severity::Error, sentence: sentence.into() });
+    }
+
+    fn warning(&mut self, sentence: impl Into<String>) {
+        self.0.push(Problem { severity: Severity::Warning, sentence: sentence.into() });
+    }
+
+    fn note(&mut self, sentence: impl Into<String>) {
+        self.0.push(Problem { severity: Severity::Note, sentence: sentence.into() });
+    }
+}

@@ -1,0 +1,83 @@
+//! Checks sources with `provider = "api"`. In particular, retrying a forward from such a source must not repeat its
+//! side effects.
+
+use super::Findings;
+use crate::forward::Method;
+use crate::internal::*;
+use crate::{Forward, Order, Settings, SourceSettings};
+
+pub(super) fn check(config: &Settings, found: &mut Findings) {
+    for source in config.sources.values().filter(|source| source.provider.takes_commands()) {
+        for (setting, is_set) in [("delivery_id", source.delivery_id.is_some()), ("reply", source.reply.is_some())] {
+            if is_set {
+                found.error(format!(
+                    "`source.{}.{setting}` has no effect with the provider \"api\", whose callers send an \
+                     Idempotency-Key and get a status URL: remove it",
+                    source.name
+                ));
+            }
+        }
+        let ignored = [
+            ("on_conflict", true, "a key that comes with another body gets 422"),
+            ("replay_guard", true, "equal bodies under different keys are different commands"),
+            ("tolerance", true, "commands have no signed time"),
+            ("signed", true, "commands are not signed"),
+            ("subpaths", !source.subpaths, "the path names the operation"),
+        ];
+        for (setting, differs, why) in ignored {
+            if differs && config.written.is_in_source(source.name.as_str(), setting) {
+                found.warning(format!(
+                    "`source.{}.{setting}` has no effect with the provider \"api\", because {why}: remove it",
+                    source.name
+                ));
+            }
+        }
+    }
+    for forward in &config.forwards {
+        let commands = config
+            .sources
+            .values()
+            .find(|source| source.provider.takes_commands() && forward.from.matches(source.name.as_str()));
+        repeats(forward, commands, found);
+        if let Some(source) = commands.filter(|_| forward.policy.order == Order::Latest) {
+            found.warning(format!(
+                "`forward.{}.order` is \"latest\", so a command of `source.{}` is never sent if a newer one has the \
+                 same ordering key: write order = \"lane\" if every command must be carried out",
+                forward.name, source.name
+            ));
+        }
+    }
+}
+
+fn repeats(forward: &Forward, commands: Option<&SourceSettings>, found: &mut Findings) {
+    let (name, repeats) = (&forward.name, &forward.repeats);
+    let ways = [
+        ("method = \"PUT\"", repeats.method == Method::Put),
+        // With `idempotent`, `lookup` takes over when `key_ttl` has passed, so the two are one way.
+        ("lookup", repeats.lookup.is_some() && !repeats.idempotent),
+        // `hold` (manual approval) prevents a repeated effect only if the forward has a source with `provider = "api"`.
+        // For such a source, a person approves each retry that could repeat an effect. For other sources, a person
+        // approves only the first attempt, and retries run without approval.
+        ("hold", repeats.hold && commands.is_some()),
+        ("idempotent", repeats.idempotent),
+    ];
+    let chosen: Vec<&str> = ways.into_iter().filter(|(_, is_chosen)| *is_chosen).map(|(way, _)| way).collect();
+    if let [one, another, ..] = chosen[..] {
+        found.error(format!("`forward.{name}` has `{one}` and `{another}`: choose one way to prevent a second effect"));
+    }
+    if let Some(source) = commands.filter(|_| chosen.is_empty()) {
+        let ways = if forward.is_http() {
+            "`method = \"PUT\"` with {key} in `to`, `lookup` with a URL that answers 404 until {key} is done, or \
+             `hold = true`, so that a person approves such retries. If the destination honours the header \
+             Idempotency-Key itself, write `idempotent = true`"
+        } else {
+            "`hold = true`, so that a person approves such retries. If the destination or its consumer drops repeats \
+             by `webhook-id`, write `idempotent = true`, and in `key_ttl` for how long it does"
+        };
+        found.error(format!(
+            "`forward.{name}` takes the commands of `source.{}`, and a retry could repeat a command's effect. Choose \
+             how to prevent that: {ways}",
+            source.name
+        ));
+    }
+}

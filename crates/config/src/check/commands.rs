@@ -1,0 +1,24 @@
+//! Checks that the program of each local command can be run.
+
+use super::Findings;
+use crate::secret::has_reference;
+use crate::{ProcessRole, Settings};
+
+pub(super) fn check(config: &Settings, found: &mut Findings) {
+    for forward in &config.forwards {
+        let (name, Some(program)) = (&forward.name, &forward.command) else { continue };
+        // A process that only receives webhooks may be on a machine without the program.
+        if config.server.roles.contains(&ProcessRole::Worker)
+            && let Err(why) = program.place(forward).check()
+        {
+            found.error(format!("`forward.{name}.command`: {why}"));
+        }
+        let is_for_a_shell = |word: &String| word.starts_with('-') && !word.starts_with("--") && word.ends_with('c');
+        if program.arguments().iter().take_while(|word| !is_for_a_shell(word)).any(|word| has_reference(word)) {
+            found.note(format!(
+                "`forward.{name}.command` has a $NAME, which {program} gets as it is, because no shell is involved: \
+                 read the variable in the program"
+            ));
+        }
+    }
+}

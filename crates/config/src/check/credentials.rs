@@ -1,0 +1,72 @@
+//! Checks how forwards get their credentials from AWS or an OAuth2 server. Nothing here asks either.
+
+use super::Findings;
+use super::destinations::{address, forbidden};
+use crate::aws::{Credentials, hosts};
+use crate::{ForwardSettings, Order, Settings};
+
+pub(super) fn check(config: &Settings, found: &mut Findings) {
+    for forward in &config.forwards {
+        oauth2(forward, config, found);
+        aws(forward, found);
+        queue(forward, found);
+    }
+}
+
+fn oauth2(forward: &ForwardSettings, config: &Settings, found: &mut Findings) {
+    let Some(url) = forward.oauth2.as_ref().map(|oauth2| &oauth2.token_url.0) else { return };
+    let option = format!("forward.{}.oauth2.token_url", forward.name);
+    if let Some(unexpected) = forbidden(url, config) {
+        found.error(format!("`{option}` {unexpected}"));
+    }
+    let is_here = url.host_str() == Some("localhost") || address(url).is_some_and(|address| address.is_loopback());
+    if url.scheme() == "http" && !is_here {
+        found.warning(format!(
+            "`{option}` begins with http://, so the client's secret is sent unencrypted: use https://"
+        ));
+    }
+}
+
+fn aws(forward: &ForwardSettings, found: &mut Findings) {
+    if !forward.signs_for_aws() {
+        return;
+    }
+    match forward.aws_access() {
+        Err(why) => found.error(why),
+        // What the file does not show.
+        Ok((service, access)) if !matches!(access.credentials, Credentials::Options { .. }) => found.note(format!(
+            "`forward.{}` signs for {service} in the region {}, with credentials from {}",
+            forward.name, access.region, access.credentials
+        )),
+        Ok(_) => {}
+    }
+}
+
+fn queue(forward: &ForwardSettings, found: &mut Findings) {
+    let name = &forward.name;
+    if let Some(address) = hosts::queue_address(forward.to.as_str()) {
+        let remedy = if forward.to_is_secret { "add aws = {}".to_owned() } else { format!("write to = \"{address}\"") };
+        found.warning(format!(
+            "`forward.{name}.to` is the URL of an SQS queue, which refuses plain HTTP requests: {remedy}"
+        ));
+    }
+    if let Some(advice) = hosts::emulator_advice(forward.to.as_str()).filter(|_| !forward.signs_for_aws()) {
+        found.warning(format!("`forward.{name}.to` {advice}"));
+    }
+    if !forward.is_to_sqs() {
+        return;
+    }
+    let is_fifo = forward.to.path().ends_with(".fifo");
+    if is_fifo && forward.policy.order == Order::None {
+        found.note(format!(
+            "`forward.{name}.to` is a FIFO queue and `forward.{name}.order` is \"none\", so events of one key can reach \
+             it in any order: set `order = \"lane\"` to keep theirs"
+        ));
+    }
+    if !is_fifo && forward.repeats.idempotent && forward.repeats.key_ttl.is_none() {
+        found.warning(format!(
+            "`forward.{name}.idempotent` is on, and a standard queue drops no repeats: use a FIFO queue, or let the \
+             consumer drop them by `webhook-id` and say in `key_ttl` for how long"
+        ));
+    }
+}

@@ -1,0 +1,145 @@
+//! Checks that no forward points to a forbidden address or back to this gateway. Host names are not resolved here.
+
+use std::net::{IpAddr, SocketAddr, UdpSocket};
+
+use reqwest::Url;
+
+use super::Findings;
+use crate::internal::*;
+use crate::{ForwardSettings, Settings};
+use hookgate_base::internal::*;
+use hookgate_base::outbound::Network;
+use hookgate_base::outbound::{Controller, Unexpected, judge};
+
+pub(super) fn check(config: &Settings, found: &mut Findings) {
+    if config.outbound.allow.iter().any(Network::is_everybody) {
+        found.warning(
+            "`outbound.allow` holds every address, so anyone who controls a destination's DNS name can point the \
+             forward at any of your machines: list only the networks that your destinations are in",
+        );
+    }
+    if let Some(unexpected) = config.traces.otlp.as_ref().and_then(|url| forbidden(url, config)) {
+        found.error(format!("`traces.otlp` {unexpected}"));
+    }
+    config.traces.standard.warnings.iter().for_each(|sentence| found.warning(sentence));
+    config.traces.standard.notes.iter().for_each(|sentence| found.note(sentence));
+    for forward in &config.forwards {
+        let name = &forward.name;
+        if forward.transform.is_none() && forward.transform_env.entries().next().is_some() {
+            found.warning(format!(
+                "`forward.{name}.transform_env` is set and `forward.{name}.transform` is not, so events are sent as \
+                 they were received: name the script"
+            ));
+        }
+        let proxy = forward.connection.proxy.iter().map(|proxy| ("proxy", proxy));
+        for (setting, url) in forward.servers().iter().map(|server| ("to", server)).chain(proxy) {
+            if let Some(unexpected) = forbidden(url, config) {
+                found.error(format!("`forward.{name}.{setting}` {unexpected}"));
+            }
+        }
+        if config.outbound.allow.is_empty()
+            && forward.servers().iter().filter_map(Url::host_str).any(is_usually_private)
+        {
+            found.note(format!(
+                "`forward.{name}.to` has a host name that is not reserved for private use, so it may resolve only to \
+                 public addresses: if the host is in your network, add that network to `outbound.allow`"
+            ));
+        }
+        for (option, place) in forward.places().filter(|(_, place)| has_unknown_placeholder(place, forward)) {
+            found.warning(format!(
+                "`forward.{name}.{option}` is \"{place}\", and only {{event}} and {{source}} are replaced, so the \
+                 other braces are published as they are: check the spelling"
+            ));
+        }
+        for setting in own(forward, config) {
+            let advice = if forward.is_http() {
+                "so deliveries would be forwarded in a loop: point it at your application"
+            } else {
+                "which speaks only HTTP: write the address of the server that is to get the events"
+            };
+            found.error(format!("`forward.{name}.to` is hookgate's own `{setting}`, {advice}"));
+        }
+    }
+}
+
+/// In the key of a Redis stream, braces are usual: they choose the slot in a cluster. There, only those count that
+/// seem to name a part of the event.
+fn has_unknown_placeholder(place: &str, forward: &ForwardSettings) -> bool {
+    const OF_EVENTS: [&str; 7] = ["{type}", "{event_type}", "{event.", "{tenant}", "{provider}", "{key}", "{id}"];
+    let rest = place.replace("{event}", "").replace("{source}", "");
+    if forward.stream.is_some() { OF_EVENTS.iter().any(|it| rest.contains(it)) } else { rest.contains(['{', '}']) }
+}
+
+/// Says why the outbound rules forbid connecting to `url`. Only IP addresses are checked here. A host name is checked
+/// each time it is resolved for a connection.
+pub(super) fn forbidden(url: &Url, config: &Settings) -> Option<Unexpected> {
+    judge(Controller::Operator, address(url)?, &config.outbound.allow).err()
+}
+
+/// Whether `host` ends in a suffix such as `.lan`, which private networks commonly use although no standard reserves
+/// it.
+pub(super) fn is_usually_private(host: &str) -> bool {
+    const ENDINGS: [&str; 7] = ["lan", "home", "corp", "intranet", "private", "localdomain", "lab"];
+    host.trim_end_matches('.').rsplit_once('.').is_some_and(|(_, last)| ENDINGS.contains(&last))
+}
+
+pub(super) fn address(url: &Url) -> Option<IpAddr> {
+    // In a URL, an IPv6 address is in brackets.
+    url.host_str()?.trim_start_matches('[').trim_end_matches(']').parse().ok()
+}
+
+/// Names the settings whose address matches the forward's URL, meaning that the gateway would forward to itself. Loops
+/// through a load balancer or another gateway are not found here; the hop limit stops them at run time.
+fn own(forward: &ForwardSettings, config: &Settings) -> Vec<String> {
+    let server = &config.server;
+    let operator = (!server.platform).then_some(("server.operator", server.operator));
+    let listeners = [("server.ingest", server.ingest)].into_iter().chain(operator);
+    let listeners = listeners.filter(|(_, listener)| reaches(&forward.to, *listener));
+    let is_under = |public_url: &Option<String>| public_url.as_ref().is_some_and(|url| is_below(&forward.to, url));
+    // Most forwards need not be compared with each source.
+    let sources = forward.to.path().contains("/in/").then(|| config.sources.values()).into_iter().flatten();
+    let sources = sources.filter(|source| is_under(&source.public_url));
+    (listeners.map(|(setting, _)| (*setting).to_owned()))
+        .chain(is_under(&server.public_url).then(|| "server.public_url".to_owned()))
+        .chain(sources.map(|source| format!("source.{}.public_url", source.name)))
+        .collect()
+}
+
+/// Whether `to` is one of the webhook endpoints (`/in/…`) under `public_url`.
+fn is_below(to: &Url, public_url: &str) -> bool {
+    Url::parse(public_url).is_ok_and(|public| {
+        let endpoints = format!("{}/in/", public.path().trim_end_matches('/'));
+        public.host() == to.host()
+            && public.port_or_known_default() == to.port_or_known_default()
+            && to.path().starts_with(&endpoints)
+    })
+}
+
+pub(super) fn reaches(to: &Url, listener: SocketAddr) -> bool {
+    if listener.port() == 0 || to.port_or_known_default() != Some(listener.port()) {
+        return false;
+    }
+    let listens_to_all = listener.ip().is_unspecified();
+    match address(to) {
+        Some(ip) => {
+            let is_loopback = ip.is_loopback() || ip.is_unspecified();
+            ip == listener.ip()
+                || is_loopback && listener.ip().is_loopback()
+                || listens_to_all && is_of_this_machine(ip)
+        }
+        None => {
+            let name = to.host_str().unwrap_or_default().trim_end_matches('.');
+            let is_localhost = name == "localhost" || name.ends_with(".localhost");
+            is_localhost && (listens_to_all || listener.ip().is_loopback()) || listens_to_all && name == host_name()
+        }
+    }
+}
+
+/// Whether `ip` belongs to this machine. The test is to bind a socket, which succeeds only for a local address.
+fn is_of_this_machine(ip: IpAddr) -> bool {
+    ip.is_unspecified() || UdpSocket::bind((ip, 0)).is_ok()
+}
+
+fn host_name() -> String {
+    rustix::system::uname().nodename().to_string_lossy().to_ascii_lowercase()
+}

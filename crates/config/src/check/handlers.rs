@@ -1,0 +1,85 @@
+//! Reports the options of forwards and pull handlers that contradict each other. `deliver/handler/validation.rs` words the same
+//! findings for handlers in Rust.
+
+use super::Findings;
+use crate::internal::*;
+use crate::{Conflict, HandlerPolicy, OnFailure, Order, Settings, show_duration as show};
+use hookgate_base::condition::Pattern;
+
+pub(super) fn check(config: &Settings, found: &mut Findings) {
+    let defaults = &config.handler_defaults;
+    conflicts("handler_defaults", defaults, defaults, found);
+    for handler in config.handlers() {
+        conflicts(&handler.section, handler.policy, defaults, found);
+        latest_has_no_head(&handler.section, handler.policy, found);
+    }
+    responders(config, found);
+    for pull in config.pulls.iter().filter(|pull| pull.hold_for.is_some() && pull.hold_when.is_none()) {
+        found.error(format!("`pull.{}.hold_for` is set and nothing is held: add `hold_when`, or remove it", pull.name));
+    }
+}
+
+fn conflicts(section: &str, policy: &HandlerPolicy, defaults: &HandlerPolicy, found: &mut Findings) {
+    for conflict in policy.conflicts(defaults) {
+        found.error(match conflict {
+            Conflict::BurstWithoutRate => format!(
+                "`{section}.burst` is set and `{section}.rate` is not, but a burst needs a rate limit: add a rate such \
+                 as \"100/s\" or remove the burst"
+            ),
+            Conflict::BaseAboveCap => format!(
+                "`{section}.backoff_base` ({}) is longer than `{section}.backoff_cap` ({}): lower the base or raise the cap",
+                show(policy.backoff_base),
+                show(policy.backoff_cap)
+            ),
+            Conflict::NoEffect("on_failure") if policy.order == Order::Latest => continue,
+            Conflict::NoEffect(option) => format!(
+                "`{section}.{option}` has no effect while `{section}.order` is \"{}\": choose another order or remove it",
+                policy.order.as_str()
+            ),
+        });
+    }
+}
+
+/// With `order = "latest"`, `"skip"` and `"halt"` are errors even if they are inherited, and `"block"` never is.
+fn latest_has_no_head(section: &str, policy: &HandlerPolicy, found: &mut Findings) {
+    if policy.order == Order::Latest && policy.on_failure != OnFailure::Block {
+        let said = if policy.on_failure == OnFailure::Skip { "skip" } else { "halt" };
+        found.error(format!(
+            "`{section}.on_failure` is \"{said}\" and `{section}.order` is \"latest\", which has no head to {said}: \
+             a failed job waits for its retry unless a newer version replaces it; write on_failure = \"block\" or \
+             order = \"lane\""
+        ));
+    }
+}
+
+fn responders(config: &Settings, found: &mut Findings) {
+    let responders: Vec<_> = config.forwards.iter().filter(|forward| forward.respond).collect();
+    for (index, forward) in responders.iter().enumerate() {
+        for other in &responders[..index] {
+            if shared_event((&other.from, &other.events), (&forward.from, &forward.events)).is_some() {
+                found.error(format!(
+                    "`forward.{}.respond` and `forward.{}.respond` are both true and their events overlap, but a request \
+                     can have only one response: narrow the events of one of them, or let only one respond",
+                    other.name, forward.name
+                ));
+            }
+        }
+        if forward.policy.order != Order::None {
+            found.error(format!(
+                "`forward.{0}.respond` is true and `forward.{0}.order` is not \"none\": a job that waits for other jobs \
+                 would respond too late, so remove one of the two",
+                forward.name
+            ));
+        }
+    }
+}
+
+/// Whether two handlers, each with its source pattern and event patterns, can get the same event. Returns the first
+/// pair of event patterns that overlap.
+pub fn shared_event<'p>(
+    (from, events): (&Pattern, &'p [Pattern]),
+    (other_from, other_events): (&Pattern, &'p [Pattern]),
+) -> Option<(&'p Pattern, &'p Pattern)> {
+    let mut pairs = events.iter().flat_map(|one| other_events.iter().map(move |other| (one, other)));
+    pairs.find(|(one, other)| one.overlaps(other) && from.overlaps(other_from))
+}

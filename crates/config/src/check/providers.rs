@@ -1,0 +1,191 @@
+//! Checks each source's settings against the known behaviour of its provider.
+
+use hookgate_providers::Scheme;
+use hookgate_providers::handshake::Answer;
+
+use super::Findings;
+use crate::internal::*;
+use crate::{Order, RepairRules, Settings, SourceSettings, show_duration as show, show_size};
+
+pub(super) fn check(config: &Settings, found: &mut Findings) {
+    for source in config.sources.values().filter(|source| source.enabled) {
+        promises(source, config, found);
+        coverage(source, config, found);
+        lanes(source, config, found);
+        pairing(source, config, found);
+        pasted(source, found);
+    }
+}
+
+/// Adds a note if a secret's prefix suggests that it belongs to another provider. Such a secret passes validation.
+/// Without the note, the user would notice the mistake only when the source refuses every request.
+fn pasted(source: &SourceSettings, found: &mut Findings) {
+    let provider = &source.provider;
+    if matches!(provider.scheme, Scheme::StandardWebhooks(_)) || ["stripe", "hmac"].contains(&provider.name) {
+        return;
+    }
+    for secret in source.secrets.iter().filter(|secret| secret.expose().starts_with("whsec_")) {
+        found.note(format!(
+            "`source.{}.secrets` ({}) begins with `whsec_`, as secrets of Stripe and of Standard Webhooks do: check \
+             that you copied the secret from {}",
+            source.name,
+            secret.reference(),
+            provider.title
+        ));
+    }
+}
+
+fn pairing(source: &SourceSettings, config: &Settings, found: &mut Findings) {
+    if source.template || !source.secrets.is_empty() || !source.provider.offers_secrets() {
+        return;
+    }
+    let name = &source.name;
+    if config.secrets.sealing_key.is_some() {
+        found.note(format!(
+            "`source.{name}.secrets` is empty: until `hookgate sources pair {name}` takes the secret that {} sends, its \
+             requests are refused",
+            source.provider.title
+        ));
+    } else {
+        found.warning(format!(
+            "`source.{name}.secrets` is empty and `secrets.sealing_key` is not set, so the secret that {} sends can't be \
+             kept: make a key with `openssl rand -base64 32` and refer to it there",
+            source.provider.title
+        ));
+    }
+}
+
+fn promises(source: &SourceSettings, config: &Settings, found: &mut Findings) {
+    let (name, provider) = (&source.name, &source.provider);
+    if provider.delivery_id.is_empty() {
+        found.warning(format!(
+            "`source.{name}` has no `delivery_id` and its provider \"{}\" declares none, so a repeated delivery is \
+             handled again: set `delivery_id` to the location of the event's id",
+            provider.name
+        ));
+    }
+    if !provider.resends_automatically && source.repair.is_none() {
+        if !config.intake.has_log() {
+            found.warning(format!(
+                "`source.{name}`: {} does not retry automatically and `intake.log` is \"off\", so you must manually \
+                 resend webhooks that arrive during a database outage: set `intake.log` to {}",
+                provider.title,
+                if config.server.platform { "\"s3\"" } else { "\"local\" or \"s3\"" }
+            ));
+        } else {
+            let remedy = RepairRules::of(provider.name).map(|_| format!(", unless you set `source.{name}.repair`"));
+            found.note(format!(
+                "`source.{name}`: {} does not retry automatically, so you must manually resend webhooks that arrive \
+                 while hookgate is down{}",
+                provider.title,
+                remedy.unwrap_or_default()
+            ));
+        }
+    }
+    let receipts = config.retention.receipts;
+    if receipts < provider.retry_horizon {
+        found.error(format!(
+            "`retention.receipts` ({}) is shorter than the retry period of `source.{name}`\'s provider ({}), so a \
+             late duplicate would be handled twice: raise `retention.receipts`",
+            show(receipts),
+            show(provider.retry_horizon)
+        ));
+    }
+    if config.recorder.timeout >= provider.ack_deadline {
+        found.warning(format!(
+            "`recorder.timeout` ({}) is not below the {} that `source.{name}`\'s provider waits for an answer: lower it",
+            show(config.recorder.timeout),
+            show(provider.ack_deadline)
+        ));
+    }
+    if let Some(within) = source.respond_within {
+        if within.is_zero() {
+            found.error(format!(
+                "`source.{name}.respond_within` is 0, so no handler could ever answer: set a duration above zero or \
+                 leave it out"
+            ));
+        }
+        if within >= provider.ack_deadline {
+            found.warning(format!(
+                "`source.{name}.respond_within` ({}) is not below the {} that its provider waits for an answer: lower it",
+                show(within),
+                show(provider.ack_deadline)
+            ));
+        }
+    }
+    let (setting, max_body) = match source.max_body {
+        Some(bytes) => (format!("source.{name}.max_body"), bytes),
+        None => ("server.max_body".to_owned(), config.server.max_body),
+    };
+    if let Some(largest) = provider.max_body.filter(|largest| *largest > max_body) {
+        found.warning(format!(
+            "`{setting}` ({}) is smaller than the largest body that `source.{name}`\'s provider may send ({}), so \
+             large requests would be refused: raise the limit",
+            show_size(max_body),
+            show_size(largest)
+        ));
+    }
+}
+
+/// Warns if the provider does not sign the body. Also warns if verification needs the request's public URL and hookgate
+/// may not know that URL.
+fn coverage(source: &SourceSettings, config: &Settings, found: &mut Findings) {
+    let (name, provider) = (&source.name, &source.provider);
+    let is_own = provider.takes_commands() || provider.is_plain_token();
+    if !provider.covers.body && source.url_key.is_none() && !source.template && !is_own {
+        found.warning(format!(
+            "`source.{name}`: {} does not sign the whole body, so anyone who captures a request can forge \
+             others: set `source.{name}.url_key`, and keep the whole URL secret",
+            provider.title
+        ));
+    }
+    let url_is_known = source.public_url.is_some() || config.server.public_url.is_some();
+    // The public URL is also needed if the response to a handshake contains a hash of that URL, as for eBay.
+    let answers_with_url = provider.handshake.iter().any(|handshake| matches!(handshake.answer, Answer::Hashed(..)));
+    if (provider.scheme.signs_url() || answers_with_url) && !url_is_known && config.server.trusted_proxies.is_empty() {
+        found.warning(format!(
+            "`source.{name}`: {} uses the request URL for verification. Behind a proxy, hookgate does not know that \
+             URL and refuses every request: set `server.public_url` or `source.{name}.public_url`, or else \
+             `server.trusted_proxies`",
+            provider.title
+        ));
+    }
+}
+
+fn lanes(source: &SourceSettings, config: &Settings, found: &mut Findings) {
+    if !source.provider.ordering_key.is_empty() {
+        return;
+    }
+    let handlers = config.handlers().filter(|handler| handler.from.matches(source.name.as_str()));
+    for handler in
+        handlers.filter(|handler| handler.policy.order != Order::None && handler.policy.ordering_key.is_none())
+    {
+        found.warning(format!(
+            "`{}.order` is \"{}\" and `source.{}` has no `ordering_key`, nor does its provider declare one, so all \
+             its events share one lane: set `ordering_key` to the location of the key",
+            handler.section,
+            handler.policy.order.as_str(),
+            source.name
+        ));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use crate::{Mode, Settings};
+
+    #[test]
+    fn an_ordered_pull_handler_without_a_key_gets_a_warning() {
+        let warns = |options: &str| {
+            let source = "[source.own]\nprovider = 'hmac'\nsecrets = ['a']\nhmac.header = 'x-a'";
+            let text = format!("{source}\n[[pull]]\nname = 'agent'\nfrom = 'own'\n{options}");
+            let problems = Settings::from_toml(&text, &BTreeMap::new(), Mode::Dev).unwrap().contradictions();
+            problems.iter().any(|problem| problem.sentence.starts_with("`pull.agent.order`"))
+        };
+        assert!(warns("order = 'lane'"));
+        assert!(!warns("order = 'lane'\nordering_key = 'json:/id'"));
+        assert!(!warns("order = 'none'"));
+    }
+}

@@ -1,0 +1,186 @@
+//! Checks that each proxy can listen, reaches its API, and keeps what its routes promise.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
+use percent_encoding::percent_decode_str;
+
+use super::Findings;
+use super::destinations::{forbidden, is_usually_private, reaches};
+use super::wiring::overlap;
+use crate::{ApiProxySettings, KeyField, RouteSettings, Settings};
+use hookgate_base::fields;
+use hookgate_providers::fields::Field;
+
+pub(super) fn check(config: &Settings, found: &mut Findings) {
+    let server = &config.server;
+    let own =
+        [("ingest", server.public_listener()), ("operator", server.operator_listener()), ("health", server.health)];
+    let own = own.into_iter().filter_map(|(option, address)| Some((format!("server.{option}"), address?)));
+    let of_proxies = config.proxies.iter().map(|(name, proxy)| (format!("proxy.{name}.listen"), proxy.listen));
+    let listeners: Vec<(String, SocketAddr)> = own.chain(of_proxies).collect();
+    for (name, proxy) in &config.proxies {
+        let (table, listen) = (format!("proxy.{name}"), format!("proxy.{name}.listen"));
+        let earlier = listeners.iter().take_while(|(setting, _)| *setting != listen);
+        for (setting, address) in earlier.filter(|(_, address)| overlap(*address, proxy.listen)) {
+            found.error(format!(
+                "`{listen}` ({}) and `{setting}` ({address}) use the same port: give the proxy a port of its own",
+                proxy.listen
+            ));
+        }
+        for (setting, _) in listeners.iter().filter(|(_, address)| reaches(&proxy.to, *address)) {
+            found.error(format!("`{table}.to` is hookgate's own `{setting}`: write the address of the API"));
+        }
+        if proxy.listen_tls && server.tls.is_none() {
+            found.error(format!("`{table}.listen_tls` is on and `server.tls` is not set: name the certificate there"));
+        }
+        destination(&table, proxy, config, found);
+        if proxy.key_ttl.is_some() && !proxy.idempotent && proxy.route.iter().all(|it| it.idempotent != Some(true)) {
+            found.error(format!("`{table}.key_ttl` {KEY_TTL}"));
+        }
+        if proxy.credentials.as_ref().is_some_and(Vec::is_empty) {
+            found.warning(format!(
+                "`{table}.credentials` is empty, so whoever knows a request and its key gets the stored response: \
+                 name the header with which callers log in"
+            ));
+        }
+        if proxy.route.iter().filter_map(|route| route.timeout).fold(proxy.timeout, Ord::max) > server.shutdown_grace {
+            found.note(format!(
+                "a `timeout` of `{table}` is longer than `server.shutdown_grace`, so a stop can leave slow requests \
+                 uncertain: raise the grace"
+            ));
+        }
+        let mut names = BTreeSet::new();
+        for (place, route) in proxy.route.iter().enumerate() {
+            let key = format!("{table}.route.{}", route.name);
+            if !names.insert(&route.name) {
+                found.error(format!("two routes of `{table}` have the `name` \"{}\": rename one", route.name));
+            }
+            let hides =
+                |it: &&RouteSettings| (it.method.is_none() || it.method == route.method) && it.path.covers(&route.path);
+            if let Some(earlier) = proxy.route[..place].iter().find(hides) {
+                found.error(format!(
+                    "`{key}` never applies, because the route `{}` comes first and matches all its requests: move it up",
+                    earlier.name
+                ));
+            }
+            for why in faults(proxy, route) {
+                found.error(format!("`{key}.{}` {}", why.0, why.1));
+            }
+        }
+    }
+}
+
+const KEY_TTL: &str = "is for an API that drops repeats by their key: add `idempotent = true`, or remove it";
+
+fn destination(table: &str, proxy: &ApiProxySettings, config: &Settings, found: &mut Findings) {
+    for (setting, url) in [("to", &proxy.to)].into_iter().chain(proxy.proxy.iter().map(|via| ("proxy", via))) {
+        if let Some(unexpected) = forbidden(url, config) {
+            found.error(format!("`{table}.{setting}` {unexpected}"));
+        }
+    }
+    if config.outbound.allow.is_empty() && proxy.to.host_str().is_some_and(is_usually_private) {
+        found.note(format!(
+            "`{table}.to` has a host name that is not reserved for private use, so it may resolve only to public \
+             addresses: if the host is in your network, add that network to `outbound.allow`"
+        ));
+    }
+    if proxy.tls.is_some() && proxy.to.scheme() != "https" {
+        found.error(format!(
+            "`{table}.tls` is set and `{table}.to` has no TLS: begin it with https://, or remove `tls`"
+        ));
+    }
+}
+
+/// What is wrong with a route: each option with the rest of a sentence.
+fn faults(proxy: &ApiProxySettings, route: &RouteSettings) -> Vec<(&'static str, String)> {
+    let applied = proxy.applied(Some(route));
+    let passes_no_key = route.key.is_some() && applied.pass_key.is_none();
+    let only_reads = route.method.as_ref().is_some_and(|method| method.0.is_safe());
+    let rules = [
+        ("key", route.key.as_ref().is_some_and(Vec::is_empty), "is empty: name the fields that tell requests apart"),
+        ("key_ttl", route.key_ttl.is_some() && applied.key_ttl.is_none(), KEY_TTL),
+        (
+            "lookup_wait",
+            route.lookup_wait.is_some() && route.lookup.is_none(),
+            "needs `lookup`: add that, or remove it",
+        ),
+        (
+            "method",
+            route.method.is_none() && (route.lookup.is_some() || route.put.is_some()),
+            "is not set, so `lookup` or `put` would apply to a DELETE as to a POST: name the method",
+        ),
+        (
+            "require_key",
+            route.require_key == Some(false) && (route.needs_key() || route.key.is_some()),
+            "is false, but `key`, `hold_when`, `lookup` and `put` work only with a key: remove it",
+        ),
+        (
+            "key",
+            passes_no_key && applied.key_ttl.is_some(),
+            "makes a key that the API never gets, so `idempotent` would send a request twice: name the API's header in \
+             `pass_key`, or set `idempotent = false`",
+        ),
+        (
+            "method",
+            only_reads && (route.needs_key() || route.key.is_some() || route.require_key == Some(true)),
+            "only reads, and reads are passed on without a key or an approval: name a method that changes something",
+        ),
+    ];
+    let mut faults: Vec<_> = rules
+        .into_iter()
+        .filter(|(_, is_wrong, _)| *is_wrong)
+        .map(|(option, _, why)| (option, why.to_owned()))
+        .collect();
+    faults
+        .extend(route.key.iter().flatten().filter_map(|field| key_field(proxy, route, field)).map(|why| ("key", why)));
+    for (option, written) in [("lookup", &route.lookup), ("put", &route.put)] {
+        faults.extend(written.as_ref().and_then(|written| place(proxy, route, written).err()).map(|why| (option, why)));
+    }
+    // The API can be asked only for a key that it has seen.
+    if passes_no_key && route.put.is_none() && route.lookup.as_ref().is_some_and(|lookup| lookup.contains("{key}")) {
+        let why = "has {key}, which the API never gets: name its header in `pass_key`, or use the request's fields";
+        faults.push(("lookup", why.to_owned()));
+    }
+    faults
+}
+
+fn key_field(proxy: &ApiProxySettings, route: &RouteSettings, field: &KeyField) -> Option<String> {
+    let is_credential = match field {
+        KeyField::Path(name) => return unknown_name(route, name),
+        KeyField::Other(Field::Header(name)) => proxy.credentials().has_header(name),
+        KeyField::Other(Field::Query(name)) => proxy.credentials().has_parameter(name),
+        KeyField::Other(_) => false,
+    };
+    is_credential.then(|| {
+        format!(
+            "has `{}`, which counts as a credential, and keys are stored: remove it, because each caller has keys of \
+             its own anyway, or list the real ones in `credentials`",
+            String::from(field.clone())
+        )
+    })
+}
+
+fn unknown_name(route: &RouteSettings, name: &str) -> Option<String> {
+    let is_unknown = route.path.names().all(|known| known != name);
+    is_unknown.then(|| format!("has `path:{name}`, and `path` has no {{{name}}}: correct one of the two"))
+}
+
+/// Checks a `lookup` or a `put`.
+fn place(proxy: &ApiProxySettings, route: &RouteSettings, written: &str) -> Result<(), String> {
+    let url = proxy.url_of(written)?;
+    let mut is_particular = fields::url::check(&url).map_err(|why| format!("is not valid: {why}"))?;
+    for inside in percent_decode_str(written).decode_utf8_lossy().split('{').skip(1) {
+        let (name, _) = inside.split_once('}').ok_or("has a { that is not closed")?;
+        match name.strip_prefix("path:") {
+            Some(name) => unknown_name(route, name).map_or(Ok(()), Err)?,
+            None if name == "key" || fields::parse(name).is_ok() => {}
+            None => return Err(format!("has {{{name}}}: write {{key}}, {{path:{name}}} or {{json:/{name}}}")),
+        }
+        is_particular = true;
+    }
+    match is_particular {
+        true => Ok(()),
+        false => Err("is the same for every request: put {key} or a field such as {json:/order} into it".to_owned()),
+    }
+}

@@ -1,0 +1,84 @@
+//! Checks each source's `repair` against its provider. Nothing here asks the provider.
+
+use hookgate_providers::find;
+
+use super::Findings;
+use super::destinations::forbidden;
+use crate::{Group, RepairRules, RepairSettings, Settings, SourceSettings};
+
+pub(super) fn check(config: &Settings, found: &mut Findings) {
+    for source in config.sources.values() {
+        let Some(repair) = &source.repair else { continue };
+        let table = format!("source.{}.repair", source.name);
+        let Some(rules) = RepairRules::of(source.provider.name) else {
+            let known: Vec<&str> = RepairRules::all().map(|rules| rules.provider).collect();
+            found.error(format!(
+                "`{table}` is set, and hookgate can't list the events of the provider \"{}\": remove it; repair works \
+                 for {}",
+                source.provider.name,
+                known.join(", ")
+            ));
+            continue;
+        };
+        options(&table, repair, &rules, found);
+        // What a template lacks, each endpoint may bring.
+        if !source.template
+            && let Err(why) = (rules.check)(repair)
+        {
+            found.error(format!("`{table}`: {why}"));
+        }
+        if source.template && repair.endpoint.is_some() {
+            found.error(format!("`{table}.endpoint` is set in a template: remove it, and give it to each endpoint"));
+        }
+        identity(&table, source, found);
+        connection(&table, repair, config, found);
+    }
+}
+
+fn options(table: &str, repair: &RepairSettings, rules: &RepairRules, found: &mut Findings) {
+    let unset = repair.unset();
+    let set = RepairSettings::declared().into_iter().map(|option| option.name).filter(|name| !unset.contains(name));
+    for foreign in set.filter(|name| !RepairSettings::COMMON.contains(name) && !rules.options.contains(name)) {
+        found.error(format!(
+            "`{table}.{foreign}` is not for {}, whose own options are `{}`: remove it",
+            rules.provider,
+            rules.options.join("`, `")
+        ));
+    }
+}
+
+/// The comparison looks for receipts under the provider's ids. With other ids, every event would seem to be missing.
+fn identity(table: &str, source: &SourceSettings, found: &mut Findings) {
+    let usual = find(source.provider.name).map(|provider| provider.delivery_id);
+    if usual != Some(source.provider.delivery_id) {
+        found.error(format!(
+            "`source.{}.delivery_id` replaces the provider's event ids, by which `{table}` finds what is missing: \
+             remove one of the two",
+            source.name
+        ));
+    }
+}
+
+fn connection(table: &str, repair: &RepairSettings, config: &Settings, found: &mut Findings) {
+    let api_url = repair.api_url.as_deref();
+    let proxy = repair.proxy.as_ref().map(|proxy| &proxy.0);
+    for (option, url) in [("api_url", api_url), ("proxy", proxy)] {
+        if let Some(unexpected) = url.and_then(|url| forbidden(url, config)) {
+            found.error(format!("`{table}.{option}` {unexpected}"));
+        }
+    }
+    if repair.proxy_auth.is_some() && proxy.is_none() {
+        found.error(format!("`{table}.proxy_auth` has no `{table}.proxy` to go to: write both or none"));
+    }
+    if api_url.is_some_and(|url| url.scheme() == "http") {
+        if repair.tls.is_some() {
+            found.error(format!("`{table}.tls` needs https:// in `{table}.api_url`: without TLS it does nothing"));
+        }
+        if proxy.is_some() {
+            found.error(format!(
+                "`{table}.api_url` begins with http://, so `{table}.proxy` would get the credentials unencrypted: \
+                 remove the proxy, or use https://"
+            ));
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! Checks that each `[[tool]]` leads somewhere, and that its calls can have a key.
+
+use std::collections::BTreeSet;
+
+use super::Findings;
+use crate::internal::*;
+use crate::tool::schema::Additional;
+use crate::{Settings, ToolSettings};
+
+pub(super) fn check(config: &Settings, found: &mut Findings) {
+    if !config.tools.is_empty() && cfg!(not(feature = "mcp")) {
+        found.error("this program was built without the cargo feature `mcp`: build it with that, or remove `[[tool]]`");
+    }
+    let mut names = BTreeSet::new();
+    for tool in &config.tools {
+        let name = &tool.name;
+        if !names.insert(name) {
+            found.error(format!("two tools are named `{name}`: give one of them another name"));
+        }
+        target(config, tool, found);
+        let rules = &tool.input_schema.rules;
+        for argument in tool.key.iter().filter(|argument| !rules.required.contains(*argument)) {
+            found.error(format!(
+                "`tool.{name}.key` names {argument:?}, which `input_schema` does not list under `required`, so a call \
+                 might have no key: add it there"
+            ));
+        }
+        if matches!(rules.additional_properties, Some(Additional::Allowed(false))) {
+            for argument in rules.required.iter().filter(|argument| !rules.properties.contains_key(*argument)) {
+                found.error(format!(
+                    "`tool.{name}.input_schema` requires {argument:?}, which is not among its `properties`, so every \
+                     call would be refused: add it there"
+                ));
+            }
+        }
+        holding(tool, found);
+        refusals(config, tool, found);
+        let unenforced: Vec<String> = rules.unenforced().into_iter().map(|keyword| format!("{keyword:?}")).collect();
+        if !unenforced.is_empty() {
+            found.warning(format!(
+                "`tool.{name}.input_schema` has {}, which models are shown but hookgate does not enforce: check the \
+                 spelling, or let the API check it",
+                unenforced.join(", ")
+            ));
+        }
+    }
+}
+
+fn holding(tool: &ToolSettings, found: &mut Findings) {
+    let name = &tool.name;
+    let Some(when) = &tool.hold_when else {
+        if tool.hold_for.is_some() {
+            found.error(format!("`tool.{name}.hold_for` has no effect without `hold_when`: add that, or remove it"));
+        }
+        return;
+    };
+    if when.reads_parameters() {
+        found.error(format!(
+            "`tool.{name}.hold_when` tests a form or a query, and arguments are JSON: write json = \"/NAME\""
+        ));
+    }
+    for pointer in when.pointers().filter(|pointer| tool.input_schema.rules.rules_out(pointer)) {
+        found.error(format!(
+            "`tool.{name}.hold_when` tests {pointer:?}, which `input_schema` does not allow: correct one of them"
+        ));
+    }
+}
+
+/// A forward retries every refusal by default, which suits webhooks but not a caller who waits for the answer.
+fn refusals(config: &Settings, tool: &ToolSettings, found: &mut Findings) {
+    let Some(source) = &tool.source else { return };
+    for forward in config.forwards.iter().filter(|it| it.is_http() && it.from.matches(source.as_str())) {
+        let takes_calls = forward.events.iter().any(|events| events.matches(tool.operation()));
+        if takes_calls && !(400..500).any(|status| forward.permanent.holds(status)) {
+            found.warning(format!(
+                "`forward.{}` takes the calls of `tool.{}` and has no `permanent`, so a refusal such as 402 is retried, \
+                 and the agent is told that the call is in progress: write permanent = \"4xx\"",
+                forward.name, tool.name
+            ));
+        }
+    }
+}
+
+fn target(config: &Settings, tool: &ToolSettings, found: &mut Findings) {
+    let name = &tool.name;
+    let misplaced = |options: &[(&str, bool)], with: &str, found: &mut Findings| {
+        for (option, _) in options.iter().filter(|(_, is_set)| *is_set) {
+            found.error(format!("`tool.{name}.{option}` has no effect with {with}: remove it"));
+        }
+    };
+    match (&tool.source, &tool.proxy) {
+        (Some(source), None) => {
+            misplaced(&[("route", tool.route.is_some()), ("form", tool.form)], "`source`", found);
+            if !config.sources.get(source).is_some_and(|source| source.provider.takes_commands()) {
+                found.error(format!(
+                    "`tool.{name}.source` is \"{source}\", and no source of that name has provider = \"api\": name one \
+                     that has"
+                ));
+            }
+        }
+        (None, Some(_)) if tool.operation.is_some() => misplaced(&[("operation", true)], "`proxy`", found),
+        (None, Some(proxy)) => {
+            let Some((_, route)) = config.route_of(tool) else {
+                return found.error(format!(
+                    "`tool.{name}` needs a `[[proxy.{proxy}.route]]` named \"{}\": add it, or correct `proxy` and `route`",
+                    tool.operation()
+                ));
+            };
+            let has_key = !tool.key.is_empty();
+            let section = format!("proxy.{proxy}.route.{}", route.name);
+            match &route.method {
+                None => found.error(format!("`tool.{name}` can't tell which method to use: set `{section}.method`")),
+                Some(method) if method.0.is_safe() => {
+                    let options = [("key", has_key), ("hold_when", tool.hold_when.is_some()), ("form", tool.form)];
+                    misplaced(&options, "a route that only reads", found);
+                }
+                Some(_) => misplaced(&[("key", has_key && route.key.is_some())], &format!("`{section}.key`"), found),
+            }
+            if tool.form && route.hold_when.as_ref().is_some_and(|when| when.pointers().next().is_some()) {
+                found.warning(format!(
+                    "`tool.{name}` sends a form, and `{section}.hold_when` tests JSON, so it can't read the calls: write \
+                     form = \"NAME\" there"
+                ));
+            }
+            if route.path.as_str().ends_with('*') {
+                found.error(format!(
+                    "`tool.{name}` can't fill the `*` in `{section}.path`: give it a route without one"
+                ));
+            }
+            let required = &tool.input_schema.rules.required;
+            for argument in route.path.names().filter(|argument| !required.iter().any(|it| it == argument)) {
+                found.error(format!(
+                    "`{section}.path` has {{{argument}}}, which `tool.{name}.input_schema` does not list under \
+                     `required`: add it there"
+                ));
+            }
+        }
+        _ => found.error(format!("`tool.{name}` must say where its calls go: set either `source` or `proxy`")),
+    }
+}

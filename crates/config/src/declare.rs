@@ -1,0 +1,140 @@
+//! Declares options. All that hookgate knows about an option stands at its field:
+//!
+//! ```text
+//! /// How long to wait. This comment is the option's text in the reference and in hookgate.default.toml.
+//! #[option(default = "5s", check = above_zero, reload)]
+//! wait: Duration,
+//! ```
+//!
+//! | in `#[option(…)]` | meaning |
+//! | --- | --- |
+//! | `default = TOML` | The value if none is written. Without a default, the option is required unless it is an `Option`. |
+//! | `example = TOML` | What hookgate.default.toml shows if there is no default, or in a source or handler. |
+//! | `check = f` | `f(&value)` says what is wrong, as the end of a sentence that begins with the option's name. |
+//! | `require = f` | Like `check`, but loading fails, so `hookgate check` does not print the configuration. |
+//! | `reload` | A reload accepts a change, which `gateway/reload.rs` must apply. Implied in sources and handlers. |
+//! | `inherited` | `[source_defaults]` or `[forward_defaults]` may set it too. |
+//! | `only = ["http"]` | Only the kinds of destination with these schemes take it. A forward to another kind is refused. |
+//! | `apart = "LINES"` | The example does not fit with the others, and gets a source or forward of its own, as with `NATS_EXAMPLE`. |
+//! | `name`, `kind`, `options` | Replace what follows from the field's name and type: see [`Declared`]. |
+//!
+//! `f` is a function's name, or a path or closure in parentheses; [`rules`](super::rules) has the usual ones. The field's
+//! type implements [`Value`]. `name: T as U` says that the option is written as a `U`, a tuple struct around `T`.
+//! After a change, run `HOOKGATE_RENEW=1 cargo test --test it config::default_file`.
+//!
+//! **New options go into a [`settings!`] struct.** The public structs can't get fields, because programs may build them
+//! with a literal. So each is extended by a private struct, which dereferences to it.
+
+mod macros;
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+use super::reader::{Entry, Reader, Stop, Table};
+use super::value::Value;
+pub(crate) use macros::{declare, option, options, settings};
+
+/// What is declared about an option or a section.
+#[derive(Clone, Copy)]
+pub struct Declared {
+    pub name: &'static str,
+    pub(crate) doc: &'static [&'static str],
+    pub kind: &'static str,
+    pub(crate) is_list: bool,
+    pub(crate) is_optional: bool,
+    pub default: Option<&'static str>,
+    pub example: Option<&'static str>,
+    pub apart: Option<&'static str>,
+    pub reload: bool,
+    pub(crate) inherited: bool,
+    /// A scheme of each kind of destination that takes the option. Empty if all do.
+    pub only: &'static [&'static str],
+    /// The options inside, if this is a table.
+    pub options: fn() -> Vec<Declared>,
+    /// Fails if a value does not have the option's type.
+    pub(crate) validate: fn(Entry<'_>, &mut Reader<'_>) -> Result<(), Stop>,
+}
+
+impl Declared {
+    pub fn of<T: Value>(name: &'static str, doc: &'static [&'static str]) -> Self {
+        Self {
+            name,
+            doc,
+            kind: T::KIND,
+            is_list: T::IS_LIST,
+            is_optional: T::absent().is_some(),
+            default: None,
+            example: None,
+            apart: None,
+            reload: false,
+            inherited: false,
+            only: &[],
+            options: T::options,
+            validate: |entry, reader| T::read(entry, reader).map(drop),
+        }
+    }
+
+    pub fn section<G: Group>(name: &'static str) -> Self {
+        Self { options: G::declared, ..Self::of::<toml::Table>(name, G::doc()) }
+    }
+}
+
+/// What is wrong with one option.
+pub struct Fault {
+    /// The option's name within its table, such as `timeout` or `shares.live`.
+    pub option: String,
+    /// The rest of a sentence that begins with the option's name.
+    pub why: String,
+}
+
+/// The values of secrets, by option. A reload compares them, because a value can change under the same reference.
+pub(crate) type SecretValues = BTreeMap<&'static str, Vec<Vec<u8>>>;
+
+/// A struct of declared options. The macros of this module implement it.
+pub trait Group {
+    fn declared() -> Vec<Declared>
+    where
+        Self: Sized;
+
+    /// The text that introduces the group in the reference.
+    fn doc() -> &'static [&'static str]
+    where
+        Self: Sized,
+    {
+        &[]
+    }
+
+    /// Runs each option's `check`.
+    fn faults(&self) -> Vec<Fault>;
+
+    fn secret_values(&self) -> SecretValues;
+
+    /// The options that the public struct lacks, and that have their default.
+    fn unset(&self) -> Vec<&'static str> {
+        Vec::new()
+    }
+}
+
+/// A group that can be read from a table.
+pub(crate) trait Read: Sized {
+    fn read(table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop>;
+}
+
+/// What a [`settings!`] struct extends if it has no public part.
+#[derive(Debug, Clone, Serialize)]
+pub struct Nothing {}
+
+impl Group for Nothing {
+    fn declared() -> Vec<Declared> {
+        Vec::new()
+    }
+
+    fn faults(&self) -> Vec<Fault> {
+        Vec::new()
+    }
+
+    fn secret_values(&self) -> SecretValues {
+        SecretValues::new()
+    }
+}

@@ -1,0 +1,425 @@
+//! `[[forward]]`: a built-in handler that sends received events to a destination.
+
+mod address;
+mod auth_header;
+mod aws;
+pub(super) mod batch;
+pub(super) mod oauth2;
+mod permanent;
+pub(super) mod program;
+mod reserved;
+pub(crate) mod retry_safety;
+mod rules;
+pub(super) mod sasl;
+mod schemes;
+pub(super) mod script;
+pub(crate) mod shown;
+mod signing;
+pub(super) mod table;
+mod transport;
+mod written;
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+
+use http::{HeaderName, HeaderValue};
+use reqwest::Url;
+use serde::{Serialize, Serializer};
+
+use super::declare::{Declared, Fault, Group, Read, SecretValues, settings};
+use super::policy::HandlerSettings;
+use super::reader::{Entry, Reader, Stop, Table};
+use super::secret::{Keyring, Reference, Secret, SecretLocation, WrittenSecret};
+use super::value::{Shown, Value, values};
+use super::{HandlerPolicy, Mode, Name, SourceSettings};
+use address::Addressed;
+pub use address::Login;
+use hookgate_base::condition::Pattern;
+use hookgate_base::condition::{Condition, HoldWhen};
+use hookgate_base::headers::HeaderPattern;
+pub use permanent::Permanent;
+use reserved::refuse_reserved;
+pub use reserved::{is_of_a_hop, is_ours};
+pub(crate) use retry_safety::allows_approval;
+pub use retry_safety::with_key;
+pub use retry_safety::{Method, Repeats};
+pub(crate) use rules::Form;
+pub use rules::Rules;
+pub use signing::Signing;
+pub use transport::{Connection, ForwardTls, Http2};
+pub(super) use transport::{Proxy, ProxyLogin};
+use written::WrittenForward;
+
+settings! {
+    /// A forward is a built-in handler that sends the received bytes unchanged to a destination. Over HTTP, only 2xx is
+    /// success, and redirects are not followed. A forward of commands, from a source with `provider = "api"`, needs one
+    /// of `method = "PUT"`, `lookup`, `hold` and `idempotent`, so that a retry does not repeat the command's effect.
+    struct ForwardSettings extends Addressed, handler: HandlerSettings {
+        /// Received headers that are not passed on, besides those that proxies wrote. A name may end in `*`.
+        #[option(default = [], example = ["cookie", "x-internal-*"], check = (|names| refuse_reserved(names)), inherited)]
+        drop_headers: Vec<HeaderPattern>,
+        /// Received headers that are passed on although a proxy wrote them, or `drop_headers` matches them. A name may
+        /// end in `*`. If both lists match a header, the closer name decides.
+        #[option(default = [], example = ["x-forwarded-for"], check = (|names| refuse_reserved(names)), inherited)]
+        keep_headers: Vec<HeaderPattern>,
+        /// Which jobs wait until a person approves them (`hookgate held`), before their first attempt: `"always"`, or
+        /// conditions as in `when`. A job also waits if the result depends on a value that is missing or can't be read.
+        /// Unlike `hold`, this applies to commands too.
+        #[option(example = [{ json = "/data/object/amount_due", above = 50000 }], apart = HOLD_EXAMPLE)]
+        hold_when: Option<HoldWhen>,
+        /// A JavaScript function that changes what is sent, or skips the event: its text, or `{ file = "slack.js" }`,
+        /// relative to the configuration file. A reload reads the file again.
+        #[option(example = "event => ({ body: { id: event.body.id } })")]
+        transform: Option<script::ScriptSource>,
+        /// The second argument of `transform`. Each value is a string or a secret.
+        #[option(example = { CHANNEL = "ops", ROUTING_KEY = { env = "ROUTING_KEY" } })]
+        transform_env: script::ScriptEnv,
+        /// What `transform` may use for one event. Beyond a limit, the job fails.
+        #[option(default = {}, example = { time = "1s", memory = "128MB", output = "25MB" }, inherited)]
+        transform_limits: script::ScriptLimits,
+        /// For HTTP: sends many events in one request, even if the table is empty. `concurrency` and `timeout` then
+        /// apply to requests, and all other options to events.
+        #[option(only = ["http"], apart = BATCH_EXAMPLE)]
+        batch: Option<batch::BatchSettings>,
+        /// For HTTP: gets a token by OAuth2 client credentials, and sends it in the header `authorization`.
+        #[option(only = ["http"], apart = OAUTH2_EXAMPLE)]
+        oauth2: Option<oauth2::OAuth2Settings>,
+        /// Signs HTTP requests for AWS, even if the table is empty. For SQS it is optional. Without keys here, they come
+        /// from AWS's variables and shared files, or from the role of the pod, container or instance.
+        #[option(only = ["http", "sqs"], apart = AWS_EXAMPLE)]
+        aws: aws::ForwardAws,
+        /// Instead of `to`: a program to run on this machine, with its arguments. No shell is involved. It gets the body
+        /// on standard input, and the event's facts in `HOOKGATE_…` variables. A relative path begins at the
+        /// configuration file, and only that file can set this option. With it, `concurrency` defaults to 1, `timeout`
+        /// to 10m and `breaker` to false.
+        #[option(example = ["./deploy.sh", "--prod"], only = ["command"], apart = COMMAND_EXAMPLE)]
+        command: Option<program::Program>,
+        /// More variables for `command`, which gets none of the gateway's but `PATH` and `HOME`. Each value is a string
+        /// or a secret. Secrets are masked in the output that is kept.
+        #[option(
+            example = { STAGE = "prod", DEPLOY_TOKEN = { env = "DEPLOY_TOKEN" } },
+            require = (program::variables), only = ["command"], apart = COMMAND_ENV_EXAMPLE
+        )]
+        command_env: script::ScriptEnv,
+        /// The folder in which `command` runs. If it is not set, it is that of the configuration file.
+        #[option(example = "/srv/app", only = ["command"], apart = COMMAND_DIR_EXAMPLE)]
+        command_dir: Option<std::path::PathBuf>,
+        /// Exit statuses of `command` after which a job is not retried. It is dead at once, and an operator can redrive
+        /// it.
+        #[option(
+            default = [], example = [2, 65], require = (|list| program::exits(list)), only = ["command"],
+            apart = EXITS_EXAMPLE
+        )]
+        permanent_exits: Vec<u16>,
+        /// For Postgres, and required there: the table that gets a row for each event, named as in SQL. It is created if
+        /// it does not exist.
+        #[option(example = "public.webhook_events", only = ["postgres"], apart = TABLE_EXAMPLE)]
+        table: Option<table::TableName>,
+        /// For Kafka, and required there: the topic. `{event}` and `{source}` are replaced with the event's type and the
+        /// name of its source, in which characters that a topic can't have become `_`.
+        #[option(example = "hooks.{source}", only = ["kafka"], apart = KAFKA_EXAMPLE)]
+        topic: Option<String>,
+        /// For Kafka: how to log in with the user and password in `auth`. One of `"plain"`, `"scram-sha-256"` and
+        /// `"scram-sha-512"`.
+        #[option(example = "scram-sha-512", only = ["kafka"], apart = SASL_EXAMPLE)]
+        sasl: Option<sasl::Sasl>,
+        /// For NATS: a credentials file with a user's JWT and seed, as `nsc` or Synadia Cloud makes it.
+        #[option(example = { file = "/run/secrets/hookgate.creds" }, only = ["nats"], apart = NATS_CREDENTIALS_EXAMPLE)]
+        nats_credentials: Option<Secret>,
+        /// For NATS: the seed of a user's NKey, which begins with `SU`.
+        #[option(example = { env = "NATS_SEED" }, only = ["nats"], apart = NKEY_EXAMPLE)]
+        nkey: Option<Secret>,
+        /// For RabbitMQ: the exchange, which must exist. Without it, `routing_key` is the name of a queue.
+        #[option(example = "hooks", only = ["amqp"], apart = EXCHANGE_EXAMPLE)]
+        exchange: Option<String>,
+        /// For RabbitMQ: the routing key. `{event}` and `{source}` are replaced with the event's type and the name of
+        /// its source. If it is not set, it is the event's type.
+        #[option(example = "hooks.{source}", only = ["amqp"], apart = QUEUE_EXAMPLE)]
+        routing_key: Option<String>,
+        /// For Redis, and required there: the stream's key. `{event}` and `{source}` are replaced with the event's type
+        /// and the name of its source.
+        #[option(example = "hooks:{source}", only = ["redis"], apart = REDIS_EXAMPLE)]
+        stream: Option<String>,
+        /// For Redis: how many entries the stream keeps. Older ones are deleted, even if nobody has read them. If it is
+        /// not set, the stream grows until its consumers trim it.
+        #[option(example = 100000, check = (super::rules::at_least_one), only = ["redis"], apart = TRIMMED_EXAMPLE)]
+        stream_max_length: Option<u32>,
+        /// Exists only in the tests of options that `Config` lacks.
+        #[option(default = "5s", check = (super::rules::above_zero), inherited)]
+        #[cfg(test)]
+        trial_wait: std::time::Duration,
+        /// Likewise.
+        #[option(example = "a", only = ["http"], check = (|tag| match tag {
+            Some(tag) if tag.len() > 8 => Err("is too long: use at most 8 characters".into()),
+            _ => Ok(()),
+        }))]
+        #[cfg(test)]
+        trial_tag: Option<HeaderValue>,
+    }
+}
+
+pub(crate) const HOLD_EXAMPLE: &str =
+    "[[forward]]\nname = \"payouts\"\nfrom = \"stripe\"\nto = \"https://bank.example.com/payouts\"\nsign = \"none\"";
+pub(crate) const COMMAND_EXAMPLE: &str = "[[forward]]\nname = \"deploy\"\nfrom = \"@outbox\"";
+pub(crate) const COMMAND_ENV_EXAMPLE: &str =
+    "[[forward]]\nname = \"release\"\nfrom = \"@outbox\"\ncommand = [\"./release.sh\"]";
+pub(crate) const COMMAND_DIR_EXAMPLE: &str =
+    "[[forward]]\nname = \"pull\"\nfrom = \"@outbox\"\ncommand = [\"git\", \"pull\"]";
+pub(crate) const EXITS_EXAMPLE: &str =
+    "[[forward]]\nname = \"import\"\nfrom = \"@outbox\"\ncommand = [\"./import.py\"]";
+pub(crate) const TABLE_EXAMPLE: &str =
+    "[[forward]]\nname = \"rows\"\nfrom = \"@outbox\"\nto = \"postgres://db.internal/app\"";
+pub(crate) const OAUTH2_EXAMPLE: &str =
+    "[[forward]]\nname = \"crm\"\nfrom = \"stripe\"\nto = \"https://crm.example.com/hooks\"\nsign = \"none\"";
+pub(crate) const BATCH_EXAMPLE: &str =
+    "[[forward]]\nname = \"warehouse\"\nfrom = \"stripe\"\nto = \"https://data.example.com/events\"\nsign = \"none\"";
+pub(crate) const AWS_EXAMPLE: &str =
+    "[[forward]]\nname = \"orders\"\nfrom = \"stripe\"\nto = \"https://orders.example.com/hooks\"\nsign = \"none\"";
+pub(crate) const EXCHANGE_EXAMPLE: &str =
+    "[[forward]]\nname = \"exchange\"\nfrom = \"@outbox\"\nto = \"amqp://mq.internal\"";
+pub(crate) const QUEUE_EXAMPLE: &str =
+    "[[forward]]\nname = \"rabbitmq\"\nfrom = \"@outbox\"\nto = \"amqps://mq.internal/shop\"";
+pub(crate) const REDIS_EXAMPLE: &str =
+    "[[forward]]\nname = \"redis\"\nfrom = \"@outbox\"\nto = \"redis://redis.internal\"";
+pub(crate) const TRIMMED_EXAMPLE: &str =
+    "[[forward]]\nname = \"recent\"\nfrom = \"@outbox\"\nto = \"rediss://redis.internal/1\"\nstream = \"hooks\"";
+const NATS_EXAMPLE: &str = "[[forward]]\nname = \"stream\"\nfrom = \"@outbox\"\nto = \"nats://nats.internal:4222\"";
+pub(crate) const KAFKA_EXAMPLE: &str =
+    "[[forward]]\nname = \"kafka\"\nfrom = \"@outbox\"\nto = \"kafka://a:9092,b:9092\"";
+pub(crate) const SASL_EXAMPLE: &str = "[[forward]]\nname = \"kafka-login\"\nfrom = \"@outbox\"\nto = \"kafka+tls://a:9093\"\n\
+    topic = \"hooks\"\nauth = { basic = { user = \"hookgate\", password = { env = \"KAFKA_PASSWORD\" } } }";
+pub(crate) const NATS_CREDENTIALS_EXAMPLE: &str =
+    "[[forward]]\nname = \"cloud\"\nfrom = \"@outbox\"\nto = \"tls://nats.example.com\"\nsubject = \"hooks\"";
+pub(crate) const NKEY_EXAMPLE: &str =
+    "[[forward]]\nname = \"cluster\"\nfrom = \"@outbox\"\nto = \"nats://a.internal,b.internal\"\nsubject = \"hooks\"";
+
+/// The settings of a forward, the built-in handler that sends received events to a destination.
+#[derive(Clone, Serialize)]
+// `remote = "Self"` derives a plain `serialize` function instead of the trait. `shown.rs` implements the trait: it
+// masks the URL `to` if that is secret, and then calls the derived function.
+#[serde(remote = "Self")]
+pub struct Forward {
+    /// The handler's name.
+    pub name: Name,
+    /// The sources that the handler subscribes to.
+    pub from: Pattern,
+    /// The event types that the handler subscribes to.
+    pub events: Vec<Pattern>,
+    /// The destination's URL, without credentials. Its scheme selects the kind of destination.
+    #[serde(serialize_with = "as_text")]
+    pub to: Url,
+    /// Whether the URL `to` was read from an environment variable or a file. If so, its path and query are displayed as
+    /// `***`.
+    #[serde(skip)]
+    pub to_is_secret: bool,
+    /// The subject on the NATS server. `{event}` and `{source}` are replaced by the event's type and source.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub subject: Option<String>,
+    /// How the request is signed.
+    #[serde(flatten)]
+    pub signing: Signing,
+    /// Headers added to every request.
+    #[serde(serialize_with = "as_table", skip_serializing_if = "Vec::is_empty")]
+    pub headers: Vec<StaticHeader>,
+    /// Whether the destination has a circuit breaker.
+    pub breaker: bool,
+    /// Credentials for the destination, sent in the `authorization` header.
+    #[serde(serialize_with = "as_shown", skip_serializing_if = "Option::is_none")]
+    pub auth: Option<StaticHeader>,
+    /// How the forward connects to its destination.
+    #[serde(flatten)]
+    pub connection: Connection,
+    /// The response statuses after which a job is not retried.
+    pub permanent: Permanent,
+    /// Conditions that an event must meet in addition to having a matching type. The list may be empty.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub when: Vec<Condition>,
+    /// Whether the destination's response is returned to the webhook's sender.
+    pub respond: bool,
+    /// How retries avoid repeating an effect at the destination.
+    #[serde(flatten)]
+    pub repeats: Repeats,
+    /// The handler's execution settings, such as ordering and retries.
+    #[serde(flatten)]
+    pub policy: HandlerPolicy,
+}
+
+/// A header added to every request of a forward.
+#[derive(Debug, Clone)]
+pub struct StaticHeader {
+    /// The header's name.
+    pub name: HeaderName,
+    /// The header's value. A credential, or a value from a variable or file, is marked sensitive so that `Debug` hides
+    /// it.
+    pub value: HeaderValue,
+    /// Where the value came from.
+    pub reference: Reference,
+}
+
+fn as_text<S: Serializer>(url: &Url, out: S) -> Result<S::Ok, S::Error> {
+    out.serialize_str(&hookgate_base::fields::url::as_written(url))
+}
+
+fn as_table<S: Serializer>(headers: &[StaticHeader], out: S) -> Result<S::Ok, S::Error> {
+    out.collect_map(headers.iter().map(|header| (header.name.as_str(), shown(header))))
+}
+
+pub(super) fn as_shown<S: Serializer>(header: &Option<StaticHeader>, out: S) -> Result<S::Ok, S::Error> {
+    out.collect_str(&header.as_ref().map(shown).unwrap_or_default())
+}
+
+pub(super) fn as_optional_text<S: Serializer>(url: &Option<Url>, out: S) -> Result<S::Ok, S::Error> {
+    out.collect_str(url.as_ref().map_or("", Url::as_str))
+}
+
+fn shown(header: &StaticHeader) -> String {
+    match header.value.to_str() {
+        Ok(text) if !header.value.is_sensitive() => text.to_owned(),
+        _ => format!("{} (set, {} bytes)", header.reference, header.value.len()),
+    }
+}
+
+impl ForwardSettings {
+    pub(super) fn read(
+        table: &Table<'_>,
+        sources: &BTreeMap<Name, SourceSettings>,
+        reader: &mut Reader<'_>,
+    ) -> Result<Self, Stop> {
+        let written = WrittenForward::read(table, reader)?;
+        if Rules::implied(table).is_none() {
+            // Fails if it is missing.
+            table.get::<address::WrittenTo>("to", reader)?;
+        }
+        let (frozen, rules) = written.resolve(table, sources, reader).ok_or(Stop::Refused)?;
+        let forward = Self::extend(frozen, table, reader)?;
+        reader.accept((rules.check)(&table.path, &forward)).map(|()| forward)
+    }
+}
+
+impl Group for Forward {
+    fn declared() -> Vec<Declared> {
+        WrittenForward::declared()
+    }
+
+    fn faults(&self) -> Vec<Fault> {
+        self.policy.faults()
+    }
+
+    fn secret_values(&self) -> SecretValues {
+        let line = |header: &StaticHeader| [header.name.as_str().as_bytes(), b":", header.value.as_bytes()].concat();
+        let mut values = self.connection.secret_values();
+        values.extend([
+            ("to", vec![self.to.as_str().into()]),
+            ("headers", self.headers.iter().map(line).collect()),
+            ("auth", self.auth.secrets()),
+            ("proxy_auth", self.connection.proxy_auth.secrets()),
+        ]);
+        match &self.signing {
+            Signing::StandardWebhooks { secret } => values.extend([("secret", secret.secrets())]),
+            // Compare the provider's signing rules too. With provider "hmac", these rules come from the source's
+            // settings, so editing the source changes the forward's signatures.
+            Signing::Provider { provider, secret, .. } => {
+                values.extend([("secret", secret.secrets()), ("sign", vec![format!("{provider:?}").into_bytes()])]);
+            }
+            Signing::None => {}
+        }
+        values
+    }
+}
+
+values!(Permanent => "statuses", HeaderPattern => "header name");
+
+/// An HTTP URL without credentials.
+impl Value for Url {
+    const KIND: &'static str = "URL";
+
+    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+        let (prefix, setting) = entry.key.rsplit_once('.').unwrap_or_default();
+        reader.accept(http_url(prefix, setting, &entry.deserialize::<String>()?))
+    }
+}
+
+impl Shown for Url {
+    fn shown(&self) -> Option<toml::Value> {
+        Some(self.as_str().into())
+    }
+}
+
+/// Parses a setting that holds an HTTP URL.
+pub(crate) fn http_url(prefix: &str, setting: &str, text: &str) -> Result<Url, String> {
+    // These errors do not quote the URL, because it may contain credentials.
+    let url = Url::parse(text).map_err(|error| {
+        format!("`{prefix}.{setting}` is not a URL ({error}): write http://host/path or https://host/path")
+    })?;
+    if !matches!(url.scheme(), "http" | "https") {
+        return Err(format!(
+            "`{prefix}.{setting}` has the scheme `{}`: only http and https are supported",
+            url.scheme()
+        ));
+    }
+    if has_credentials(&url) && setting == "to" && prefix.starts_with("proxy.") {
+        return Err(format!("`{prefix}.to` has credentials in it: remove them, because each caller sends its own"));
+    }
+    if has_credentials(&url) {
+        return Err(format!(
+            "`{prefix}.{setting}` has credentials in it, which end up in logs: put them in \
+             `{prefix}.auth`, as {{ bearer = {{ env = \"VARIABLE\" }} }} or \
+             {{ basic = {{ user = \"…\", password = {{ env = \"VARIABLE\" }} }} }}"
+        ));
+    }
+    written_out(&format!("{prefix}.{setting}"), text, &url)?;
+    if url.fragment().is_some() {
+        return Err(format!("`{prefix}.{setting}` has a fragment (#…), which HTTP does not send: remove it"));
+    }
+    Ok(url)
+}
+
+/// Whether a URL holds a user name or a password.
+pub fn has_credentials(url: &Url) -> bool {
+    !url.username().is_empty() || url.password().is_some()
+}
+
+/// Refuses an IPv4 address that is not in dotted decimal form. For example, HTTP clients read `0x7f.1` and `2130706433`
+/// as 127.0.0.1. Such forms hide the real destination from readers, and from tools that check a generated configuration
+/// for private addresses.
+pub(crate) fn written_out(key: &str, text: &str, url: &Url) -> Result<(), String> {
+    let Some(address) = url.host_str().filter(|host| host.parse::<Ipv4Addr>().is_ok()) else {
+        return Ok(());
+    };
+    let after = text.split_once("//").and_then(|(_, rest)| rest.strip_prefix(address));
+    if after.is_some_and(|after| after.is_empty() || after.starts_with([':', '/', '?', '#'])) {
+        return Ok(());
+    }
+    Err(format!("`{key}` is a non-standard form of {address}: use standard dotted-decimal notation"))
+}
+
+const CREDENTIALS: [&str; 3] = ["authorization", "cookie", "x-api-key"];
+
+fn header(prefix: &str, name: &str, setting: WrittenSecret, keyring: &Keyring<'_>) -> Result<StaticHeader, String> {
+    let key = format!("{prefix}.headers.{name}");
+    let name: HeaderName = name
+        .to_ascii_lowercase()
+        .parse()
+        .map_err(|_| format!("`{}` is not a header name: use letters, digits and -", key.escape_debug()))?;
+    // `Content-Encoding` can't be configured either. The body is forwarded exactly as it was received, so a configured
+    // encoding might not match the body.
+    if is_of_a_hop(name.as_str()) || is_ours(name.as_str()) || name == http::header::CONTENT_ENCODING {
+        return Err(format!("`{key}` is a header that hookgate or HTTP sets itself: choose another name"));
+    }
+    let literal = matches!(setting.place, SecretLocation::Literal(_));
+    if literal && keyring.mode != Mode::Dev && CREDENTIALS.contains(&name.as_str()) {
+        return Err(format!(
+            "`{key}` contains a plaintext credential: write {{ env = \"VARIABLE\" }} or {{ file = \"path\" }}"
+        ));
+    }
+    let secret = keyring.fetch_any(&key, setting)?;
+    let mut value: HeaderValue = secret.expose().parse().map_err(|_| {
+        format!(
+            "`{key}` ({}) has a line break, a control character or a non-ASCII character in it, which a header can't \
+             hold",
+            secret.reference()
+        )
+    })?;
+    value.set_sensitive(!literal || CREDENTIALS.contains(&name.as_str()));
+    Ok(StaticHeader { name, value, reference: secret.reference().clone() })
+}

@@ -1,0 +1,50 @@
+//! `batch` of a `[[forward]]`: how many events one request takes, and in which form.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::declare::settings;
+use crate::rules::{at_least_one, refuse_if};
+use crate::value::{Size, values};
+
+settings! {
+    /// Many events in one request.
+    struct BatchSettings {
+        /// The most events in a request, up to 1000.
+        #[option(default = 100, check = batch_events)]
+        events: usize,
+        /// The largest body of a request. An event that is larger is sent alone.
+        #[option(default = "1MB", check = at_least_one)]
+        bytes: Size,
+        /// How long an event waits for others, up to 1m.
+        #[option(default = "100ms", check = batch_wait)]
+        wait: Duration,
+        /// `"json"` sends an array, and `"ndjson"` a line for each event.
+        #[option(default = "json")]
+        format: BatchFormat,
+        /// Whether each event is an object with its downstream key, source, type, headers and body. Otherwise it is
+        /// only the body, which must be JSON.
+        #[option(default = true)]
+        envelope: bool,
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum BatchFormat {
+    Json,
+    Ndjson,
+}
+
+values!(BatchFormat => "word");
+
+pub fn batch_events(events: &usize) -> Result<(), String> {
+    at_least_one(events)?;
+    refuse_if(*events > 1000, "is above 1000, and the results of a batch are stored together: lower it")
+}
+
+pub fn batch_wait(wait: &Duration) -> Result<(), String> {
+    let why = "is longer than 1m, and no other gateway can take the events that wait: shorten it";
+    refuse_if(*wait > Duration::from_secs(60), why)
+}

@@ -1,0 +1,153 @@
+//! Settings that keep a forward's retry from repeating an effect at the destination.
+
+use std::time::Duration;
+
+use reqwest::Url;
+use serde::{Deserialize, Serialize, Serializer};
+
+use crate::declare::options;
+use crate::duration;
+use crate::reader::Table;
+use crate::rules::{Quantity, refuse_if};
+use crate::value::values;
+
+options! {
+    /// Settings that prevent a retried request from taking effect twice at the destination.
+    #[derive(Debug, Clone, Default, Serialize)]
+    #[non_exhaustive]
+    pub struct Repeats {
+        /// `"POST"`, or `"PUT"` with `{key}` (the idempotency key) or a field of the request in `to`, so that a retry
+        /// replaces what the first request created. A field is written `{json:/order/id}`, `{form:NAME}`,
+        /// `{query:NAME}` or `{header:NAME}`. Only for HTTP.
+        #[option(default = "POST", only = ["http"])]
+        pub method: Method,
+        /// A URL with `{key}` or a field that hookgate queries before each retry, with the same scheme, host and port
+        /// as `to`. 2xx means done, and 404 means not done. Only for HTTP.
+        #[option(example = "https://billing.internal/charges/{key}", only = ["http"])]
+        #[serde(serialize_with = "as_written", skip_serializing_if = "Option::is_none")]
+        pub lookup: Option<Url>,
+        /// How long the destination may keep working after an attempt that got no clear response. During this time, a
+        /// 404 from `lookup` is not trusted. It needs `lookup`, and then defaults to 1m.
+        #[option(example = "1m")]
+        #[serde(with = "duration::optional", skip_serializing_if = "Option::is_none")]
+        pub lookup_wait: Option<Duration>,
+        /// Whether each job waits until a person approves it (`hookgate held`). Commands from a source with
+        /// `provider = "api"` are sent without approval. They need it only for a retry, if the earlier attempt may have
+        /// taken effect. To approve commands before they are sent, use `hold_when`.
+        #[option(default = false, example = true)]
+        pub hold: bool,
+        /// How long a held job waits for approval before it is rejected. It needs `hold` or `hold_when`. If it is
+        /// not set, the job waits for ever.
+        #[option(example = "7d", require = allows_approval)]
+        #[serde(with = "duration::optional", skip_serializing_if = "Option::is_none")]
+        pub hold_for: Option<Duration>,
+        /// Whether the destination drops a repeat itself: by the header Idempotency-Key, or by the id of a message.
+        #[option(default = false, example = true)]
+        pub idempotent: bool,
+        /// How long a destination that is `idempotent` remembers a key. After this time, a call that may have taken
+        /// effect is not repeated: hookgate asks `lookup` if that is set too, and otherwise waits for a person. If it
+        /// is not set, it is 24h for HTTP, and [the usual time](destinations.md) for other kinds.
+        #[option(example = "24h")]
+        #[serde(with = "duration::optional", skip_serializing_if = "Option::is_none")]
+        pub key_ttl: Option<Duration>,
+    }
+    finish with_lookup_wait
+}
+
+pub(crate) fn allows_approval(limit: &Option<Duration>) -> Result<(), String> {
+    refuse_if(limit.is_zero(), "is 0, so every job would be rejected at once: write a time such as \"7d\"")
+}
+
+values!(Method => "word");
+
+/// The method with which a forward sends events.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+#[non_exhaustive]
+pub enum Method {
+    /// HTTP POST. Repeating a request may create a duplicate at the destination.
+    #[default]
+    Post,
+    /// HTTP PUT. Repeating a request replaces the resource at the same URL instead of creating another.
+    Put,
+}
+
+#[doc(hidden)]
+#[easy_ext::ext(InternalMethod)]
+pub impl Method
+where
+    Self: Sized,
+{
+    fn http(self) -> http::Method {
+        match self {
+            Self::Post => http::Method::POST,
+            Self::Put => http::Method::PUT,
+        }
+    }
+}
+
+/// `{key}`, percent-encoded as in a URL's path.
+const ESCAPED: &str = "%7Bkey%7D";
+const KEY: &str = "{key}";
+
+/// The URL with the idempotency key in place of `{key}`.
+pub fn with_key(url: &Url, key: &str) -> String {
+    url.as_str().replace(ESCAPED, key).replace(KEY, key)
+}
+
+pub(super) fn as_written<S: Serializer>(url: &Option<Url>, out: S) -> Result<S::Ok, S::Error> {
+    out.serialize_str(&url.as_ref().map(hookgate_base::fields::url::as_written).unwrap_or_default())
+}
+
+impl Repeats {
+    fn with_lookup_wait(self, _: &Table<'_>) -> Self {
+        Self { lookup_wait: self.lookup_wait.or(self.lookup.as_ref().map(|_| Self::LOOKUP_WAIT)), ..self }
+    }
+
+    /// Refuses an option that is set without the one that it qualifies.
+    pub(super) fn check(&self, table: &Table<'_>) -> Result<(), String> {
+        let prefix = &table.path;
+        if self.key_ttl.is_some() && !self.idempotent {
+            return Err(format!(
+                "`{prefix}.key_ttl` is for a destination that honours Idempotency-Key: add `idempotent = true`, or remove it"
+            ));
+        }
+        if self.lookup_wait.is_some() && table.entry("lookup").is_none() {
+            return Err(format!("`{prefix}.lookup_wait` is set without `{prefix}.lookup`: add that, or remove it"));
+        }
+        if self.hold_for.is_some() && !self.hold && table.entry("hold_when").is_none() {
+            return Err(format!(
+                "`{prefix}.hold_for` is set and nothing is held: add `hold = true` or `hold_when`, or remove it"
+            ));
+        }
+        Ok(())
+    }
+}
+
+#[doc(hidden)]
+#[easy_ext::ext(InternalRepeats)]
+pub impl Repeats {
+    /// The default of `lookup_wait`, and of a step's `verify_wait`.
+    const LOOKUP_WAIT: Duration = Duration::from_secs(60);
+
+    /// The default of `key_ttl` over HTTP. Stripe, for example, keeps keys for at least 24 hours:
+    /// <https://docs.stripe.com/api/idempotent_requests>.
+    const HTTP_KEY_TTL: Duration = Duration::from_secs(24 * 3600);
+
+    /// How long the destination deduplicates requests by their key. `None` if it does not.
+    fn remembers(&self, by_default: Duration) -> Option<Duration> {
+        self.idempotent.then(|| self.key_ttl.unwrap_or(by_default))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_key_goes_where_it_is_written() {
+        let url = |text: &str| with_key(&Url::parse(text).unwrap(), "k-1");
+        assert_eq!(url("https://a.example/charges/{key}"), "https://a.example/charges/k-1");
+        assert_eq!(url("https://a.example/charges?ref={key}&x=1"), "https://a.example/charges?ref=k-1&x=1");
+    }
+}

@@ -1,0 +1,187 @@
+//! Declares the options of a forward that `Forward` has fields for, and validates them together.
+
+use std::collections::BTreeMap;
+
+use super::address::{Address, Addressed, WrittenTo};
+use super::aws::or_queue;
+use super::signing::WrittenSigning;
+use super::{Connection, Forward, NATS_EXAMPLE, Permanent, Repeats, Rules, StaticHeader, header, shown};
+use crate::aws::hosts::emulator_advice;
+use crate::declare::options;
+use crate::reader::{Reader, Table};
+use crate::rules::refuse_if;
+use crate::secret::{SecretLocation, WrittenSecret};
+use crate::{HandlerPolicy, Name, SourceSettings};
+use hookgate_base::condition::Pattern;
+use hookgate_base::condition::{Filter, When};
+
+options! {
+    /// A forward as it is written. New options go into `ForwardSettings`.
+    pub(super) struct WrittenForward {
+        /// The handler's name. It is part of a job's identity, so a renamed forward is a new handler.
+        #[option(example = "billing")]
+        name: Name,
+        /// The name of a source, or a pattern that matches several. `"@outbox"` takes the messages that handlers and
+        /// applications publish, and `"hookgate"` the gateway's own events. No wildcard matches these two.
+        #[option(example = "stripe")]
+        from: Pattern,
+        /// The event types to take. If a type has two parts, like GitHub's `pull_request.opened`, the first part alone
+        /// matches all types that begin with it.
+        #[option(default = ["*"], example = ["invoice.*", "customer.subscription.*"], require = some_event, inherited)]
+        events: Vec<Pattern>,
+        /// The destination's URL. Its scheme selects the [kind](destinations.md): `http`, `https`, `postgres`, `sqs`,
+        /// `amqp`, `amqps`, `kafka`, `kafka+tls`, `redis`, `rediss`, `nats`, or `tls` for NATS. Brokers take
+        /// several servers, with commas or as a list. Required, unless the forward has a `command`. The URL can be
+        /// written as a secret. For HTTP, its path and query are then shown as `***`. For a broker or a database, it
+        /// may then hold the credentials.
+        #[option(example = "https://billing.internal/hooks/stripe")]
+        to: Option<WrittenTo>,
+        /// For NATS, and required there: the subject, which a JetStream stream must store. `{event}` and `{source}` are
+        /// replaced with the event's type and the name of its source.
+        #[option(example = "hooks.{event}", only = ["nats"], apart = NATS_EXAMPLE)]
+        subject: Option<String>,
+        /// Headers added to every request. Write credentials as secrets.
+        #[option(default = {}, example = { "x-team" = "billing", "x-api-key" = { env = "BILLING_KEY" } })]
+        headers: BTreeMap<String, WrittenSecret>,
+        /// Credentials for the destination: `{ bearer = SECRET }` or `{ basic = { user = "…", password = SECRET } }`.
+        /// For HTTP, they replace the sender's `authorization` header. For a broker, they are the login.
+        #[option(example = { bearer = { env = "BILLING_TOKEN" } })]
+        auth: Option<StaticHeader>,
+        /// Whether the destination has a circuit breaker: see `[breaker]`.
+        #[option(default = true, inherited)]
+        breaker: bool,
+        /// Response statuses after which a job is not retried. It is dead at once, and an operator can redrive it.
+        /// Write a list, or `"4xx"`. 408, 425, 429 and 5xx are temporary and are always retried. The list is empty by
+        /// default, because a faulty deploy may return 404 or 422 for valid events until it is fixed.
+        #[option(default = [], example = [400, 410, 422], inherited)]
+        permanent: Permanent,
+        /// Conditions that an event must meet besides its type: at most 64, nested up to 8 deep. All in the list must
+        /// hold. A condition checks the `event` type (a pattern or a list of them), a `header`, a `form` field, a
+        /// `query` parameter, or a `json` pointer (in a batch: into the event's element). For all but `event`, write
+        /// `equals`, `in`, `prefix`, `exists`, or `above` or `below` for a number, which may be sent as text; for
+        /// `json` also `null`. `{ not = … }`, `{ any = […] }` and `{ all = […] }` combine conditions. Other events are
+        /// recorded as `filtered`, and can be replayed.
+        #[option(example = [{ json = "/data/object/currency", in = ["eur", "usd"] }, { not = { event = "*.updated" } }])]
+        when: Option<When>,
+        /// Whether to relay the destination's 2xx response (status, content type and body, up to 256 kB) to the sender.
+        /// The response must come within the source's `respond_within`. This option can't be combined with `order`. At
+        /// most one handler may answer an event. For HTTP, and for a `command`, whose standard output is the response.
+        /// The caller of an `api` source gets it unless it sends `Prefer`.
+        #[option(default = false, only = ["http", "command"])]
+        respond: bool,
+    }
+    includes {
+        signing: WrittenSigning,
+        connection: Connection,
+        repeats: Repeats,
+        policy: HandlerPolicy,
+    }
+}
+
+fn some_event(events: &[Pattern]) -> Result<(), String> {
+    refuse_if(events.is_empty(), "is empty, so nothing is forwarded: write [\"*\"] for everything")
+}
+
+impl WrittenForward {
+    /// Validates the options together, and builds the forward. With `sign = "provider"`, the `sources` that match
+    /// `from` determine the signature scheme.
+    pub(super) fn resolve(
+        self,
+        table: &Table<'_>,
+        sources: &BTreeMap<Name, SourceSettings>,
+        Reader { keyring, errors, newer, .. }: &mut Reader<'_>,
+    ) -> Option<(Addressed, &'static Rules)> {
+        let prefix = &table.path;
+        let (written, implied) = match (self.to, Rules::implied(table)) {
+            (Some(_), Some((_, option))) => {
+                errors.push(format!(
+                    "`{prefix}.to` and `{prefix}.{option}` both name a destination: remove one of the two"
+                ));
+                return None;
+            }
+            (None, Some((rules, _))) => {
+                let place = SecretLocation::Literal(format!("{}://local", rules.schemes.first()?).into());
+                (vec![WrittenSecret { name: None, place }], Some(rules))
+            }
+            (to, None) => (to?.0, None),
+        };
+        let is_overridden = shown::is_overridden(&self.name, keyring.env);
+        let to_is_secret = is_overridden || written.iter().any(|it| !matches!(it.place, SecretLocation::Literal(_)));
+        let texts = written.into_iter().map(|it| keyring.fetch_any(&table.key("to"), it).map(|to| or_queue(to, table)));
+        let texts = errors.take(texts.collect::<Result<Vec<_>, _>>())?;
+        let rules = match (implied, texts.first()) {
+            (None, Some(first)) => errors.take(Rules::of_written(prefix, first.expose()))?,
+            (implied, _) => implied.unwrap_or(Rules::DEFAULT),
+        };
+        let mut address = errors.take(Address::read(prefix, &texts, is_overridden, rules, keyring));
+        if address.as_ref().is_some_and(|address| address.servers.len() > 1) {
+            newer.push(table.key("to"));
+        }
+        let login = address.as_mut().and_then(|address| address.login.take());
+        if login.is_some() && self.auth.is_some() {
+            errors.push(format!("`{prefix}.auth` and `{prefix}.to` both hold credentials: remove one of the two"));
+        }
+        errors.take(table.set_options().try_for_each(|option| rules.permit(prefix, option)));
+        errors.take(self.repeats.check(table));
+        let signing = match rules.is_http() {
+            false => self.signing.optional(prefix, errors),
+            true if table.entry("transform").is_some() && table.entry("sign").is_none() => self.signing.for_a_script(),
+            true => self.signing,
+        };
+        let signing = signing.resolve(prefix, &self.from, sources, keyring, errors);
+        // A queue needs no signature, so the error about that would mislead.
+        if signing.is_none()
+            && let Some(advice) = texts.first().and_then(|to| emulator_advice(to.expose()))
+        {
+            errors.push(format!("`{prefix}.to` {advice}"));
+        }
+        let headers: Vec<StaticHeader> = self
+            .headers
+            .into_iter()
+            .filter_map(|(name, value)| errors.take(header(prefix, &name, value, keyring)))
+            .collect();
+        if self.auth.is_some() && headers.iter().any(|header| header.name == http::header::AUTHORIZATION) {
+            errors.push(format!(
+                "`{prefix}.auth` and `{prefix}.headers.authorization` both set the credentials: remove one of the two"
+            ));
+        }
+        if let (Some(_), Some(address)) = (table.entry("tls"), &address) {
+            errors.take(rules.permit_tls(prefix, address.first.scheme()));
+        }
+        if signing.iter().any(|signing| !signing.written_by_it(self.auth.as_slice()).is_empty()) {
+            errors.push(format!(
+                "`{prefix}.auth` is a header that `{prefix}.sign` = \"provider\" writes itself: remove one of the two"
+            ));
+        }
+        for name in signing.iter().flat_map(|signing| signing.written_by_it(&headers)) {
+            errors.push(format!(
+                "`{prefix}.headers.{name}` is a header that `{prefix}.sign` = \"provider\" writes itself: remove one of the \
+                 two"
+            ));
+        }
+        let when = self.when.map(|When(conditions)| conditions);
+        if let Some(conditions) = &when {
+            errors.take(Filter::of(&table.key("when"), conditions));
+        }
+        let address = address?;
+        let forward = Forward {
+            name: self.name,
+            from: self.from,
+            events: self.events,
+            to: address.first.clone(),
+            to_is_secret,
+            subject: self.subject,
+            signing: signing?,
+            headers,
+            breaker: self.breaker,
+            auth: self.auth.or(login),
+            connection: self.connection,
+            permanent: self.permanent,
+            when: when.unwrap_or_default(),
+            respond: self.respond,
+            repeats: self.repeats,
+            policy: self.policy,
+        };
+        Some((Addressed::new(forward, address), rules))
+    }
+}

@@ -1,0 +1,23 @@
+//! Checks the settings of a forward to a local command.
+
+use reqwest::Url;
+
+use crate::{Form, ForwardSettings, Rules};
+
+pub const RULES: Rules = Rules {
+    name: "a local command",
+    noun: "a local command",
+    example: "command = [\"./deploy.sh\"]",
+    schemes: &["command"],
+    tls_schemes: &[],
+    form: Form::Implied("command"),
+    address: |_, text| Url::parse(text).map_err(|error| error.to_string()),
+    check,
+};
+
+fn check(prefix: &str, forward: &ForwardSettings) -> Result<(), String> {
+    match forward.auth {
+        Some(_) => Err(format!("`{prefix}.auth` does nothing for a local command: put secrets in `command_env`")),
+        None => Ok(()),
+    }
+}

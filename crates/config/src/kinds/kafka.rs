@@ -1,0 +1,108 @@
+//! Validates the settings of a `[[forward]]` that produces to a topic of Kafka.
+
+use reqwest::Url;
+
+use crate::{Form, ForwardSettings, Login, Rules, written_out};
+
+pub const RULES: Rules = Rules {
+    name: "Kafka",
+    noun: "a Kafka cluster",
+    example: "kafka://host:9092",
+    schemes: &["kafka", TLS_SCHEME],
+    tls_schemes: &[TLS_SCHEME],
+    form: Form::Servers,
+    address: broker,
+    check: |prefix, forward| topic(prefix, forward.topic.as_deref()).and_then(|()| login(prefix, forward)),
+};
+
+pub const TLS_SCHEME: &str = "kafka+tls";
+
+/// The port of a broker whose URL has none.
+pub const PORT: u16 = 9092;
+
+fn broker(prefix: &str, text: &str) -> Result<Url, String> {
+    let mut url =
+        Url::parse(text).map_err(|error| format!("`{prefix}.to` is not a URL ({error}): write kafka://host:9092"))?;
+    written_out(&format!("{prefix}.to"), text, &url)?;
+    let is_bare = matches!(url.path(), "" | "/") && url.query().is_none() && url.fragment().is_none();
+    if !is_bare || url.host_str().is_none_or(str::is_empty) || url.set_port(url.port().or(Some(PORT))).is_err() {
+        return Err(format!(
+            "`{prefix}.to` is not a list of brokers: write kafka://a:9092,b:9092, and the topic into `{prefix}.topic`"
+        ));
+    }
+    Ok(url)
+}
+
+fn topic(prefix: &str, topic: Option<&str>) -> Result<(), String> {
+    const ADVICE: &str = "write one such as \"webhooks\" or \"hooks.{source}\"";
+    let topic =
+        topic.ok_or_else(|| format!("`{prefix}.topic` is missing, and `{prefix}.to` is a Kafka cluster: {ADVICE}"))?;
+    check_name(&topic.replace("{event}", "a").replace("{source}", "a"))
+        .map_err(|why| format!("`{prefix}.topic` is \"{}\", which {why}: {ADVICE}", topic.escape_debug()))
+}
+
+/// The rules of `Topic.java` in <https://github.com/apache/kafka>. The error continues a sentence about the name.
+pub fn check_name(name: &str) -> Result<(), &'static str> {
+    match name {
+        "" | "." | ".." => Err("is no name for a topic"),
+        _ if !name.chars().all(is_legal) => Err("has characters other than ASCII letters, digits, `.`, `_` and `-`"),
+        _ if name.len() > 249 => Err("is longer than 249 characters"),
+        _ => Ok(()),
+    }
+}
+
+/// Whether a topic's name may have this character.
+pub fn is_legal(c: char) -> bool {
+    c.is_ascii_alphanumeric() || "._-".contains(c)
+}
+
+fn login(prefix: &str, forward: &ForwardSettings) -> Result<(), String> {
+    match (forward.sasl, forward.login()) {
+        (None, None) => Ok(()),
+        (Some(_), Some(Login::Password { user, .. })) if !user.is_empty() => Ok(()),
+        (None, Some(Login::Password { .. })) => Err(format!(
+            "`{prefix}` has a login, but `{prefix}.sasl` is missing: write the mechanism that the brokers take, \
+             \"plain\", \"scram-sha-256\" or \"scram-sha-512\""
+        )),
+        _ => Err(format!(
+            "`{prefix}` needs a user and a password to log in to Kafka: write `{prefix}.auth` as \
+             {{ basic = {{ user = \"…\", password = {{ env = \"VARIABLE\" }} }} }}, and set `{prefix}.sasl`"
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use crate::{Mode, Settings};
+
+    fn load(lines: &str) -> Result<Settings, String> {
+        let text = format!("[[forward]]\nname = 'a'\nfrom = '@outbox'\n{lines}");
+        Settings::from_toml(&text, &BTreeMap::new(), Mode::Dev).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn each_broker_gets_a_port() {
+        let settings = load("to = 'kafka+tls://a,[::1]:9093'\ntopic = 'hooks.{source}-{event}'").unwrap();
+        assert_eq!(settings.forwards[0].shown_servers(), "kafka+tls://a:9092,kafka+tls://[::1]:9093");
+    }
+
+    #[test]
+    fn what_can_not_work_is_refused_with_what_to_write() {
+        let basic = "auth.basic = { user = 'me', password = { literal = 'hunter2' } }";
+        for (lines, why) in [
+            ("to = 'kafka://a/hooks'".to_owned(), "the topic into"),
+            ("to = 'kafka://a'".to_owned(), "topic` is missing"),
+            ("to = 'kafka://a'\ntopic = 'a.{type}'".to_owned(), "has characters other than"),
+            ("to = 'kafka://a'\ntopic = '..'".to_owned(), "is no name"),
+            (format!("to = 'kafka://a'\ntopic = '{}'", "a".repeat(250)), "longer than 249"),
+            (format!("to = 'kafka://a'\ntopic = 'a'\n{basic}"), "sasl` is missing"),
+            ("to = 'kafka://a'\ntopic = 'a'\nsasl = 'PLAIN'".to_owned(), "needs a user and a password"),
+            ("to = 'kafka://a'\ntopic = 'a'\nsasl = 'gssapi'".to_owned(), "scram-sha-512"),
+        ] {
+            let refused = load(&lines).map(drop).unwrap_err();
+            assert!(refused.contains(why), "{refused}");
+        }
+    }
+}

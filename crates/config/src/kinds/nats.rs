@@ -1,0 +1,122 @@
+//! Validates the settings of a `[[forward]]` that publishes to a JetStream subject on a NATS server.
+
+use async_nats::ConnectOptions;
+use reqwest::Url;
+
+use crate::{Form, ForwardSettings, Rules, Secret, written_out};
+
+pub const RULES: Rules = Rules {
+    name: "NATS",
+    noun: "a NATS server",
+    example: "nats://host:4222",
+    schemes: &["nats", "tls"],
+    tls_schemes: &["tls"],
+    form: Form::Servers,
+    address: server,
+    check: |prefix, forward| subject(prefix, forward.subject.as_deref()).and_then(|()| login(prefix, forward)),
+};
+
+/// The default NATS port, used if the forward's URL has no port.
+pub const PORT: u16 = 4222;
+
+/// Parses the NATS server's URL, and adds the default port if the URL has none.
+fn server(prefix: &str, text: &str) -> Result<Url, String> {
+    // These errors do not quote the URL, because it may contain credentials.
+    let mut url =
+        Url::parse(text).map_err(|error| format!("`{prefix}.to` is not a URL ({error}): write nats://host:4222"))?;
+    written_out(&format!("{prefix}.to"), text, &url)?;
+    let is_bare = matches!(url.path(), "" | "/") && url.query().is_none() && url.fragment().is_none();
+    if !is_bare || url.host_str().is_none_or(str::is_empty) {
+        return Err(format!(
+            "`{prefix}.to` is not a NATS server: write nats://host:4222, and the subject into `{prefix}.subject`"
+        ));
+    }
+    if url.port().is_none() {
+        url.set_port(Some(PORT)).map_err(|()| format!("`{prefix}.to` has no host: write nats://host:4222"))?;
+    }
+    Ok(url)
+}
+
+fn subject(prefix: &str, subject: Option<&str>) -> Result<(), String> {
+    let subject = subject.ok_or_else(|| {
+        format!(
+            "`{prefix}.subject` is missing, and `{prefix}.to` is a NATS server: write one such as \"hooks.{{event}}\""
+        )
+    })?;
+    if is_subject(subject) {
+        Ok(())
+    } else {
+        Err(format!(
+            "`{prefix}.subject` is \"{}\", and events are published to one subject, without spaces, * and >: write one such as \
+             \"hooks.{{event}}\"",
+            subject.escape_debug()
+        ))
+    }
+}
+
+/// Whether a message can be published to this subject.
+pub fn is_subject(text: &str) -> bool {
+    let is_unusable = |c: char| c.is_whitespace() || c.is_control() || "*>".contains(c);
+    text.split('.').all(|token| !token.is_empty() && !token.contains(is_unusable))
+}
+
+/// Checks that there is at most one way to log in, and that it has the right form.
+fn login(prefix: &str, forward: &ForwardSettings) -> Result<(), String> {
+    let ForwardSettings { nats_credentials, nkey, .. } = forward;
+    if [forward.auth.is_some(), nats_credentials.is_some(), nkey.is_some()].iter().filter(|is_set| **is_set).count() > 1
+    {
+        return Err(format!(
+            "`{prefix}` has several logins: keep one of `auth`, credentials in `to`, `nats_credentials` and `nkey`"
+        ));
+    }
+    if let Some(file) = nats_credentials.as_ref().filter(|it| credentials(it).is_err()) {
+        return Err(format!(
+            "`{prefix}.nats_credentials` ({}) does not hold a user's JWT and seed: use the whole file that \
+             `nsc generate creds` writes, or put a seed alone into `{prefix}.nkey`",
+            file.reference()
+        ));
+    }
+    match nkey.as_ref().filter(|nkey| seed(nkey.expose()).is_none()) {
+        Some(nkey) => Err(format!(
+            "`{prefix}.nkey` ({}) is not a user's seed: that has 58 characters and begins with SU. The public key, \
+             which begins with U, belongs in the server's configuration",
+            nkey.reference()
+        )),
+        None => Ok(()),
+    }
+}
+
+/// Reads a credentials file. The client needs the last line break, which a secret has lost.
+pub fn credentials(file: &Secret) -> std::io::Result<ConnectOptions> {
+    ConnectOptions::with_credentials(&format!("{}\n", file.expose()))
+}
+
+/// Finds a user's seed. A file from `nk` or `nsc` may have other lines, such as the public key.
+/// <https://docs.nats.io/running-a-nats-service/configuration/securing_nats/auth_intro/nkey_auth>
+pub fn seed(text: &str) -> Option<&str> {
+    let is_base32 = |byte: u8| matches!(byte, b'A'..=b'Z' | b'2'..=b'7');
+    text.split_whitespace().find(|word| word.starts_with("SU") && word.len() == 58 && word.bytes().all(is_base32))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_has_a_port_and_nothing_else() {
+        let read = |text: &str| server("forward.a", text).map(|url| url.to_string());
+        assert_eq!(read("nats://127.0.0.1").as_deref(), Ok("nats://127.0.0.1:4222"));
+        assert_eq!(read("tls://nats.internal:4443").as_deref(), Ok("tls://nats.internal:4443"));
+        for wrong in ["nats://", "nats://a/hooks", "nats://a?b"] {
+            assert!(read(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_subject_has_no_wildcards() {
+        let is_right = |text: &str| subject("forward.a", Some(text)).is_ok();
+        assert!(is_right("hooks") && is_right("hooks.{source}.{event}"));
+        assert!(!["", ".", "a..b", "a.*", "a.>", "a b"].into_iter().any(is_right));
+        assert!(subject("forward.a", None).is_err());
+    }
+}

@@ -1,0 +1,78 @@
+//! Validates the settings of a `[[forward]]` that adds to a Redis stream.
+
+use reqwest::Url;
+
+use crate::{Form, ForwardSettings, Rules, written_out};
+
+pub const RULES: Rules = Rules {
+    name: "Redis",
+    noun: "a Redis server",
+    example: "redis://host:6379/0",
+    schemes: &["redis", "rediss"],
+    tls_schemes: &["rediss"],
+    form: Form::Servers,
+    address: server,
+    check,
+};
+
+const PORT: u16 = 6379;
+
+/// Parses a server's URL, and adds the default port if it has none.
+fn server(prefix: &str, text: &str) -> Result<Url, String> {
+    // These errors do not quote the URL, because it may be a secret.
+    let wrong = |why: &str| format!("`{prefix}.to` {why}: write {}", RULES.example);
+    let mut url = Url::parse(text).map_err(|error| wrong(&format!("is not a URL ({error})")))?;
+    written_out(&format!("{prefix}.to"), text, &url)?;
+    if url.host_str().is_none_or(str::is_empty) {
+        return Err(wrong("has no host"));
+    }
+    if url.query().is_some() || url.fragment().is_some() {
+        return Err(format!(
+            "`{prefix}.to` has a query or a fragment: remove it, and use the path for the database's number, \
+             `{prefix}.auth` for the login and `{prefix}.tls` for certificates"
+        ));
+    }
+    if !matches!(url.path(), "" | "/") && database(&url).is_none() {
+        return Err(
+            wrong("has a path that is not a database's number") + &format!(", and the stream in `{prefix}.stream`")
+        );
+    }
+    if url.port().is_none() {
+        url.set_port(Some(PORT)).map_err(|()| wrong("has no host"))?;
+    }
+    Ok(url)
+}
+
+/// The number of the database that the URL names.
+pub fn database(url: &Url) -> Option<u32> {
+    url.path().strip_prefix('/')?.parse().ok()
+}
+
+fn check(prefix: &str, forward: &ForwardSettings) -> Result<(), String> {
+    let databases: Vec<u32> = forward.servers().iter().filter_map(database).collect();
+    if databases.windows(2).any(|pair| pair[0] != pair[1]) {
+        return Err(format!("`{prefix}.to` names different databases: give all servers the same number"));
+    }
+    if forward.stream.as_ref().is_none_or(String::is_empty) {
+        return Err(format!(
+            "`{prefix}.stream` is missing, and `{prefix}.to` is a Redis server: write a key such as \"hooks\" or \
+             \"hooks:{{source}}\""
+        ));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_has_a_port_and_may_have_a_database() {
+        let read = |text: &str| server("f", text).map(|url| (url.port(), database(&url)));
+        assert_eq!(read("redis://a/"), Ok((Some(6379), None)));
+        assert_eq!(read("rediss://a:6380/3"), Ok((Some(6380), Some(3))));
+        for wrong in ["redis://", "redis://a/hooks", "redis://a/-1", "redis://a?db=1", "rediss://a#insecure"] {
+            assert!(read(wrong).is_err(), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,188 @@
+//! Loads the configuration from three layers: compiled-in defaults, then a file, then the environment.
+//!
+//! An unknown key is refused in every layer. The error says where the key was written and which key was probably meant.
+//! The configuration refers to a secret by its variable or file, and a secret's value is never shown. If two settings
+//! contradict each other, the message names both. No other part of hookgate reads the environment.
+//!
+//! A gateway runs on [`Settings`], which has every option and private fields. [`Config`] is a view with public fields,
+//! for programs that read or change values in code. It gets no new fields, so it refuses a file that sets a newer option.
+
+#![allow(missing_docs, reason = "most items are public only to the other crates")]
+
+#[allow(unused_imports, reason = "for whatever logs here later")]
+#[macro_use(module_path)]
+extern crate hookgate_base;
+
+pub mod aws;
+mod bucket_url;
+pub mod builtin_source;
+mod changes;
+mod check;
+mod consequences;
+mod declare;
+mod duration;
+mod encoding;
+pub mod env_file;
+mod error;
+pub mod events;
+pub mod explain;
+mod forward;
+pub mod internal;
+pub mod kinds;
+mod layers;
+mod load;
+mod name;
+mod phrase;
+mod places;
+mod platform;
+mod policy;
+mod print;
+mod provider;
+mod proxy;
+mod pull;
+mod rate;
+mod reader;
+#[doc(hidden)]
+pub mod reference;
+pub mod repair;
+mod reply;
+mod rules;
+mod secret;
+mod sections;
+mod settings;
+mod size;
+mod source;
+mod text;
+pub mod tool;
+mod unused_database;
+mod value;
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+pub use bucket_url::BucketUrl;
+pub use changes::Changes;
+pub use check::{Problem, Severity};
+pub use check::{conditions_of_handler, events_of_handler, shared_event};
+pub use declare::{Fault, Group};
+pub use encoding::{is_utf16, read_utf8};
+pub use error::ConfigError;
+pub use hookgate_base::condition::Pattern;
+pub use hookgate_base::outbound::Network;
+
+pub use duration::{parse as parse_duration, show as show_duration};
+pub use forward::batch::{BatchFormat, BatchSettings, batch_events, batch_wait};
+pub use forward::oauth2::{ClientAuth, OAuth2Settings};
+pub use forward::program::Program;
+pub use forward::sasl::Sasl;
+pub use forward::script::{ScriptEnv, ScriptLimits, ScriptSource};
+pub use forward::table::TableName;
+pub use forward::{Connection, Forward, ForwardTls, Http2, Method, Permanent, Repeats, Signing, StaticHeader};
+pub(crate) use forward::{Form, http_url, written_out};
+pub use forward::{ForwardSettings, Login, Rules, has_credentials, is_of_a_hop, is_ours, with_key};
+pub use load::Rereader;
+pub use load::one_source::{Interest, OneSource};
+pub use load::{DEFAULT_TOML, LoadOptions};
+pub use name::Name;
+pub use name::{OUTBOX, check_tenant, declared_name, is_endpoint, is_operation, is_plain_in_url, template_of};
+pub use phrase::{from_other_toml, is_near};
+pub(crate) use policy::UNBOUNDED;
+pub use policy::{Conflict, GIVE_UP_AFTER, bounds, listed};
+pub use policy::{HandlerPolicy, OnFailure, Order};
+pub use print::significant;
+pub use provider::endpoint_key;
+pub use proxy::{
+    ApiProxySettings, Applied, Credentials, KeyField, RouteSettings, climbs, only_names_a_caller, plain_path,
+};
+pub use pull::Pull;
+pub use pull::PullSettings;
+pub use rate::Rate;
+pub use repair::{RepairMethod, RepairRules, RepairSettings};
+pub use reply::Reply;
+pub use secret::fault;
+pub use secret::{Reference, Secret};
+pub use sections::breaker::Breaker;
+pub use sections::database::DatabaseSettings;
+pub(crate) use sections::database::ForwardDatabase;
+pub use sections::database::{Database, DatabaseUrl};
+pub use sections::database::{protection, target, user_files};
+pub use sections::intake::{Intake, IntakeLog};
+pub use sections::log::{Log, LogFormat};
+pub use sections::operator::TokenHash;
+pub use sections::operator::{Operator, Token, TokenRole};
+pub use sections::outbound::Outbound;
+pub use sections::quarantine::Quarantine;
+pub use sections::recorder::Recorder;
+pub use sections::registry::Registry;
+pub use sections::retention::{Retention, RetentionClass};
+pub use sections::s3::S3Settings;
+pub use sections::secrets::Secrets;
+pub use sections::server::ServerSettings;
+pub use sections::server::{ProcessRole, Server};
+pub use sections::server_tls::{PemFile, ServerTls};
+pub use sections::sign_in::{OidcSettings, ProxySettings};
+pub use sections::traces::Traces;
+pub use sections::worker::{Shares, Worker};
+pub use settings::Settings;
+pub use size::{parse as parse_size, show as show_size};
+pub use source::SourceSettings;
+pub use source::{OnConflict, ReplayGuard, Source};
+pub use tool::ToolSettings;
+pub use unused_database::DatabaseVariables;
+
+/// A view of [`Settings`] whose fields a program can read and change. Serialising it hides the secrets.
+///
+/// This type and those of its fields never grow. Newer options are available only through [`Settings`].
+#[derive(Debug, Clone, Serialize)]
+pub struct Config {
+    /// Listeners and request limits.
+    pub server: Server,
+    /// Tokens for the operator listener.
+    pub operator: Operator,
+    /// The Postgres to use.
+    pub database: Database,
+    /// How received deliveries are batched into database transactions.
+    pub recorder: Recorder,
+    /// The intake log, for requests that arrive while the database is unreachable.
+    pub intake: Intake,
+    /// Settings for storing refused requests, so that operators can inspect them.
+    pub quarantine: Quarantine,
+    /// How workers claim jobs and notice dead workers.
+    pub worker: Worker,
+    /// When the circuit breaker of a failing destination opens.
+    pub breaker: Breaker,
+    /// The defaults for options that a handler does not set.
+    pub handler_defaults: HandlerPolicy,
+    /// Addresses that forwards may connect to.
+    pub outbound: Outbound,
+    /// How long data is kept.
+    pub retention: Retention,
+    /// Which configuration takes precedence when several gateways share a database.
+    pub registry: Registry,
+    /// Log output.
+    pub log: Log,
+    /// OpenTelemetry traces.
+    pub traces: Traces,
+    /// The encryption keys for stored secrets, such as those that providers send in handshakes.
+    pub secrets: Secrets,
+    /// Ingest endpoints by name.
+    #[serde(rename = "source")]
+    pub sources: BTreeMap<Name, Source>,
+    /// The `[[forward]]` handlers, in the order in which they appear in the configuration.
+    #[serde(rename = "forward")]
+    pub forwards: Vec<Forward>,
+    /// The `[[pull]]` handlers, in the order of the configuration. External workers fetch and run their jobs.
+    #[serde(rename = "pull", skip_serializing_if = "Vec::is_empty")]
+    pub pulls: Vec<Pull>,
+}
+
+/// Whether secrets may be written directly in the configuration file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Mode {
+    /// Production mode. Secrets must come from an environment variable or a separate file.
+    #[default]
+    Serve,
+    /// On a developer's machine: secrets may be written in the file.
+    Dev,
+}

@@ -1,0 +1,122 @@
+//! Loads as much of a configuration as setting up one source needs. The source's secrets may be missing still, and
+//! those of other sources, of forwards and of the database are not fetched.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+
+use toml::Spanned;
+use toml::de::DeValue;
+
+use super::{merged, read_layers};
+use crate::declare::Group;
+use crate::reader::{Entry, Reader, Stop, Table};
+use crate::secret::{Keyring, SecretLocation, WrittenSecret};
+use crate::{ConfigError, ForwardSettings, Mode, PullSettings, Reference, Secret, Settings, SourceSettings, env_file};
+use hookgate_base::condition::Pattern;
+
+/// Takes the place of the source's secrets.
+const STAND_IN: &str = "['whsec_bm90IHRoZSBzZWNyZXQgb2YgYW55IHNvdXJjZQ==']";
+
+pub struct OneSource {
+    /// The source, `server.public_url` and `[outbound]`. Everything else has its default.
+    pub settings: Settings,
+    /// Its own `secrets` and `keys` are stand-ins.
+    pub source: SourceSettings,
+    /// The source's secrets that have a value.
+    pub secrets: Vec<Secret>,
+    /// Those that are not set, or blank.
+    pub blanks: Vec<Reference>,
+    /// Every forward and pull handler.
+    pub handlers: Vec<Interest>,
+}
+
+/// The events that a handler takes.
+pub struct Interest {
+    pub handler: String,
+    pub from: Pattern,
+    pub events: Vec<Pattern>,
+}
+
+impl OneSource {
+    /// Reads `text` as if it were in `file`.
+    pub fn load(file: &Path, text: &str, env: &BTreeMap<String, String>, name: &str) -> Result<Self, ConfigError> {
+        let file = file.display().to_string();
+        let layers = merged(Some((&file, text)), env)?;
+        let keyring = Keyring { env, mode: Mode::Dev, in_env_file: env_file::beside(Some(&file)) };
+        read_layers(&layers, keyring, |root, reader| {
+            let mut part = layers.root();
+            let mut written = Vec::new();
+            retain(&mut part.value, |section| ["server", "outbound", "source", "source_defaults"].contains(&section));
+            if let Some(server) = inside(&mut part.value, "server") {
+                retain(server, |option| option == "public_url");
+            }
+            if let Some(sources) = inside(&mut part.value, "source") {
+                retain(sources, |source| source == name);
+                if let Some(secrets) = inside(sources, name).and_then(|source| inside(source, "secrets"))
+                    && let Ok(stand_in) = DeValue::parse(STAND_IN)
+                {
+                    written =
+                        Entry { key: String::new(), value: std::mem::replace(secrets, stand_in) }.deserialize()?;
+                }
+            }
+            let settings = Settings::read(&part.table(Settings::declared())?, reader)?;
+            let source = settings.sources.get(name).cloned().ok_or(Stop::Refused)?;
+            if source.template {
+                reader.errors.push(format!(
+                    "`source.{name}` is a template, so it has no URL and no secret to set up: create an endpoint with \
+                     `hookgate endpoints put {name}.ID`"
+                ));
+            }
+            let mut handlers = interests::<ForwardSettings>(root, "forward", reader)?;
+            handlers.extend(interests::<PullSettings>(root, "pull", reader)?);
+            let mut one = Self { settings, source, secrets: Vec::new(), blanks: Vec::new(), handlers };
+            written.into_iter().for_each(|secret| one.fetch(secret, reader));
+            Ok(one)
+        })
+    }
+
+    fn fetch(&mut self, written: WrittenSecret, reader: &mut Reader<'_>) {
+        let is_blank = |text: &str| text.trim().is_empty();
+        match &written.place {
+            SecretLocation::Env(name)
+                if env_file::variable(reader.keyring.env, name).is_ok_and(|value| value.is_none_or(is_blank)) =>
+            {
+                self.blanks.push(Reference::Env(name.clone()));
+            }
+            SecretLocation::File(path)
+                if std::fs::read_to_string(path)
+                    .map_or_else(|error| error.kind() == io::ErrorKind::NotFound, |text| is_blank(&text)) =>
+            {
+                self.blanks.push(Reference::File(path.clone()));
+            }
+            _ => {
+                let fetched = reader.keyring.fetch(&format!("source.{}.secrets", self.source.name), written);
+                self.secrets.extend(reader.errors.take(fetched));
+            }
+        }
+    }
+}
+
+fn interests<G: Group>(root: &Table<'_>, kind: &str, reader: &mut Reader<'_>) -> Result<Vec<Interest>, Stop> {
+    let entries = root.entry(kind).map_or(Ok(Vec::new()), Entry::list)?;
+    let interest = |entry: Entry<'_>| {
+        let table = entry.table(G::declared())?.with_name();
+        let (handler, from) = (table.get("name", reader)?, table.get("from", reader)?);
+        Ok(Interest { handler, from, events: table.get("events", reader)? })
+    };
+    entries.into_iter().map(interest).collect()
+}
+
+fn inside<'v, 't>(value: &'v mut Spanned<DeValue<'t>>, key: &str) -> Option<&'v mut Spanned<DeValue<'t>>> {
+    match value.get_mut() {
+        DeValue::Table(table) => table.get_mut(key),
+        _ => None,
+    }
+}
+
+fn retain(value: &mut Spanned<DeValue<'_>>, keeps: impl Fn(&str) -> bool) {
+    if let DeValue::Table(table) = value.get_mut() {
+        *table = table.clone().into_iter().filter(|(key, _)| keeps(key.get_ref())).collect();
+    }
+}

@@ -1,0 +1,126 @@
+//! Formats the loaded configuration for display. The output shows where a secret came from and how long it is, but
+//! never its value.
+
+use serde::Serialize;
+use serde_json::Value;
+use sha2::{Digest, Sha256};
+
+use super::declare::Group;
+use super::{Config, Settings, UNBOUNDED};
+
+impl Settings {
+    /// Formats the configuration as TOML, with the same layout as the file. Unset settings are left out.
+    pub fn to_toml(&self) -> String {
+        toml(self)
+    }
+
+    /// Like [`Settings::to_toml`], but only with the options that the file or the environment sets.
+    pub fn written_toml(&self) -> String {
+        let all = self.to_toml();
+        all.parse().map_or(all, |all| self.written.as_toml(&all))
+    }
+
+    /// Formats the configuration as JSON. Unset settings are null.
+    pub fn to_json(&self) -> Value {
+        json(self)
+    }
+
+    /// Like [`Self::to_json`], without the sources and forwards, of which there may be thousands.
+    pub(super) fn sections_json(&self) -> Value {
+        let mut sections = self.clone();
+        sections.sources.clear();
+        sections.forwards.clear();
+        json(&sections)
+    }
+
+    /// A 16-digit hex digest of the settings that determine how webhooks are handled. Listeners, roles, connections and
+    /// folders are excluded, because they differ between machines by design. Secret values are excluded, because the
+    /// digest is widely visible and could be used to guess a secret.
+    pub fn fingerprint(&self) -> String {
+        let mut shown = self.sections_json();
+        for (section, group) in self.sections() {
+            remove_unset(&mut shown[section.name], group);
+        }
+        shown["source"] = self.sources.iter().map(|(name, source)| (name.as_str(), significant(source))).collect();
+        shown["forward"] = self.forwards.iter().map(significant).collect();
+        if !self.pulls.is_empty() {
+            shown["pull"] = self.pulls.iter().map(significant).collect();
+        }
+        if !self.tools.is_empty() {
+            shown["tool"] = self.tools.iter().map(significant).collect();
+        }
+        for (name, proxy) in &self.proxies {
+            let mut options = significant(proxy);
+            if let Some(options) = options.as_object_mut() {
+                options.retain(|option, _| !super::proxy::NEED_RESTART.contains(&option.as_str()));
+            }
+            shown["proxy"][name.as_str()] = options;
+        }
+        fingerprint(shown)
+    }
+}
+
+impl Config {
+    /// Like [`Settings::to_toml`].
+    pub fn to_toml(&self) -> String {
+        toml(self)
+    }
+
+    /// Like [`Settings::to_json`].
+    pub fn to_json(&self) -> Value {
+        json(self)
+    }
+
+    /// The same as [`Settings::fingerprint`].
+    pub fn fingerprint(&self) -> String {
+        fingerprint(self.to_json())
+    }
+}
+
+fn toml(settings: &impl Serialize) -> String {
+    // Serialising plain tables of strings and numbers can't fail. If it does, the error is shown.
+    let text = toml::to_string(settings).unwrap_or_else(|error| format!("# cannot be shown: {error}\n"));
+    text.replace(&format!("\nattempts = {UNBOUNDED}\n"), "\n")
+}
+
+pub(super) fn json(settings: &impl Serialize) -> Value {
+    serde_json::to_value(settings).unwrap_or_else(|error| serde_json::json!({ "error": error.to_string() }))
+}
+
+/// The JSON of a source or handler for a digest. It leaves out newer options that have their default, so that a file
+/// has the same digest in every release.
+pub fn significant(settings: &(impl Group + Serialize)) -> Value {
+    let mut shown = json(settings);
+    remove_unset(&mut shown, settings);
+    shown
+}
+
+fn remove_unset(shown: &mut Value, group: &dyn Group) {
+    let unset = group.unset();
+    if let Some(options) = shown.as_object_mut() {
+        options.retain(|option, _| !unset.contains(&option.as_str()));
+    }
+}
+
+fn fingerprint(mut shown: Value) -> String {
+    const SECTIONS: [&str; 8] =
+        ["source", "forward", "pull", "outbound", "handler_defaults", "retention", "registry", "worker"];
+    if let Some(sections) = shown.as_object_mut() {
+        sections.retain(|section, _| SECTIONS.contains(&section.as_str()) || section == "tool" || section == "proxy");
+    }
+    without_unbounded(&mut shown);
+    let digest = Sha256::digest(shown.to_string().as_bytes());
+    hex::encode(&digest[..8])
+}
+
+/// Removes each `attempts` that sets no limit, so that a file has the same fingerprint in every release.
+fn without_unbounded(shown: &mut Value) {
+    match shown {
+        Value::Array(items) => items.iter_mut().for_each(without_unbounded),
+        Value::Object(table) => {
+            table.retain(|key, value| key != "attempts" || *value != UNBOUNDED);
+            table.values_mut().for_each(without_unbounded);
+        }
+        _ => {}
+    }
+}

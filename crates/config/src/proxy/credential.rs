@@ -1,0 +1,119 @@
+//! Which parts of a proxied request say who its caller is.
+
+use http::HeaderName;
+use serde::{Deserialize, Serialize};
+
+use super::ApiProxySettings;
+use crate::value::values;
+use hookgate_base::headers::is_sensitive;
+
+/// Parts of names that choose whom a request is made for, as `Stripe-Account` and `OpenAI-Organization` do, or that a
+/// proxy in front sets once it has checked a login, as in `X-Forwarded-User` and `X-Forwarded-Client-Cert`.
+#[rustfmt::skip]
+const OF_ACCOUNTS: [&str; 20] = [
+    "account", "organization", "org-id", "project", "tenant", "workspace", "merchant", "shop", "customer", "consumer",
+    "user", "principal", "identity", "session", "client-id", "cert", "ssl-client", "jwt", "email", "stripe-context",
+];
+
+/// Parts of names that seem to be credentials, and are none.
+const HARMLESS: [&str; 3] = ["idempoten", "user-agent", "request-id"];
+
+/// An entry of `credentials`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub enum Credential {
+    /// The name is in lower case.
+    Header(String),
+    Cookie(String),
+    Query(String),
+}
+
+values!(Credential => "string");
+
+impl TryFrom<String> for Credential {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        match text.split_once(':').map(|(kind, name)| (kind.trim(), name.trim())).filter(|(_, name)| !name.is_empty()) {
+            Some(("header", name)) if name.parse::<HeaderName>().is_ok() => Ok(Self::Header(name.to_ascii_lowercase())),
+            Some(("cookie", name)) => Ok(Self::Cookie(name.to_owned())),
+            Some(("query", name)) => Ok(Self::Query(name.to_owned())),
+            _ => Err("this does not say where a credential is: write header:NAME, cookie:NAME or query:NAME".into()),
+        }
+    }
+}
+
+impl From<Credential> for String {
+    fn from(credential: Credential) -> Self {
+        match credential {
+            Credential::Header(name) => format!("header:{name}"),
+            Credential::Cookie(name) => format!("cookie:{name}"),
+            Credential::Query(name) => format!("query:{name}"),
+        }
+    }
+}
+
+/// The parts of a request that count as credentials: the listed ones, or else those whose names suggest it.
+#[derive(Debug, Clone, Copy)]
+pub struct Credentials<'a> {
+    proxy: &'a ApiProxySettings,
+    listed: Option<&'a [Credential]>,
+}
+
+impl ApiProxySettings {
+    pub fn credentials(&self) -> Credentials<'_> {
+        Credentials { proxy: self, listed: self.credentials.as_deref() }
+    }
+}
+
+impl Credentials<'_> {
+    pub fn by_default(self) -> Self {
+        Self { listed: None, ..self }
+    }
+
+    /// Whether a header, named in lower case, holds credentials. For `cookie`, see also [`Self::has_cookie`].
+    pub fn has_header(self, name: &str) -> bool {
+        let Some(listed) = self.listed else {
+            let ApiProxySettings { key_header, pass_key, .. } = self.proxy;
+            let holds_key = key_header.0 == name || pass_key.as_ref().is_some_and(|header| header.0 == name);
+            return !holds_key && suggests_a_caller(name);
+        };
+        listed.iter().any(|it| match it {
+            // CGI, WSGI and PHP read `_` as `-`.
+            Credential::Header(header) => header.replace('_', "-") == name.replace('_', "-"),
+            Credential::Cookie(_) => name == "cookie",
+            Credential::Query(_) => false,
+        })
+    }
+
+    pub fn has_cookie(self, name: &[u8]) -> bool {
+        self.listed.is_none_or(|listed| {
+            listed.iter().any(|it| match it {
+                Credential::Header(header) => header == "cookie",
+                Credential::Cookie(cookie) => cookie.as_bytes() == name,
+                Credential::Query(_) => false,
+            })
+        })
+    }
+
+    /// Whether a query parameter, named without escapes, holds credentials.
+    pub fn has_parameter(self, name: &str) -> bool {
+        match self.listed {
+            Some(listed) => listed.iter().any(|it| matches!(it, Credential::Query(parameter) if parameter == name)),
+            // A parameter that is no credential is compared with the first request's, so it needs no more protection.
+            None => is_sensitive(name) && !name.to_ascii_lowercase().contains("idempoten"),
+        }
+    }
+}
+
+/// Whether a header only names an account or a person, and so is no secret.
+pub fn only_names_a_caller(header: &str) -> bool {
+    const PROOFS: [&str; 3] = ["session", "jwt", "identity"];
+    suggests_a_caller(header) && !is_sensitive(header) && !PROOFS.iter().any(|part| header.contains(part))
+}
+
+fn suggests_a_caller(header: &str) -> bool {
+    let name = header.replace('_', "-");
+    let has = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
+    (is_sensitive(&name) || has(&OF_ACCOUNTS)) && !has(&HARMLESS)
+}

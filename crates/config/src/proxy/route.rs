@@ -1,0 +1,180 @@
+//! `[[proxy.NAME.route]]`: the rules for some of an API's paths.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::path::PathPattern;
+use super::{ApiProxySettings, KeyHeader};
+use crate::declare::{Declared, Fault, Group, Nothing, settings};
+use crate::internal::*;
+use crate::reader::{Entry, Reader, Stop};
+use crate::rules::above_zero;
+use crate::value::{Shown, Value, values};
+use crate::{Name, Repeats};
+use hookgate_base::condition::HoldWhen;
+use hookgate_providers::fields::Field;
+
+settings! {
+    /// The options of one route.
+    struct RouteSettings extends Nothing {
+        /// The route's name, for operators and tools. Renaming a route keeps its keys.
+        #[option(example = "refund")]
+        name: Name,
+        /// The method to match. If it is not set, all match. `lookup` and `put` need it.
+        #[option(example = "POST")]
+        method: Option<RouteMethod>,
+        /// The path to match, as clients write it. `{NAME}` takes one segment, and `*` at the end all further ones.
+        /// Case, escapes and extra slashes make no difference.
+        #[option(example = "/orders/{id}/refunds")]
+        path: PathPattern,
+        /// The fields that make the key, instead of the client's header: `json:/pointer`, `form:FIELD`, `query:NAME`,
+        /// `header:NAME` or `path:NAME`. A request that lacks one gets 400.
+        #[option(example = ["path:id", "json:/item"])]
+        key: Option<Vec<KeyField>>,
+        /// As for the proxy. A route with `hold_when`, `lookup` or `put` always requires a key.
+        #[option(example = true)]
+        require_key: Option<bool>,
+        /// As for the proxy.
+        #[option(example = "x-request-id")]
+        pass_key: Option<KeyHeader>,
+        /// As for the proxy.
+        #[option(example = "2m", check = above_zero)]
+        timeout: Option<Duration>,
+        /// As for the proxy.
+        #[option(example = true)]
+        idempotent: Option<bool>,
+        /// As for the proxy.
+        #[option(example = "24h")]
+        key_ttl: Option<Duration>,
+        /// What hookgate asks, with the caller's credentials, when an uncertain request is repeated: a path after `to`,
+        /// with `{key}` or the request's fields in braces. 2xx means done and is the answer, and 404 means not done.
+        #[option(example = "/orders/{path:id}/refunds/{json:/item}")]
+        lookup: Option<String>,
+        /// How long the API may keep working after an attempt that got no clear response. During this time, a 404 from
+        /// `lookup` is not trusted. It needs `lookup`, and then defaults to 1m.
+        #[option(example = "1m")]
+        lookup_wait: Option<Duration>,
+        /// Sends the request as a PUT to this path, which is written like `lookup`. The API must replace what an earlier
+        /// PUT created, so that an uncertain request may be sent again.
+        #[option(example = "/refunds/{key}")]
+        put: Option<String>,
+        /// Which requests wait for a person's approval (`hookgate held`): `"always"`, or conditions as for a forward.
+        /// An approved request is sent when its caller repeats it.
+        #[option(example = { json = "/amount", above = 500 })]
+        hold_when: Option<HoldWhen>,
+        /// How long a held or uncertain request waits for a person before it is rejected. If it is not set, it waits for
+        /// ever.
+        #[option(example = "7d", check = above_zero)]
+        hold_for: Option<Duration>,
+    }
+}
+
+impl Value for RouteSettings {
+    const KIND: &'static str = "table";
+
+    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+        Self::extend(Nothing {}, &entry.table(Self::declared())?.with_name(), reader)
+    }
+
+    fn options() -> Vec<Declared> {
+        Self::declared()
+    }
+
+    fn inner_faults(&self) -> Vec<Fault> {
+        let named = |Fault { option, why }| Fault { option: format!("{}.{option}", self.name), why };
+        self.faults().into_iter().map(named).collect()
+    }
+}
+
+impl Shown for RouteSettings {
+    fn shown(&self) -> Option<toml::Value> {
+        toml::Value::try_from(self).ok()
+    }
+}
+
+impl RouteSettings {
+    /// Whether the route promises something that a request without a key can't get.
+    pub(crate) fn needs_key(&self) -> bool {
+        self.hold_when.is_some() || self.lookup.is_some() || self.put.is_some()
+    }
+}
+
+/// The options in effect for a request: its route's, or else its proxy's.
+#[derive(Debug, Clone, Copy)]
+pub struct Applied<'a> {
+    pub require_key: bool,
+    pub pass_key: Option<&'a http::HeaderName>,
+    pub timeout: Duration,
+    /// How long the API drops a repeat itself. `None` if it does not.
+    pub key_ttl: Option<Duration>,
+    pub lookup_wait: Duration,
+}
+
+impl ApiProxySettings {
+    pub fn applied<'a>(&'a self, route: Option<&'a RouteSettings>) -> Applied<'a> {
+        let is_idempotent = route.and_then(|route| route.idempotent).unwrap_or(self.idempotent);
+        let key_ttl = route.and_then(|route| route.key_ttl).or(self.key_ttl).unwrap_or(Repeats::HTTP_KEY_TTL);
+        let pass_key = route.and_then(|route| route.pass_key.as_ref()).or(self.pass_key.as_ref());
+        Applied {
+            require_key: route.is_some_and(RouteSettings::needs_key)
+                || route.and_then(|route| route.require_key).unwrap_or(self.require_key),
+            pass_key: pass_key.map(|header| &header.0),
+            timeout: route.and_then(|route| route.timeout).unwrap_or(self.timeout),
+            key_ttl: is_idempotent.then_some(key_ttl),
+            lookup_wait: route.and_then(|route| route.lookup_wait).unwrap_or(Repeats::LOOKUP_WAIT),
+        }
+    }
+}
+
+/// The method that a route matches.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct RouteMethod(pub http::Method);
+
+impl TryFrom<String> for RouteMethod {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        let method = text.to_ascii_uppercase().parse().ok();
+        let method = method.filter(|_| text.bytes().all(|byte| byte.is_ascii_alphabetic()));
+        method.map(Self).ok_or("write one method, such as \"POST\", or leave the option out to match all")
+    }
+}
+
+impl From<RouteMethod> for String {
+    fn from(method: RouteMethod) -> Self {
+        method.0.to_string()
+    }
+}
+
+/// An entry of a route's `key`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub enum KeyField {
+    /// A name in the route's `path`.
+    Path(String),
+    Other(Field),
+}
+
+impl TryFrom<String> for KeyField {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        match text.strip_prefix("path:") {
+            Some(name) => Ok(Self::Path(name.to_owned())),
+            None => hookgate_base::fields::parse(&text).map(Self::Other).map_err(|why| format!("{why}, or path:NAME")),
+        }
+    }
+}
+
+impl From<KeyField> for String {
+    fn from(field: KeyField) -> Self {
+        match field {
+            KeyField::Path(name) => format!("path:{name}"),
+            KeyField::Other(field) => field.to_string(),
+        }
+    }
+}
+
+values!(RouteMethod => "word", KeyField => "string");

@@ -1,0 +1,78 @@
+//! `[[pull]]`: a handler whose jobs are fetched and run by external workers.
+
+use serde::Serialize;
+
+use super::declare::{options, settings};
+use super::forward::allows_approval;
+use super::policy::HandlerSettings;
+use super::reader::{Entry, Reader, Stop};
+use super::rules::refuse_if;
+use super::value::Value;
+use super::{HandlerPolicy, Name};
+use hookgate_base::condition::Pattern;
+use hookgate_base::condition::{Condition, Filter, HoldWhen, When};
+
+settings! {
+    /// A handler whose jobs are run by your own workers, which ask for them at the operator listener.
+    struct PullSettings extends Pull, handler: HandlerSettings {
+        /// Which jobs wait until a person approves them, before a worker gets them: as for a forward.
+        #[option(example = [{ json = "/data/object/amount_due", above = 50000 }])]
+        hold_when: Option<HoldWhen>,
+        /// How long a held job waits for approval before it is rejected. It needs `hold_when`. If it is not set, the
+        /// job waits for ever.
+        #[option(example = "7d", require = allows_approval)]
+        hold_for: Option<std::time::Duration>,
+    }
+}
+
+options! {
+    /// A pull handler. External workers fetch its jobs over the API and run them.
+    #[derive(Debug, Clone, Serialize)]
+    #[non_exhaustive]
+    pub struct Pull {
+        /// The handler's name. It is part of a job's identity, so a renamed handler is a new one.
+        #[option(example = "agent")]
+        pub name: Name,
+        /// The sources whose events it takes, as for a forward.
+        #[option(example = "stripe")]
+        pub from: Pattern,
+        /// The event types to take, as for a forward.
+        #[option(default = ["*"], example = ["invoice.*"], require = some_event)]
+        pub events: Vec<Pattern>,
+        /// Conditions that an event must meet besides its type, as for a forward.
+        #[option(example = [{ json = "/livemode", equals = true }])]
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        pub when: Vec<Condition> as Conditions,
+        /// Whether workers get no jobs for a while after many failures in a row: see `[breaker]`.
+        #[option(default = false)]
+        pub breaker: bool,
+    }
+    includes {
+        /// How the handler runs.
+        #[serde(flatten)]
+        pub policy: HandlerPolicy,
+    }
+}
+
+fn some_event(events: &[Pattern]) -> Result<(), String> {
+    refuse_if(events.is_empty(), "is empty, so there are no jobs: write [\"*\"] for everything")
+}
+
+/// The optional conditions of `when`. Reading validates them, unless the list is empty.
+struct Conditions(Vec<Condition>);
+
+impl Value for Conditions {
+    const KIND: &'static str = When::KIND;
+
+    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+        let When(conditions) = entry.deserialize()?;
+        if !conditions.is_empty() {
+            reader.errors.take(Filter::of(&entry.key, &conditions));
+        }
+        Ok(Self(conditions))
+    }
+
+    fn absent() -> Option<Self> {
+        Some(Self(Vec::new()))
+    }
+}

@@ -1,0 +1,221 @@
+//! Reads the merged layers option by option, as they are declared.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Arc;
+
+use serde::de::DeserializeOwned;
+use toml::Spanned;
+use toml::de::{DeTable, DeValue, ValueDeserializer};
+
+use super::declare::Declared;
+use super::error::{ConfigError, Errors};
+use super::layers::Written;
+use super::secret::Keyring;
+use super::value::{Shown, Value};
+
+/// What reading needs besides the text, and what it collects.
+pub struct Reader<'a> {
+    pub(super) keyring: Keyring<'a>,
+    pub(super) errors: Errors,
+    /// The options that are set although `Config` has no field for them.
+    pub(super) newer: Vec<String>,
+    pub(super) written: Arc<Written>,
+}
+
+/// Why a value could not be read.
+pub enum Stop {
+    /// A key is unknown or missing, or a value has the wrong form. Loading ends. `message` is in serde's words.
+    Malformed { message: String, at: usize },
+    /// A value can't be used, such as an unset secret. [`Reader::errors`] says why, and loading goes on to find more.
+    Refused,
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(keyring: Keyring<'a>, written: Written) -> Self {
+        Self { keyring, errors: Errors::default(), newer: Vec::new(), written: Arc::new(written) }
+    }
+
+    /// The recorded errors, each after the slips that may have caused it.
+    pub(super) fn refusal(self) -> ConfigError {
+        let mut sentences = Vec::new();
+        let mut doubts: Vec<_> = self.written.doubts.iter().collect();
+        // Several options can need one unreadable line of an env file.
+        let mut said = BTreeSet::new();
+        for error in self.errors.0.into_iter().filter(|error| said.insert(error.clone())) {
+            sentences.extend(doubts.extract_if(.., |doubt| doubt.explains(&error)).map(|it| it.sentence.clone()));
+            sentences.push(error);
+        }
+        Errors(sentences).into_error()
+    }
+
+    /// Records the error, if there is one.
+    pub(super) fn accept<T>(&mut self, result: Result<T, String>) -> Result<T, Stop> {
+        self.errors.take(result).ok_or(Stop::Refused)
+    }
+}
+
+/// Turns a refused value into `None`, so that the caller can read on.
+pub(super) fn unless_refused<T>(read: Result<T, Stop>) -> Result<Option<T>, Stop> {
+    match read {
+        Err(Stop::Refused) => Ok(None),
+        other => other.map(Some),
+    }
+}
+
+/// A value as it is written, with its full key, such as `source.stripe.secrets`.
+pub struct Entry<'t> {
+    pub(super) key: String,
+    pub(super) value: Spanned<DeValue<'t>>,
+}
+
+impl<'t> Entry<'t> {
+    pub(super) fn deserialize<T: DeserializeOwned>(&self) -> Result<T, Stop> {
+        self.deserialize_with(T::deserialize)
+    }
+
+    pub(super) fn deserialize_with<T>(
+        &self,
+        deserialize: fn(ValueDeserializer<'t>) -> Result<T, toml::de::Error>,
+    ) -> Result<T, Stop> {
+        deserialize(self.value.clone().into()).map_err(|error| malformed(&error, self.value.span()))
+    }
+
+    /// The elements of a list. Each has the list's key.
+    pub(super) fn list(self) -> Result<Vec<Self>, Stop> {
+        let list = self.value.get_ref().as_array().ok_or_else(|| self.is_not("a sequence"))?;
+        Ok(list.iter().map(|value| Self { key: self.key.clone(), value: value.clone() }).collect())
+    }
+
+    /// The entries of a table whose keys are names, each with its name.
+    pub(super) fn named(self) -> Result<Vec<(Self, Self)>, Stop> {
+        let table = self.value.get_ref().as_table().ok_or_else(|| self.is_not("a map"))?;
+        let each = table.iter().map(|(name, value)| {
+            let key = format!("{}.{}", self.key, name.get_ref());
+            let name = Spanned::new(name.span(), DeValue::String(name.get_ref().clone()));
+            (Self { key: key.clone(), value: name }, Self { key, value: value.clone() })
+        });
+        Ok(each.collect())
+    }
+
+    /// Opens a table of these options. Fails if it has any other key.
+    pub(super) fn table(self, declared: Vec<Declared>) -> Result<Table<'t>, Stop> {
+        let entries = self.value.get_ref().as_table().ok_or_else(|| self.is_not("a table of settings"))?;
+        if let Some(unknown) = entries.keys().find(|key| declared.iter().all(|option| option.name != key.get_ref())) {
+            let known: Vec<String> = declared.iter().map(|option| format!("`{}`", option.name)).collect();
+            let message = format!("unknown field `{}`, expected one of {}", unknown.get_ref(), known.join(", "));
+            return Err(Stop::Malformed { message, at: unknown.span().start });
+        }
+        Ok(Table { entries: entries.clone(), at: self.value.span().start, path: self.key, declared })
+    }
+
+    /// The error for a value of another type.
+    pub(super) fn is_not(&self, expected: &str) -> Stop {
+        let found = match self.value.get_ref() {
+            DeValue::Array(_) => "sequence",
+            DeValue::Float(_) => "floating point",
+            other => other.type_str(),
+        };
+        Stop::Malformed { message: format!("invalid type: {found}, expected {expected}"), at: self.value.span().start }
+    }
+}
+
+fn malformed(error: &toml::de::Error, or_else: Range<usize>) -> Stop {
+    Stop::Malformed { message: error.message().to_owned(), at: error.span().unwrap_or(or_else).start }
+}
+
+/// A table whose keys are all declared.
+pub(crate) struct Table<'t> {
+    /// The table's full key, such as `forward.billing`. It is empty for the whole configuration.
+    pub(super) path: String,
+    at: usize,
+    entries: DeTable<'t>,
+    declared: Vec<Declared>,
+}
+
+impl<'t> Table<'t> {
+    /// A table in which every option has its default.
+    pub(super) fn empty(path: String, declared: Vec<Declared>) -> Self {
+        Self { path, at: 0, entries: DeTable::new(), declared }
+    }
+
+    /// Appends the table's option `name` to its path, as messages do for a `[[forward]]`.
+    pub(super) fn with_name(self) -> Self {
+        let name = self.entries.get("name").and_then(|name| name.get_ref().as_str());
+        Self { path: self.key(name.unwrap_or_default()), ..self }
+    }
+
+    /// The full key of an option.
+    pub(super) fn key(&self, option: &str) -> String {
+        if self.path.is_empty() { option.to_owned() } else { format!("{}.{option}", self.path) }
+    }
+
+    pub(super) fn entry(&self, option: &str) -> Option<Entry<'t>> {
+        self.entries.get(option).map(|value| Entry { key: self.key(option), value: value.clone() })
+    }
+
+    /// Opens a table inside this one. If it is not written, it is empty.
+    pub(super) fn table(&self, name: &str) -> Result<Self, Stop> {
+        let declared = self.declared(name).map(|table| (table.options)()).unwrap_or_default();
+        match self.entry(name) {
+            Some(entry) => entry.table(declared),
+            None => Ok(Self::empty(self.key(name), declared)),
+        }
+    }
+
+    /// Reads an option, or else its default.
+    pub(super) fn get<T: Value>(&self, option: &str, reader: &mut Reader<'_>) -> Result<T, Stop> {
+        match self.entry(option) {
+            Some(entry) => T::read(entry, reader),
+            None => self.default(option, reader),
+        }
+    }
+
+    /// Reads an option that `Config` has no field for. Notes it in `unset` if it has its default, else in the reader.
+    #[allow(dead_code, reason = "unused as long as `Config` has every option")]
+    pub(super) fn newer<T: Value + Shown>(
+        &self,
+        option: &'static str,
+        reader: &mut Reader<'_>,
+        unset: &mut Vec<&'static str>,
+    ) -> Result<T, Stop> {
+        let value: T = self.get(option, reader)?;
+        if self.default(option, reader).is_ok_and(|default: T| default.shown() == value.shown()) {
+            unset.push(option);
+        } else {
+            reader.newer.push(self.key(option));
+        }
+        Ok(value)
+    }
+
+    /// The options that are written with another value than their default.
+    pub(super) fn set_options(&self) -> impl Iterator<Item = &Declared> {
+        self.declared.iter().filter(|option| {
+            let default = || option.default.and_then(|text| text.parse::<toml::Value>().ok());
+            self.entry(option.name).is_some_and(|entry| entry.deserialize::<toml::Value>().ok() != default())
+        })
+    }
+
+    /// Checks that each value has the type of its option.
+    pub(super) fn validate(&self, reader: &mut Reader<'_>) -> Result<(), Stop> {
+        for option in &self.declared {
+            if let Some(entry) = self.entry(option.name) {
+                unless_refused((option.validate)(entry, reader))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn default<T: Value>(&self, option: &str, reader: &mut Reader<'_>) -> Result<T, Stop> {
+        let Some(text) = self.declared(option).and_then(|declared| declared.default) else {
+            return T::absent()
+                .ok_or_else(|| Stop::Malformed { message: format!("missing field `{option}`"), at: self.at });
+        };
+        let value = DeValue::parse(text).map_err(|error| malformed(&error, 0..0))?;
+        T::read(Entry { key: self.key(option), value }, reader)
+    }
+
+    pub(super) fn declared(&self, option: &str) -> Option<&Declared> {
+        self.declared.iter().find(|declared| declared.name == option)
+    }
+}

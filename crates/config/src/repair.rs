@@ -1,0 +1,253 @@
+//! `[source.NAME.repair]`: how hookgate reaches a provider's API, to get back the events that never arrived.
+
+mod of_endpoint;
+pub mod providers;
+
+use std::fmt;
+use std::net::IpAddr;
+use std::ops::Deref;
+use std::time::Duration;
+
+use reqwest::Url;
+use serde::{Deserialize, Serialize};
+
+use super::aws::KeyId;
+use super::declare::settings;
+use super::forward::{Proxy, ProxyLogin};
+use super::reader::{Entry, Reader, Stop};
+use super::rules::{Quantity, above_zero, refuse_if};
+use super::value::{Shown, Value, values};
+use super::{Connection, ForwardTls, Http2, Rate, Secret, has_credentials, http_url};
+use hookgate_base::condition::Pattern;
+
+const DAY: Duration = Duration::from_secs(86_400);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+settings! {
+    /// The credentials for a provider's API, and how it is used.
+    struct RepairSettings {
+        /// The API key or access token.
+        #[option(example = { env = "STRIPE_API_KEY" })]
+        token: Option<Secret>,
+        /// The provider's id of the webhook endpoint. If it is not set, the endpoint is found by the source's URL, and
+        /// then remembered.
+        #[option(example = "we_1QhGate7Yk2Nn5")]
+        endpoint: Option<ProviderId>,
+        /// How often the provider's events are compared with the receipts. At most 1d.
+        #[option(default = "15m", check = at_least_daily)]
+        every: Duration,
+        /// How far each comparison reaches back into the one before, for events that the provider lists late. At most
+        /// 30d.
+        #[option(default = "1h", check = up_to_30_days)]
+        overlap: Duration,
+        /// How a missing event is recovered. `"resend"` asks the provider to send it again, and `"fetch"` reads it from
+        /// the API. `"auto"` asks for a resend where that is possible, and fetches if none arrives.
+        #[option(default = "auto")]
+        method: RepairMethod,
+        /// The most requests to the API, instead of the limits that hookgate knows for the provider.
+        #[option(example = "10/s", check = lets_some_through)]
+        rate: Option<Rate>,
+        /// The event types that the endpoint takes, if the provider's API does not say or the credentials may not ask.
+        #[option(default = [], example = ["invoice.*"])]
+        events: Vec<Pattern>,
+        /// The API's address, if it is not the provider's usual one. It must use https, except on loopback. Credentials
+        /// are sent to no other host.
+        #[option(example = "https://api.stripe.com")]
+        api_url: Option<ApiUrl>,
+        /// Certificates for the API, as in a forward's `tls`.
+        #[option(example = { ca = { file = "/run/secrets/ledger_ca.crt" } })]
+        tls: Option<ForwardTls>,
+        /// An http or https proxy for the API. `HTTP_PROXY` and the like are never read.
+        #[option(example = "http://proxy.internal:3128")]
+        proxy: Option<Proxy>,
+        /// Credentials for `proxy`.
+        #[option(example = { user = "hookgate", password = { env = "PROXY_PASSWORD" } })]
+        proxy_auth: Option<ProxyLogin>,
+        /// For Stripe: the connected accounts whose events the endpoint gets. `["*"]` stands for all, which is the
+        /// default for a Connect endpoint.
+        #[option(default = [], example = ["acct_1QhGate7Yk2Nn5"])]
+        accounts: Vec<String>,
+        /// For GitHub: the repository that has the hook.
+        #[option(example = "acme/shop")]
+        repository: Option<String>,
+        /// For GitHub: the organization that has the hook.
+        #[option(example = "acme")]
+        organization: Option<String>,
+        /// For GitHub: the id of an App, instead of `token`. Without `repository` and `organization`, the App's own
+        /// hook is repaired.
+        #[option(example = 123456)]
+        app_id: Option<ProviderId>,
+        /// For GitHub: the App's private key, as PEM.
+        #[option(example = { env = "GITHUB_APP_KEY" })]
+        private_key: Option<Secret>,
+        /// For GitLab: the path or id of the project that has the hook.
+        #[option(example = "acme/shop")]
+        project: Option<ProviderId>,
+        /// For GitLab: the path or id of the group that has the hook.
+        #[option(example = "acme")]
+        group: Option<ProviderId>,
+        /// For PayPal: the app's client id. It may also be written as a plain string.
+        #[option(example = { env = "PAYPAL_CLIENT_ID" })]
+        client_id: Option<KeyId>,
+        /// For PayPal: the app's secret.
+        #[option(example = { env = "PAYPAL_CLIENT_SECRET" })]
+        client_secret: Option<Secret>,
+        /// For Chargebee: the site's name, as in `NAME.chargebee.com`.
+        #[option(example = "acme")]
+        site: Option<String>,
+    }
+}
+
+impl RepairSettings {
+    /// The options that every provider takes.
+    pub(super) const COMMON: [&str; 10] =
+        ["endpoint", "every", "overlap", "method", "rate", "events", "api_url", "tls", "proxy", "proxy_auth"];
+
+    /// How to connect to the API.
+    pub fn connection(&self) -> Connection {
+        Connection {
+            connect_timeout: CONNECT_TIMEOUT,
+            http2: Http2::Auto,
+            tls: self.tls.clone(),
+            proxy: self.proxy.as_ref().map(|proxy| proxy.0.clone()),
+            proxy_auth: self.proxy_auth.as_ref().map(|login| login.0.clone()),
+        }
+    }
+}
+
+/// What the configuration has to know of a provider that has repair. The providers themselves are in
+/// `hookgate-repair`.
+#[derive(Debug)]
+pub struct RepairRules {
+    /// The provider's name in the catalogue.
+    pub provider: &'static str,
+    /// The options that it takes besides the common ones. Those of other providers are refused.
+    pub options: &'static [&'static str],
+    /// Checks these options, and returns the API's address for when `api_url` is not set.
+    pub check: fn(&RepairSettings) -> Result<String, String>,
+}
+
+impl RepairRules {
+    pub fn all() -> impl Iterator<Item = Self> {
+        providers::ALL.into_iter()
+    }
+
+    pub(super) fn of(provider: &str) -> Option<Self> {
+        Self::all().find(|rules| rules.provider == provider)
+    }
+}
+
+fn at_least_daily(every: &Duration) -> Result<(), String> {
+    above_zero(every)?;
+    refuse_if(*every > DAY, "is more than a day, and some providers list an event for only three: make it at most 1d")
+}
+
+fn up_to_30_days(overlap: &Duration) -> Result<(), String> {
+    refuse_if(*overlap > 30 * DAY, "is more than 30d, which each comparison would read again: make it shorter")
+}
+
+fn lets_some_through(rate: &Option<Rate>) -> Result<(), String> {
+    refuse_if(rate.is_zero(), "is 0, so the provider could never be asked: make it at least 1")
+}
+
+/// How a missing event is recovered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum RepairMethod {
+    Auto,
+    Resend,
+    Fetch,
+}
+
+values!(RepairMethod => "word");
+
+/// What a provider calls one of its objects. It may be written as text or as a number.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ProviderId(String);
+
+impl ProviderId {
+    fn is_valid(text: &str) -> bool {
+        !text.is_empty() && !text.contains(|c: char| c.is_whitespace() || c.is_control())
+    }
+}
+
+impl Deref for ProviderId {
+    type Target = str;
+
+    fn deref(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Display for ProviderId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl Value for ProviderId {
+    const KIND: &'static str = "string or integer";
+
+    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+        if entry.value.get_ref().as_integer().is_some() {
+            return Ok(Self(entry.deserialize::<u64>()?.to_string()));
+        }
+        let text: String = entry.deserialize()?;
+        reader.accept(if Self::is_valid(&text) {
+            Ok(Self(text))
+        } else {
+            Err(format!("`{}` is empty or has a space in it: write it as the provider shows it", entry.key))
+        })
+    }
+}
+
+impl Shown for ProviderId {
+    fn shown(&self) -> Option<toml::Value> {
+        self.0.shown()
+    }
+}
+
+/// An address that credentials may be sent to.
+#[derive(Debug, Clone)]
+pub struct ApiUrl(pub Url);
+
+impl Deref for ApiUrl {
+    type Target = Url;
+
+    fn deref(&self) -> &Url {
+        &self.0
+    }
+}
+
+impl ApiUrl {
+    /// Errors do not quote the text, because it may contain credentials.
+    fn parse(key: &str, text: &str) -> Result<Self, String> {
+        let (prefix, option) = key.rsplit_once('.').unwrap_or_default();
+        if Url::parse(text).is_ok_and(|url| has_credentials(&url) || url.query().is_some()) {
+            return Err(format!(
+                "`{key}` has credentials or a query in it, which end up in logs: write only https://host/path"
+            ));
+        }
+        let url = http_url(prefix, option, text)?;
+        let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+        let is_here = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
+        if url.scheme() == "http" && !is_here {
+            return Err(format!("`{key}` begins with http://, so credentials would be sent unencrypted: use https://"));
+        }
+        Ok(Self(url))
+    }
+}
+
+impl Value for ApiUrl {
+    const KIND: &'static str = "URL";
+
+    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+        reader.accept(Self::parse(&entry.key, &entry.deserialize::<String>()?))
+    }
+}
+
+impl Shown for ApiUrl {
+    fn shown(&self) -> Option<toml::Value> {
+        self.0.shown()
+    }
+}

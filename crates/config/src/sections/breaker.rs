@@ -1,0 +1,48 @@
+//! `[breaker]`: when the circuit breaker of a failing destination opens, and for how long.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::declare::{options, settings};
+use crate::duration;
+use crate::rules::{above_zero, at_least_one};
+
+settings! {
+    /// Each forward has a circuit breaker, and so has each dependency that a Rust handler names. While the destination
+    /// or the dependency fails, the breaker is open: no job starts and no attempt is used up. See
+    /// `hookgate breakers list`.
+    struct BreakerSettings extends Breaker {
+        /// Exists only in the tests of options that `Config` lacks.
+        #[option(default = 3, check = at_least_one, reload)]
+        #[cfg(test)]
+        trial_count: u32,
+    }
+}
+
+options! {
+    /// The options of `[breaker]`.
+    #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+    #[serde(deny_unknown_fields, expecting = "a table of settings")]
+    pub struct Breaker {
+        /// A breaker opens after this many consecutive failures: connection errors, timeouts or 5xx. A 429 does not
+        /// count as a failure: the forward pauses for its Retry-After.
+        #[option(default = 10, check = at_least_one, reload)]
+        pub failures: u32,
+        /// The period in which the consecutive failures must occur.
+        #[option(default = "1m", check = above_zero, reload)]
+        #[serde(with = "duration")]
+        pub within: Duration,
+        /// How long the breaker stays open at first, at most `longest`. Then one job tests the destination. If the test
+        /// fails, the breaker stays open twice as long as before. If the last failure was a 503 with Retry-After, the
+        /// breaker opens for that time instead.
+        #[option(default = "5s", check = above_zero, reload)]
+        #[serde(with = "duration")]
+        pub open_for: Duration,
+        /// The longest time that a breaker stays open. If a destination's last call failed but its breaker is still
+        /// closed, the time between tests is twice as long.
+        #[option(default = "20s", reload)]
+        #[serde(with = "duration")]
+        pub longest: Duration,
+    }
+}

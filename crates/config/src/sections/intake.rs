@@ -1,0 +1,132 @@
+//! `[intake]`: the intake log, which buffers requests until the database can store them.
+
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize, Serializer, ser};
+
+use crate::declare::{Declared, Fault, Group, Read, SecretValues, options, settings};
+use crate::reader::{Entry, Reader, Stop, Table};
+use crate::value::{Size, Value};
+use crate::{BucketUrl, size};
+
+settings! {
+    /// What happens to verified requests while the database is unreachable. Some providers, such as GitHub, never send
+    /// again.
+    struct IntakeSettings extends Intake, place: Place {
+        /// For `"s3"`: the bucket and prefix of the log, the same for all gateways of a database. `[s3]` says how to
+        /// reach it.
+        #[option(example = "s3://hooks/intake")]
+        url: Option<BucketUrl>,
+    }
+}
+
+impl IntakeSettings {
+    /// Whether there is a log of any kind. The field `log` does not tell: it is `Off` for a log in a bucket.
+    pub fn has_log(&self) -> bool {
+        self.log == IntakeLog::Local || self.is_in_bucket()
+    }
+
+    /// The bucket, if the log is in one.
+    pub fn bucket(&self) -> Option<&BucketUrl> {
+        self.url.as_ref().filter(|_| self.is_in_bucket())
+    }
+
+    pub(crate) fn is_in_bucket(&self) -> bool {
+        self.place.is_bucket
+    }
+}
+
+/// Serialises the section with the word that was written for `log`.
+pub(crate) fn as_written<S: Serializer>(intake: &IntakeSettings, out: S) -> Result<S::Ok, S::Error> {
+    if !intake.is_in_bucket() {
+        return intake.serialize(out);
+    }
+    let mut table = toml::Table::try_from(intake).map_err(ser::Error::custom)?;
+    table.insert("log".to_owned(), "s3".into());
+    table.serialize(out)
+}
+
+options! {
+    /// The options of `[intake]`.
+    #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+    #[serde(deny_unknown_fields, expecting = "a table of settings")]
+    pub struct Intake {
+        /// `"off"`: requests are answered 503. `"local"`: they are written to a log on this machine's disk,
+        /// acknowledged as `spooled`, and recorded in order when the database is back. `"s3"`: the log is in
+        /// the bucket `url`, which all gateways share. That needs `secrets.sealing_key`.
+        #[option(default = "off")]
+        pub log: IntakeLog as Narrowed,
+        /// The folder of a local log. Each gateway needs its own. After a restart it continues with what the folder holds.
+        #[option(default = "./hookgate-intake")]
+        pub folder: PathBuf,
+        /// The size limit of the log's content, at least the largest `max_body`. When the log is full, requests get
+        /// 503. The file may be up to twice as large.
+        #[option(default = "1GB")]
+        #[serde(with = "size")]
+        pub size: usize as Size,
+        /// Whether requests that do not fit into `recorder.queue` go into the log too, so that a burst waits on disk.
+        #[option(default = false)]
+        pub overload: bool,
+    }
+}
+
+/// The words that `log` takes.
+#[derive(PartialEq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Word {
+    Off,
+    Local,
+    S3,
+}
+
+/// `log` as far as [`IntakeLog`], which can't grow, holds it.
+struct Narrowed(IntakeLog);
+
+impl Value for Narrowed {
+    const KIND: &'static str = "word";
+
+    fn read(entry: Entry<'_>, _: &mut Reader<'_>) -> Result<Self, Stop> {
+        Ok(Self(if entry.deserialize::<Word>()? == Word::Local { IntakeLog::Local } else { IntakeLog::Off }))
+    }
+}
+
+/// The rest of `log`.
+#[derive(Debug, Clone, Serialize)]
+pub struct Place {
+    #[serde(skip)]
+    is_bucket: bool,
+}
+
+impl Read for Place {
+    fn read(table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+        let is_bucket = table.entry("log").map(|log| log.deserialize()).transpose()? == Some(Word::S3);
+        if is_bucket {
+            reader.newer.push(format!("{} = \"s3\"", table.key("log")));
+        }
+        Ok(Self { is_bucket })
+    }
+}
+
+impl Group for Place {
+    fn declared() -> Vec<Declared> {
+        Vec::new()
+    }
+
+    fn faults(&self) -> Vec<Fault> {
+        Vec::new()
+    }
+
+    fn secret_values(&self) -> SecretValues {
+        SecretValues::new()
+    }
+}
+
+/// Where requests are stored while the database is unreachable.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum IntakeLog {
+    /// Requests are not stored. The sender gets a 503 response.
+    Off,
+    /// Requests are stored in a file on this machine's disk.
+    Local,
+}

@@ -1,0 +1,48 @@
+//! `[log]`: the format and level of the log.
+
+use serde::{Deserialize, Serialize};
+use tracing_subscriber::filter::{EnvFilter, LevelFilter};
+
+use crate::declare::{options, settings};
+use crate::rules::refuse_if;
+use crate::value::values;
+
+settings! {
+    /// The log on standard error.
+    struct LogSettings extends Log {}
+}
+
+options! {
+    /// The options of `[log]`.
+    #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+    #[serde(deny_unknown_fields, expecting = "a table of settings")]
+    pub struct Log {
+        /// `"text"` for people, or `"json"` for programs.
+        #[option(default = "text")]
+        pub format: LogFormat,
+        /// One of error, warn, info, debug and trace, or filters such as `"info,hookgate=debug"`.
+        #[option(default = "info", check = level_or_filters)]
+        pub level: String,
+    }
+}
+
+fn level_or_filters(level: &str) -> Result<(), String> {
+    // `EnvFilter` would treat a misspelt level as the name of a log target, and disable logging for all other targets.
+    let is_misspelt = |part: &str| !part.contains(['=', ':', '[']) && part.trim().parse::<LevelFilter>().is_err();
+    refuse_if(
+        EnvFilter::try_new(level).is_err() || level.split(',').any(is_misspelt),
+        format!("is \"{level}\": write error, warn, info, debug or trace, or filters such as info,hookgate=debug"),
+    )
+}
+
+values!(LogFormat => "word");
+
+/// The format of log lines.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum LogFormat {
+    /// Text for people.
+    Text,
+    /// Each line is a JSON object.
+    Json,
+}

@@ -1,0 +1,236 @@
+//! `[operator]`: who may use the operator listener.
+
+use std::fmt;
+
+use secrecy::ExposeSecret;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use super::sign_in::{GroupsSettings, OidcSettings, ProxySettings};
+use crate::declare::{Declared, Group, Read, declare, settings};
+use crate::reader::{Entry, Reader, Stop, Table};
+use crate::secret::{Secret, SecretLocation, WrittenSecret};
+use crate::value::{Shown, Value, values};
+use crate::{Name, check_tenant};
+
+settings! {
+    /// Access to the operator listener. Without a token or a sign-in, everyone who can reach it is admin. That suits a
+    /// developer's machine. If other machines can reach such a listener, hookgate refuses to start.
+    struct OperatorSettings extends Operator {
+        /// The dashboard's address in a browser, for the links in alerts. If it is not set, it is `oidc.url`, or
+        /// `server.public_url` with `server.platform`, or the operator listener's address if that is on loopback.
+        #[option(example = "https://hookgate.example.com/", check = (crate::rules::base_url), reload)]
+        public_url: Option<String>,
+        /// Lets people sign in to the dashboard with OpenID Connect. It needs `secrets.sealing_key`.
+        #[option(reload)]
+        oidc: Option<OidcSettings>,
+        /// Lets a proxy that authenticates people name them in headers. It must replace both headers in every request,
+        /// or a client could write its own.
+        #[option(reload)]
+        proxy: Option<ProxySettings>,
+        /// The groups whose members get each role when they sign in. A person gets the highest role that matches, and
+        /// is refused if none does. Names are compared exactly.
+        #[option(reload)]
+        groups: Option<GroupsSettings>,
+        /// A bearer token that is confined to one tenant. `hookgate tenants add-token` makes such tokens at run time.
+        #[option(reload)]
+        tenant_token: Option<Vec<TenantToken>>,
+    }
+}
+
+settings! {
+    /// A bearer token that is confined to one tenant.
+    struct TenantToken {
+        /// The tenant whose deliveries the holder sees.
+        #[option(example = "acme", check = (|tenant: &String| check_tenant(tenant).map_err(|why| format!("is invalid: {why}"))))]
+        tenant: String,
+        /// The audit trail names the holder `TENANT/NAME`.
+        #[option(example = "portal")]
+        name: Name,
+        /// `"read"`: see the tenant's deliveries, including payloads. `"operate"`: also replay one of them.
+        #[option(default = "read", check = confinable)]
+        role: TokenRole,
+        /// The token or its hash, as in `operator.token`.
+        #[option(example = { env = "HOOKGATE_ACME_TOKEN" })]
+        secret: TokenSecret,
+    }
+}
+
+fn confinable(role: &TokenRole) -> Result<(), String> {
+    match role {
+        TokenRole::Read | TokenRole::Operate => Ok(()),
+        TokenRole::Work | TokenRole::Admin => Err("concerns every tenant: use \"read\" or \"operate\"".into()),
+    }
+}
+
+/// A token or its hash.
+#[derive(Debug, Clone)]
+pub struct TokenSecret(pub Secret);
+
+impl TokenSecret {
+    fn fetch(setting: &str, secret: WrittenSecret, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+        // A hash is not a secret, so it may be written in the configuration.
+        let is_hash = matches!(&secret.place, SecretLocation::Literal(text) if text.expose_secret().starts_with(TokenHash::PREFIX));
+        let keyring = &reader.keyring;
+        let secret = if is_hash { keyring.fetch_any(setting, secret) } else { keyring.fetch(setting, secret) };
+        reader.accept(secret.and_then(|secret| usable(setting, secret))).map(Self)
+    }
+}
+
+impl Value for TokenSecret {
+    const KIND: &'static str = Secret::KIND;
+
+    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+        Self::fetch(&entry.key, entry.deserialize()?, reader)
+    }
+
+    fn secrets(&self) -> Vec<Vec<u8>> {
+        self.0.secrets()
+    }
+}
+
+impl Shown for TokenSecret {
+    fn shown(&self) -> Option<toml::Value> {
+        self.0.shown()
+    }
+}
+
+impl OperatorSettings {
+    pub fn has_sign_in(&self) -> bool {
+        self.oidc.is_some() || self.proxy.is_some()
+    }
+
+    /// The dashboard's address in a browser, if it is known.
+    pub fn dashboard_url(&self, server: &super::server::ServerSettings) -> Option<String> {
+        let is_here = server.operator.ip().is_loopback() && server.operator.port() != 0;
+        let implied = match server.platform {
+            true => server.public_url.clone(),
+            false => is_here.then(|| format!("http://{}", server.operator)),
+        };
+        self.public_url.clone().or_else(|| Some(self.oidc.as_ref()?.url.clone())).or(implied)
+    }
+
+    /// Whether callers must say who they are.
+    pub fn is_guarded(&self) -> bool {
+        !self.tokens.is_empty() || self.has_sign_in()
+    }
+}
+
+declare! {
+    /// The options of `[operator]`.
+    #[derive(Debug, Clone, Serialize)]
+    pub struct Operator {
+        /// A bearer token that the operator listener accepts.
+        #[option(name = "token", reload)]
+        #[serde(rename = "token")]
+        pub tokens: Vec<Token>,
+    }
+}
+
+impl Read for Operator {
+    fn read(table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+        Ok(Self { tokens: table.get::<Option<_>>("token", reader)?.unwrap_or_default() })
+    }
+}
+
+declare! {
+    /// A bearer token of the operator listener.
+    #[derive(Debug, Clone, Serialize)]
+    pub struct Token {
+        /// The name that the audit trail shows. Each token has its own.
+        #[option(example = "dashboard")]
+        pub name: Name,
+        /// `"read"`: see everything, including payloads. `"work"`: also run the jobs of `[[pull]]` handlers.
+        /// `"operate"`: also change things, such as replay, pause, cancel, retire, pair. `"admin"`: also erase content
+        /// and release legal holds.
+        #[option(example = "read")]
+        pub role: TokenRole,
+        /// The token that the holder sends as `Authorization: Bearer …`, at least 16 bytes. Or its hash, which may be
+        /// written in the file: `"sha256:…"`. `hookgate token` makes both.
+        #[option(example = { env = "HOOKGATE_DASHBOARD_TOKEN" })]
+        pub secret: Secret,
+    }
+}
+
+impl Value for Token {
+    const KIND: &'static str = "table";
+
+    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+        if !entry.value.get_ref().is_table() {
+            return Err(entry.is_not("a table with name, role and secret"));
+        }
+        let table = entry.table(Self::declared())?.with_name();
+        let name = table.get("name", reader)?;
+        let role = table.get("role", reader)?;
+        let secret: WrittenSecret = table.get("secret", reader)?;
+        Ok(Self { name, role, secret: TokenSecret::fetch(&table.key("secret"), secret, reader)?.0 })
+    }
+
+    fn options() -> Vec<Declared> {
+        Self::declared()
+    }
+}
+
+values!(TokenRole => "word");
+
+/// The role of a token's holder. Each role includes the ones before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum TokenRole {
+    /// Allows read-only access.
+    Read,
+    /// Allows reading, and running the jobs of pull handlers.
+    Work,
+    /// Allows everything that `Work` does, and actions that change state: replay, pause, cancel, retire and pair.
+    Operate,
+    /// Allows every action. Only this role may erase deliveries or release a legal hold.
+    Admin,
+}
+
+/// Accepts only a token hash, or a token of at least 16 bytes. A shorter token could be guessed, because the operator
+/// listener does not rate-limit authentication attempts.
+fn usable(setting: &str, secret: Secret) -> Result<Secret, String> {
+    let text = secret.expose();
+    let why = if text.starts_with(TokenHash::PREFIX) && TokenHash::parse(text).is_none() {
+        "is not a valid hash: sha256: must be followed by 64 hexadecimal digits; `hookgate token` makes a token and \
+         its hash"
+    } else if text.trim() != text {
+        "has white space around it, which no request can carry: remove it"
+    } else if text.len() < 16 {
+        "is shorter than 16 bytes and could be guessed: make one with `hookgate token`"
+    } else {
+        return Ok(secret);
+    };
+    Err(format!("`{setting}` ({}) {why}", secret.reference()))
+}
+
+/// The SHA-256 hash of an operator token. In the configuration, it is written as `sha256:` followed by 64 hexadecimal
+/// digits. No salt is needed, because a random token can't be guessed from its hash.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TokenHash(pub [u8; 32]);
+
+impl TokenHash {
+    const PREFIX: &str = "sha256:";
+
+    pub fn of(token: &[u8]) -> Self {
+        Self(Sha256::digest(token).into())
+    }
+
+    /// The hash of a configured secret, which is a token or its hash.
+    pub fn of_secret(secret: &str) -> Self {
+        Self::parse(secret).unwrap_or_else(|| Self::of(secret.as_bytes()))
+    }
+
+    /// Parses a `sha256:…` hash. Returns `None` for any other text, such as a plain token.
+    pub fn parse(text: &str) -> Option<Self> {
+        let mut hash = [0; 32];
+        hex::decode_to_slice(text.strip_prefix(Self::PREFIX)?, &mut hash).ok()?;
+        Some(Self(hash))
+    }
+}
+
+impl fmt::Display for TokenHash {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", Self::PREFIX, hex::encode(self.0))
+    }
+}

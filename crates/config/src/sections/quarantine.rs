@@ -1,0 +1,35 @@
+//! `[quarantine]`: the refused requests that are kept for operators.
+
+use serde::{Deserialize, Serialize};
+
+use crate::declare::{options, settings};
+use crate::rules::at_least_one;
+use crate::value::Size;
+use crate::{Rate, size};
+
+settings! {
+    /// Refused requests of known sources are kept in the database, so that operators can see the cause and release
+    /// them: `hookgate refusals list`. `quarantine = false` in `[source_defaults]` or in a source turns this off. The
+    /// limits hold for each source, across all gateways.
+    struct QuarantineSettings extends Quarantine {}
+}
+
+options! {
+    /// The options of `[quarantine]`.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+    #[serde(deny_unknown_fields, expecting = "a table of settings")]
+    #[non_exhaustive]
+    pub struct Quarantine {
+        /// The maximum number of requests kept. Above it, the oldest are deleted.
+        #[option(default = 10000, check = at_least_one)]
+        pub requests: u32,
+        /// The maximum total size of the requests kept. Above it, the oldest are deleted.
+        #[option(default = "64MB", check = at_least_one)]
+        #[serde(with = "size")]
+        pub size: usize as Size,
+        /// The rate limit for storing refused requests. The number is also the burst size. Requests above the limit are
+        /// refused as usual, but not stored.
+        #[option(default = "600/m", check = at_least_one)]
+        pub rate: Rate,
+    }
+}

@@ -1,0 +1,80 @@
+//! `[server.tls]`: the TLS certificate and private key of the ingest listener. Both are read from files, so that they
+//! can be renewed while hookgate runs.
+
+use std::path::{Path, PathBuf};
+
+use rustls::crypto::ring;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::CertifiedKey;
+use serde::{Deserialize, Serialize};
+
+use crate::declare::{Declared, Group, declare};
+use crate::reader::{Entry, Reader, Stop};
+use crate::value::{Value, values};
+
+declare! {
+    /// The files of the certificate and its key.
+    #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+    #[serde(deny_unknown_fields, expecting = "a table of `cert` and `key`")]
+    pub struct ServerTls {
+        /// The certificate, followed by the intermediate certificates.
+        #[option(example = { file = "/run/secrets/server.crt" })]
+        pub cert: PemFile,
+        /// The certificate's private key, without a passphrase.
+        #[option(example = { file = "/run/secrets/server.key" })]
+        pub key: PemFile,
+    }
+}
+
+impl Value for ServerTls {
+    const KIND: &'static str = "table";
+
+    fn read(entry: Entry<'_>, _: &mut Reader<'_>) -> Result<Self, Stop> {
+        entry.deserialize()
+    }
+
+    fn options() -> Vec<Declared> {
+        Self::declared()
+    }
+}
+
+values!(PemFile => "PEM file");
+
+/// A reference to a PEM file.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, expecting = "a reference to a file: { file = \"path\" }")]
+pub struct PemFile {
+    /// The file's path.
+    pub file: PathBuf,
+}
+
+#[doc(hidden)]
+#[easy_ext::ext(InternalServerTls)]
+pub impl ServerTls {
+    /// Loads the certificate and its private key. An error names the invalid file, but never quotes its content.
+    fn read(&self) -> Result<CertifiedKey, String> {
+        let chain: Vec<_> =
+            CertificateDer::pem_slice_iter(&pem("cert", &self.cert.file)?).filter_map(Result::ok).collect();
+        let cert = self.cert.file.display();
+        let key = self.key.file.display();
+        if chain.is_empty() {
+            return Err(format!(
+                "`server.tls.cert` ({cert}) holds no certificate in PEM format: it must begin with -----BEGIN \
+                 CERTIFICATE-----"
+            ));
+        }
+        let private = PrivateKeyDer::from_pem_slice(&pem("key", &self.key.file)?).map_err(|_| {
+            format!(
+                "`server.tls.key` ({key}) holds no private key in PEM format without a passphrase: it must begin with \
+                 -----BEGIN PRIVATE KEY-----"
+            )
+        })?;
+        CertifiedKey::from_der(chain, private, &ring::default_provider())
+            .map_err(|error| format!("`server.tls.key` ({key}) is not the key of `server.tls.cert` ({cert}): {error}"))
+    }
+}
+
+fn pem(setting: &str, path: &Path) -> Result<Vec<u8>, String> {
+    std::fs::read(path).map_err(|error| format!("`server.tls.{setting}` ({}) cannot be read: {error}", path.display()))
+}

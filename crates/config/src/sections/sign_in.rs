@@ -1,0 +1,172 @@
+//! `[operator.oidc]`, `[operator.proxy]` and `[operator.groups]`: how people sign in, and which roles they get.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use http::HeaderName;
+use reqwest::Url;
+
+use crate::aws::KeyId;
+use crate::declare::settings;
+use crate::forward::{Proxy, ProxyLogin};
+use crate::rules::refuse_if;
+use crate::{ClientAuth, Connection, ForwardTls, Http2, Secret, TokenRole, has_credentials};
+use hookgate_base::internal::*;
+use hookgate_base::outbound::Network;
+
+settings! {
+    /// Sign-in with OpenID Connect.
+    struct OidcSettings {
+        /// The provider's issuer, exactly as its `/.well-known/openid-configuration` names it. It must use https,
+        /// except on loopback.
+        #[option(example = "https://login.example.com", check = protected)]
+        issuer: String,
+        /// The dashboard's address in a browser, with its last slash. Register it at the provider as the redirect URI.
+        #[option(example = "https://hookgate.example.com/", check = dashboard)]
+        url: String,
+        /// The client's id. It may also be written as a plain string.
+        #[option(example = "hookgate")]
+        client_id: KeyId,
+        /// The client's secret, unless the provider treats hookgate as a public client. Changing it ends all sessions.
+        #[option(example = { env = "OIDC_CLIENT_SECRET" })]
+        client_secret: Option<Secret>,
+        /// Where the id and the secret are sent: `"basic"`, in the header `authorization`, or `"body"`.
+        #[option(default = "basic")]
+        client_auth: ClientAuth,
+        /// The scopes to ask for besides `openid`. Some providers name groups only with the scope `groups`.
+        #[option(default = ["email", "profile"])]
+        scopes: Vec<String>,
+        /// The claim that names the person in the audit trail. If it is missing, `sub` is used.
+        #[option(default = "email")]
+        name_claim: String,
+        /// The claim with the person's groups: a list, one string, or an object with an object or `true` for each group.
+        /// It is read from the ID token, or else from the userinfo. Dots lead into objects, as in `realm_access.roles`.
+        #[option(default = "groups")]
+        groups_claim: String,
+        /// What stands between two groups if the claim is one string. Without it, that string is one group.
+        #[option(example = ",", check = (|text| refuse_if(text.as_deref() == Some(""), "is empty: write \",\" or \" \"")))]
+        groups_separator: Option<String>,
+        /// How long a session lasts. The provider is not asked again meanwhile.
+        #[option(default = "8h", check = session_length)]
+        session: Duration,
+        /// Certificates for the provider, as in a forward's `tls`.
+        #[option(example = { ca = { file = "/run/secrets/ledger_ca.crt" } })]
+        tls: Option<ForwardTls>,
+        /// An http or https proxy for requests to the provider. `HTTP_PROXY` and the like are never read.
+        #[option(example = "http://proxy.internal:3128")]
+        proxy: Option<Proxy>,
+        /// Credentials for `proxy`.
+        #[option(example = { user = "hookgate", password = { env = "PROXY_PASSWORD" } })]
+        proxy_auth: Option<ProxyLogin>,
+    }
+}
+
+impl OidcSettings {
+    /// How to connect to the provider.
+    pub fn connection(&self) -> Connection {
+        Connection {
+            connect_timeout: Duration::from_secs(5),
+            http2: Http2::Auto,
+            tls: self.tls.clone(),
+            proxy: self.proxy.as_ref().map(|proxy| proxy.0.clone()),
+            proxy_auth: self.proxy_auth.as_ref().map(|login| login.0.clone()),
+        }
+    }
+
+    /// Whether nobody else can read or change what is sent to this URL.
+    pub fn is_protected(url: &Url) -> bool {
+        let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+        let is_here = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
+        !has_credentials(url) && (url.scheme() == "https" || url.scheme() == "http" && is_here)
+    }
+}
+
+settings! {
+    /// Sign-in by a proxy that authenticates people and names them in headers.
+    struct ProxySettings {
+        /// The proxy's addresses. The headers count only on connections from these. Forwarded addresses and
+        /// `server.trusted_proxies` play no part.
+        #[option(example = ["10.0.0.7"], check = some_peers)]
+        peers: Vec<Network>,
+        /// The header that names the person.
+        #[option(example = "x-forwarded-email", check = header)]
+        user_header: String,
+        /// The header with the person's groups.
+        #[option(example = "x-forwarded-groups", check = header)]
+        groups_header: String,
+        /// What stands between two groups.
+        #[option(default = ",", check = (|text| refuse_if(text.is_empty(), "is empty: write \",\" or \"|\"")))]
+        groups_separator: String,
+        /// Where the dashboard's button "Log out" leads: a URL, or a path on the dashboard's host.
+        #[option(example = "/oauth2/sign_out", check = link)]
+        logout_url: Option<String>,
+    }
+}
+
+settings! {
+    /// The groups whose members get each role when they sign in.
+    struct GroupsSettings {
+        /// The groups with the role `read`.
+        #[option(default = [], example = ["support"])]
+        read: Vec<String>,
+        /// The groups with the role `work`.
+        #[option(default = [])]
+        work: Vec<String>,
+        /// The groups with the role `operate`.
+        #[option(default = [], example = ["on-call"])]
+        operate: Vec<String>,
+        /// The groups with the role `admin`.
+        #[option(default = [], example = ["platform"])]
+        admin: Vec<String>,
+    }
+}
+
+impl GroupsSettings {
+    /// Each group with its role.
+    pub fn roles(&self) -> impl Iterator<Item = (&str, TokenRole)> {
+        let lists = [
+            (&self.read, TokenRole::Read),
+            (&self.work, TokenRole::Work),
+            (&self.operate, TokenRole::Operate),
+            (&self.admin, TokenRole::Admin),
+        ];
+        lists.into_iter().flat_map(|(groups, role)| groups.iter().map(move |group| (group.as_str(), role)))
+    }
+}
+
+fn protected(text: &str) -> Result<(), String> {
+    let is_right = |url: Url| OidcSettings::is_protected(&url) && url.query().is_none() && url.fragment().is_none();
+    refuse_if(
+        !Url::parse(text).is_ok_and(is_right),
+        "is not an https URL without credentials, query and fragment: write https://host/path (http is for loopback only)",
+    )
+}
+
+fn dashboard(text: &str) -> Result<(), String> {
+    protected(text)?;
+    refuse_if(!text.ends_with('/'), "does not end with a slash, as the dashboard's address does: add one")
+}
+
+fn session_length(length: &Duration) -> Result<(), String> {
+    refuse_if(
+        !(1..=30 * 86_400).contains(&length.as_secs()),
+        "is not between 1s and 30d: write a duration such as \"8h\"",
+    )
+}
+
+fn some_peers(peers: &[Network]) -> Result<(), String> {
+    refuse_if(peers.is_empty(), "is empty, so nobody could sign in: name the proxy's addresses")?;
+    refuse_if(
+        peers.iter().any(Network::is_everybody),
+        "holds every address, so anyone could claim to be an admin: name the proxy's addresses",
+    )
+}
+
+fn header(name: &str) -> Result<(), String> {
+    refuse_if(name.parse::<HeaderName>().is_err(), "is not the name of a header: write one such as \"remote-user\"")
+}
+
+fn link(text: &Option<String>) -> Result<(), String> {
+    let is_link = |text: &String| ["/", "https://", "http://"].iter().any(|start| text.starts_with(start));
+    refuse_if(!text.iter().all(is_link), "is neither a URL nor a path: begin it with https:// or /")
+}

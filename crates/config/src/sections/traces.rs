@@ -1,0 +1,76 @@
+//! `[traces]`: which deliveries are traced, and where the traces go.
+
+mod standard;
+mod variables;
+
+use reqwest::Url;
+use serde::Serialize;
+
+use crate::declare::{options, settings};
+use crate::forward::{StaticHeader, as_optional_text, as_shown};
+use crate::reader::Table;
+use crate::rules::refuse_if;
+use standard::Standard;
+
+settings! {
+    /// OpenTelemetry traces of deliveries.
+    struct TracesSettings extends Traces {}
+}
+
+options! {
+    /// The options of `[traces]`.
+    #[derive(Debug, Clone, Serialize)]
+    #[non_exhaustive]
+    pub struct Traces {
+        /// The base URL of an OpenTelemetry collector that takes OTLP over HTTP. hookgate posts to /v1/traces below it.
+        /// If it is not set, the standard variables such as `OTEL_EXPORTER_OTLP_ENDPOINT` apply. Without those, nothing
+        /// is traced.
+        #[option(example = "http://127.0.0.1:4318")]
+        #[serde(serialize_with = "as_optional_text", skip_serializing_if = "Option::is_none")]
+        pub otlp: Option<Url>,
+        /// Credentials for the collector, written like a forward's `auth`.
+        #[option(example = { bearer = { env = "OTLP_TOKEN" } })]
+        #[serde(serialize_with = "as_shown", skip_serializing_if = "Option::is_none")]
+        pub auth: Option<StaticHeader>,
+        /// The share of deliveries that are traced, from 0 to 1. If the sender has begun a trace, hookgate follows the
+        /// sampling decision in its `traceparent` header. Give all processes the same value, or some traces will be
+        /// incomplete. If it is not set, `OTEL_TRACES_SAMPLER` applies.
+        #[option(default = 1.0, require = from_0_to_1)]
+        pub sample: f64,
+    }
+    includes {
+        #[serde(flatten)]
+        pub(crate) standard: Standard,
+    }
+    finish with_variables
+}
+
+impl Traces {
+    fn with_variables(mut self, _: &Table<'_>) -> Self {
+        self.otlp = self.standard.otlp.take().unwrap_or(self.otlp);
+        self.sample = self.standard.sample.take().unwrap_or(self.sample);
+        self
+    }
+}
+
+#[doc(hidden)]
+#[easy_ext::ext(InternalTraces)]
+pub impl Traces {
+    /// What the standard variables say.
+    fn standard(&self) -> &Standard {
+        &self.standard
+    }
+
+    /// The URL to which spans are posted, if anything is traced.
+    fn url(&self) -> Option<Url> {
+        let mut url = self.otlp.clone()?;
+        if self.standard.exact != self.otlp {
+            url.set_path(&format!("{}/v1/traces", url.path().trim_end_matches('/')));
+        }
+        Some(url)
+    }
+}
+
+fn from_0_to_1(share: &f64) -> Result<(), String> {
+    refuse_if(!(0.0..=1.0).contains(share), format!("is {share}: write a share from 0 to 1, such as 0.1"))
+}

@@ -1,0 +1,79 @@
+//! `[worker]`: how jobs are claimed and how a dead worker is noticed.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::declare::{Fault, Group, declare, options, settings};
+use crate::duration;
+use crate::reader::{Entry, Reader, Stop};
+use crate::rules::{above_zero, at_least_one};
+use crate::value::Value;
+
+settings! {
+    /// How jobs are claimed, and how a dead worker is noticed.
+    struct WorkerSettings extends Worker {}
+}
+
+options! {
+    /// The options of `[worker]`.
+    #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+    #[serde(deny_unknown_fields, expecting = "a table of settings")]
+    pub struct Worker {
+        /// The longest time between two polls for work when nothing wakes the worker.
+        #[option(default = "1s", check = above_zero)]
+        #[serde(with = "duration")]
+        pub poll: Duration,
+        /// The time between two heartbeats of a worker.
+        #[option(default = "5s", check = above_zero)]
+        #[serde(with = "duration")]
+        pub heartbeat: Duration,
+        /// A worker loses its jobs after this long without a heartbeat. It must be at least three times `heartbeat`.
+        #[option(default = "20s")]
+        #[serde(with = "duration")]
+        pub lease: Duration,
+        /// A job is dead (`poison`) when this many workers have died while running it.
+        #[option(default = 3)]
+        pub rescues: u32,
+        /// The maximum number of jobs that a worker claims from one lane at once.
+        #[option(default = 200, check = at_least_one)]
+        pub lane_claim: u32,
+        /// How long the jobs of one lane may follow each other before other lanes get their turn.
+        #[option(default = "1s")]
+        #[serde(with = "duration")]
+        pub lane_turn: Duration,
+        /// How a handler's concurrency is divided between first attempts, retries and replays. No share may be
+        /// zero. A kind without work leaves its share to the others.
+        #[option(default = { live = 6, retry = 3, replay = 1 })]
+        pub shares: Shares,
+    }
+}
+
+declare! {
+    /// The parts of `worker.shares`.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+    #[serde(deny_unknown_fields, expecting = "a table such as { live = 6, retry = 3, replay = 1 }")]
+    pub struct Shares {
+        /// The share for first attempts.
+        #[option(check = at_least_one)]
+        pub live: u32,
+        /// The share for retries.
+        #[option(check = at_least_one)]
+        pub retry: u32,
+        /// The share for replays that an operator requested.
+        #[option(check = at_least_one)]
+        pub replay: u32,
+    }
+}
+
+impl Value for Shares {
+    const KIND: &'static str = "table";
+
+    fn read(entry: Entry<'_>, _: &mut Reader<'_>) -> Result<Self, Stop> {
+        entry.deserialize()
+    }
+
+    fn inner_faults(&self) -> Vec<Fault> {
+        self.faults()
+    }
+}

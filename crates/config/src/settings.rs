@@ -1,0 +1,214 @@
+//! [`Settings`], the configuration that a gateway runs on, and its conversions from and to [`Config`].
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::Serialize;
+
+use super::declare::{Declared, Group, Nothing, Read};
+use super::forward::ForwardSettings;
+use super::layers::Written;
+use super::policy::HandlerDefaults;
+use super::proxy::ApiProxySettings;
+use super::pull::PullSettings;
+use super::reader::{Entry, Reader, Stop, Table, unless_refused};
+use super::source::SourceSettings;
+use super::tool::ToolSettings;
+use super::{BucketUrl, Config, Name, Source, aws, sections};
+
+/// Declares [`Settings`] with a field for each section, and the code that goes through the sections.
+macro_rules! sections {
+    (
+        frozen { $($(#[$attribute:meta])? $frozen:ident: $frozen_type:ty,)* }
+        newer { $($(#[cfg($cfg:meta)])? $newer:ident: $newer_type:ty,)* }
+    ) => {
+        /// The configuration that a gateway runs on. Users get it inside a wrapper of the same name, which hides its fields.
+        #[derive(Debug, Clone, Serialize)]
+        pub struct Settings {
+            $($(#[$attribute])? pub $frozen: $frozen_type,)*
+            $($(#[cfg($cfg)])? pub $newer: $newer_type,)*
+            #[serde(rename = "source")]
+            pub sources: BTreeMap<Name, SourceSettings>,
+            #[serde(rename = "forward")]
+            pub forwards: Vec<ForwardSettings>,
+            #[serde(rename = "pull", skip_serializing_if = "Vec::is_empty")]
+            pub pulls: Vec<PullSettings>,
+            #[serde(rename = "proxy", skip_serializing_if = "BTreeMap::is_empty")]
+            pub proxies: BTreeMap<Name, ApiProxySettings>,
+            #[serde(rename = "tool", skip_serializing_if = "Vec::is_empty")]
+            pub tools: Vec<ToolSettings>,
+            #[serde(skip)]
+            pub(super) written: Arc<Written>,
+        }
+
+        impl Settings {
+            /// The declarations of the sections that are written once.
+            pub(super) fn declared_sections() -> Vec<Declared> {
+                vec![
+                    $(Declared::section::<$frozen_type>(stringify!($frozen)),)*
+                    $($(#[cfg($cfg)])? Declared::section::<$newer_type>(stringify!($newer)),)*
+                ]
+            }
+
+            /// The sections that are written once, each with its declaration.
+            pub(super) fn sections(&self) -> impl Iterator<Item = (Declared, &dyn Group)> {
+                let groups: Vec<&dyn Group> = vec![$(&self.$frozen,)* $($(#[cfg($cfg)])? &self.$newer,)*];
+                Self::declared_sections().into_iter().zip(groups)
+            }
+
+            pub(super) fn read(root: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+                root.table("source_defaults")?.validate(reader)?;
+                root.table("forward_defaults")?.validate(reader)?;
+                let sources = sources(root, reader)?;
+                let read = Self {
+                    forwards: handlers::<ForwardSettings>(root, "forward", |table| ForwardSettings::read(table, &sources, reader))?,
+                    pulls: handlers(root, "pull", |table| {
+                        PullSettings::extend(Read::read(table, reader)?, table, reader)
+                    })?,
+                    tools: handlers::<ToolSettings>(root, "tool", |table| Read::read(table, reader))?,
+                    sources,
+                    proxies: super::proxy::read(root, reader)?,
+                    written: Arc::clone(&reader.written),
+                    $($frozen: {
+                        let table = root.table(stringify!($frozen))?;
+                        <$frozen_type>::extend(Read::read(&table, reader)?, &table, reader)?
+                    },)*
+                    $($(#[cfg($cfg)])? $newer: Read::read(&root.table(stringify!($newer))?, reader)?,)*
+                };
+                Ok(read.with_aws_variables(reader.keyring.env))
+            }
+
+            /// Gives every option that `config` lacks its default.
+            pub(super) fn extend(config: Config, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+                let root = Table::empty(String::new(), Self::declared());
+                let (source, forward, pull) = (root.table("source")?, root.table("forward")?, root.table("pull")?);
+                Ok(Self {
+                    $($frozen: <$frozen_type>::extend(config.$frozen, &root.table(stringify!($frozen))?, reader)?,)*
+                    $($(#[cfg($cfg)])? $newer: Read::read(&root.table(stringify!($newer))?, reader)?,)*
+                    written: Arc::default(),
+                    tools: Vec::new(),
+                    proxies: BTreeMap::new(),
+                    sources: (config.sources.into_iter())
+                        .map(|(name, it)| Ok((name, SourceSettings::extend(it, &source, reader)?)))
+                        .collect::<Result<_, Stop>>()?,
+                    forwards: (config.forwards.into_iter())
+                        .map(|it| ForwardSettings::extend(it.into(), &forward, reader))
+                        .collect::<Result<_, _>>()?,
+                    pulls: (config.pulls.into_iter())
+                        .map(|it| PullSettings::extend(it, &pull, reader))
+                        .collect::<Result<_, _>>()?,
+                })
+            }
+
+            /// Drops every option that [`Config`] lacks.
+            pub(super) fn frozen(self) -> Config {
+                Config {
+                    $($frozen: self.$frozen.frozen,)*
+                    sources: self.sources.into_iter().map(|(name, source)| (name, source.frozen)).collect(),
+                    forwards: self.forwards.into_iter().map(|forward| forward.frozen.forward).collect(),
+                    pulls: self.pulls.into_iter().map(|pull| pull.frozen).collect(),
+                }
+            }
+        }
+    };
+}
+
+sections! {
+    frozen {
+        server: sections::server::ServerSettings,
+        operator: sections::operator::OperatorSettings,
+        database: sections::database::DatabaseSettings,
+        recorder: sections::recorder::RecorderSettings,
+        #[serde(serialize_with = "sections::intake::as_written")]
+        intake: sections::intake::IntakeSettings,
+        quarantine: sections::quarantine::QuarantineSettings,
+        worker: sections::worker::WorkerSettings,
+        breaker: sections::breaker::BreakerSettings,
+        handler_defaults: HandlerDefaults,
+        outbound: sections::outbound::OutboundSettings,
+        retention: sections::retention::RetentionSettings,
+        registry: sections::registry::RegistrySettings,
+        log: sections::log::LogSettings,
+        traces: sections::traces::TracesSettings,
+        secrets: sections::secrets::SecretsSettings,
+    }
+    // A new section goes here.
+    newer {
+        s3: sections::s3::S3Settings,
+        archive: sections::archive::ArchiveSettings,
+        #[cfg(test)]
+        trial: tests::Trial,
+    }
+}
+
+impl Settings {
+    /// Everything that may be written at the top of the file.
+    pub(super) fn declared() -> Vec<Declared> {
+        fn inherited<G: Group>() -> Vec<Declared> {
+            G::declared().into_iter().filter(|option| option.inherited).collect()
+        }
+        let defaults =
+            |name, doc, options| Declared { doc, options, reload: true, ..Declared::section::<Nothing>(name) };
+        let mut all = Self::declared_sections();
+        all.extend([
+            defaults("forward_defaults", &[" Defaults for each `[[forward]]`."], inherited::<ForwardSettings>),
+            defaults("source_defaults", &[" Defaults for each `[source.NAME]`."], inherited::<SourceSettings>),
+            Declared { reload: true, example: Some("stripe"), ..Declared::section::<SourceSettings>("source") },
+            Declared { reload: true, is_list: true, ..Declared::section::<ForwardSettings>("forward") },
+            Declared { reload: true, is_list: true, ..Declared::section::<PullSettings>("pull") },
+            Declared { reload: true, example: Some("payments"), ..Declared::section::<ApiProxySettings>("proxy") },
+            Declared { reload: true, is_list: true, ..Declared::section::<ToolSettings>("tool") },
+        ]);
+        all
+    }
+
+    /// The buckets that are in use.
+    pub(super) fn buckets(&self) -> impl Iterator<Item = &BucketUrl> {
+        self.intake.bucket().into_iter().chain(&self.archive.url)
+    }
+
+    fn with_aws_variables(mut self, env: &BTreeMap<String, String>) -> Self {
+        if self.buckets().next().is_some() {
+            self.s3.variables = aws::Variables::of(env);
+        }
+        self.forwards.iter_mut().for_each(|forward| forward.keep_aws_variables(env));
+        self
+    }
+
+    /// Every source, proxy and handler, with its kind and name.
+    pub(super) fn entries(&self) -> impl Iterator<Item = (&'static str, &Name, &dyn Group)> {
+        let sources = self.sources.values().map(|it| ("source", &it.name, it as &dyn Group));
+        let sources = sources.chain(self.proxies.iter().map(|(name, it)| ("proxy", name, it as &dyn Group)));
+        let forwards = self.forwards.iter().map(|it| ("forward", &it.name, it as &dyn Group));
+        let tools = self.tools.iter().map(|it| ("tool", &it.name, it as &dyn Group));
+        sources.chain(forwards).chain(tools).chain(self.pulls.iter().map(|it| ("pull", &it.name, it as &dyn Group)))
+    }
+}
+
+fn sources(root: &Table<'_>, reader: &mut Reader<'_>) -> Result<BTreeMap<Name, SourceSettings>, Stop> {
+    // A map that is collected at once has full nodes. Inserting one by one leaves half of each empty.
+    let mut sources = Vec::new();
+    for (name, entry) in root.entry("source").map_or(Ok(Vec::new()), Entry::named)? {
+        let name: Name = name.deserialize()?;
+        let table = entry.table(SourceSettings::declared())?;
+        let source =
+            Source::read(name.clone(), &table, reader).and_then(|it| SourceSettings::extend(it, &table, reader));
+        sources.extend(unless_refused(source)?.map(|source| (name, source)));
+    }
+    Ok(sources.into_iter().collect())
+}
+
+fn handlers<G: Group>(
+    root: &Table<'_>,
+    kind: &str,
+    mut read: impl FnMut(&Table<'_>) -> Result<G, Stop>,
+) -> Result<Vec<G>, Stop> {
+    let mut handlers = Vec::new();
+    for entry in root.entry(kind).map_or(Ok(Vec::new()), Entry::list)? {
+        handlers.extend(unless_refused(read(&entry.table(G::declared())?.with_name()))?);
+    }
+    Ok(handlers)
+}

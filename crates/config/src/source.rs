@@ -1,0 +1,359 @@
+//! `[source.NAME]`: reads and validates the settings of one ingest endpoint.
+
+mod hmac;
+
+use std::time::Duration;
+
+use hookgate_providers::{IdNames, MAX_SECRETS, Overrides, Provider, Secret as Key, SignedForm, Warning};
+use serde::{Deserialize, Serialize, Serializer};
+
+use super::declare::{declare, settings};
+use super::places::{Places, listed};
+use super::reader::{Reader, Stop, Table};
+use super::rules::{Quantity, base_url, refuse_if};
+use super::secret::{Secret, WrittenSecret};
+use super::value::{Size, values};
+use super::{Name, Rate, RepairSettings, Reply, RetentionClass, duration, provider, size};
+use crate::internal::*;
+use hmac::{HMAC_EXAMPLE, hmac_options};
+use hookgate_base::outbound::Network;
+
+pub(crate) const TOKEN_EXAMPLE: &str = "[source.ci]\nprovider = \"token\"\nsecrets = [{ env = \"CI_SECRET\" }]";
+
+settings! {
+    /// A source receives webhooks at `/in/NAME`.
+    struct SourceSettings extends Source {
+        /// Gets back the events that never arrived, through the provider's API. Each provider takes its own
+        /// credentials, and refuses the options of the others.
+        #[option()]
+        repair: Option<Box<RepairSettings>>,
+        /// Whether the source is a template for endpoints, which are created at run time. Each endpoint has its own URL,
+        /// secrets and tenant, so a template has no `secrets`, `url_key` or `tenant`. Its other options apply to each
+        /// endpoint separately. It needs `secrets.sealing_key`, except in `hookgate dev`.
+        #[option(default = false)]
+        template: bool,
+        /// For `provider = "token"`: where the token is, as `header:NAME` or `query:NAME`. If it is not set, the token is
+        /// in `Authorization: Bearer` or in `?token=`.
+        #[option(example = "header:x-ci-token", apart = TOKEN_EXAMPLE)]
+        token_in: Option<String>,
+    }
+}
+
+declare! {
+    /// An ingest endpoint, `/in/{name}`. `provider` already includes the values of `signed`, `tolerance`, `hmac` and
+    /// the locations of ids. Those fields are kept only for display and for checks.
+    #[derive(Debug, Clone, Serialize)]
+    pub struct Source {
+        /// The provider. `hookgate providers list` shows the names. For any other, use `"hmac"` and fill in
+        /// `[source.NAME.hmac]`, or `"token"` if it does not sign. With `"api"`, your own services post commands to `/in/NAME/OPERATION` with a bearer
+        /// token and an Idempotency-Key, and each command is done once.
+        #[option(example = "stripe")]
+        #[serde(serialize_with = "by_name")]
+        pub provider: Provider as String,
+        /// Whether the source receives requests. A disabled source is answered like an unknown one: 404.
+        #[option(default = true, inherited)]
+        pub enabled: bool,
+        /// The active secrets. A request may match any of them, and the delivery shows which one did. One newline at
+        /// the end of a file is not part of the secret; every other byte is. The list may be empty only if the provider
+        /// sends its secret in a handshake. For `"api"`, these are the bearer tokens, and each needs a `name`, which
+        /// identifies the caller.
+        #[option(example = [{ name = "new", env = "STRIPE_SECRET" }, { name = "old", file = "/run/secrets/stripe_old" }])]
+        pub secrets: Vec<Secret>,
+        /// A secret URL suffix, `/in/NAME/KEY`, for providers that do not sign requests. Use `openssl rand -hex 16`, or
+        /// any 16 to 128 characters from `A-Z a-z 0-9 - . _ ~`. A wrong key is treated like an unknown source. The key
+        /// is never stored.
+        #[option(example = { env = "STRIPE_URL_KEY" })]
+        pub url_key: Option<Secret>,
+        /// Whether all paths below `/in/NAME` belong to the source too. The rest of the path is part of the signed URL
+        /// and is stored with the delivery. For `"api"`, this is always on.
+        #[option(default = false, inherited)]
+        pub subpaths: bool,
+        /// The part of this source's URL before `/in/`, if it is not `server.public_url`.
+        #[option(example = "https://other.example.com", check = base_url)]
+        pub public_url: Option<String>,
+        /// The tenant that the events belong to. The API and the dashboard show it with each delivery.
+        #[option(example = "acme")]
+        pub tenant: Option<Name>,
+        /// The source's share of a handler's concurrency, from 1 to 100, relative to the handler's other sources.
+        #[option(default = 1, check = up_to_100, inherited)]
+        pub weight: u16,
+        /// The form of a compressed body (`Content-Encoding`) that is signed: `"received"`, as it was sent, or
+        /// `"decoded"`, as it was before compression. If it is not set, the provider's form applies, which for nearly
+        /// all is `"received"`.
+        #[option(example = "decoded")]
+        pub signed: Option<SignedForm>,
+        /// How old, or how far ahead, a signed timestamp may be, from 1s to 1d. If it is not set, the provider's
+        /// recommendation applies.
+        #[option(example = "5m", inherited)]
+        #[serde(with = "duration::optional")]
+        pub tolerance: Option<Duration>,
+        /// The maximum size of a request body, if it differs from `server.max_body`.
+        #[option(example = "1MB", inherited)]
+        #[serde(serialize_with = "size::serialize_optional")]
+        pub max_body: Option<usize> as Option<Size>,
+        /// Networks that may post to the source. All others get 404, as if it did not exist. An empty list allows all
+        /// networks. Behind a proxy, list the proxy in `server.trusted_proxies`, or every request seems to come from
+        /// the proxy.
+        #[option(default = [], example = ["192.0.2.0/24", "2001:db8::/32"], inherited)]
+        pub allow_from: Vec<Network>,
+        /// The rate limit for the source's deliveries. The number is also the burst size. Above the limit, requests get
+        /// 429 and Retry-After. Each process counts separately.
+        #[option(example = "1000/s", check = lets_some_through, inherited)]
+        pub rate: Option<Rate>,
+        /// Like `rate`, but for the requests from one address, valid or not.
+        #[option(example = "100/s", check = lets_some_through, inherited)]
+        pub peer_rate: Option<Rate>,
+        /// What happens to a known delivery id that comes with another body. `"park"` stores the delivery, but runs it
+        /// only after `hookgate replay ID`. `"process"` handles it as a separate delivery. If it is not set, it is
+        /// `"park"`, except for a source that sets `delivery_id` and meets two conditions. First, the signature covers
+        /// the body, or the provider authenticates with a plain token or HTTP Basic. Second, an attacker can't change
+        /// the id to evade a check: either the id is signed, or the source has neither `replay_guard = "park"` nor a
+        /// provider whose event type hookgate checks against the body. It has no effect for `"api"`.
+        #[option(example = "park", inherited)]
+        pub on_conflict: OnConflict as Option<OnConflict>,
+        /// Some providers sign the body but not the delivery id (GitHub, Shopify). Anyone who has seen one request can
+        /// then send it again under another id. `"flag"` links such a delivery to the first and handles it. `"park"`
+        /// stores it without running it, like a conflict. Some providers send equal bodies for different events:
+        /// `"park"` holds those back too. It has no effect for `"api"`.
+        #[option(default = "flag", inherited)]
+        pub replay_guard: ReplayGuard,
+        /// Whether refused requests are kept, as `[quarantine]` says.
+        #[option(default = true, inherited)]
+        pub quarantine: bool,
+        /// The class in `[retention]` that applies: `"short"`, `"standard"` or `"long"`.
+        #[option(default = "standard", inherited)]
+        pub retention: RetentionClass,
+        /// Where the provider's event id is, if the provider's own rule does not suit. Request ids, trace headers,
+        /// attempt counters and times are refused. It is not allowed for `"api"`.
+        #[option(example = ["json:/id"])]
+        pub delivery_id: Option<Vec<String>> as Places,
+        /// Where the event type is, if the provider's own rule does not suit. For `"api"`, it applies if the URL names
+        /// no operation, and the default is the body's field `type`.
+        #[option(example = ["json:/type"])]
+        pub event_type: Option<Vec<String>> as Places,
+        /// Where the ordering key is, if the provider's own rule does not suit.
+        #[option(example = ["json:/data/object/id"])]
+        pub ordering_key: Option<Vec<String>> as Places,
+        /// Where the version is, if the provider's own rule does not suit. The version is a date or a number that grows
+        /// with each change of an object.
+        #[option(example = ["json:/created"])]
+        pub version: Option<Vec<String>> as Places,
+        /// Overrides the response that the provider expects. `status` is 200 to 299. `body` has at most 4096 bytes, and
+        /// defaults to hookgate's JSON with the delivery id. It is not allowed for `"api"`.
+        #[option(example = { status = 200, body = "ok", content_type = "text/plain" })]
+        pub reply: Option<Reply>,
+        /// How long a handler with `respond` may take to answer, counted from the arrival of the request's headers.
+        /// After that the sender gets the usual answer, and the job goes on. The default is the provider's timeout
+        /// minus a sixth, and minus at least half a second. For `"api"`, it limits `Prefer: wait=N`.
+        #[option(example = "2s")]
+        #[serde(with = "duration::optional")]
+        pub respond_within: Option<Duration>,
+        /// How requests are signed, for `provider = "hmac"`: any provider that is not built in and signs with HMAC.
+        #[option(options = hmac_options, apart = HMAC_EXAMPLE)]
+        pub hmac: Option<toml::Table>,
+    }
+    derived {
+        /// The name in the URL.
+        #[serde(skip)]
+        pub name: Name,
+        /// The verification keys derived from `secrets`, in the same order.
+        #[serde(skip)]
+        pub keys: Vec<Key>,
+    }
+}
+
+impl SourceSettings {
+    /// This template as the source that its endpoint `name` is, as yet without a secret or a key in its URL.
+    pub fn as_endpoint(&self, name: &str) -> Result<Self, &'static str> {
+        let mut endpoint = self.clone();
+        endpoint.frozen.name = Name::of_endpoint(name)?;
+        endpoint.template = false;
+        Ok(endpoint)
+    }
+
+    /// This endpoint with the secret that is the value of `variable`.
+    pub fn with_secret(mut self, variable: &str, secret: &str) -> Result<Self, String> {
+        self.frozen.keys = vec![provider::endpoint_key(&self.provider, secret)?];
+        self.frozen.secrets = vec![Secret::of_variable(variable, secret)];
+        Ok(self)
+    }
+
+    /// This endpoint with the key in its URL.
+    pub fn with_url_key(mut self, url_key: &str) -> Self {
+        self.frozen.url_key = Some(Secret::of_program(url_key.to_owned()));
+        self
+    }
+}
+
+fn up_to_100(weight: &u16) -> Result<(), String> {
+    refuse_if(
+        !(1..=100).contains(weight),
+        format!("is {weight}: make it 1 to 100; to disable the source, set `enabled = false`"),
+    )
+}
+
+fn lets_some_through(rate: &Option<Rate>) -> Result<(), String> {
+    refuse_if(rate.is_zero(), "is 0, so nothing would ever get through: make it at least 1, or set `enabled = false`")
+}
+
+/// Checks that a `url_key` is URL-safe and long enough to resist guessing. The error message never includes the key.
+fn usable_in_url(setting: &str, key: Secret) -> Result<Secret, String> {
+    let plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_' | b'~');
+    if (16..=128).contains(&key.expose().len()) && key.expose().bytes().all(plain) {
+        return Ok(key);
+    }
+    Err(format!(
+        "`{setting}` ({}) must be 16 to 128 of A-Z, a-z, 0-9, `-`, `.`, `_` and `~`, since it is part of a URL: \
+         `openssl rand -hex 16` makes one",
+        key.reference()
+    ))
+}
+
+fn refuse_options_of_endpoints(template: &Table<'_>, reader: &mut Reader<'_>) {
+    for option in ["secrets", "url_key", "tenant"].into_iter().filter(|option| template.entry(option).is_some()) {
+        reader.errors.push(format!(
+            "`{}` is set, and so is `{}`: remove it, because each endpoint of a template gets its own when it is created",
+            template.key(option),
+            template.key("template")
+        ));
+    }
+}
+
+fn by_name<S: Serializer>(provider: &Provider, out: S) -> Result<S::Ok, S::Error> {
+    out.serialize_str(provider.name)
+}
+
+impl Source {
+    /// The path that providers call, with `url_key` unmasked. Used for display to the operator, and for hookgate's own
+    /// requests to this source.
+    pub fn ingest_path(&self) -> String {
+        match &self.url_key {
+            Some(key) => format!("/in/{}/{}", self.name, key.expose()),
+            None => format!("/in/{}", self.name),
+        }
+    }
+
+    pub(super) fn read(name: Name, table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+        let provider: String = table.get("provider", reader)?;
+        let setting = table.key("secrets");
+        let is_template: bool = table.get("template", reader)?;
+        if is_template {
+            refuse_options_of_endpoints(table, reader);
+        }
+        let count = if is_template { 0 } else { table.get::<Vec<WrittenSecret>>("secrets", reader)?.len() };
+        if count > MAX_SECRETS {
+            reader.errors.push(format!(
+                "`{setting}` has {count} secrets and at most {MAX_SECRETS} are tried: remove the oldest"
+            ));
+        }
+        let secrets: Vec<Secret> = if is_template { Vec::new() } else { table.get("secrets", reader)? };
+        let url_key: Option<Secret> = table.get("url_key", reader)?;
+        let url_key = url_key.and_then(|key| reader.errors.take(usable_in_url(&table.key("url_key"), key)));
+        let reply = table.get("reply", reader)?;
+        let choice = provider::Choice {
+            source: name.as_str(),
+            provider: &provider,
+            hmac: table.get("hmac", reader)?,
+            token_in: table.get("token_in", reader)?,
+            signed: table.get("signed", reader)?,
+            tolerance: table.get("tolerance", reader)?,
+            overrides: Overrides {
+                delivery_id: table.get("delivery_id", reader)?,
+                event_type: table.get("event_type", reader)?,
+                ordering_key: table.get("ordering_key", reader)?,
+                version: table.get("version", reader)?,
+            },
+        };
+        let provider = reader.accept(provider::resolve(&choice))?;
+        let provider::Choice { hmac, signed, tolerance, overrides, .. } = choice;
+        if count == 0 && !is_template && !provider.offers_secrets() {
+            reader.errors.push(format!(
+                "`{setting}` is empty: without a secret anyone could post to /in/{name}; add {{ env = \"VARIABLE\" }}"
+            ));
+        }
+        for secret in secrets.iter().filter(|secret| provider.takes_commands() && secret.name().is_none()) {
+            reader.errors.push(format!(
+                "`{setting}` ({reference}) has no `name`, which identifies the caller: write {{ name = \"CALLER\", … \
+                 }}, the same for all tokens of one caller",
+                reference = secret.reference()
+            ));
+        }
+        let keys = secrets
+            .iter()
+            .filter_map(|secret| reader.errors.take(provider::key(&setting, &provider, secret)))
+            .collect();
+        let replay_guard = table.get("replay_guard", reader)?;
+        let on_conflict: Option<OnConflict> = table.get("on_conflict", reader)?;
+        Ok(Self {
+            name,
+            provider,
+            enabled: table.get("enabled", reader)?,
+            secrets,
+            keys,
+            url_key,
+            subpaths: table.get("subpaths", reader)?,
+            public_url: table.get("public_url", reader)?,
+            reply,
+            respond_within: table.get("respond_within", reader)?,
+            tenant: table.get("tenant", reader)?,
+            weight: table.get("weight", reader)?,
+            signed,
+            tolerance,
+            max_body: table.get::<Option<Size>>("max_body", reader)?.map(|size| size.0),
+            allow_from: table.get("allow_from", reader)?,
+            rate: table.get("rate", reader)?,
+            peer_rate: table.get("peer_rate", reader)?,
+            on_conflict: on_conflict.unwrap_or_else(|| OnConflict::default_for(&provider, replay_guard)),
+            replay_guard,
+            quarantine: table.get("quarantine", reader)?,
+            retention: table.get("retention", reader)?,
+            delivery_id: overrides.delivery_id.map(listed),
+            event_type: overrides.event_type.map(listed),
+            ordering_key: overrides.ordering_key.map(listed),
+            version: overrides.version.map(listed),
+            hmac,
+        })
+    }
+}
+
+values!(OnConflict => "word", ReplayGuard => "word");
+values!(hidden SignedForm => "word");
+
+/// How to handle a request that has the same event id as an earlier request, but a different body.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum OnConflict {
+    /// The delivery is stored, but gets no jobs until an operator replays it.
+    Park,
+    /// The request is handled as a separate delivery.
+    Process,
+}
+
+impl OnConflict {
+    /// Returns the default for `on_conflict`. It is `Park`, except for a source with a custom `delivery_id`. A custom
+    /// id may identify an order or a ticket, so different events can share it, and `Park` would run only the first of
+    /// them. Such a source therefore defaults to `Process`, unless `Process` would allow one of the two attacks below.
+    fn default_for(provider: &Provider, guard: ReplayGuard) -> Self {
+        let is_own_id = provider.id_names == IdNames::Event("") && !provider.delivery_id.is_empty();
+        // Attack 1: if the signature does not cover the body, an attacker can resend a captured request with another
+        // body. `Park` keeps that request from running. Providers that send a plain token are exempt, because `Park`
+        // would not help: an attacker who captures the token can send any event.
+        let is_token = |warning: &Warning| matches!(warning, Warning::SecretInRequest | Warning::SecretInUrl);
+        let trusts_body = provider.covers.body || provider.warnings().iter().any(is_token);
+        // Attack 2: with `Process`, a request with a known id but a different body skips two checks: for replay
+        // attacks, and for a forged event type. If the id is not signed, an attacker can skip both checks by changing
+        // the id to a known one. This matters only if the source uses one of these checks to park requests.
+        let is_guarded = !provider.covers.id && (matches!(guard, ReplayGuard::Park) || !provider.type_signs.is_empty());
+        if is_own_id && trusts_body && !is_guarded { Self::Process } else { Self::Park }
+    }
+}
+
+/// How to handle a possible replay attack: a request that repeats earlier signed content with a different id.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ReplayGuard {
+    /// Marks the request as a repeat of the original delivery, and runs its handlers as usual.
+    Flag,
+    /// Marks the request as a repeat of the original delivery. No handler runs until an operator replays it.
+    Park,
+}

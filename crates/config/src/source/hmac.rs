@@ -1,0 +1,66 @@
+//! Documents `[source.NAME.hmac]`. [`CustomHmac`] reads the table and has the defaults. A test compares their keys.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use hookgate_providers::{CustomHmac, OneOrMore};
+
+use crate::declare::{Declared, Group, declare};
+
+pub(super) const HMAC_EXAMPLE: &str = "[source.inhouse]\nprovider = \"hmac\"\nsecrets = [{ env = \"INHOUSE_SECRET\" }]";
+
+pub(super) fn hmac_options() -> Vec<Declared> {
+    static DEFAULTS: LazyLock<BTreeMap<String, String>> = LazyLock::new(|| {
+        let plain = toml::from_str::<CustomHmac>("header = ''").ok().and_then(|it| toml::Table::try_from(it).ok());
+        let defaults = plain.into_iter().flatten().filter(|(name, _)| name != "header");
+        defaults.map(|(name, value)| (name, value.to_string())).collect()
+    });
+    let with_default = |option: Declared| Declared { default: DEFAULTS.get(option.name).map(String::as_str), ..option };
+    Hmac::declared().into_iter().map(with_default).collect()
+}
+
+declare! {
+    #[allow(dead_code, reason = "only the declarations are used")]
+    struct Hmac {
+        /// `"sha1"`, `"sha256"`, `"sha384"` or `"sha512"`.
+        #[option()]
+        algorithm: String,
+        /// The encoding of the signature: `"hex"`, `"base64"` or `"base64url"`.
+        #[option()]
+        encoding: String,
+        /// The header with the signature.
+        #[option(example = "x-inhouse-signature")]
+        header: String,
+        /// The key of the signature, if the header holds pairs such as `t=…,v1=…`.
+        #[option(example = "v1")]
+        pair: Option<String>,
+        /// The text before the signature, such as `sha256=`.
+        #[option()]
+        prefix: String,
+        /// The signed parts, in order: `body`, `timestamp`, `id`, `method`, `url`, `header:NAME`, `literal:TEXT`, or
+        /// punctuation as it is.
+        #[option(example = ["timestamp", ".", "body"])]
+        signs: Vec<String>,
+        /// Where the time of sending is: `header:NAME`, or `pair:KEY` in the signature header.
+        #[option(example = "pair:t")]
+        timestamp: Option<String>,
+        /// `"seconds"`, `"milliseconds"` or `"rfc3339"`.
+        #[option()]
+        timestamp_unit: String,
+        /// How old, or how far ahead, the timestamp may be. The source's `tolerance` overrides this option.
+        #[option()]
+        tolerance_seconds: u32,
+        /// Where the sender's event id is, by which duplicates are recognised.
+        #[option(example = "header:x-inhouse-event-id")]
+        delivery_id: Option<OneOrMore>,
+        /// Where the event type is.
+        #[option(example = "json:/type")]
+        event_type: Option<OneOrMore>,
+        /// Where the ordering key is.
+        #[option(example = "json:/order/id")]
+        ordering_key: Option<OneOrMore>,
+        /// Where the version of the event's object is.
+        #[option(example = "json:/order/revision")]
+        version: Option<OneOrMore>,
+    }
+}

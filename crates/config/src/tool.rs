@@ -1,0 +1,96 @@
+//! `[[tool]]`: an operation that agents can call over the Model Context Protocol.
+
+mod rekeying;
+pub mod schema;
+
+use std::time::Duration;
+
+use super::declare::settings;
+use super::forward::allows_approval;
+use super::rules::refuse_if;
+use super::{ApiProxySettings, Name, RouteSettings, Settings};
+use hookgate_base::condition::HoldWhen;
+use schema::InputSchema;
+
+settings! {
+    /// A [tool](tools.md) that agents can call over the Model Context Protocol, at `/mcp/NAME` of its source or proxy. However often a call is
+    /// repeated, it takes effect once.
+    struct ToolSettings {
+        /// The name by which a model calls it.
+        #[option(example = "refund")]
+        name: Name,
+        /// What the tool does, in words for the model.
+        #[option(example = "Refunds an order.", check = (|text| some_text(text)))]
+        description: String,
+        /// The source with `provider = "api"` to which each call is sent, as a command.
+        #[option(example = "payments")]
+        source: Option<Name>,
+        /// The command's operation. If it is not set, it is the tool's name. It is part of every key.
+        #[option(example = "refund", check = an_operation)]
+        operation: Option<String>,
+        /// Instead of `source`: the proxy through which each call is sent.
+        #[option(example = "shop")]
+        proxy: Option<Name>,
+        /// The proxy's route. If it is not set, it is the one with the tool's name. Arguments fill the `{NAME}`s of its
+        /// path. The others are the body, or with GET and DELETE the query.
+        #[option(example = "refund")]
+        route: Option<Name>,
+        /// Whether a route's body is sent as a form instead of JSON, as Stripe's API takes it.
+        #[option(default = false, example = true)]
+        form: bool,
+        /// The JSON Schema of the arguments, as a table or as a string of JSON. Arguments that it does not name are
+        /// refused, unless it has `additionalProperties`.
+        #[option(example = { type = "object", required = ["order"], properties = { order = { type = "string" } } })]
+        input_schema: InputSchema,
+        /// The arguments that tell one action from another. Calls with the same values are one call. If the list is
+        /// empty, the agent's program must name a task and a step, and these make the key.
+        #[option(default = [], example = ["order"])]
+        key: Vec<String>,
+        /// Which calls wait for a person's approval (`hookgate held`): `"always"`, or conditions on the arguments, as
+        /// for a forward.
+        #[option(example = { json = "/amount", above = 500 })]
+        hold_when: Option<HoldWhen>,
+        /// How long a held call waits for approval before it is rejected. If it is not set, it waits for ever.
+        #[option(example = "7d", require = allows_approval)]
+        hold_for: Option<Duration>,
+    }
+}
+
+impl ToolSettings {
+    /// The command's operation, or the route's name.
+    pub fn operation(&self) -> &str {
+        self.operation.as_deref().unwrap_or(self.route.as_ref().unwrap_or(&self.name).as_str())
+    }
+}
+
+impl Settings {
+    /// The forwards and pull handlers that get the calls of a tool.
+    pub(super) fn handlers_of_tools(&self) -> impl Iterator<Item = &Name> {
+        let forwards = self.forwards.iter().map(|it| (&it.name, &it.from, &it.events));
+        let handlers = forwards.chain(self.pulls.iter().map(|it| (&it.name, &it.from, &it.events)));
+        handlers.filter_map(|(name, from, events)| {
+            let takes = |tool: &ToolSettings| {
+                tool.source.as_ref().is_some_and(|source| from.matches(source.as_str()))
+                    && events.iter().any(|events| events.matches(tool.operation()))
+            };
+            self.tools.iter().any(takes).then_some(name)
+        })
+    }
+
+    pub fn route_of(&self, tool: &ToolSettings) -> Option<(&ApiProxySettings, &RouteSettings)> {
+        let proxy = self.proxies.get(tool.proxy.as_ref()?)?;
+        Some((proxy, proxy.route.iter().find(|route| route.name.as_str() == tool.operation())?))
+    }
+}
+
+fn some_text(text: &str) -> Result<(), String> {
+    refuse_if(text.trim().is_empty(), "is empty, so a model can't tell what the tool is for: describe it")
+}
+
+fn an_operation(operation: &Option<String>) -> Result<(), String> {
+    let is_valid = |name: &String| super::is_operation(name) && !name.split('/').any(|part| matches!(part, "." | ".."));
+    refuse_if(
+        !operation.iter().all(is_valid),
+        "is no operation: use at most 200 letters, digits and - _ . ~ :, with single slashes between them",
+    )
+}

@@ -1,0 +1,151 @@
+//! A worker's handlers, and the state that it keeps for each. A configuration reload replaces the list atomically.
+//!
+//! After a reload, running jobs finish with the old settings. Claimed jobs that have not started return to the queue,
+//! and are claimed again with the new settings.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
+
+use super::Worker;
+use super::attempt::OpenBatches;
+use super::claim_request::Schedule;
+use super::payload::AT_FULL_SIZE;
+use super::slots::Slots;
+use super::stall::Stages;
+use crate::handler::{Delivery, Handler, HandlerKind};
+use crate::internal::*;
+use hookgate_base::condition::HoldWhen;
+use hookgate_base::lock::locked;
+use hookgate_store::registry::RoutingTable;
+use hookgate_store::sql::unserved::TOLERATED;
+use hookgate_store::sql::workers::Introduction;
+
+/// How many jobs of a handler are prepared for batches at once. It bounds the scripts and queries that this may take.
+const PREPARING: usize = 16;
+
+/// A handler that this worker runs.
+#[derive(Debug)]
+pub struct ActiveHandler {
+    pub(super) handler: Handler,
+    pub slots: Slots,
+    /// If the handler takes batches, those get its slots. A job then needs one of these until it joins a batch.
+    pub(super) preparing: Option<Slots>,
+    pub(super) batches: OpenBatches,
+    pub(super) stages: Stages,
+    pub(super) schedule: Mutex<Schedule>,
+    /// Several requests from pull workers may be waiting for jobs. Only the request that holds this lock keeps
+    /// searching the database.
+    pub(super) pull_turn: tokio::sync::Mutex<()>,
+    /// When a pull worker last asked for this handler's jobs.
+    pub(super) pulled_at: Mutex<Option<Instant>>,
+    /// Set when a reload removes or replaces this handler. Its claimed jobs are then requeued instead of started.
+    pub(super) is_replaced: AtomicBool,
+    /// The `hold_when` that was in force at the last search, if this process's file says something else.
+    hold_in_force: Mutex<Option<Arc<HoldWhen>>>,
+}
+
+impl ActiveHandler {
+    /// Creates a handler's state. If a reload changed the handler's settings, `before` is its previous state.
+    pub(super) fn new(handler: Handler, shares: [u32; 3], before: Option<&Self>) -> Self {
+        let events = handler.batching.as_ref().map(|batching| batching.limits.events);
+        Self {
+            slots: Slots::new(handler.concurrency, before.map(|before| &before.slots)).shared_by(events.unwrap_or(1)),
+            preparing: events.map(|_| Slots::new(PREPARING, None)),
+            batches: OpenBatches::default(),
+            handler,
+            stages: Stages::default(),
+            schedule: Mutex::new(Schedule::new(shares)),
+            pull_turn: tokio::sync::Mutex::default(),
+            pulled_at: Mutex::default(),
+            is_replaced: AtomicBool::new(false),
+            hold_in_force: Mutex::default(),
+        }
+    }
+
+    /// Notes the `hold_when` that is in force. Every search does this before it claims.
+    pub(super) fn note_in_force(&self, table: &RoutingTable) {
+        let in_force = table.hold_when(&self.handler.name);
+        *locked(&self.hold_in_force) = in_force.filter(|when| self.handler.hold_when.as_ref() != Some(&**when));
+    }
+
+    /// Applies the `hold_when` that is in force, so that a process with an outdated file runs nothing unapproved.
+    pub(super) fn under_hold_in_force(&self, delivery: Delivery) -> Delivery {
+        let when = locked(&self.hold_in_force).clone();
+        delivery.held_under(when.as_deref())
+    }
+
+    /// Whether workers outside of the gateway run the handler's jobs.
+    pub(super) fn is_pulled(&self) -> bool {
+        self.handler.kind == HandlerKind::Pull
+    }
+
+    /// Whether the handler has a worker: either this process, or a pull worker that requested jobs recently.
+    pub(super) fn has_worker(&self) -> bool {
+        !self.is_pulled() || locked(&self.pulled_at).is_some_and(|at| at.elapsed() < TOLERATED)
+    }
+
+    /// How many more claims this process may make for the handler, including prefetched claims, which wait for a free
+    /// slot. The allowance for prefetching is divided by `handlers`, the worker's number of handlers.
+    pub fn free_slots(&self, handlers: usize) -> usize {
+        let most = if self.handler.batching.is_some() { AT_FULL_SIZE } else { usize::MAX };
+        if self.is_pulled() { 0 } else { self.slots.free(self.ahead(handlers)).min(most) }
+    }
+
+    /// How many claims to prefetch. A handler with a rate limit prefetches nothing: its jobs use up the rate when they
+    /// are claimed, so they must start at once.
+    pub(super) fn ahead(&self, handlers: usize) -> usize {
+        if self.handler.limit().is_some() { 0 } else { self.slots.ahead(handlers) }
+    }
+}
+
+/// The handlers of this process, and the configuration that they come from.
+#[derive(Debug, Default)]
+pub struct HandlerList {
+    pub all: Vec<Arc<ActiveHandler>>,
+    release: i64,
+    config_hash: String,
+}
+
+impl Worker {
+    /// Builds the row that registers this worker in the database.
+    pub(super) fn introduction(&self) -> Introduction {
+        let list = self.handlers.load();
+        self.introduction_of(self.handler_names(), list.release, list.config_hash.clone())
+    }
+
+    /// The names of the handlers that this process serves. A pull handler counts only if a worker polled it recently.
+    pub fn handler_names(&self) -> Vec<String> {
+        let list = self.handlers.load();
+        list.all.iter().filter(|active| active.has_worker()).map(|active| active.handler.name.to_string()).collect()
+    }
+
+    /// Builds the row that registers this worker in the database, with the given handlers and configuration.
+    pub fn introduction_of(&self, handlers: Vec<String>, release: i64, config_hash: String) -> Introduction {
+        let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
+        Introduction { id: self.id, host, release, config_hash, handlers }
+    }
+
+    /// Replaces the list of handlers. Existing handlers that are not in `changed` keep their state.
+    pub fn set_handlers(&self, handlers: Vec<Handler>, changed: &BTreeSet<String>, release: i64, config_hash: String) {
+        let before = self.handlers.load_full();
+        let mut former: HashMap<&str, _> = before.all.iter().map(|active| (&*active.handler.name, active)).collect();
+        let mut replaced = Vec::new();
+        let all = handlers.into_iter().map(|handler| {
+            handler.breaker.iter().for_each(|name| self.breakers.watch(name));
+            match former.remove(&*handler.name) {
+                Some(same) if !changed.contains(&*handler.name) => Arc::clone(same),
+                old => {
+                    replaced.extend(old);
+                    Arc::new(ActiveHandler::new(handler, self.settings.shares, old.map(Arc::as_ref)))
+                }
+            }
+        });
+        let list = Arc::new(HandlerList { all: all.collect(), release, config_hash });
+        self.handlers.store(list);
+        for old in replaced.into_iter().chain(former.into_values()) {
+            old.is_replaced.store(true, Ordering::Release);
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Gets what a claimed job needs before its handler is called: a concurrency slot and its payload.
+
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use tokio::sync::OwnedSemaphorePermit;
+
+use crate::Worker;
+use crate::claim::Claim;
+use crate::payload::{self, Payload};
+use crate::slots::Slot;
+use crate::stall::Stage;
+use crate::unclaim::{UnclaimReason, unclaim};
+use hookgate_store::breaker::{Availability, HealthReport};
+use hookgate_store::sql::deliveries::PayloadRow;
+use hookgate_store::sql::jobs::Job;
+
+/// How long a claimed job waits for a concurrency slot before being requeued, so that another process can run the job.
+pub(super) const SLOT_WAIT: Duration = Duration::from_secs(1);
+
+/// Proof that a job may run now.
+pub(super) struct Admitted {
+    pub(super) slot: Slot,
+    pub(super) payload: Payload,
+    /// The memory that is reserved for a large payload.
+    pub(super) memory: Option<OwnedSemaphorePermit>,
+}
+
+/// Waits for a slot and loads the payload. If the job can't start, requeues it and returns `None`.
+pub(super) async fn admit(worker: &Worker, claim: &Claim, job: &Job, row: Option<PayloadRow>) -> Option<Admitted> {
+    let _starting = claim.active.stages.enter(Stage::Starting);
+    let (slots, own) = match &claim.active.preparing {
+        Some(preparing) => (preparing, None),
+        None => (&claim.active.slots, claim.own_slots.as_deref()),
+    };
+    let wait = match slots.acquire_for(own, SLOT_WAIT, &worker.stop).await {
+        Some(slot) if may_start(worker, claim) => {
+            match payload::open_or_load(worker, job, &claim.active.handler, row).await {
+                // Loading the payload can take any length of time, so check again that the job may still start.
+                Ok((payload, memory)) if may_start(worker, claim) => return Some(Admitted { slot, payload, memory }),
+                Ok(_) => Duration::ZERO,
+                Err(error) => payload::retry_delay(&error),
+            }
+        }
+        _ => Duration::ZERO,
+    };
+    Box::pin(requeue(worker, claim, job, wait)).await;
+    None
+}
+
+/// The claim's next job, unless the lane's turn is over.
+pub(super) fn next_in_turn<'c>(worker: &Worker, claim: &'c Claim, turn_began: Instant) -> Option<&'c Job> {
+    let has_time = turn_began.elapsed() < worker.settings.lane_turn && !worker.stop.is_cancelled();
+    claim.jobs.front().filter(|_| has_time && may_start(worker, claim))
+}
+
+/// Whether a job of this claim may start now. Since the claim was made, a reload may have replaced the handler, the
+/// breaker may have opened, or the claim may have been revoked while heartbeats failed.
+pub(super) fn may_start(worker: &Worker, claim: &Claim) -> bool {
+    let breaker = claim.active.handler.breaker.as_ref().filter(|_| !claim.is_probe);
+    !claim.active.is_replaced.load(Ordering::Acquire)
+        && breaker.is_none_or(|name| worker.breakers.availability(name) == Availability::Closed)
+        && breaker
+            .and_then(|name| worker.breakers.pause_of(name, claim.endpoint))
+            .is_none_or(|end| end <= Instant::now())
+        && worker.heartbeats.cover(claim.made_at)
+}
+
+/// Requeues a claimed job that did not start. If the job was the circuit breaker's probe, another probe may start
+/// immediately.
+pub(super) async fn requeue(worker: &Worker, claim: &Claim, job: &Job, wait: Duration) {
+    if let Some(name) = claim.active.handler.breaker.as_ref().filter(|_| claim.is_probe) {
+        worker.breakers.report(name, claim.caller(), HealthReport::Unclear).await;
+    }
+    let reason = UnclaimReason::NotStarted(wait);
+    let update = reason.update(claim.target, claim.token, Some(job.key()));
+    if !matches!(worker.update_batches.store(update).await, Ok(Some(_))) {
+        unclaim(worker, claim.target, claim.token, reason).await;
+    }
+}

@@ -1,0 +1,32 @@
+//! Ends a job and commits its handler's transaction in one round trip. This is a shortcut for a success outside lanes
+//! that has nothing else to store. Whatever stands in its way is left to `commit_alone` in `store_result.rs`.
+
+use sqlx::{Postgres, Transaction};
+
+use super::Attempt;
+use hookgate_store::database::Ended;
+use hookgate_store::sql::handler_tx;
+use hookgate_store::sql::job_updates::JobUpdate;
+
+/// The shortcut waits for a lock for this fraction of the query timeout. Its commit is already sent, and would follow
+/// however long after the worker died or gave up. The long way has the rest of the time.
+const LOCK_SHARE: u32 = 8;
+
+impl Attempt<'_> {
+    /// Returns `None` if the update is committed, and otherwise the transaction as the handler left it.
+    pub(super) async fn commit_at_once(
+        &self,
+        update: &JobUpdate,
+        transaction: Transaction<'static, Postgres>,
+    ) -> sqlx::Result<Option<Transaction<'static, Postgres>>> {
+        let Some(steps) = handler_tx::finishing(update, self.worker.timeout() / LOCK_SHARE) else {
+            return Ok(Some(transaction));
+        };
+        match self.worker.handlers_pool.commit_after(transaction, &steps).await? {
+            Ended::Committed => Ok(None),
+            Ended::Refused { mut transaction, step, error } => {
+                handler_tx::undo_finishing(&mut transaction, step, error).await.map(|()| Some(transaction))
+            }
+        }
+    }
+}

@@ -1,0 +1,203 @@
+//! Runs a batch, and finds out which of its events a failure belongs to.
+//!
+//! - A failure without effect splits the batch, and each half is tried. Only the event that fails alone counts it.
+//! - After any other failure, the events are retried in smaller batches (`regroup.rs`). None is dead, halts its lane or
+//!   leaves it before it has failed alone.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use chrono::Utc;
+
+use super::gathering::Forming;
+use super::{Member, Ran, Storing};
+use crate::attempt::admit::{SLOT_WAIT, may_start};
+use crate::attempt::store_result::NotStored;
+use crate::attempt::{Attempt, AttemptResult};
+use crate::handler::{Batching, Call, Delivery, HandlerKind};
+use crate::stall::Stage;
+use hookgate_store::database::{single, with_timeout};
+use hookgate_store::job::Outcome;
+use hookgate_store::sql::job_updates::Applied;
+use hookgate_store::sql::jobs::Job;
+use hookgate_store::sql::{JobKey, jobs};
+use hookgate_telemetry::traces::SpanContext;
+
+/// A batch that took longer than this to fill asks the database whether its jobs may still run.
+const UNCHECKED: Duration = Duration::from_millis(50);
+
+/// How often a batch that is still filling asks that.
+const LOOK: Duration = Duration::from_secs(1);
+
+/// Members that have no verdict yet, and the failure that they share if they can't be tried (again).
+type Untried = (Vec<Member>, Option<Ran>);
+
+impl Attempt<'_> {
+    /// Waits for the batch to fill and for a slot, runs it, and gives each member its verdict.
+    pub(super) async fn lead(&self, forming: Arc<Forming<Member>>, batching: &Batching) {
+        let Self { worker, claim, .. } = *self;
+        let active = &claim.active;
+        let opened = Instant::now();
+        tokio::select! {
+            () = forming.fill(|| active.slots.claimed(), || worker.reading_payload.try_lock().is_err()) => {}
+            () = self.is_called_off(&forming) => {}
+            () = worker.memory.is_wanted() => {}
+            () = worker.stop.cancelled() => {}
+        }
+        let has_waited = opened.elapsed() > UNCHECKED;
+        let slot = active.slots.acquire_for(claim.own_slots.as_deref(), SLOT_WAIT, &worker.stop).await;
+        let (members, is_full) = active.batches.close(&forming);
+        active.slots.note_batch((is_full || slot.is_none()).then_some(members.len()));
+        let keys = members.iter().map(|member| member.job.key()).collect::<Vec<_>>();
+        if slot.is_none() || (has_waited && !self.are_still_wanted(keys).await.unwrap_or(false)) {
+            return tell(members, None, || Storing::Own);
+        }
+        let began = Instant::now();
+        let mut untried = vec![(members, None::<Ran>)];
+        while let Some((members, failure)) = untried.pop() {
+            let is_covered = members.iter().all(|member| worker.heartbeats.cover(member.claimed_at));
+            let may_call = if failure.is_some() { self.may_go_on(began) } else { may_start(worker, claim) };
+            if is_covered && may_call {
+                untried.extend(self.try_batch(members, failure, batching).await);
+            } else {
+                share(members, failure);
+            }
+        }
+        active.slots.note_run(began.elapsed());
+    }
+
+    /// Whether the search for a bad event may make another call. It holds a slot, so it ends with the handler's timeout.
+    pub(super) fn may_go_on(&self, began: Instant) -> bool {
+        let Self { worker, claim, .. } = *self;
+        began.elapsed() < claim.active.handler.timeout && !worker.stop.is_cancelled() && may_start(worker, claim)
+    }
+
+    /// Returns when the database says that one of the members may not run. An outage ends no wait.
+    async fn is_called_off(&self, forming: &Forming<Member>) {
+        loop {
+            tokio::time::sleep(LOOK).await;
+            let keys = forming.each(|member| member.job.key());
+            if matches!(self.are_still_wanted(keys).await, Ok(false)) {
+                return;
+            }
+        }
+    }
+
+    /// Whether no operator has paused or cancelled one of these jobs while it waited.
+    async fn are_still_wanted(&self, keys: Vec<JobKey>) -> sqlx::Result<bool> {
+        let asking = async { jobs::all_may_run(&mut *single(&self.worker.pool).await?, &keys).await };
+        with_timeout(self.worker.timeout(), asking).await
+    }
+
+    /// Calls the handler once. Returns the members that get no verdict from this call, the next to be tried last.
+    async fn try_batch(&self, mut members: Vec<Member>, before: Option<Ran>, batching: &Batching) -> Vec<Untried> {
+        let kind = self.claim.active.handler.kind;
+        let count = members.len();
+        let started_at = before.as_ref().map_or_else(Utc::now, |before| before.started_at);
+        let first = &members[0];
+        let parts = members.iter().map(|member| member.part.clone()).collect::<Vec<_>>();
+        let call = Call::Many { batching, parts: &parts, is_half: before.is_some() && count > 1 };
+        let mut result = self.call_batch(&first.job, &first.delivery, first.span, call).await;
+        let transaction = result.transaction.take();
+        let has_published = result.has_published;
+        let mut ran = Ran::of(result, started_at);
+        ran.called = before.and_then(|before| before.called).filter(|called| *called).or(ran.called);
+        let mut may_split = may_split(kind, &ran);
+        if let Some(transaction) = transaction {
+            let committed = self.commit_batch(&mut members, &ran, transaction).await;
+            if has_published {
+                self.worker.wake.notify_outbox();
+            }
+            match committed {
+                Ok(applied) => return settle(members, applied, ran),
+                Err(error) => may_split = ran.did_not_commit(error, count),
+            }
+        }
+        if count == 1 || ran.outcome == Outcome::Ok {
+            tell(members, Some(ran), || Storing::Own);
+        } else if matches!(ran.outcome, Outcome::Deferred { .. } | Outcome::Escaped) {
+            tell(members, Some(for_all(kind, ran, count)), || Storing::Own);
+        } else if may_split {
+            let second = members.split_off(count / 2);
+            let failure = Some(for_all(kind, ran, count));
+            return vec![(second, failure.clone()), (members, failure)];
+        } else {
+            share(members, Some(for_all(kind, ran, count)));
+        }
+        Vec::new()
+    }
+
+    /// Calls the handler in the context of the first event, and tells the breaker once.
+    pub(super) async fn call_batch(
+        &self,
+        job: &Job,
+        delivery: &Arc<Delivery>,
+        span: Option<SpanContext>,
+        call: Call<'_>,
+    ) -> AttemptResult {
+        let Self { worker, claim, started_at, .. } = *self;
+        let _running = claim.active.stages.enter(Stage::Running);
+        let attempt = Attempt { worker, claim, job, started_at };
+        worker.note_progress();
+        let result = attempt.call_handler(call, Arc::clone(delivery), span).await;
+        worker.note_progress();
+        attempt.tell_breaker(&result).await;
+        result
+    }
+}
+
+fn tell(members: Vec<Member>, ran: Option<Ran>, storing: impl Fn() -> Storing) {
+    for member in members {
+        let _stopped = member.reply.send(ran.clone().map(|ran| (ran, storing())));
+    }
+}
+
+fn share(members: Vec<Member>, failure: Option<Ran>) {
+    let jitter: f64 = rand::random();
+    tell(members, failure, || Storing::Shared { jitter });
+}
+
+/// Tells the members what the commit made of them. Returns those that were rolled back because of another.
+fn settle(members: Vec<Member>, applied: Vec<Option<Applied>>, ran: Ran) -> Vec<Untried> {
+    let mut rolled_back = Vec::new();
+    for (member, applied) in members.into_iter().zip(applied) {
+        match applied {
+            Some(applied) => drop(member.reply.send(Some((ran.clone(), Storing::Over(applied))))),
+            None => rolled_back.push(member),
+        }
+    }
+    if rolled_back.is_empty() {
+        return Vec::new();
+    }
+    let error = Some("its batch was rolled back, because another of its jobs was cancelled or taken over".to_owned());
+    vec![(rolled_back, Some(Ran { outcome: Outcome::Failed { retry_after: None }, error, ..ran }))]
+}
+
+/// Whether one event may have caused this failure, and trying again at once is safe and can find it. The statuses are
+/// those that blame the content: <https://www.rfc-editor.org/rfc/rfc9110#section-15.5>.
+pub(super) fn may_split(kind: HandlerKind, ran: &Ran) -> bool {
+    if kind == HandlerKind::Forward {
+        return matches!(ran.status, Some(400 | 413 | 422));
+    }
+    !matches!(ran.outcome, Outcome::Timeout | Outcome::Failed { retry_after: Some(_) })
+}
+
+/// Words the end of a batch for each of its events. What the handler or the destination said is left out: it may quote
+/// one event, and would outlive that event's erasure in the history of the others.
+pub(super) fn for_all(kind: HandlerKind, ran: Ran, count: usize) -> Ran {
+    let is_our_text = match kind {
+        HandlerKind::Forward => ran.status.is_none(),
+        _ => matches!(ran.outcome, Outcome::Timeout | Outcome::Deferred { .. }),
+    };
+    let why = match (ran.error, ran.status) {
+        (Some(error), _) if is_our_text => error,
+        (_, Some(status)) => format!("the destination answered {status}"),
+        _ if ran.outcome == Outcome::Escaped => NotStored::Escaped.to_string(),
+        _ => "the handler failed".to_owned(),
+    };
+    let outcome = match ran.outcome {
+        Outcome::Permanent | Outcome::Undecodable | Outcome::Snoozed { .. } => Outcome::Failed { retry_after: None },
+        outcome => outcome,
+    };
+    Ran { outcome, error: Some(format!("in a batch of {count}: {why}")), ..ran }
+}

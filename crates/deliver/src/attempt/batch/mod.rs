@@ -1,0 +1,239 @@
+//! The attempt of a job whose handler takes many events at once: admit → prepare → join a batch → store.
+//!
+//! Claims, attempts and results are those of any job. Only the call of the handler is shared, and with it the handler's
+//! transaction. A batch has either the running jobs of many claims (`lead.rs`), or consecutive jobs of one lane
+//! (`stretch.rs`).
+
+mod commit;
+mod gathering;
+mod lead;
+mod ready;
+mod regroup;
+mod stretch;
+mod stretch_end;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use chrono::{DateTime, Utc};
+use tokio::sync::oneshot;
+
+use super::admit::{Admitted, admit, next_in_turn, requeue};
+use super::store_result::NotStored;
+use super::{Attempt, AttemptResult};
+use crate::Worker;
+use crate::claim::Claim;
+use crate::handler::{Batching, Delivery, HandlerKind, Part};
+use crate::internal::*;
+use crate::payload::Reserved;
+use crate::stall::Stage;
+use crate::unclaim::unclaim_stopped;
+use gathering::Entry;
+use hookgate_base::answers::Answer;
+use hookgate_store::database::without_rows;
+use hookgate_store::job::{self, Outcome, Transition};
+use hookgate_store::outage;
+use hookgate_store::sql::deliveries::PayloadRow;
+use hookgate_store::sql::job_updates::{Applied, JobUpdate};
+use hookgate_store::sql::jobs::Job;
+use hookgate_telemetry::traces::SpanContext;
+use ready::{Ready, prepare};
+use regroup::limits_after;
+use stretch::Stretch;
+
+/// The open batches of one handler.
+pub(crate) type OpenBatches = gathering::Gathering<Member>;
+
+/// A prepared job in a batch.
+pub(crate) struct Member {
+    part: Part,
+    job: Job,
+    delivery: Arc<Delivery>,
+    span: Option<SpanContext>,
+    claimed_at: Instant,
+    /// The update that completes the job in the handler's transaction.
+    done: JobUpdate,
+    reply: oneshot::Sender<Verdict>,
+}
+
+/// How a call of the handler ended.
+#[derive(Clone)]
+struct Ran {
+    started_at: DateTime<Utc>,
+    outcome: Outcome,
+    error: Option<String>,
+    status: Option<u16>,
+    called: Option<bool>,
+    answer: Option<Answer>,
+}
+
+impl Ran {
+    fn of(
+        AttemptResult { outcome, error, status, called, answer, .. }: AttemptResult,
+        started_at: DateTime<Utc>,
+    ) -> Self {
+        Self { started_at, outcome, error, status, called, answer }
+    }
+
+    /// Turns the success of a call with `count` events into the failure of its commit. Returns whether one of the
+    /// events may be the cause.
+    fn did_not_commit(&mut self, error: NotStored, count: usize) -> bool {
+        let NotStored::Database(error) = error else {
+            (self.outcome, self.error) = (Outcome::Escaped, Some(NotStored::Escaped.to_string()));
+            return false;
+        };
+        outage::failed("settle", &error);
+        let why = if count == 1 { error.to_string() } else { without_rows(&error) };
+        self.outcome = Outcome::Failed { retry_after: None };
+        self.error = Some(format!("the job's transaction did not commit: {why}"));
+        // Without an answer it may have committed. Storing the failure then changes nothing.
+        error.as_database_error().is_some()
+    }
+}
+
+/// What a member still has to store.
+enum Storing {
+    /// The outcome, as that of an attempt by itself.
+    Own,
+    /// A failure of which another member may be the cause. All members get the same `jitter`, so they come due together.
+    Shared { jitter: f64 },
+    /// Nothing: the leader has applied `done`.
+    Over(Applied),
+}
+
+/// What a leader tells a member. `None` if the handler was not called.
+type Verdict = Option<(Ran, Storing)>;
+
+/// Like [`super::run_claim`].
+pub(super) async fn run_claim(worker: &Worker, claim: &mut Claim, batching: &Batching) {
+    let turn_began = Instant::now();
+    let mut reach = usize::MAX;
+    while let Some(job) = claim.jobs.pop_front() {
+        let row = claim.payload.take();
+        let (applied, taken) = perform(worker, claim, &job, row, (turn_began, reach), batching).await;
+        let Some(Applied::Next(started, row)) = applied else { return };
+        // Where stretches end early, as with large events, most payloads would be read in vain.
+        reach = taken.map_or(reach, |taken| 2 * taken + 2);
+        claim.jobs.drain(..taken.unwrap_or(0));
+        claim.payload = Some(row);
+        if let Some(next) = claim.jobs.front_mut() {
+            next.started(started);
+        }
+    }
+}
+
+/// Makes one attempt. If it ran as a stretch, also returns how many of the claim's further jobs that had, up to `reach`.
+async fn perform(
+    worker: &Worker,
+    claim: &Claim,
+    job: &Job,
+    row: Option<PayloadRow>,
+    (turn_began, reach): (Instant, usize),
+    batching: &Batching,
+) -> (Option<Applied>, Option<usize>) {
+    let Some(Admitted { slot, payload, memory }) = admit(worker, claim, job, row).await else { return (None, None) };
+    let attempt = Attempt { worker, claim, job, started_at: Utc::now() };
+    let delivery = match attempt.delivery(payload).await {
+        Ok(delivery) => delivery,
+        Err(error) => {
+            drop((slot, memory));
+            return (Box::pin(attempt.conclude(error.into(), turn_began)).await, None);
+        }
+    };
+    let (mut ready, part) = prepare(worker.tracer.as_ref(), &attempt, delivery, batching).await;
+    let Some(part) = part else {
+        drop((slot, memory));
+        attempt.end_span(&mut ready);
+        return (Box::pin(attempt.conclude(ready.result, turn_began)).await, None);
+    };
+    let memory = worker.memory.keep(memory, ready.delivery.facts.body.len() + part.bytes).await;
+    drop(slot);
+    let runs_alone = attempt.runs_alone(&ready.delivery);
+    let (behind, limits) = if runs_alone { (0, batching.limits) } else { attempt.to_take_along(reach, batching) };
+    if let Some(lane) = job.lane.filter(|_| behind > 0) {
+        let stretch = Stretch { lane, limits, jobs: vec![ready], parts: vec![part] };
+        let (applied, taken) = Box::pin(attempt.run_stretch(stretch, behind, turn_began, batching)).await;
+        return (applied, Some(taken));
+    }
+    let deadline = tokio::time::Instant::now() + attempt.left_to_wait(batching.limits.wait);
+    let entry = Entry { group: (job.subscription, job.failures), bytes: part.bytes, deadline, runs_alone };
+    let done = attempt.update(&ready.result, Transition::Done, next_in_turn(worker, claim, turn_began));
+    let (reply, verdict) = oneshot::channel();
+    let delivery = Arc::clone(&ready.delivery);
+    let span = ready.span();
+    let claimed_at = claim.made_at;
+    let member = Member { part, job: job.clone(), delivery, span, claimed_at, done, reply };
+    let limits = limits_after(job.failures, job, batching.limits, &claim.active.handler.policy);
+    let forming = claim.active.batches.join(member, entry, &limits);
+    let leading = async {
+        if let Some(forming) = forming {
+            Box::pin(attempt.lead(forming, batching)).await;
+        }
+    };
+    (tokio::join!(leading, attempt.follow(ready, verdict, memory, turn_began)).1, None)
+}
+
+impl Attempt<'_> {
+    /// Waits for the leader's verdict, and stores it.
+    async fn follow(
+        &self,
+        mut ready: Ready<'_>,
+        verdict: oneshot::Receiver<Verdict>,
+        memory: Option<Reserved>,
+        turn_began: Instant,
+    ) -> Option<Applied> {
+        let Self { worker, claim, job, .. } = *self;
+        match verdict.await {
+            Ok(Some((ran, storing))) => {
+                let attempt = Attempt { started_at: ran.started_at, ..*self };
+                ready.note(ran);
+                self.end_span(&mut ready);
+                drop((ready.delivery, memory));
+                return attempt.store_member(ready.result, storing, next_in_turn(worker, claim, turn_began)).await;
+            }
+            Ok(None) => Box::pin(requeue(worker, claim, job, Duration::ZERO)).await,
+            // The leader was stopped, perhaps during the call.
+            Err(_) => {
+                Box::pin(unclaim_stopped(worker, claim, None)).await;
+            }
+        }
+        None
+    }
+
+    /// Whether the job gets a batch of its own. A job that has crashed a worker may do so again, and must not
+    /// take others with it. A probe is one job. The destination's answer to a command is that command's result.
+    fn runs_alone(&self, delivery: &Delivery) -> bool {
+        let Self { claim, job, .. } = *self;
+        let wants_answer = claim.active.handler.kind == HandlerKind::Forward && delivery.is_command();
+        job.rescues > 0 || claim.is_probe || wants_answer
+    }
+
+    /// The wait counts from when the job became due, so that neither a backlog nor a busy key waits for each batch. But
+    /// a rate limit hands out a backlog job by job.
+    fn left_to_wait(&self, wait: Duration) -> Duration {
+        if self.claim.active.handler.limit().is_some() && self.job.lane.is_none() {
+            return wait;
+        }
+        wait.saturating_sub((Utc::now() - self.job.due).to_std().unwrap_or_default())
+    }
+
+    async fn store_member(&self, result: AttemptResult, storing: Storing, next: Option<&Job>) -> Option<Applied> {
+        let Self { claim, job, .. } = *self;
+        let _storing = claim.active.stages.enter(Stage::Storing);
+        let transition = match storing {
+            Storing::Shared { jitter } => {
+                job::decide_shared(&result.outcome, job.failures.unsigned_abs(), &claim.active.handler.policy, jitter)
+            }
+            Storing::Own | Storing::Over(_) => self.decide(&result),
+        };
+        self.measure(&result, transition);
+        let Storing::Over(applied) = storing else {
+            return Box::pin(self.store_with_retries(result, transition, next)).await;
+        };
+        if applied.is_stored() {
+            self.tell_streak(&result.outcome, transition);
+            self.tell_waiting(None);
+        }
+        self.after_storing(Some(applied)).await
+    }
+}

@@ -1,0 +1,55 @@
+//! Prepares a job for a batch, and keeps what the job has to store afterwards.
+
+use std::sync::Arc;
+
+use super::Ran;
+use crate::attempt::span::AttemptSpan;
+use crate::attempt::{Attempt, AttemptResult};
+use crate::handler::{Batching, Call, Delivery, Part};
+use hookgate_store::sql::jobs::Job;
+use hookgate_telemetry::traces::{SpanContext, Tracer};
+
+/// An attempt that has come as far as a batch, or has ended before.
+pub(super) struct Ready<'w> {
+    pub(super) job: Job,
+    pub(super) delivery: Arc<Delivery>,
+    /// The result of preparing, and then that of the latest call.
+    pub(super) result: AttemptResult,
+    span: Option<AttemptSpan<'w>>,
+}
+
+/// Does all that concerns the attempt's event alone. There is no part if that ends the attempt.
+pub(super) async fn prepare<'w>(
+    tracer: Option<&'w Tracer>,
+    attempt: &Attempt<'_>,
+    delivery: Arc<Delivery>,
+    batching: &Batching,
+) -> (Ready<'w>, Option<Part>) {
+    let span = tracer.map(|tracer| AttemptSpan::begin(tracer, &delivery));
+    let context = span.as_ref().map(|span| span.context);
+    let mut part = None;
+    let result = attempt.call_handler(Call::Prepare(batching, &mut part), Arc::clone(&delivery), context).await;
+    (Ready { job: attempt.job.clone(), delivery, result, span }, part)
+}
+
+impl Attempt<'_> {
+    /// Ends the span of a job of this claim.
+    pub(super) fn end_span(&self, ready: &mut Ready<'_>) {
+        if let Some(span) = ready.span.take() {
+            span.end(&self.claim.active.handler, &ready.delivery, &ready.job, &ready.result);
+        }
+    }
+}
+
+impl Ready<'_> {
+    pub(super) fn span(&self) -> Option<SpanContext> {
+        self.span.as_ref().map(|span| span.context)
+    }
+
+    /// Takes over the end of a call that had this event. That an earlier call reached another system stays noted.
+    pub(super) fn note(&mut self, Ran { outcome, error, status, called, answer, .. }: Ran) {
+        let result = &mut self.result;
+        (result.outcome, result.error, result.status, result.answer) = (outcome, error, status, answer);
+        result.called = result.called.filter(|called| *called).or(called);
+    }
+}

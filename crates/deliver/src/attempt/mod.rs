@@ -1,0 +1,143 @@
+//! One attempt at a job: admit → run → tell the breaker → decide → measure → store.
+//!
+//! An attempt is told in two vocabularies, both in `job.rs`: an `Outcome` says how it ended, and a `Transition` says
+//! what becomes of the job.
+//!
+//! Rarely needed futures are boxed to keep each claim's future small, because spawning a task copies that future.
+
+mod admit;
+mod at_once;
+mod batch;
+mod interrupt;
+mod observe;
+mod run;
+mod span;
+mod split;
+mod store_result;
+
+use std::time::{Duration, Instant};
+
+use chrono::{DateTime, Utc};
+
+use super::Worker;
+use super::claim::Claim;
+use admit::{admit, next_in_turn};
+pub(super) use batch::OpenBatches;
+use hookgate_store::job::{self, History, Transition};
+use hookgate_store::sql::deliveries::PayloadRow;
+use hookgate_store::sql::job_updates::Applied;
+use hookgate_store::sql::jobs::Job;
+use hookgate_store::sql::lanes::Sequence;
+pub use run::AttemptResult;
+use store_result::NotStored;
+
+/// An attempt that has begun.
+pub struct Attempt<'a> {
+    pub worker: &'a Worker,
+    pub claim: &'a Claim,
+    pub job: &'a Job,
+    pub started_at: DateTime<Utc>,
+}
+
+/// Runs the claim's jobs in sequence until all are done or one fails. Stops early if the time slice `lane_turn`
+/// expires, the worker shuts down, an operator pauses the subscription, or the claim is lost.
+pub(super) async fn run_claim(worker: &Worker, claim: &mut Claim) {
+    if let Some(batching) = claim.active.handler.batching.clone() {
+        return Box::pin(batch::run_claim(worker, claim, &batching)).await;
+    }
+    let turn_began = Instant::now();
+    while let Some(job) = claim.jobs.pop_front() {
+        let row = claim.payload.take();
+        let Some(Applied::Next(started, row)) = perform(worker, claim, &job, row, turn_began).await else { return };
+        claim.payload = Some(row);
+        if let Some(next) = claim.jobs.front_mut() {
+            next.started(started);
+        }
+    }
+}
+
+/// Makes one attempt in this process. Returns `None` if the job did not start, or if its result could not be stored.
+async fn perform(
+    worker: &Worker,
+    claim: &Claim,
+    job: &Job,
+    row: Option<PayloadRow>,
+    turn_began: Instant,
+) -> Option<Applied> {
+    let admitted = admit(worker, claim, job, row).await?;
+    let attempt = Attempt { worker, claim, job, started_at: Utc::now() };
+    let (result, _until_stored) = attempt.run(admitted).await;
+    if result.is_interrupted {
+        Box::pin(attempt.conclude_interrupted(result)).await;
+        return None;
+    }
+    attempt.tell_breaker(&result).await;
+    let transition = attempt.decide(&result);
+    attempt.measure(&result, transition);
+    attempt.store_with_retries(result, transition, next_in_turn(worker, claim, turn_began)).await
+}
+
+impl Attempt<'_> {
+    /// Ends an attempt that did not get as far as a batch.
+    async fn conclude(&self, result: AttemptResult, turn_began: Instant) -> Option<Applied> {
+        self.tell_breaker(&result).await;
+        let transition = self.decide(&result);
+        self.measure(&result, transition);
+        self.store_with_retries(result, transition, next_in_turn(self.worker, self.claim, turn_began)).await
+    }
+
+    /// Ends an attempt that a pull worker ran. The result is stored first, because a report that comes late or twice
+    /// must count for nothing, and only once, because the pull worker repeats a report that fails. Returns `false` if
+    /// the claim was lost.
+    pub(super) async fn conclude_pulled(&self, result: AttemptResult) -> sqlx::Result<bool> {
+        let transition = self.decide(&result);
+        match self.store(&result, transition, None, None).await {
+            Ok(applied) if applied.is_stored() => {}
+            Err(NotStored::Database(error)) => return Err(error),
+            Ok(_) | Err(NotStored::Escaped) => return Ok(false),
+        }
+        if !result.messages.is_empty() {
+            self.worker.wake.notify_outbox();
+        }
+        self.tell_breaker_of_pulled(&result).await;
+        self.measure(&result, transition);
+        // The next job in the lane may be ready now.
+        self.worker.wake.hint(self.job.queue_of_lane());
+        self.worker.wake.notify();
+        Ok(true)
+    }
+
+    /// Decides the job's next state from this attempt and the job's past failures and delays. The time for which a
+    /// failing job has blocked its lane starts again from zero when the handler's breaker closes, or when a pause after
+    /// a 429 ends.
+    fn decide(&self, result: &AttemptResult) -> Transition {
+        let Self { worker, claim, job, .. } = self;
+        let handler = &claim.active.handler;
+        let closed_for = handler.breaker.as_ref().and_then(|name| worker.breakers.closed_for(name, claim.endpoint));
+        let failing = job.failing_ms.map(|ms| Duration::from_millis(ms.unsigned_abs()));
+        let history = History {
+            failures: job.failures.unsigned_abs(),
+            snoozed: Duration::from_millis(job.snoozed_ms.unsigned_abs()),
+            blocking: failing.filter(|_| job.lane.is_some()).map(|failing| failing.min(closed_for.unwrap_or(failing))),
+            failing,
+            in_lane: job.lane.is_some(),
+            latest: claim.sequence == Sequence::Newest,
+        };
+        job::decide(&result.outcome, history, &handler.policy, rand::random())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The future must stay small: it is copied into a new task up to ten thousand times a second.
+    #[test]
+    fn a_claims_future_is_small() {
+        fn size<'a, F: Future>(_: impl FnOnce(&'a Worker, &'a mut Claim) -> F) -> usize {
+            size_of::<F>()
+        }
+        let size = size(run_claim);
+        assert!(size < 8 * 1024, "{size} bytes");
+    }
+}

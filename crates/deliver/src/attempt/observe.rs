@@ -1,0 +1,65 @@
+//! Tells the circuit breaker, the metrics and the log how an attempt ended.
+
+use chrono::Utc;
+
+use super::{Attempt, AttemptResult};
+use hookgate_store::breaker::{self, Availability, Caller, HealthReport};
+use hookgate_store::job::{Outcome, Transition};
+use hookgate_store::sql::partitions::stamped_at;
+use hookgate_telemetry as telemetry;
+
+impl Attempt<'_> {
+    pub(super) async fn tell_breaker(&self, result: &AttemptResult) {
+        let Self { worker, claim, .. } = self;
+        let Some(name) = &claim.active.handler.breaker else { return };
+        let report = breaker::judge(&result.outcome, result.status);
+        Box::pin(worker.breakers.report(name, claim.caller(), report)).await;
+    }
+
+    /// A pull worker reports no HTTP status, and may report to another gateway than the one that granted its claim. So
+    /// any report may be that of the probe while the breaker is not closed.
+    pub(super) async fn tell_breaker_of_pulled(&self, result: &AttemptResult) {
+        let Some(name) = &self.claim.active.handler.breaker else { return };
+        let report = match result.outcome {
+            Outcome::Failed { .. } => HealthReport::Failed { unavailable_for: None },
+            // No worker has seen the job.
+            Outcome::Held { .. } => HealthReport::Unclear,
+            _ => HealthReport::Succeeded,
+        };
+        let breakers = &self.worker.breakers;
+        breakers.refresh().await;
+        let is_probe = breakers.availability(name) != Availability::Closed;
+        breakers.report(name, Caller { is_probe, ..self.claim.caller() }, report).await;
+    }
+
+    /// Call this once the result is stored, because a handler whose transaction does not commit has not succeeded.
+    pub(super) fn tell_streak(&self, outcome: &Outcome, transition: Transition) {
+        let streaks = &self.worker.streaks;
+        let handler = &self.claim.active.handler.name;
+        match transition {
+            Transition::Done if *outcome == Outcome::Ok => streaks.succeeded(handler),
+            Transition::Retry { .. } | Transition::RetryOutside { .. } if self.job.failures == 0 => {
+                streaks.began_to_fail(handler, self.job.delivery);
+            }
+            _ => {}
+        }
+    }
+
+    /// Writes the attempt's metrics and its debug log line.
+    pub(super) fn measure(&self, result: &AttemptResult, transition: Transition) {
+        let Self { claim, job, started_at, .. } = *self;
+        let handler = &claim.active.handler.name;
+        let outcome = result.outcome.as_str();
+        let since = |then: chrono::DateTime<Utc>| (Utc::now() - then).to_std().unwrap_or_default();
+        metrics::counter!(telemetry::ATTEMPTS, "handler" => handler.to_string(), "outcome" => outcome).increment(1);
+        metrics::histogram!(telemetry::ATTEMPT_SECONDS).record(since(started_at));
+        if result.outcome == Outcome::Ok
+            && let Some(received) = stamped_at(job.delivery)
+        {
+            metrics::histogram!(telemetry::DELIVERED_SECONDS, "handler" => handler.to_string()).record(since(received));
+        }
+        tracing::debug!(
+            %handler, delivery = %job.delivery, attempt = job.attempt, outcome, job = transition.to(), "attempt.ended"
+        );
+    }
+}

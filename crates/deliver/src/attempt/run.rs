@@ -1,0 +1,241 @@
+//! Calls the handler under its timeout and a panic guard.
+
+use std::any::Any;
+use std::panic::AssertUnwindSafe;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use sqlx::{Postgres, Transaction};
+use tokio::time::Instant;
+use tracing::Instrument;
+
+use super::Attempt;
+use super::admit::Admitted;
+use super::span::AttemptSpan;
+use super::store_result::NotStored;
+use crate::handler::{
+    Call, Context, ContextParts, Delivery, Handler, HandlerError, HandlerKind, Interruption, Journal,
+};
+use crate::internal::*;
+use crate::payload::Payload;
+use crate::slots::Slot;
+use crate::stall::{InStage, Stage};
+use crate::{Worker, event};
+use hookgate_base::answers::Answer;
+use hookgate_base::unpack::{Packed, polled_aside};
+use hookgate_store::job::Outcome;
+use hookgate_store::sql::jobs::Job;
+use hookgate_store::sql::outbox::Message;
+use hookgate_store::sql::scripts::Transformed;
+use hookgate_store::sql::{Token, handler_tx};
+use hookgate_telemetry::traces::SpanContext;
+
+/// The cap on a handler's timeout, so that adding it to the current time can't overflow.
+const LONGEST: Duration = Duration::from_secs(365 * 24 * 3600);
+
+/// How an attempt ended, and what it left to be stored.
+#[derive(Debug)]
+pub struct AttemptResult {
+    pub outcome: Outcome,
+    pub error: Option<String>,
+    /// The handler's uncommitted writes.
+    pub transaction: Option<Transaction<'static, Postgres>>,
+    pub status: Option<u16>,
+    /// Whether the attempt may have called another system, if the outcome and the status don't show that.
+    pub called: Option<bool>,
+    /// The end of what a forward's command printed.
+    pub output: Option<String>,
+    pub transformed: Option<Transformed>,
+    /// The handler's response to the webhook's sender. It is sent only if the job is recorded as successful.
+    pub answer: Option<Answer>,
+    /// Whether the handler published messages in its transaction.
+    pub has_published: bool,
+    /// The messages that a pull worker publishes with its success.
+    pub messages: Vec<Message>,
+    /// Whether the attempt reached a durable step that has a compensation.
+    pub has_undoable: bool,
+    /// Whether the handler stopped because it was asked to. Then only `output` counts.
+    pub is_interrupted: bool,
+}
+
+impl AttemptResult {
+    /// The result of an attempt that left no transaction, answer or message.
+    pub fn new(outcome: Outcome, error: Option<String>) -> Self {
+        Self {
+            outcome,
+            error,
+            transaction: None,
+            status: None,
+            called: None,
+            output: None,
+            transformed: None,
+            answer: None,
+            has_published: false,
+            messages: Vec::new(),
+            has_undoable: false,
+            is_interrupted: false,
+        }
+    }
+}
+
+impl From<HandlerError> for AttemptResult {
+    fn from(error: HandlerError) -> Self {
+        Self::new(error.outcome(), Some(error.describe()))
+    }
+}
+
+/// What an attempt holds until its result is stored: the slot, if the handler opened a transaction, and its stage.
+type UntilStored<'a> = (Option<Slot>, InStage<'a>);
+
+impl<'a> Attempt<'a> {
+    /// Runs the handler in the job's slot.
+    pub(super) async fn run(&self, admitted: Admitted) -> (AttemptResult, UntilStored<'a>) {
+        let Self { worker, claim, job, .. } = *self;
+        let active = &claim.active;
+        worker.note_progress();
+        let running = active.stages.enter(Stage::Running);
+        let began = Instant::now();
+        let delivery = self.delivery(admitted.payload).await;
+        let result = match delivery {
+            Ok(delivery) => {
+                let span = worker.tracer.as_ref().map(|tracer| AttemptSpan::begin(tracer, &delivery));
+                let context = span.as_ref().map(|span| span.context);
+                let result = self.call_handler(Call::One, Arc::clone(&delivery), context).await;
+                if let Some(span) = span {
+                    span.end(&active.handler, &delivery, job, &result);
+                }
+                result
+            }
+            Err(error) => error.into(),
+        };
+        active.slots.note_run(began.elapsed());
+        drop((running, admitted.memory));
+        worker.note_progress();
+        let slot = result.transaction.is_some().then_some(admitted.slot);
+        (result, (slot, active.stages.enter(Stage::Storing)))
+    }
+
+    /// The handler's input, or the error with which the attempt ends before the handler is called.
+    pub(super) async fn delivery(&self, payload: Payload) -> Result<Arc<Delivery>, HandlerError> {
+        let active = &self.claim.active;
+        let delivery = if active.handler.per_event && self.job.elements.is_some() {
+            Box::pin(self.split(payload)).await
+        } else {
+            event::for_handler(payload, self.job, &active.handler)
+        };
+        delivery.map(|delivery| Arc::new(active.under_hold_in_force(delivery)))
+    }
+
+    pub(super) async fn call_handler(
+        &self,
+        call: Call<'_>,
+        delivery: Arc<Delivery>,
+        span: Option<SpanContext>,
+    ) -> AttemptResult {
+        let Self { worker, claim, job, .. } = *self;
+        let handler = &claim.active.handler;
+        // The handler's log lines carry this span. Its level is `error`, so that no `log.level` filters it out.
+        let log_span = tracing::error_span!(
+            "attempt", source = %delivery.facts.source, delivery = %delivery.facts.id, handler = %handler.name,
+            attempt = job.attempt, operation = delivery.given_operation()
+        );
+        let timeout = handler.timeout.min(LONGEST);
+        let is_packed = Packed::of_map(&delivery.facts.headers, &delivery.facts.body).is_some();
+        let mut cx = Context::new(worker.context_parts(handler, job, claim.token, delivery, timeout));
+        cx.span = span;
+        cx.handlers_pool = Some(Arc::clone(&worker.handlers_pool));
+        let overtime = handler.runner.overtime();
+        let interruption = (!overtime.is_zero()).then(Arc::<Interruption>::default);
+        cx.notes.interruption.clone_from(&interruption);
+        // The panic guard also covers the handler's destructors after a timeout, and the formatting of its error. An
+        // uncaught panic would end this task without recording a failure. The job would then never reach its retry
+        // limit, and would be retried for ever.
+        let guarded = async {
+            let running = async {
+                let handling = pin!(handler.run(call, &mut cx));
+                let handling = polled_aside(is_packed, handling);
+                match &interruption {
+                    Some(interruption) => Box::pin(self.watch(handling, interruption)).await,
+                    None => handling.await,
+                }
+            };
+            match tokio::time::timeout(timeout + overtime + handler.runner.time_for_script(), running).await {
+                Ok(Ok(())) => (Outcome::Ok, None),
+                Ok(Err(error)) => (error.outcome(), Some(error.describe())),
+                Err(_) => (Outcome::Timeout, Some(format!("not done within {timeout:?}"))),
+            }
+        };
+        let ended = AssertUnwindSafe(guarded.instrument(log_span)).catch_unwind().await;
+        let (outcome, error) = ended.unwrap_or_else(|panic| (Outcome::Panic, Some(panic_text(&*panic))));
+        let mut result = AttemptResult {
+            status: cx.notes.status,
+            called: cx.called(handler.kind, &outcome),
+            output: cx.notes.printed.text(),
+            transformed: cx.notes.transformed.take(),
+            has_undoable: cx.has_undoable(),
+            is_interrupted: interruption.is_some_and(|it| it.is_heeded()),
+            ..AttemptResult::new(outcome, error)
+        };
+        if result.outcome == Outcome::Ok {
+            result.answer = cx.notes.answer.take();
+            result.has_published = cx.has_published();
+            result.transaction = cx.into_transaction();
+        } else if let Some(lent) = cx.into_transaction()
+            && Box::pin(has_escaped(lent, claim.token)).await
+        {
+            result.outcome = Outcome::Escaped;
+            result.error = Some(format!("{}; then: {}", NotStored::Escaped, result.error.unwrap_or_default()));
+        }
+        result
+    }
+
+    /// Whether the job may have durable steps to compensate if it is marked dead, from this attempt or an earlier one.
+    pub(super) fn may_undo(&self, result: &AttemptResult) -> bool {
+        result.has_undoable || (self.claim.active.handler.kind == HandlerKind::Rust && self.job.attempt > 1)
+    }
+}
+
+impl Worker {
+    /// The values for the context in which this worker runs a handler.
+    pub(crate) fn context_parts(
+        &self,
+        handler: &Handler,
+        job: &Job,
+        token: Token,
+        delivery: Arc<Delivery>,
+        timeout: Duration,
+    ) -> ContextParts {
+        ContextParts {
+            pool: Some(self.lent.clone()),
+            token,
+            job: job.key(),
+            delivery,
+            attempt: job.attempt.unsigned_abs(),
+            deadline: Instant::now() + timeout,
+            handler: Arc::clone(&handler.name),
+            intent: 0,
+            state: Arc::clone(&self.state),
+            breakers: Some(Arc::clone(&self.breakers)),
+            responds: handler.responds,
+            journal: Journal::Stored { pool: self.lent.clone(), data_keys: Arc::clone(&self.data_keys) },
+        }
+    }
+}
+
+/// Whether the failed handler ended its transaction itself, in which case a retry could repeat committed writes. If it
+/// did not, dropping the transaction here rolls them back.
+///
+/// This is checked with a query in the transaction. If that query fails, an earlier SQL error aborted the transaction,
+/// so its writes can't commit. If the query times out, a statement of the cancelled handler is still running. In both
+/// cases the result is `false`.
+async fn has_escaped(mut lent: Transaction<'static, Postgres>, token: Token) -> bool {
+    let asked = tokio::time::timeout(Duration::from_secs(1), handler_tx::is_marked(&mut lent, token)).await;
+    matches!(asked, Ok(Ok(false)))
+}
+
+fn panic_text(panic: &(dyn Any + Send)) -> String {
+    let text = panic.downcast_ref::<&str>().copied().or_else(|| panic.downcast_ref::<String>().map(String::as_str));
+    format!("the handler panicked: {}", text.unwrap_or("(no message)"))
+}

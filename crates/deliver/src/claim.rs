@@ -1,0 +1,99 @@
+//! A worker's exclusive reservation of the next jobs in a lane, or of a single unordered job. `claiming.rs` has the
+//! transaction that makes claims.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Instant;
+
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::Worker;
+use super::active_handler::ActiveHandler;
+use super::own_claims::InUse;
+use super::slots::EndpointSlots;
+use hookgate_store::breaker::{Caller, EndpointKey};
+use hookgate_store::sql::deliveries::PayloadRow;
+use hookgate_store::sql::job_updates::Mark;
+use hookgate_store::sql::jobs::Job;
+use hookgate_store::sql::lanes::Sequence;
+use hookgate_store::sql::{ClaimTarget, Token};
+
+/// A claim. While this value exists, it counts towards its handler's limit on claims (`slots.rs`), and the cleanup of
+/// orphaned claims (`unclaim::sweep`) leaves it alone.
+#[derive(Debug)]
+pub struct Claim {
+    pub active: Arc<ActiveHandler>,
+    pub target: ClaimTarget,
+    pub token: Token,
+    pub(super) made_at: Instant,
+    pub(super) sequence: Sequence,
+    /// The claimed jobs that have not run, in execution order. The first job is already marked as started.
+    pub jobs: VecDeque<Job>,
+    /// The first job's payload, if the statement that started the job returned it. It is taken out when the job runs.
+    pub(super) payload: Option<PayloadRow>,
+    /// Whether this claim is the circuit breaker's probe, which tests if the destination has recovered.
+    pub(super) is_probe: bool,
+    /// The permit to run a job that is suspected of crashing workers, if this claim has such a job. The process has
+    /// only one permit, so it never runs two such jobs at once.
+    pub(super) suspect: Option<OwnedSemaphorePermit>,
+    /// Set if the jobs belong to an endpoint.
+    pub(super) endpoint: Option<EndpointKey>,
+    /// The endpoint's share of the slots, if this process runs the jobs.
+    pub(super) own_slots: Option<Arc<EndpointSlots>>,
+    _guards: (InUse, Arc<()>),
+}
+
+impl Claim {
+    /// Represents a claim that the database has granted. The caller adds the jobs.
+    pub(super) fn new(
+        worker: &Worker,
+        active: &Arc<ActiveHandler>,
+        (target, subscription): (ClaimTarget, i32),
+        token: Token,
+        sequence: Sequence,
+    ) -> Self {
+        let is_endpoint = worker.survey.is_endpoint(&active.handler.name, subscription);
+        let endpoint = is_endpoint.then_some(subscription.into());
+        let own_slots = (is_endpoint && !active.is_pulled()).then(|| active.slots.of_endpoint(subscription));
+        let _guards = (worker.own_claims.register(token.n, Some(target)), Arc::clone(&active.slots.claims));
+        let active = Arc::clone(active);
+        let made_at = Instant::now();
+        let jobs = VecDeque::new();
+        Self {
+            active,
+            target,
+            token,
+            made_at,
+            sequence,
+            jobs,
+            payload: None,
+            is_probe: false,
+            suspect: None,
+            endpoint,
+            own_slots,
+            _guards,
+        }
+    }
+
+    /// The claim as its breaker knows it.
+    pub(super) fn caller(&self) -> Caller {
+        Caller { token: self.token, endpoint: self.endpoint, is_probe: self.is_probe }
+    }
+
+    /// Returns the lane's new mark, to be stored if this job succeeds. The mark is the newest event version that the
+    /// lane has processed.
+    ///
+    /// With `order = "latest"`, the mark has `must_raise` set: the result is stored only if the job is still newer than
+    /// the lane's mark, which may have changed since the claim. Forced replays are exempt from this check. Replaying an
+    /// older event succeeds, and leaves the lane's mark unchanged.
+    pub(super) fn mark(&self, job: &Job) -> Option<Mark> {
+        let mark = |must_raise| Some(Mark { version: job.version, seq: job.seq?, must_raise });
+        match self.sequence {
+            Sequence::Received => None,
+            Sequence::BeforeNewest => mark(false),
+            // A job without a version sets no mark, since later versions could not be compared with it.
+            Sequence::Sorted => job.version.and_then(|_| mark(false)),
+            Sequence::Newest => mark(job.run == 0),
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! A handler's calls to other systems: the key that it sends them, and what is known about this attempt's calls and
+//! earlier ones.
+
+use std::sync::atomic::Ordering;
+
+use uuid::Uuid;
+
+use crate::handler::{Context, Delivery, Dependency, HandlerError, HandlerKind};
+use crate::internal::*;
+use hookgate_base::lock::locked;
+use hookgate_store::breaker::names;
+use hookgate_store::database::single;
+use hookgate_store::job::Outcome;
+use hookgate_store::sql::{attempts, derived_keys as keys, holds};
+
+/// The maximum length of a step's name, in bytes.
+const LONGEST_NAME: usize = 200;
+
+impl Context {
+    /// The 36-character idempotency key to send to external systems, so that they do the work only once. The key stays
+    /// the same across retries, crashes and replays. Each combination of handler and event has its own key. An event
+    /// that is sent again after a backup was restored gets the same key, if it has an id.
+    pub fn idempotency_key(&self) -> &str {
+        self.reaches_out.store(true, Ordering::Relaxed);
+        &self.idempotency_key
+    }
+
+    /// Returns a [`Dependency`], which guards calls to an external system with a circuit breaker. You choose the name,
+    /// and all gateways share one breaker per name. If the name is a URL, only its scheme, host and port are used.
+    pub fn dependency(&self, name: impl Into<String>) -> Dependency {
+        self.reaches_out.store(true, Ordering::Relaxed);
+        let name = names::of_dependency(name.into());
+        let endpoint = hookgate_store::breaker::endpoint_named(&self.parts.delivery.facts.source);
+        let breakers = self.parts.breakers.clone();
+        let by = self.parts.token;
+        let repeats_failure = self.repeats_failure;
+        Dependency { name, breakers, by, endpoint, left: self.left(), repeats_failure }
+    }
+
+    /// Registers a step. Fails if its name is invalid or already used in this run, or if `cx.tx()` was called before.
+    pub(in crate::handler) fn enter(&self, name: &str) -> Result<(), HandlerError> {
+        let refused = |why: String| Err(HandlerError::permanently(why));
+        if name.is_empty() || name.len() > LONGEST_NAME || name.contains('\0') {
+            let len = name.len();
+            return refused(format!(
+                "a step's name has 1 to {LONGEST_NAME} bytes and no U+0000, and this one has {len}"
+            ));
+        }
+        if self.writes {
+            return refused(format!(
+                "step `{name}` comes after `cx.tx()`: call other systems before you write, because a transaction can't undo a call"
+            ));
+        }
+        if !locked(&self.steps).insert(name.to_owned()) {
+            return refused(format!(
+                "two steps of one run are named `{name}`: give each its own name, such as `{name}-1` and `{name}-2`"
+            ));
+        }
+        Ok(())
+    }
+
+    pub(in crate::handler) fn set_undoable(&self) {
+        self.undoable.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the run has reached a step that may have to be undone if the job is marked dead or rejected.
+    pub(crate) fn has_undoable(&self) -> bool {
+        self.undoable.load(Ordering::Relaxed)
+    }
+
+    /// Whether a person has allowed this job to run. That says nothing about a call whose outcome is unknown.
+    pub(in crate::handler) async fn is_approved(&self) -> Result<bool, HandlerError> {
+        let Some(pool) = &self.parts.pool else { return Ok(false) };
+        self.patiently(async { holds::is_approved(&mut *single(pool).await?, self.parts.job).await }).await
+    }
+
+    /// Whether this attempt may have called another system, if its outcome and status don't show that. With a permanent
+    /// error, a Rust handler declares that it did nothing outside its steps.
+    pub(crate) fn called(&self, kind: HandlerKind, outcome: &Outcome) -> Option<bool> {
+        if kind != HandlerKind::Rust {
+            return self.notes.sent;
+        }
+        let has_steps = !locked(&self.steps).is_empty();
+        (has_steps || (self.reaches_out.load(Ordering::Relaxed) && *outcome != Outcome::Permanent)).then_some(true)
+    }
+}
+
+#[doc(hidden)]
+#[easy_ext::ext(InternalContextCalls)]
+pub impl Context {
+    /// Summarizes this job's earlier attempts. If the job was approved, only the attempts since the last approval
+    /// count.
+    async fn earlier(&self) -> Result<attempts::EarlierAttempts, HandlerError> {
+        let Some(pool) = &self.parts.pool else { return Ok(attempts::EarlierAttempts::default()) };
+        self.patiently(async { attempts::earlier(&mut *single(pool).await?, self.parts.job).await }).await
+    }
+}
+
+/// Derives the idempotency key.
+pub fn downstream_key(delivery: &Delivery, handler: &str, intent: u32) -> Uuid {
+    keys::downstream(delivery.facts.origin, delivery.facts.id, delivery.facts.event, handler, intent)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::handler::delivery::sample;
+
+    #[test]
+    fn the_downstream_key_hangs_on_the_work_and_on_nothing_else() {
+        let key = downstream_key(&sample(), "credit", 0);
+        let replayed = Delivery::of(DeliveryFacts { replay: true, sequence: Some(9), ..sample().into_facts() });
+        assert_eq!(key, downstream_key(&replayed, "credit", 0), "a replay is the same work");
+        let others = [
+            downstream_key(&sample(), "credit2", 0),
+            downstream_key(&sample(), "credit", 1),
+            downstream_key(&Delivery::of(DeliveryFacts { event: 1, ..sample().into_facts() }), "credit", 0),
+            downstream_key(
+                &Delivery::of(DeliveryFacts { id: Uuid::from_u128(7), ..sample().into_facts() }),
+                "credit",
+                0,
+            ),
+        ];
+        assert!(others.iter().all(|other| *other != key), "{key} {others:?}");
+    }
+
+    #[test]
+    fn the_downstream_key_never_changes_between_releases() {
+        assert_eq!(downstream_key(&sample(), "credit", 0).to_string(), "ff691bb1-9d39-863e-9103-9a7d14692a77");
+    }
+}

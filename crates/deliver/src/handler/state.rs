@@ -1,0 +1,52 @@
+//! Stores the values that the user's program shares with its handlers, such as clients, caches and settings. There is
+//! at most one value of each type.
+
+use std::any::{Any, TypeId, type_name};
+use std::collections::HashMap;
+use std::fmt;
+
+use super::HandlerError;
+use crate::internal::*;
+
+/// The shared values, keyed by their type.
+#[derive(Default)]
+pub struct SharedState(HashMap<TypeId, Box<dyn Any + Send + Sync>>);
+
+impl SharedState {
+    /// Adds a value, which replaces an earlier one of the same type.
+    pub fn insert<T: Send + Sync + 'static>(&mut self, value: T) {
+        self.0.insert(TypeId::of::<T>(), Box::new(value));
+    }
+
+    pub fn get<T: Send + Sync + 'static>(&self) -> Result<&T, HandlerError> {
+        self.0.get(&TypeId::of::<T>()).and_then(|value| value.downcast_ref()).ok_or_else(|| {
+            HandlerError::permanently(format!(
+                "this program has no state of type `{}`: add it with `Builder::state(..)`",
+                type_name::<T>(),
+            ))
+        })
+    }
+}
+
+impl fmt::Debug for SharedState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "State({} values)", self.0.len())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::SharedState;
+    use crate::internal::*;
+    use hookgate_store::job::Outcome;
+
+    #[test]
+    fn a_value_is_found_by_its_type_and_a_missing_one_is_a_permanent_error_that_says_what_to_do() {
+        let mut state = SharedState::default();
+        state.insert(7u32);
+        assert_eq!(*state.get::<u32>().expect("inserted above"), 7);
+        let error = state.get::<String>().expect_err("never inserted");
+        assert_eq!(error.outcome(), Outcome::Permanent);
+        assert!(error.describe().contains("String") && error.describe().contains("Builder::state"));
+    }
+}

@@ -1,0 +1,41 @@
+//! Reads what a person has decided about a durable step whose call may or may not have taken effect.
+
+use serde::de::DeserializeOwned;
+use uuid::Uuid;
+
+use crate::handler::from_delivery::from_json;
+use crate::handler::journal::Journal;
+use crate::handler::{Context, HandlerError};
+use crate::internal::*;
+use hookgate_store::database::single;
+use hookgate_store::sql::decisions::{self, Decided};
+
+/// What a person who looks at a call can do, as the end of the message that holds its job.
+pub const CHOICES: &str = "If it did, say so with `hookgate held confirm ID --result JSON --reason TEXT`. If \
+     it did not, `hookgate held approve ID --reason TEXT` makes the call again. `hookgate held list` shows the ID";
+
+/// Returns the decision of a person who was shown this call. `None` if there is none, and always in handler tests,
+/// whose database may lack hookgate's tables.
+///
+/// If a confirmed result does not fit the step's type, the job is held again, so that the person can correct it.
+pub(super) async fn about<T: DeserializeOwned>(
+    cx: &Context,
+    name: &str,
+    key: Uuid,
+) -> Result<Option<Decided<T>>, HandlerError> {
+    let Journal::Stored { pool, data_keys } = cx.journal() else { return Ok(None) };
+    let reading = async { decisions::about_step(&mut *single(pool).await?, data_keys, cx.job(), key).await };
+    let result = match cx.patiently(reading).await? {
+        None => return Ok(None),
+        Some(Decided::Repeat) => return Ok(Some(Decided::Repeat)),
+        Some(Decided::Happened(result)) => result,
+    };
+    from_json(&result, "").map(|result| Some(Decided::Happened(result))).map_err(|why| {
+        let text = format!(
+            "a person confirmed that the call of step `{name}` with the idempotency key {key} took effect, but the \
+             result does not fit the step's type: {why}. Confirm it again with \
+             `hookgate held confirm ID --result JSON --reason TEXT`"
+        );
+        HandlerError::held_step(key, text)
+    })
+}

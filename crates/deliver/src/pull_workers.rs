@@ -1,0 +1,322 @@
+//! Serves pull workers: external processes that claim a pull handler's jobs, run them, and report the results.
+//!
+//! Promise: repeating a claim request returns the same jobs. A report for a job that the worker has lost changes
+//! nothing.
+//!
+//! The database stores each pull worker's claim as a separate worker, with a lease instead of heartbeats. So a claim
+//! survives a gateway restart, and any gateway can accept the results. Crash recovery revokes the claim when the lease
+//! expires.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use chrono::{DateTime, Utc};
+use sqlx::PgConnection;
+
+use super::active_handler::ActiveHandler;
+use super::attempt::{Attempt, AttemptResult};
+use super::claim::Claim;
+use super::claim_request::ClaimRequest;
+use super::unclaim::{UnclaimReason, unclaim};
+use super::{Worker, claiming, event, payload, sooner};
+use crate::handler::{Draft, HandlerError, Pulled, pull};
+use hookgate_base::lock::locked;
+use hookgate_base::sealing;
+use hookgate_base::unpack::aside;
+use hookgate_store::database::{query, with_timeout};
+use hookgate_store::sql::deliveries::PayloadRow;
+use hookgate_store::sql::outbox::Message;
+use hookgate_store::sql::pulled::{self, Leased};
+use hookgate_store::sql::workers::{self, Lease};
+use hookgate_store::sql::{JobKey, Token, deliveries, holds};
+
+/// The limit on a claim's total payload size. Jobs beyond it are requeued, but the first job is always included.
+const MOST_BYTES: usize = 8 << 20;
+
+/// How long a claim that does not wait goes on past jobs that need approval.
+const PAST_HELD: Duration = Duration::from_secs(2);
+
+/// Gives API requests from pull workers access to this process's `Worker`, if it has one.
+#[derive(Debug, Clone, Default)]
+pub struct Pulls(pub Option<Arc<Worker>>);
+
+/// The reason for refusing a pull worker's API request.
+#[derive(Debug, thiserror::Error)]
+pub enum PullError {
+    #[error("this gateway has no such pull handler")]
+    NoHandler,
+    /// The claim has no jobs left: they have all finished or been taken away from the worker.
+    #[error("the claim is over")]
+    Over,
+    /// The claim on the job was lost, so another worker may be running the job.
+    #[error("the lease is lost")]
+    Lost,
+    /// The messages of an acknowledgement can't be published, so the attempt was stored as a failure.
+    #[error("{0}")]
+    NotPublished(String),
+    #[error(transparent)]
+    Database(#[from] sqlx::Error),
+}
+
+/// The jobs that a pull worker receives in response to a claim request.
+#[derive(Default)]
+pub struct LeasedJobs {
+    /// When the lease on the jobs expires. `None` if no jobs were claimed.
+    pub until: Option<DateTime<Utc>>,
+    pub jobs: Vec<(Ticket, Pulled)>,
+    /// Whether a claimed job was held for approval instead.
+    has_held: bool,
+}
+
+/// Identifies the job, attempt and claim that a pull worker reports on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Ticket {
+    pub key: JobKey,
+    pub attempt: i32,
+    /// The number of the claim.
+    pub n: i64,
+}
+
+impl Worker {
+    fn pulled(&self, handler: &str) -> Result<Arc<ActiveHandler>, PullError> {
+        let list = self.handlers.load();
+        let found = list.all.iter().find(|active| active.is_pulled() && &*active.handler.name == handler);
+        found.cloned().ok_or(PullError::NoHandler)
+    }
+
+    /// Claims up to `most` jobs, and waits up to `wait` if there are none. If the pull worker repeats a request with
+    /// the same `claim` id, returns the jobs that it already has. The wait ends without jobs once `has_gone` says
+    /// that the pull worker has closed its connection.
+    pub async fn lend(
+        &self,
+        handler: &str,
+        claim: &str,
+        most: usize,
+        wait: Duration,
+        has_gone: impl Fn() -> bool,
+    ) -> Result<LeasedJobs, PullError> {
+        let active = self.pulled(handler)?;
+        let began = Instant::now();
+        let lease = Lease {
+            // A pull worker may reuse the id of a claim that has ended. The claim number `n` is random, so that the new
+            // claim still gets a different token.
+            token: Token { worker: pull::claimant(handler, claim), n: rand::random::<i64>() },
+            claim: claim.to_owned(),
+            handler: handler.to_owned(),
+            length: active.handler.timeout,
+        };
+        let mut turn = None;
+        loop {
+            *locked(&active.pulled_at) = Some(Instant::now());
+            // Subscribe before searching for jobs, so that no later notification is missed.
+            let mut changed = pin!(self.changed.notified());
+            changed.as_mut().enable();
+            let until = self.query(async |conn| workers::leased_until(conn, lease.token.worker).await).await?;
+            if let Some(until) = until {
+                let loaded = self.load_lease(&active, &lease, until).await?;
+                if !(loaded.has_held && loaded.jobs.is_empty()) {
+                    return Ok(loaded);
+                }
+                // The pull worker must not learn of held jobs, so its claim is as if it had not been made.
+                self.query(async |conn| workers::leave(conn, lease.token.worker).await).await?;
+                if began.elapsed() >= wait.max(PAST_HELD) {
+                    return Ok(loaded);
+                }
+            }
+            // A request that has not waited is served in any case, because a client may close only its sending side.
+            if turn.is_some() && has_gone() {
+                return Ok(LeasedJobs::default());
+            }
+            let search = with_timeout(self.timeout(), self.search_for(&active, &lease, most));
+            let again_in = search.await?;
+            if again_in == Some(Duration::ZERO) {
+                continue;
+            }
+            let left = wait.saturating_sub(began.elapsed());
+            if left.is_zero() || self.stop.is_cancelled() || active.is_replaced.load(Ordering::Acquire) {
+                return Ok(LeasedJobs::default());
+            }
+            if turn.is_none() {
+                // Only one of the waiting requests looks for jobs. Otherwise each new event would make all of them
+                // search the database.
+                tokio::select! {
+                    mine = active.pull_turn.lock() => turn = Some(mine),
+                    () = tokio::time::sleep(left) => return Ok(LeasedJobs::default()),
+                    () = self.stop.cancelled() => return Ok(LeasedJobs::default()),
+                }
+                continue;
+            }
+            tokio::select! {
+                () = changed.as_mut() => {}
+                () = tokio::time::sleep(again_in.unwrap_or(left).min(self.settings.poll).min(left)) => {}
+                () = self.stop.cancelled() => {}
+            }
+        }
+    }
+
+    /// Searches for jobs once. Returns the time to wait before trying again, if known. It is zero if jobs were claimed.
+    async fn search_for(
+        &self,
+        active: &Arc<ActiveHandler>,
+        lease: &Lease,
+        most: usize,
+    ) -> sqlx::Result<Option<Duration>> {
+        // Run one search at a time, to leave database connections free for the gateway's own jobs.
+        let mut table = self.pulling.lock().await;
+        let table = self.routing_table(&mut table).await?;
+        self.breakers.refresh().await;
+        // A delay of zero would mean that jobs were claimed.
+        let step_in =
+            self.survey(table.generation, Instant::now()).await?.map(|wait| wait.max(Duration::from_millis(1)));
+        let slots = most.min(active.handler.concurrency);
+        let request = match ClaimRequest::new(self, active, slots, table, Instant::now()) {
+            Ok(request) => request,
+            Err(again_in) => return Ok(sooner(step_in, again_in.map(|wait| wait.max(Duration::from_millis(1))))),
+        };
+        let (claims, again_in) = claiming::claim(self, &mut [request], Some(lease)).await?;
+        Ok(if claims.is_empty() { sooner(step_in, again_in) } else { Some(Duration::ZERO) })
+    }
+
+    /// Loads a claim's jobs and their events. If a job's payload is damaged, the attempt is recorded as failed. A job
+    /// is requeued if its payload is temporarily unreadable or would make the response too large. One that needs
+    /// approval is held.
+    async fn load_lease(
+        &self,
+        active: &Arc<ActiveHandler>,
+        lease: &Lease,
+        until: DateTime<Utc>,
+    ) -> Result<LeasedJobs, PullError> {
+        let handler = &active.handler;
+        let worker = lease.token.worker;
+        let leased = self.query(async |conn| pulled::all(conn, worker).await).await?;
+        if leased.is_empty() {
+            return Err(PullError::Over);
+        }
+        let mut jobs = Vec::with_capacity(leased.len());
+        let mut bytes = 0;
+        let mut has_held = false;
+        let wanted: Vec<_> = leased.iter().map(|leased| &leased.job).collect();
+        let largest = payload::largest(self, leased.len());
+        let small = self.query(async |conn| deliveries::small_payloads(conn, &wanted, largest).await).await?;
+        for leased in leased {
+            let job = &leased.job;
+            let token = Token { worker, n: leased.claim };
+            if bytes >= MOST_BYTES {
+                unclaim(self, job.target(), token, UnclaimReason::NotStarted(Duration::ZERO)).await;
+                continue;
+            }
+            let (payload, _memory) = match payload::open_or_load(self, job, handler, small.get(&job.delivery)).await {
+                Ok(loaded) => loaded,
+                // The connection probably failed, so the other reads would fail too. Fail the whole request. The worker
+                // receives the same jobs when it retries.
+                Err(error) if error.as_database_error().is_none() && sealing::missing_key(&error).is_none() => {
+                    return Err(error.into());
+                }
+                Err(error) => {
+                    unclaim(self, job.target(), token, UnclaimReason::NotStarted(payload::retry_delay(&error))).await;
+                    continue;
+                }
+            };
+            let is_packed = payload::packed(&payload).is_some();
+            let event = event::for_handler(payload, job, handler)
+                .and_then(|event| aside(is_packed, || Pulled::of(active.under_hold_in_force(event), &handler.name)));
+            if event.as_ref().is_ok_and(|event| aside(is_packed, || handler.needs_approval(&event.delivery)))
+                && !self.query(async |conn| holds::is_approved(conn, job.key()).await).await?
+            {
+                self.conclude(active, &leased, token, HandlerError::unapproved().into()).await?;
+                has_held = true;
+                continue;
+            }
+            match event {
+                Ok(event) if jobs.is_empty() || bytes + event.body.len() <= MOST_BYTES => {
+                    bytes += event.body.len();
+                    jobs.push((Ticket { key: job.key(), attempt: job.attempt, n: leased.claim }, event));
+                }
+                Ok(_) => unclaim(self, job.target(), token, UnclaimReason::NotStarted(Duration::ZERO)).await,
+                Err(error) => {
+                    self.conclude(active, &leased, token, error.into()).await?;
+                }
+            }
+        }
+        Ok(LeasedJobs { until: Some(until).filter(|_| !jobs.is_empty()), jobs, has_held })
+    }
+
+    /// Stores the result that a pull worker reports. The worker may safely repeat the report if the response was lost.
+    /// `drafts` are published together with the result, and so only by the report that stores it.
+    pub async fn report(
+        &self,
+        handler: &str,
+        claim: &str,
+        ticket: Ticket,
+        result: AttemptResult,
+        drafts: Vec<Draft>,
+    ) -> Result<(), PullError> {
+        let active = self.pulled(handler)?;
+        let worker = pull::claimant(handler, claim);
+        let outcome = result.outcome.as_str();
+        let leased = self.query(async |conn| pulled::one(conn, worker, ticket.key).await).await?;
+        if let Some(leased) = leased.filter(|leased| (leased.claim, leased.job.attempt) == (ticket.n, ticket.attempt)) {
+            let (result, reply) = match self.messages(&active, &leased, drafts).await? {
+                Ok(messages) => (AttemptResult { messages, ..result }, Ok(())),
+                Err(error) => {
+                    let why = error.describe();
+                    (AttemptResult::from(error), Err(PullError::NotPublished(why)))
+                }
+            };
+            if self.conclude(&active, &leased, Token { worker, n: ticket.n }, result).await? {
+                return reply;
+            }
+        }
+        let Ticket { key, attempt, .. } = ticket;
+        let before = self.query(async |conn| pulled::outcome(conn, worker, key, attempt).await).await?;
+        if before.as_deref() == Some(outcome) { Ok(()) } else { Err(PullError::Lost) }
+    }
+
+    /// Completes a job's messages from its event. The inner error ends the attempt, as it would that of a Rust handler.
+    async fn messages(
+        &self,
+        active: &ActiveHandler,
+        Leased { job, .. }: &Leased,
+        drafts: Vec<Draft>,
+    ) -> sqlx::Result<Result<Vec<Message>, HandlerError>> {
+        if drafts.is_empty() {
+            return Ok(Ok(Vec::new()));
+        }
+        let (payload, _memory) = payload::open_or_load(self, job, &active.handler, None::<PayloadRow>).await?;
+        let cause = event::for_handler(payload, job, &active.handler);
+        Ok(cause.and_then(|cause| Draft::all(drafts, &cause, &active.handler.name)))
+    }
+
+    /// Renews a claim's lease for the given time, by default the handler's timeout. Returns the new expiry time.
+    pub async fn extend(
+        &self,
+        handler: &str,
+        claim: &str,
+        length: Option<Duration>,
+    ) -> Result<DateTime<Utc>, PullError> {
+        let length = length.unwrap_or(self.pulled(handler)?.handler.timeout);
+        let claimant = pull::claimant(handler, claim);
+        let until = self.query(async |conn| workers::extend(conn, claimant, length).await).await?;
+        until.ok_or(PullError::Lost)
+    }
+
+    /// Runs one statement on a connection from the worker's own pool. Fails if the database does not answer in time.
+    async fn query<T>(&self, statement: impl AsyncFnOnce(&mut PgConnection) -> sqlx::Result<T>) -> sqlx::Result<T> {
+        with_timeout(self.timeout(), query(&self.pool, statement)).await
+    }
+
+    /// Decides and stores the job's next state. Returns `false`, and changes nothing, if the claim was lost.
+    async fn conclude(
+        &self,
+        active: &Arc<ActiveHandler>,
+        leased: &Leased,
+        token: Token,
+        result: AttemptResult,
+    ) -> sqlx::Result<bool> {
+        let Leased { job, sequence, started_at, .. } = leased;
+        let claim = Claim::new(self, active, (job.target(), job.subscription), token, *sequence);
+        Attempt { worker: self, claim: &claim, job, started_at: *started_at }.conclude_pulled(result).await
+    }
+}

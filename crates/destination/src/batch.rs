@@ -1,0 +1,157 @@
+//! Puts the messages of many events into one request. This module does no I/O.
+//!
+//! Each event's message is made as ever, but without the forward's headers and signature: the request has those.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use chrono::Utc;
+use hookgate_providers::{Headers, Request, decoded};
+use http::{HeaderMap, HeaderValue, header};
+use serde_json::value::RawValue;
+
+use super::compose::Outgoing;
+use super::sign::Signer;
+use super::{Route, headers};
+use hookgate_base::hops;
+use hookgate_config::{BatchFormat, BatchSettings, ForwardSettings};
+use hookgate_deliver::handler::Delivery;
+use hookgate_deliver::internal::*;
+use hookgate_net::failure::BoxError;
+use hookgate_store::sql::derived_keys::derived;
+use hookgate_telemetry::traces::TRACEPARENT;
+
+/// The headers of a message that say nothing about an event in a batch.
+const OF_A_REQUEST: [&str; 6] =
+    ["content-length", "idempotency-key", "webhook-id", "webhook-timestamp", "user-agent", "content-encoding"];
+
+/// The headers that differ between attempts. In an item they would change the body under one key, which a destination
+/// may refuse: <https://datatracker.ietf.org/doc/draft-ietf-httpapi-idempotency-key-header/>.
+const OF_AN_ATTEMPT: [&str; 3] = ["hookgate-attempt", "hookgate-replay", TRACEPARENT];
+
+/// An event as it stands in a request.
+pub(super) struct Item {
+    key: String,
+    hops: u32,
+    pub(super) json: String,
+}
+
+/// Makes the requests of a forward with `batch`.
+pub(super) struct Packer {
+    settings: BatchSettings,
+    signer: Signer,
+    headers: HeaderMap,
+}
+
+impl Packer {
+    pub(super) fn of(forward: &Arc<ForwardSettings>) -> Result<Option<Self>, BoxError> {
+        let Some(settings) = forward.batch.clone() else { return Ok(None) };
+        Ok(Some(Self { settings, signer: Signer::of(forward)?, headers: headers::configured(forward, true) }))
+    }
+
+    /// Turns the message of the event with the downstream key `key` into an item. The error says why it can't be one.
+    pub(super) fn item(&self, delivery: &Delivery, key: &str, message: &Outgoing) -> Result<Item, String> {
+        if let Some(field) = message.route.chosen().next() {
+            return Err(format!(
+                "the script returned `{field}`, but the events of a `batch` share one request: leave it out"
+            ));
+        }
+        let lines = || message.headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes()));
+        let codings: Headers = lines().filter(|(name, _)| *name == "content-encoding").collect();
+        let body = decoded(&Request { method: "POST", url: "", headers: &codings, body: &message.body });
+        let json = match (one_line(&body), self.settings.envelope) {
+            (Some(body), false) => body,
+            (None, false) => {
+                return Err(
+                    "not sent: the body is not JSON: set `batch.envelope`, or make JSON with `transform`".into()
+                );
+            }
+            (json, true) => {
+                let mut headers = BTreeMap::<&str, String>::new();
+                for (name, value) in
+                    lines().filter(|(name, _)| !OF_A_REQUEST.contains(name) && !OF_AN_ATTEMPT.contains(name))
+                {
+                    let value = String::from_utf8_lossy(value);
+                    headers
+                        .entry(name)
+                        .and_modify(|all| all.extend([", ", &*value]))
+                        .or_insert_with(|| value.to_string());
+                }
+                let facts = serde_json::json!({
+                    "key": key, "source": delivery.facts().source, "type": delivery.facts().event_type, "headers": headers,
+                });
+                let facts = facts.to_string();
+                let facts = facts.strip_suffix('}').unwrap_or(&facts);
+                match json {
+                    Some(json) => format!("{facts},\"body\":{json}}}"),
+                    None => format!("{facts},\"body_base64\":\"{}\"}}", STANDARD.encode(&body)),
+                }
+            }
+        };
+        Ok(Item { key: key.to_owned(), hops: hops::so_far(lines()), json })
+    }
+
+    /// Makes and signs the request for these items. `first` is the event of the first.
+    pub(super) fn request(
+        &self,
+        items: &[Arc<Item>],
+        first: &Delivery,
+        trace: Option<String>,
+    ) -> Result<Outgoing, String> {
+        let texts: Vec<&str> = items.iter().map(|item| item.json.as_str()).collect();
+        let (content_type, body) = match self.settings.format {
+            BatchFormat::Json => ("application/json", format!("[{}]", texts.join(","))),
+            // <https://github.com/ndjson/ndjson-spec>
+            BatchFormat::Ndjson => ("application/x-ndjson", texts.join("\n") + "\n"),
+        };
+        // A destination that drops requests by their key must never take other events for a repeat.
+        let key = match items {
+            [only] => only.key.clone(),
+            all => derived("hookgate batch key 1", &all.iter().map(|item| item.key.as_bytes()).collect::<Vec<_>>())
+                .to_string(),
+        };
+        let route = Route::default();
+        let signed = self.signer.sign(self.headers.clone(), &key, Utc::now().timestamp(), body.as_bytes(), &route);
+        let mut headers = signed.map_err(|error| format!("it cannot be signed: {error}"))?;
+        let own = [
+            ("idempotency-key", Some(key)),
+            ("hookgate-batch", Some(items.len().to_string())),
+            ("hookgate-source", Some(first.facts().source.clone())),
+            ("hookgate-tenant", first.facts().envelope.tenant.clone()),
+            (hops::HEADER, items.iter().map(|item| item.hops).max().map(|hops| hops.to_string())),
+            (TRACEPARENT, trace),
+        ];
+        for (name, text) in own {
+            if let Some(value) = text.as_deref().and_then(headers::header_value) {
+                headers.insert(name, value);
+            }
+        }
+        headers.entry(header::CONTENT_TYPE).or_insert(HeaderValue::from_static(content_type));
+        headers.entry(header::USER_AGENT).or_insert(headers::USER_AGENT);
+        Ok(Outgoing { headers, body: body.into(), route })
+    }
+}
+
+/// The body as JSON on one line, if it is JSON. Numbers and strings keep their bytes, because a line break can only be
+/// white space: <https://www.rfc-editor.org/rfc/rfc8259#section-7>.
+fn one_line(body: &[u8]) -> Option<String> {
+    let text = std::str::from_utf8(body).ok()?;
+    let json: &RawValue = serde_json::from_str(text.strip_prefix('\u{feff}').unwrap_or(text)).ok()?;
+    Some(json.get().replace(['\n', '\r'], " "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_body_is_one_value_on_one_line_or_no_json() {
+        let pretty = b"{\r\n\"a\": \"x\\ny\",\n\"n\": 12345678901234567890123\n}\n";
+        assert_eq!(one_line(pretty).as_deref(), Some("{  \"a\": \"x\\ny\", \"n\": 12345678901234567890123 }"));
+        for body in [&b""[..], b"a=1", b"{}\n{}", b"1},{\"key\":2", b"\"a\nb\"", b"\"\xff\""] {
+            assert_eq!(one_line(body), None);
+        }
+    }
+}

@@ -1,0 +1,243 @@
+//! Makes the message for an event: runs the forward's script, confines its result, and signs what is sent.
+//!
+//! Delivery and `hookgate transform` both come here. The result follows from the settings and the stored request alone,
+//! apart from the signature's time and the attempt's number.
+
+mod preview;
+mod reshape;
+pub(super) mod target;
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chrono::Utc;
+use hookgate_providers::Provider;
+use http::HeaderMap;
+use http::header::CONTENT_LENGTH;
+
+use super::sign::Signer;
+use super::{Kind, Route, headers};
+use hookgate_base::fields::url::{self, Values};
+use hookgate_config::internal::*;
+use hookgate_config::{self as config, ForwardSettings};
+use hookgate_deliver::handler::Delivery;
+use hookgate_deliver::internal::*;
+use hookgate_net::failure::{BoxError, Failure};
+use hookgate_transform::{Input, Limits, Output, Script, ScriptError, Start};
+pub use preview::{Preview, Shown, Verdict};
+use reshape::Reshaped;
+
+/// The providers of the sources that describe their own signature, by the source's name. A stored delivery names only
+/// a provider of the catalogue.
+#[derive(Debug, Clone, Default)]
+pub struct OwnSchemes(Arc<HashMap<String, Provider>>);
+
+impl OwnSchemes {
+    pub fn of(config: &config::Settings) -> Self {
+        let own = config.sources.iter().filter(|(_, source)| hookgate_providers::find(source.provider.name).is_none());
+        Self(Arc::new(own.map(|(name, source)| (name.to_string(), source.provider)).collect()))
+    }
+
+    fn provider<'a>(&'a self, delivery: &'a Delivery) -> &'a Provider {
+        self.0.get(config::declared_name(delivery.source())).unwrap_or(delivery.facts().provider)
+    }
+}
+
+/// Makes the messages of one forward.
+pub struct Composer {
+    settings: Arc<ForwardSettings>,
+    /// `None` while a script is tried without a destination.
+    kind: Option<&'static Kind>,
+    script: Option<Script>,
+    signer: Signer,
+    /// The headers that the settings add to every message.
+    headers: HeaderMap,
+    /// Whether `to` or `lookup` names a field of the request.
+    names_fields: bool,
+    pub(super) schemes: OwnSchemes,
+}
+
+/// What a message says about the attempt that sends it.
+#[derive(Clone, Copy)]
+pub(super) struct Occasion<'a> {
+    /// The downstream key.
+    pub(super) key: &'a str,
+    pub(super) attempt: u32,
+    pub(super) traceparent: Option<&'a str>,
+}
+
+/// The content of a message.
+pub(super) struct Outgoing {
+    pub(super) headers: HeaderMap,
+    pub(super) body: Bytes,
+    pub(super) route: Route,
+}
+
+/// Why there is no message. Nothing was sent.
+#[derive(Debug)]
+pub(super) struct Unmade {
+    pub(super) why: String,
+    pub(super) cause: Cause,
+}
+
+#[derive(Debug)]
+pub(super) enum Cause {
+    /// Another try fails too, unless the settings change.
+    Lasting,
+    Transient,
+    /// The script or the machine was busy with other work. That says nothing about this event.
+    Busy,
+}
+
+impl From<String> for Unmade {
+    fn from(why: String) -> Self {
+        Self { why, cause: Cause::Lasting }
+    }
+}
+
+impl From<ScriptError> for Unmade {
+    fn from(error: ScriptError) -> Self {
+        Self { why: error.to_string(), cause: if error.is_transient() { Cause::Transient } else { Cause::Lasting } }
+    }
+}
+
+fn names_fields(forward: &ForwardSettings) -> bool {
+    let urls = std::iter::once(&forward.to).chain(&forward.repeats.lookup);
+    forward.is_http() && urls.map(url::check).any(|has_field| has_field == Ok(true))
+}
+
+impl Composer {
+    /// Compiles the forward's script, if it has one.
+    pub(super) fn new(settings: &Arc<ForwardSettings>) -> Result<Self, BoxError> {
+        let kind = Kind::of(settings)?;
+        let limits = Limits::from(&settings.transform_limits);
+        let (signer, headers) = match settings.batch {
+            // The request has the signature and the configured headers, not each of its events.
+            Some(_) => (Signer::of(settings)?.without_key(), HeaderMap::new()),
+            None => (Signer::of(settings)?, headers::configured(settings, kind.auth_is_header)),
+        };
+        Ok(Self {
+            settings: Arc::clone(settings),
+            kind: Some(kind),
+            script: settings.transform.as_ref().map(|source| Script::compile(source, limits)).transpose()?,
+            signer,
+            headers,
+            names_fields: names_fields(settings),
+            schemes: OwnSchemes::default(),
+        })
+    }
+
+    /// Whether each event of a batch is a message of its own. A script gets one event, and so do a command, a row and
+    /// a URL with the event's fields.
+    pub(super) fn is_per_event(&self) -> bool {
+        self.script.is_some()
+            || self.names_fields
+            || self.settings.batch.is_some()
+            || matches!(self.settings.to.scheme(), "command" | "postgres" | "postgresql")
+    }
+
+    /// The names of the headers that the forward adds to a script's, sorted. One pattern stands for hookgate's facts.
+    pub(super) fn own_headers(&self) -> Vec<String> {
+        let forward = &self.settings;
+        let signed = self.signer.sign(HeaderMap::new(), "key", 0, b"{}", &Route::default()).unwrap_or_default();
+        let names = self.headers.keys().chain(signed.keys()).map(http::HeaderName::as_str);
+        let mut names: BTreeSet<&str> = names.chain(["idempotency-key", "hookgate-*"]).collect();
+        if forward.is_http() && (forward.oauth2.is_some() || forward.signs_for_aws()) {
+            names.insert("authorization");
+            names.extend(forward.signs_for_aws().then_some("x-amz-*"));
+        }
+        names.into_iter().map(str::to_owned).collect()
+    }
+
+    /// Asks the script what to send, and also returns its lines for the console. `None` skips the event. Without a
+    /// script, nothing is changed.
+    pub(super) async fn choose(
+        &self,
+        delivery: &Delivery,
+        key: &str,
+        start: &Start,
+    ) -> (Result<Option<Output>, Unmade>, Vec<String>) {
+        let Some(script) = &self.script else { return (Ok(Some(Output::default())), Vec::new()) };
+        match hookgate_transform::of_delivery::of(
+            delivery,
+            key,
+            self.settings.transform_env.clone(),
+            self.schemes.provider(delivery),
+        ) {
+            Ok(input) => {
+                let (chosen, lines) = script.run_logged(Input { start: start.clone(), ..input }).await;
+                (chosen.map_err(Unmade::from), lines)
+            }
+            Err(why) => (Err(why.into()), Vec::new()),
+        }
+    }
+
+    /// Makes and signs the message that [`Self::choose`] asked for.
+    pub(super) fn compose(&self, delivery: &Delivery, chosen: Output, at: Occasion<'_>) -> Result<Outgoing, Unmade> {
+        let provider = self.schemes.provider(delivery);
+        let (route, reshaped) = if self.script.is_some() || self.is_per_event() && delivery.facts().element.is_some() {
+            let route = self.route(&chosen)?;
+            let reshaped = reshape::apply(delivery, chosen, &route, &self.settings, &self.headers, provider)?;
+            (route, Some(reshaped))
+        } else {
+            (Route::default(), None)
+        };
+        let route = Route { fields: self.fields(delivery)?, ..route };
+        let (delivery, configured) = match &reshaped {
+            Some(Reshaped { delivery, added }) => (delivery, added),
+            None => (delivery, &self.headers),
+        };
+        let facts = headers::Facts {
+            id: at.key,
+            attempt: at.attempt,
+            timestamp: Utc::now().timestamp(),
+            signer: &self.signer,
+            traceparent: at.traceparent,
+            configured,
+            forward: &self.settings,
+            provider,
+            route: &route,
+        };
+        let mut headers = headers::outgoing(delivery, facts)
+            .map_err(|error| format!("it cannot be signed as its provider would: {error}"))?;
+        // RFC 9110 section 8.6: no length if there is no content, and the method expects none.
+        if target::expects_no_body(&route) {
+            headers.remove(CONTENT_LENGTH);
+        }
+        Ok(Outgoing { headers, body: delivery.body().clone(), route })
+    }
+
+    /// The received request's fields for `to`. A request is not sent if `lookup` could not ask about it later.
+    fn fields(&self, delivery: &Delivery) -> Result<Values, String> {
+        if !self.names_fields {
+            return Ok(Values::default());
+        }
+        let unsent = |option: &str, why: String| format!("not sent: the URL in `{option}` can't be made: {why}");
+        self.lookup_url(delivery, "").map_err(|why| unsent("lookup", why))?;
+        delivery.with_own_fields(|fields| url::values(&self.settings.to, fields, &[])).map_err(|why| unsent("to", why))
+    }
+
+    /// The URL at which the destination says whether it has this event, if the forward has a `lookup`.
+    pub(super) fn lookup_url(&self, delivery: &Delivery, key: &str) -> Result<Option<String>, String> {
+        let fill = |lookup: &reqwest::Url| delivery.with_own_fields(|it| url::fill(lookup, it, &[("key", key)]));
+        self.settings.repeats.lookup.as_ref().map(fill).transpose()
+    }
+
+    /// Where the script sends the message, if the destination and its settings allow that.
+    fn route(&self, chosen: &Output) -> Result<Route, String> {
+        let route = Route {
+            method: chosen.method.clone(),
+            path: chosen.path.clone().filter(|path| !path.is_empty()),
+            query: chosen.query.clone().filter(|query| !query.is_empty()),
+            key: chosen.key.clone(),
+            subject: chosen.subject.clone(),
+            args: chosen.args.clone(),
+            fields: Values::default(),
+        };
+        if let Some(Err(Failure::Unsendable(why))) = self.kind.map(|kind| kind.permit(&route)) {
+            return Err(why);
+        }
+        target::confined(route, &self.settings)
+    }
+}

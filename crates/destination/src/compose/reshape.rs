@@ -1,0 +1,140 @@
+//! Applies a script's body and headers to an event, and decides which of the sender's headers go with the result. This
+//! module does no I/O.
+//!
+//! A new body is a new message, often for a third party or without personal data. So nothing that the sender wrote goes
+//! with it unless the script or the settings ask for it: no header, and no ordering key, path or query in hookgate's.
+
+use bytes::Bytes;
+use hookgate_providers::Provider;
+use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
+use http::{HeaderMap, HeaderName, HeaderValue};
+
+use super::target::expects_no_body;
+use crate::Route;
+use hookgate_base::headers::{is_credential, is_kept};
+use hookgate_config::{ForwardSettings, Signing, is_of_a_hop, is_ours};
+use hookgate_deliver::handler::Delivery;
+use hookgate_deliver::internal::*;
+use hookgate_transform::Output;
+use hookgate_transform::of_delivery::{self as input, JSON, is_visible};
+
+/// Headers that describe the received bytes, besides signatures.
+const OF_THE_BYTES: [&str; 11] = [
+    "content-type",
+    "content-encoding",
+    "content-range",
+    "content-md5",
+    "content-digest",
+    "repr-digest",
+    "digest",
+    "etag",
+    "x-amz-content-sha256",
+    "x-ms-content-sha256",
+    "x-goog-hash",
+];
+
+/// An event as if it had been received in its new shape.
+pub(super) struct Reshaped {
+    pub(super) delivery: Delivery,
+    /// The headers of the settings and of the script.
+    pub(super) added: HeaderMap,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Body {
+    Received,
+    /// The event's element of a batch.
+    Element,
+    New,
+}
+
+/// `configured` are the headers that the settings add. The error says what the script must not do.
+pub(super) fn apply(
+    received: &Delivery,
+    chosen: Output,
+    route: &Route,
+    forward: &ForwardSettings,
+    configured: &HeaderMap,
+    provider: &Provider,
+) -> Result<Reshaped, String> {
+    let (kind, body, content_type) = match chosen.body {
+        Some(body) => (Body::New, body, chosen.content_type),
+        None if expects_no_body(route) => (Body::New, Bytes::new(), None),
+        None if received.facts().element.is_some() => {
+            (Body::Element, input::bytes(received)?, Some(HeaderValue::from_static(JSON)))
+        }
+        None => (Body::Received, received.body().clone(), None),
+    };
+    let mut delivery = Delivery::of(DeliveryFacts { body, indexes: Vec::new(), ..received.clone().into_facts() });
+    if kind == Body::New {
+        delivery.facts_mut().ordering_key = None;
+        // They are part of a command, which must not run without its `dry_run`.
+        if !received.is_command() {
+            (delivery.facts_mut().envelope.path, delivery.facts_mut().envelope.query) = (None, None);
+        }
+    }
+    delivery.facts_mut().envelope.query.take_if(|_| chosen.query.as_deref() == Some(""));
+
+    let mut added = configured.clone();
+    let mut listed = Vec::new();
+    let mut removed = Vec::new();
+    for (name, value) in chosen.headers {
+        match (name.as_str(), value) {
+            ("hookgate-lane", None) => delivery.facts_mut().ordering_key = None,
+            ("hookgate-path", None) => delivery.facts_mut().envelope.path = None,
+            ("hookgate-query", None) => delivery.facts_mut().envelope.query = None,
+            ("hookgate-metadata", None) => delivery.facts_mut().envelope.metadata = None,
+            (_, Some(value)) if name != CONTENT_TYPE && is_as_received(received, &name, &value, provider) => {
+                listed.push(name);
+            }
+            (_, Some(value)) => {
+                refuse_reserved(&name, configured)?;
+                added.append(name, value);
+            }
+            // Deleting the sender's header from the event leaves a configured one of that name alone.
+            (_, None) => {
+                refuse_reserved(&name, &HeaderMap::new())?;
+                removed.push(name);
+            }
+        }
+    }
+
+    // The destination of such a forward is written for the provider's requests.
+    let imitates = matches!(forward.signing, Signing::Provider { .. });
+    let lines = || received.headers().iter().map(|(name, value)| (name.as_str(), value.as_bytes()));
+    let stays = |name: &HeaderName| match name.as_str() {
+        // None of these is passed on, but the count of hops is read from them.
+        text if is_ours(text) || is_of_a_hop(text) => true,
+        _ if removed.contains(name) => false,
+        _ if kind == Body::Received => true,
+        text if OF_THE_BYTES.contains(&text) => false,
+        text if imitates && provider.signature_needs(text, lines()) => true,
+        text if is_credential(text, Some(provider)) => false,
+        _ if kind == Body::Element || imitates || listed.contains(name) => true,
+        text => is_kept(text, &forward.keep_headers, &forward.drop_headers) == Some(true),
+    };
+    let staying = received.headers().iter().filter(|(name, _)| stays(name));
+    delivery.facts_mut().headers = staying.map(|(name, value)| (name.clone(), value.clone())).collect();
+    if let Some(content_type) = content_type.filter(|_| !removed.contains(&CONTENT_TYPE)) {
+        added.entry(CONTENT_TYPE).or_insert(content_type);
+    }
+    Ok(Reshaped { delivery, added })
+}
+
+/// Whether the script only passes on a header that it was given.
+fn is_as_received(received: &Delivery, name: &HeaderName, value: &HeaderValue, provider: &Provider) -> bool {
+    let lines: Vec<_> =
+        received.headers().get_all(name).iter().map(|it| String::from_utf8_lossy(it.as_bytes())).collect();
+    !lines.is_empty() && is_visible(name, provider) && lines.join(", ").as_bytes() == value.as_bytes()
+}
+
+fn refuse_reserved(name: &HeaderName, configured: &HeaderMap) -> Result<(), String> {
+    let whose = if is_of_a_hop(name.as_str()) || is_ours(name.as_str()) || *name == CONTENT_ENCODING {
+        "hookgate or HTTP sets itself"
+    } else if configured.contains_key(name) {
+        "the forward's `headers` or `auth` sets"
+    } else {
+        return Ok(());
+    };
+    Err(format!("the script returned the header `{name}`, which {whose}: leave it out"))
+}

@@ -1,0 +1,348 @@
+//! The handler of a `[[forward]]`: one attempt from top to bottom, for every kind of destination.
+
+use std::pin::pin;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use tokio::time::{Instant, timeout, timeout_at};
+use uuid::Uuid;
+
+use super::batch::{Item, Packer};
+pub use super::compose::OwnSchemes;
+use super::compose::{Cause, Composer, Occasion, Outgoing, Unmade};
+use super::pace::Paces;
+use super::{Destination, Kind, Message, retry_safety};
+use hookgate_base::condition::Pattern;
+use hookgate_base::lock::locked;
+use hookgate_config::internal::*;
+use hookgate_config::{self as config, ForwardSettings};
+use hookgate_deliver::handler::{
+    Batch, Batching, Context, Handler, HandlerError, HandlerKind, Named, Part, Run, RunMany, on,
+};
+use hookgate_deliver::internal::*;
+use hookgate_net::dialer::Dialer;
+use hookgate_net::failure::{BoxError, Failure, Refusal, Retry};
+use hookgate_store::breaker::names;
+use hookgate_store::sql::scripts::{ScriptRow, Transformed};
+use hookgate_transform::Start;
+use hookgate_transform::recorded::{self, Definition};
+
+/// How long a job is postponed when its script is busy with other events.
+const BEHIND_OTHERS: Duration = Duration::from_secs(1);
+/// How long after its deadline an attempt waits for a script that has begun. A script's limit counts processor time,
+/// which on a busy machine passes slowly.
+const FOR_A_VERDICT: Duration = Duration::from_secs(300);
+
+/// Makes the handler for a `[[forward]]` of the configuration. Opens no connection yet.
+pub fn configured(forward: &ForwardSettings, dialer: &Arc<Dialer>, schemes: &OwnSchemes) -> Result<Handler, BoxError> {
+    let patterns: Vec<&str> = forward.events.iter().map(Pattern::as_str).collect();
+    let named = on(forward.from.as_str(), &patterns).name(forward.name.as_str()).policy(&forward.policy);
+    let named = forward.when.iter().cloned().fold(named, Named::when);
+    let named = if forward.respond { named.respond() } else { named };
+    let named = if forward.repeats.hold { named.hold_but_commands() } else { named };
+    let breaker = names::configured(forward).map(Arc::from);
+    let mut forwarder = Forwarder::new(forward, dialer)?;
+    forwarder.composer.schemes = schemes.clone();
+    let per_event = forwarder.composer.is_per_event();
+    let script = forwarder.script.as_ref().map(|script| script.id);
+    let forwarder = Arc::new(forwarder);
+    let batching = match (&forward.batch, Packer::of(&forwarder.settings)?) {
+        (Some(batch), Some(packer)) => {
+            let runner = Arc::new(InBatches { forwarder: Arc::clone(&forwarder), packer });
+            Some(Batching { limits: Batch::from(batch), runner })
+        }
+        _ => None,
+    };
+    let handler = named.complete(HandlerKind::Forward, forwarder).forwarding(breaker, per_event, script, batching);
+    Ok(handler.holding(forward.hold_when.as_ref(), forward.repeats.hold_for))
+}
+
+/// A forward at work.
+pub(super) struct Forwarder {
+    pub(super) settings: Arc<ForwardSettings>,
+    pub(super) destination: Box<dyn Destination>,
+    /// How long the destination recognises a repeated key, if the forward relies on that.
+    pub(super) key_ttl: Option<Duration>,
+    pub(super) composer: Composer,
+    /// The script as attempts name it.
+    script: Option<Arc<ScriptRow>>,
+    paces: Mutex<Paces>,
+}
+
+impl Forwarder {
+    pub(super) fn new(forward: &ForwardSettings, dialer: &Arc<Dialer>) -> Result<Self, BoxError> {
+        let kind = Kind::of(forward)?;
+        if config::has_credentials(&forward.to) {
+            return Err("`to` must not hold a user name or password: send them as a header".into());
+        }
+        let settings = Arc::new(forward.clone());
+        let composer = Composer::new(&settings)?;
+        Ok(Self {
+            destination: kind.open(&settings, dialer)?,
+            key_ttl: forward.repeats.remembers(kind.key_ttl),
+            script: Definition::row(forward, composer.own_headers())?,
+            composer,
+            paces: Mutex::default(),
+            settings,
+        })
+    }
+
+    async fn attempt(&self, cx: &mut Context) -> Result<(), HandlerError> {
+        let end = self.end(cx);
+        match self.make(cx, end).await? {
+            Some(outgoing) => self.send(cx, outgoing, end).await,
+            None => Ok(()),
+        }
+    }
+
+    /// The deadline for [`Self::until`].
+    fn end(&self, cx: &Context) -> Option<Instant> {
+        self.script.as_ref().map(|_| Instant::now() + cx.left() + self.overtime())
+    }
+
+    /// Makes the event's message, unless the destination has the event already.
+    async fn make(&self, cx: &mut Context, end: Option<Instant>) -> Result<Option<Outgoing>, HandlerError> {
+        cx.notes_mut().transformed = self.script.clone().map(|script| Transformed { script, sent: None });
+        let asking = async {
+            self.wait_for_approval(cx).await?;
+            self.wait_for_pause(cx)?;
+            self.was_done(cx).await
+        };
+        if self.until(end, asking).await?? {
+            return Ok(None);
+        }
+        let (outgoing, digest) = match self.compose(cx).await {
+            Ok(Some(composed)) => composed,
+            Ok(None) => return Err(unsent(None, cx).await),
+            Err(unmade) => return Err(unsent(Some(unmade), cx).await),
+        };
+        if let Some(transformed) = &mut cx.notes_mut().transformed {
+            transformed.sent = digest;
+        }
+        Ok(Some(outgoing))
+    }
+
+    async fn send(&self, cx: &mut Context, outgoing: Outgoing, end: Option<Instant>) -> Result<(), HandlerError> {
+        let sending = self.destination.send(self.message(cx, outgoing));
+        let sent = if self.holds_repeats(cx) {
+            let late = |_| Err(Failure::TimedOut("no answer came in time".to_owned()));
+            timeout(self.time_limit(cx) + self.overtime(), sending).await.unwrap_or_else(late)
+        } else {
+            self.until(end, sending).await?
+        };
+        match sent {
+            Ok(accepted) => {
+                if let Some(pace) = locked(&self.paces).known(cx.delivery().source()) {
+                    pace.accepted();
+                }
+                cx.notes_mut().status = Some(accepted.status);
+                cx.notes_mut().answer = accepted.answer;
+                Ok(())
+            }
+            Err(failure) => {
+                let is_held = self.holds_repeats(cx) && retry_safety::is_unclear(&failure);
+                let error = self.record(failure, cx);
+                Err(if is_held { retry_safety::held_unanswered(&error, cx) } else { error })
+            }
+        }
+    }
+
+    /// Keeps the deadline in place of the worker, which gives a forward with a script more time.
+    async fn until<T>(&self, end: Option<Instant>, work: impl Future<Output = T>) -> Result<T, HandlerError> {
+        let Some(end) = end else { return Ok(work.await) };
+        let late = |_| HandlerError::timed_out(format!("not done within {:?}", self.settings.policy.timeout));
+        timeout_at(end, work).await.map_err(late)
+    }
+
+    /// Postpones the job during the pause that follows a 429. Normally the circuit breaker keeps jobs from starting
+    /// then. This check covers forwards without a breaker, and jobs that were about to start when the pause began.
+    fn wait_for_pause(&self, cx: &Context) -> Result<(), HandlerError> {
+        let source = cx.delivery().source();
+        let now = std::time::Instant::now();
+        let Some(left) = locked(&self.paces).known(source).and_then(|pace| pace.left(now)) else { return Ok(()) };
+        let why = "not sent: the destination answered 429 to another event, and this forward pauses".to_owned();
+        Err(HandlerError::deferred(left, why))
+    }
+
+    /// Runs the script, and makes the content of the message. Also returns a digest of the script's result.
+    ///
+    /// The event waits for a thread for a quarter of the attempt's time, and the destination gets at least another, so
+    /// that a slow script never looks like a slow destination. A run that has begun is awaited even beyond the deadline,
+    /// so that a loop fails with its own error.
+    async fn compose(&self, cx: &Context) -> Result<Option<(Outgoing, Option<Uuid>)>, Unmade> {
+        let delivery = cx.delivery();
+        let key = cx.idempotency_key();
+        let quarter = cx.left() / 4;
+        let start = Start::default();
+        let mut choosing = pin!(self.composer.choose(delivery, key, &start));
+        let (chosen, lines) = match timeout(quarter, &mut choosing).await {
+            Ok(ended) => ended,
+            Err(_) if start.has_come() => {
+                timeout(cx.left() + FOR_A_VERDICT, choosing).await.map_err(|_| self.script_is_late())?
+            }
+            Err(_) => return Err(busy("the script is busy with other events")),
+        };
+        for line in lines {
+            cx.notes().printed.push((line + "\n").as_bytes());
+        }
+        let traceparent = cx.traceparent();
+        let at = Occasion { key, attempt: cx.attempt(), traceparent: traceparent.as_deref() };
+        let Some(chosen) = chosen? else { return Ok(None) };
+        if self.script.is_some() && cx.left() < quarter {
+            return Err(self.script_is_late());
+        }
+        let digest = self.script.as_ref().map(|_| recorded::digest(&chosen, &self.settings.transform_env));
+        Ok(Some((self.composer.compose(delivery, chosen, at)?, digest)))
+    }
+
+    /// A script that may not use half of the attempt's time can be late only because it lacked a processor.
+    fn script_is_late(&self) -> Unmade {
+        if self.settings.transform_limits.time <= self.settings.policy.timeout / 2 {
+            return busy("the machine was too busy to run the script in time");
+        }
+        let why = "not sent: the script did not end within half of the forward's `timeout`: raise that";
+        Unmade { why: why.to_owned(), cause: Cause::Transient }
+    }
+
+    fn message<'a>(&self, cx: &'a Context, Outgoing { headers, body, route }: Outgoing) -> Message<'a> {
+        let (delivery, key) = (cx.delivery(), cx.idempotency_key());
+        // The caller of a command fetches the answer as the command's result.
+        let wants_answer = self.settings.respond || delivery.facts().provider.takes_commands();
+        let deadline = Instant::now() + self.time_limit(cx);
+        let id = Message::id_of(key, cx.job().run);
+        let printed = &cx.notes().printed;
+        let interruption = cx.notes().interruption.as_deref();
+        Message { delivery, key, id, headers, body, route, wants_answer, printed, interruption, deadline }
+    }
+
+    /// Notes for the attempt's record what is known of a failure. Returns the error that decides the job's next state.
+    pub(super) fn record(&self, failure: Failure, cx: &mut Context) -> HandlerError {
+        match self.without_secrets(failure) {
+            Failure::Unsendable(why) => {
+                cx.notes_mut().sent = Some(false);
+                HandlerError::permanently(why)
+            }
+            Failure::Unreachable(why) => {
+                cx.notes_mut().sent = Some(false);
+                HandlerError::because(why)
+            }
+            Failure::Unanswered(why) => {
+                cx.notes_mut().sent = Some(true);
+                HandlerError::because(why)
+            }
+            Failure::TimedOut(why) if cx.left().is_zero() => HandlerError::timed_out(why),
+            Failure::TimedOut(why) => HandlerError::because(why),
+            Failure::Refused(Refusal { status, why, retry, proves_no_effect }) => {
+                cx.notes_mut().status = Some(status);
+                if proves_no_effect {
+                    cx.notes_mut().sent = Some(false);
+                }
+                match retry {
+                    Retry::Later(None) => HandlerError::because(why),
+                    Retry::Later(Some(wait)) => HandlerError::because(why).retry_after(wait),
+                    Retry::AfterPause(asked) => self.pause(&why, asked, cx.delivery().source()),
+                    Retry::Never => HandlerError::permanently(why),
+                }
+            }
+        }
+    }
+
+    /// Masks the secrets of `transform_env`, which a destination may quote from the message.
+    fn without_secrets(&self, mut failure: Failure) -> Failure {
+        let (Failure::Unsendable(why)
+        | Failure::Unreachable(why)
+        | Failure::Unanswered(why)
+        | Failure::TimedOut(why)
+        | Failure::Refused(Refusal { why, .. })) = &mut failure;
+        *why = self.settings.transform_env.hide(why);
+        failure
+    }
+
+    /// Pauses the requests of this forward after a 429 response: all of them, or those of one endpoint. The returned
+    /// error postpones the job without counting a failure.
+    fn pause(&self, why: &str, asked: Option<Duration>, source: &str) -> HandlerError {
+        let now = std::time::Instant::now();
+        let pause = locked(&self.paces).of(source, now).limited(asked, self.settings.policy.backoff_cap, now);
+        let wait = config::show_duration(pause.wait);
+        if pause.is_news {
+            tracing::warn!(
+                handler = self.settings.name.as_str(),
+                source,
+                wait,
+                "forward.limited: the destination answers 429, so the forward pauses; this uses up no retries"
+            );
+        }
+        HandlerError::deferred(pause.wait, format!("{why} (no failure: this forward pauses for {wait})"))
+    }
+}
+
+fn busy(why: &str) -> Unmade {
+    Unmade { why: format!("not sent yet: {why} (no failure: the job waits for its turn)"), cause: Cause::Busy }
+}
+
+/// Ends an attempt that sent nothing, because the script skipped its event (`None`) or there is no message.
+async fn unsent(unmade: Option<Unmade>, cx: &mut Context) -> HandlerError {
+    cx.notes_mut().sent = Some(false);
+    // With another script, or none, an earlier attempt may have sent something.
+    cx.keep_left(Duration::from_secs(10));
+    let attempt = cx.attempt();
+    let is_sure = attempt == 1 || cx.earlier().await.is_ok_and(|earlier| !earlier.may_have_acted(attempt));
+    let doubt = if is_sure { "" } else { "; an earlier attempt may have been delivered" };
+    match unmade {
+        None => HandlerError::skipped(format!("the script returned null{doubt}")),
+        Some(Unmade { why, cause: Cause::Busy }) => HandlerError::deferred(BEHIND_OTHERS, why + doubt),
+        Some(Unmade { why, cause: Cause::Transient }) => HandlerError::unprepared(why + doubt),
+        Some(Unmade { why, cause: Cause::Lasting }) => HandlerError::permanently(why + doubt),
+    }
+}
+
+impl Run for Forwarder {
+    fn run<'a>(&'a self, cx: &'a mut Context) -> BoxFuture<'a, Result<(), HandlerError>> {
+        Box::pin(self.attempt(cx))
+    }
+
+    fn overtime(&self) -> Duration {
+        self.destination.overtime()
+    }
+
+    fn reads_body(&self) -> bool {
+        self.composer.is_per_event() || self.settings.hold_when.is_some()
+    }
+
+    fn time_for_script(&self) -> Duration {
+        // The attempt then still has the time to say why it sent nothing.
+        if self.script.is_some() { 2 * FOR_A_VERDICT } else { Duration::ZERO }
+    }
+}
+
+/// A forward with `batch` at work.
+struct InBatches {
+    forwarder: Arc<Forwarder>,
+    packer: Packer,
+}
+
+impl RunMany for InBatches {
+    fn prepare<'a>(&'a self, cx: &'a mut Context) -> BoxFuture<'a, Result<Option<Part>, HandlerError>> {
+        Box::pin(async move {
+            let end = self.forwarder.end(cx);
+            let Some(outgoing) = self.forwarder.make(cx, end).await? else { return Ok(None) };
+            let item = self.packer.item(cx.delivery(), cx.idempotency_key(), &outgoing);
+            match item {
+                // Two more bytes leave room for separators and brackets.
+                Ok(item) => Ok(Some(Part { bytes: item.json.len() + 2, value: Arc::new(item) })),
+                Err(why) => Err(unsent(Some(why.into()), cx).await),
+            }
+        })
+    }
+
+    fn run_many<'a>(&'a self, parts: &'a [Part], cx: &'a mut Context) -> BoxFuture<'a, Result<(), HandlerError>> {
+        Box::pin(async move {
+            let end = self.forwarder.end(cx);
+            self.forwarder.wait_for_pause(cx)?;
+            let request = self.packer.request(&Part::values::<Item>(parts)?, cx.delivery(), cx.traceparent());
+            let request = request.map_err(|why| self.forwarder.record(Failure::Unsendable(why), cx))?;
+            self.forwarder.send(cx, request, end).await
+        })
+    }
+}

@@ -1,0 +1,102 @@
+//! One connection to one broker. It carries one request at a time, as a broker handles them anyway.
+
+use std::io;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::Instant;
+
+use super::protocol::{self, ApiVersions, Request, Versions};
+use hookgate_base::error::with_causes;
+use hookgate_net::dialer::Stream;
+
+/// A response is about one topic, or a few batches. The first bytes of other protocols read as greater lengths.
+const LONGEST_RESPONSE: u32 = 32 << 20;
+
+/// Load balancers forget an idle connection without telling, some after four minutes.
+const LONGEST_IDLE: Duration = Duration::from_secs(180);
+
+/// Why a request has no response.
+#[derive(Debug, Clone)]
+pub(super) enum Lost {
+    Unsent(String),
+    Unanswered(String),
+}
+
+impl Lost {
+    pub(super) fn why(self) -> String {
+        let (Self::Unsent(why) | Self::Unanswered(why)) = self;
+        why
+    }
+}
+
+pub(super) struct Connection {
+    stream: Box<dyn Stream>,
+    versions: Versions,
+    /// The number of the last request.
+    number: i32,
+    last_used: Instant,
+    /// When the login is about to expire.
+    pub(super) expires: Option<Instant>,
+}
+
+impl Connection {
+    /// Learns which requests the broker at the other end takes.
+    pub(super) async fn over(stream: Box<dyn Stream>) -> Result<Self, Lost> {
+        let versions = Versions::default();
+        let mut connection = Self { stream, versions, number: 0, last_used: Instant::now(), expires: None };
+        connection.versions = connection.exchange(&ApiVersions, 0).await?;
+        Ok(connection)
+    }
+
+    pub(super) fn takes<R: Request>(&self) -> bool {
+        self.versions.of::<R>().is_some()
+    }
+
+    /// Whether a request may still be sent. A broker says nothing unasked, so anything to read means the end.
+    pub(super) fn is_usable(&mut self) -> bool {
+        self.last_used.elapsed() < LONGEST_IDLE
+            && self.expires.is_none_or(|expires| Instant::now() < expires)
+            && self.stream.read_u8().now_or_never().is_none()
+    }
+
+    /// Sends a request once. If this fails or is cancelled, the connection must be dropped.
+    pub(super) async fn ask<R: Request>(&mut self, request: &R) -> Result<R::Response, Lost> {
+        let version = self.versions.of::<R>().ok_or_else(|| {
+            let (oldest, newest) = R::VERSIONS.into_inner();
+            Lost::Unsent(format!(
+                "it takes no {} request of the versions {oldest} to {newest}: use a broker of Kafka 1.1 or later, and \
+                 not a controller's port",
+                R::NAME
+            ))
+        })?;
+        self.exchange(request, version).await
+    }
+
+    async fn exchange<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response, Lost> {
+        self.number = self.number.wrapping_add(1);
+        let frame = protocol::frame(request, version, self.number);
+        let response = self.transfer(&frame).await.map_err(|error| {
+            Lost::Unanswered(match error.kind() {
+                io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => "it closed the connection".to_owned(),
+                _ => with_causes(&error),
+            })
+        })?;
+        self.last_used = Instant::now();
+        protocol::response::<R>(&response, version, self.number)
+            .ok_or_else(|| Lost::Unanswered(format!("its answer to the request {} is malformed", R::NAME)))
+    }
+
+    async fn transfer(&mut self, frame: &[u8]) -> io::Result<Vec<u8>> {
+        self.stream.write_all(frame).await?;
+        self.stream.flush().await?;
+        let length = self.stream.read_u32().await?;
+        if length > LONGEST_RESPONSE {
+            return Err(io::Error::other("it does not answer in Kafka's protocol"));
+        }
+        let mut response = vec![0; length as usize];
+        self.stream.read_exact(&mut response).await?;
+        Ok(response)
+    }
+}

@@ -1,0 +1,146 @@
+//! Forwards: the built-in handler that sends each event to another program, as received or as a script shapes it.
+//!
+//! A forward's `to` selects a [`Kind`] from [`KINDS`] by its scheme. The kind's module validates its settings,
+//! and opens a [`Destination`], which sends one [`Message`] and reports what became of it. All else is the same for
+//! every kind: `compose/` has the script, headers and signatures, and `forward.rs` pauses, safe retries and the breaker.
+//!
+//! Guarantees, which `tests/it/destinations/` checks for every kind:
+//!
+//! - Without a script, the body and the end-to-end headers arrive unchanged. With tracing, the trace headers are replaced.
+//! - Only an HTTP endpoint gets the sender's credentials. The other kinds store what they get.
+//! - An attempt sends the event at most once. Every retry is a new attempt of the job, with the same key. Only a `batch`
+//!   whose content was refused is sent again at once, in halves.
+//! - An event is done only when the destination has confirmed it.
+
+#![allow(missing_docs, reason = "most items are public only to the other crates")]
+#![cfg_attr(
+    not(all(
+        feature = "command",
+        feature = "table",
+        feature = "sqs",
+        feature = "rabbitmq",
+        feature = "kafka",
+        feature = "redis"
+    )),
+    allow(dead_code, reason = "some of what the kinds share is used only by those that are not built")
+)]
+
+#[macro_use(module_path)]
+extern crate hookgate_base;
+
+mod batch;
+mod command;
+pub mod compose;
+pub mod forward;
+mod headers;
+mod http;
+mod indexes;
+mod kafka;
+mod kept;
+mod message;
+mod nats;
+mod pace;
+mod rabbitmq;
+mod redis;
+mod retry_safety;
+mod rotation;
+mod sign;
+mod sqs;
+mod table;
+#[cfg(test)]
+mod testing;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use tokio::time::Instant;
+
+use hookgate_base::answers::Answer;
+use hookgate_config::{ForwardSettings, Rules};
+pub(crate) use hookgate_net::dialer::Dialer;
+use hookgate_net::failure::{BoxError, Failure};
+use kept::Kept;
+use message::{Message, Route};
+
+/// Every kind of destination.
+const KINDS: &[&Kind] =
+    &[&http::KIND, &nats::KIND, &command::KIND, &table::KIND, &sqs::KIND, &kafka::KIND, &rabbitmq::KIND, &redis::KIND];
+
+/// A kind of destination, such as HTTP.
+struct Kind {
+    /// Its schemes and checks, by which `config` validates a forward.
+    rules: Rules,
+    /// The default of `key_ttl`: how long such destinations usually recognise a repeated key.
+    key_ttl: Duration,
+    /// Whether `auth` is a header of each message. Otherwise the destination logs in with it.
+    auth_is_header: bool,
+    /// The fields of [`Route`] that a script may set.
+    routes: &'static [&'static str],
+    /// The cargo feature that builds its client. Empty if every build has it.
+    feature: &'static str,
+    /// `None` in a build without the feature.
+    open: Option<Open>,
+}
+
+impl Kind {
+    /// A forward's kind. A program can change `to` after the configuration was loaded, so there may be none.
+    fn of(forward: &ForwardSettings) -> Result<&'static Self, BoxError> {
+        let kind = KINDS.iter().find(|kind| kind.rules.schemes.contains(&forward.to.scheme()));
+        kind.copied().ok_or_else(|| format!("`to` must begin with one of {}://", schemes().join("://, ")).into())
+    }
+
+    fn open(&self, forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
+        let Self { rules: Rules { noun, .. }, feature, .. } = self;
+        let missing = || format!("this build can't deliver to {noun}: build hookgate with the feature `{feature}`");
+        self.open.ok_or_else(missing)?(forward, dialer)
+    }
+
+    /// Refuses a script's choice that means nothing to this kind.
+    fn permit(&self, route: &Route) -> Result<(), Failure> {
+        let Some(field) = route.chosen().find(|field| !self.routes.contains(field)) else { return Ok(()) };
+        let taken: Vec<String> = ["body", "headers"].iter().chain(self.routes).map(|it| format!("`{it}`")).collect();
+        let noun = self.rules.noun;
+        let taken = taken.join(", ");
+        Err(Failure::Unsendable(format!("the script returned `{field}`, but {noun} takes only {taken}: leave it out")))
+    }
+}
+
+/// Prepares a forward's destination. `hookgate check` calls this too, so it neither connects nor starts a task.
+type Open = fn(&Arc<ForwardSettings>, &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError>;
+
+/// Where one forward sends its events. It runs on the gateway's threads, so it must not block them. Its futures are
+/// dropped at the deadline.
+trait Destination: Send + Sync {
+    /// Sends the message at most once, and waits for the destination's confirmation.
+    fn send<'a>(&'a self, message: Message<'a>) -> BoxFuture<'a, Result<Accepted, Failure>>;
+
+    /// Asks at this URL what the message with this key has created. `None` if the destination knows no such message. Only kinds
+    /// that take the setting `lookup` are asked.
+    fn look_up<'a>(
+        &'a self,
+        _key: &'a str,
+        _url: String,
+        _deadline: Instant,
+    ) -> BoxFuture<'a, Result<Option<Accepted>, Failure>> {
+        Box::pin(async { Err(Failure::Unsendable("this kind of destination has no `lookup`".to_owned())) })
+    }
+
+    /// How much later its futures are dropped, if it keeps the deadline itself and then has to stop what it started.
+    fn overtime(&self) -> Duration {
+        Duration::ZERO
+    }
+}
+
+/// The destination has the message.
+struct Accepted {
+    /// The status for the attempt's record. Every kind uses the codes of HTTP.
+    status: u16,
+    /// What the destination said, if that is wanted and can be read.
+    answer: Option<Answer>,
+}
+
+/// The URL schemes of all kinds.
+pub fn schemes() -> Vec<&'static str> {
+    Rules::all().flat_map(|rules| rules.schemes).copied().collect()
+}

@@ -1,0 +1,178 @@
+//! Sends one event to Redis, and says what the server's answer means.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use futures_util::future::BoxFuture;
+use redis::{Cmd, Value};
+
+use super::KIND;
+use super::entry::Entry;
+use super::link::{Complaint, Link, TOO_LONG, refuses_size};
+use crate::kept::Kept;
+use crate::rotation::Rotation;
+use crate::{Accepted, Destination, Message};
+use hookgate_base::error::with_causes;
+use hookgate_config::ForwardSettings;
+use hookgate_net::dialer::Dialer;
+use hookgate_net::failure::{BoxError, Failure};
+
+/// The limit on one argument of a command, such as the body.
+const BULK_LIMIT: &str = "proto-max-bulk-len";
+
+/// The limit on a whole command.
+const QUERY_LIMIT: &str = "client-query-buffer-limit";
+
+/// No server refuses an entry of this size, since neither limit can be set below 1 MiB.
+const ALWAYS_FITS: usize = 900 * 1024;
+
+struct Redis {
+    forward: Arc<ForwardSettings>,
+    dialer: Arc<Dialer>,
+    servers: Rotation,
+    link: Kept<Link>,
+    has_warned: AtomicBool,
+}
+
+pub(super) fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
+    Ok(Box::new(Redis {
+        link: Kept::new(forward, dialer, Link::is_open),
+        forward: Arc::clone(forward),
+        dialer: Arc::clone(dialer),
+        servers: Rotation::default(),
+        has_warned: AtomicBool::new(false),
+    }))
+}
+
+impl Destination for Redis {
+    fn send<'a>(&'a self, message: Message<'a>) -> BoxFuture<'a, Result<Accepted, Failure>> {
+        Box::pin(async move {
+            let forward = &*self.forward;
+            let stream = message.place(forward.stream.as_deref().unwrap_or_default())?;
+            if stream.is_empty() {
+                return Err(Failure::Unsendable(
+                    "the stream's name is empty: correct `stream` or `transform`".to_owned(),
+                ));
+            }
+            let entry = &Entry::new(&message, stream, forward.stream_max_length);
+            // One try more than there are servers, because a name may lead to the new primary by now.
+            let mut other_tries = forward.servers().len();
+            loop {
+                let connect = self.servers.connect(forward, |server| Link::to(server, forward, &self.dialer));
+                let add = |link: Arc<Link>| async move { self.add_or_leave(&link, entry).await };
+                match self.link.using(message.deadline, connect, add).await? {
+                    Ok(()) => return Ok(Accepted { status: 200, answer: None }),
+                    Err(complaint) if is_wrong_server(&complaint) && other_tries > 0 => other_tries -= 1,
+                    Err(complaint) => return Err(self.judge(complaint, entry)),
+                }
+            }
+        })
+    }
+}
+
+/// Whether the server says that another one takes this entry.
+fn is_wrong_server(complaint: &Complaint) -> bool {
+    matches!(complaint.code.as_str(), "READONLY" | "MASTERDOWN" | "MOVED" | "REDIRECT")
+}
+
+impl Redis {
+    async fn add_or_leave(&self, link: &Link, entry: &Entry<'_>) -> Result<Result<(), Complaint>, Failure> {
+        let added =
+            if entry.size() > ALWAYS_FITS { self.add_large(link, entry).await } else { self.add(link, entry).await }?;
+        if added.as_ref().is_err_and(is_wrong_server) && link.leave() {
+            self.servers.move_on();
+        }
+        Ok(added)
+    }
+
+    /// The server closes a connection on which a command is too large, so such an entry gets one of its own.
+    async fn add_large(&self, shared: &Link, entry: &Entry<'_>) -> Result<Result<(), Complaint>, Failure> {
+        for (name, size) in [(BULK_LIMIT, entry.body.len()), (QUERY_LIMIT, entry.size())] {
+            if let Some(limit) = shared.limit(name).await.filter(|limit| size > *limit) {
+                return Err(Failure::too_large(size, limit, &format!("the server's `{name}`")));
+            }
+        }
+        let link = Link::to(&shared.server, &self.forward, &self.dialer).await.map_err(|error| {
+            Failure::Unreachable(format!("no second connection for a large event: {}", with_causes(&*error)))
+        })?;
+        let added = self.add(&link, entry).await;
+        let size = entry.body.len();
+        let is_too_large = match &added {
+            Ok(added) => added.as_ref().is_err_and(|complaint| complaint.text.contains(TOO_LONG)),
+            Err(_) => refuses_size(size, &link.server, &self.forward, &self.dialer).await,
+        };
+        if is_too_large {
+            return Err(Failure::above(&format!("it has {size} bytes, and the server's `{BULK_LIMIT}` is lower")));
+        }
+        added
+    }
+
+    /// Adds the entry with the script that discards repeats. If the server does not run that, a plain `XADD` follows,
+    /// unless the forward relies on the script.
+    async fn add(&self, link: &Link, entry: &Entry<'_>) -> Result<Result<(), Complaint>, Failure> {
+        if link.lacks_script.load(Ordering::Relaxed) {
+            return Ok(ask(link, &entry.add()).await?.map(drop));
+        }
+        let repeats = &self.forward.repeats;
+        match ask(link, &entry.add_once(repeats.key_ttl.unwrap_or(KIND.key_ttl))).await? {
+            Ok(Value::Int(0)) => self.warn_of_repeats("the user may not run SET"),
+            Ok(_) => {}
+            Err(complaint) if is_against_script(&complaint) && !repeats.idempotent => {
+                if let Err(complaint) = ask(link, &entry.add()).await? {
+                    return Ok(Err(complaint));
+                }
+                // The slots differ only for a stream with stray braces in its name.
+                link.lacks_script.fetch_or(complaint.code != "CROSSSLOT", Ordering::Relaxed);
+                self.warn_of_repeats(&complaint.text);
+            }
+            Err(complaint) => return Ok(Err(complaint)),
+        }
+        Ok(Ok(()))
+    }
+
+    fn warn_of_repeats(&self, error: &str) {
+        if !self.has_warned.swap(true, Ordering::Relaxed) {
+            tracing::warn!(
+                handler = self.forward.name.as_str(),
+                error,
+                "forward.not_deduplicated: a retry may add an event to the stream twice; let the Redis user run EVAL, \
+                 GET and SET, with the keys hookgate:*"
+            );
+        }
+    }
+
+    fn judge(&self, complaint: Complaint, entry: &Entry<'_>) -> Failure {
+        let Complaint { code, text } = &complaint;
+        let (status, remedy) = match code.as_str() {
+            "WRONGTYPE" => (409, "the key holds something else than a stream: delete it, or choose another `stream`"),
+            "NOAUTH" => (401, "set `auth`"),
+            _ if is_against_script(&complaint) && self.forward.repeats.idempotent => {
+                (403, "with `idempotent`, the user needs EVAL, GET, SET and XADD, on the stream and on hookgate:*")
+            }
+            "NOPERM" => (403, "let the user run XADD on this key, with ACL SETUSER"),
+            "OOM" => (503, "raise the server's `maxmemory`, or limit the stream with `stream_max_length`"),
+            "READONLY" | "MASTERDOWN" | "REDIRECT" => {
+                (503, "this is a replica: name the primary in `to`, or list both")
+            }
+            "MOVED" => (503, "another node of the cluster has this stream: list all nodes in `to`"),
+            "LOADING" | "BUSY" | "ASK" | "TRYAGAIN" => (503, "this passes by itself"),
+            _ => (503, "see the server's log"),
+        };
+        let why = format!("the server did not add to the stream `{}` ({text}): {remedy}", entry.stream.escape_debug());
+        Failure::refused(status, why, &self.forward.permanent)
+    }
+}
+
+/// Whether the server may take the same entry without the script: scripts are forbidden or unknown, or the marker is.
+/// Inside a script, a missing right is an `ERR`.
+fn is_against_script(Complaint { code, text }: &Complaint) -> bool {
+    matches!(code.as_str(), "NOPERM" | "CROSSSLOT") || code == "ERR" && !text.contains("Protocol error")
+}
+
+async fn ask(link: &Link, command: &Cmd) -> Result<Result<Value, Complaint>, Failure> {
+    let unanswered = |why: String| Failure::Unanswered(format!("the server did not confirm the entry: {why}"));
+    match link.ask(command).await.map_err(|error| unanswered(error.to_string()))? {
+        answer @ (Ok(Value::Int(0 | 1) | Value::BulkString(_)) | Err(_)) => Ok(answer),
+        Ok(_) => Err(unanswered("its answer is not that of XADD".to_owned())),
+    }
+}

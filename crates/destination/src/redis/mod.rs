@@ -1,0 +1,33 @@
+//! Adds events to a stream of Redis or Valkey.
+//!
+//! Guarantees:
+//!
+//! - An event is done when the server has added it, which is before the server writes to its disk or its replicas.
+//! - If the user may run scripts, a retry within `key_ttl` adds nothing.
+//! - A message that is too large has no effect on the others in flight.
+//! - Only the servers in `to` are ever connected to, whatever a cluster's redirection names.
+
+#[cfg(feature = "redis")]
+mod client;
+#[cfg(feature = "redis")]
+mod entry;
+#[cfg(feature = "redis")]
+mod link;
+
+use std::time::Duration;
+
+use super::Kind;
+use hookgate_config::kinds;
+
+pub(super) const KIND: Kind = Kind {
+    rules: kinds::redis::RULES,
+    // Each event costs the server a key for this long.
+    key_ttl: Duration::from_secs(60 * 60),
+    auth_is_header: false,
+    routes: &["subject"],
+    feature: "redis",
+    #[cfg(feature = "redis")]
+    open: Some(client::open),
+    #[cfg(not(feature = "redis"))]
+    open: None,
+};

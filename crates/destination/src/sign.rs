@@ -1,0 +1,97 @@
+//! Signs forwarded requests: with Standard Webhooks, or as the provider would sign them for this destination.
+
+use std::sync::Arc;
+
+use hookgate_providers::scheme::SharedKey;
+use hookgate_providers::{Headers, SignError, Unsigned, resign};
+use http::header::{HeaderMap, HeaderName, HeaderValue};
+
+use super::Route;
+use super::compose::target;
+use hookgate_config::{ForwardSettings, Signing};
+
+/// Signs the messages of one forward, as its setting `sign` says.
+pub(super) struct Signer {
+    forward: Arc<ForwardSettings>,
+    /// The key for Standard Webhooks.
+    key: Option<SharedKey>,
+}
+
+impl Signer {
+    pub(super) fn of(forward: &Arc<ForwardSettings>) -> Result<Self, &'static str> {
+        let key = match &forward.signing {
+            Signing::StandardWebhooks { secret } => {
+                let key = SharedKey::parse(secret.expose().trim().as_bytes()).ok().filter(|key| !key.is_short());
+                Some(key.ok_or("the forward's secret is not `whsec_` and the base64 of at least 24 random bytes")?)
+            }
+            Signing::Provider { .. } | Signing::None => None,
+        };
+        Ok(Self { forward: Arc::clone(forward), key })
+    }
+
+    /// A signer for the events of a batch, of which only the request is signed.
+    pub(super) fn without_key(self) -> Self {
+        Self { key: None, ..self }
+    }
+
+    /// Whether a received `webhook-*` header must be kept because the provider's signature scheme uses it. That prefix
+    /// is normally reserved for hookgate.
+    pub(super) fn is_of_provider(&self, name: &HeaderName) -> bool {
+        const RESERVED: &str = "webhook-";
+        let Signing::Provider { provider, .. } = &self.forward.signing else { return false };
+        name.as_str().starts_with(RESERVED) && provider.families.contains(&RESERVED)
+    }
+
+    /// Returns `headers` with the signature for the downstream key `id` and the time `now` (Unix seconds).
+    pub(super) fn sign(
+        &self,
+        mut headers: HeaderMap,
+        id: &str,
+        now: i64,
+        body: &[u8],
+        route: &Route,
+    ) -> Result<HeaderMap, SignError> {
+        let Signing::Provider { provider, key, .. } = &self.forward.signing else {
+            let signature = self.key.iter().map(|key| ("webhook-signature", key.sign(id, now, body)));
+            let own =
+                [("webhook-id", id.to_owned()), ("webhook-timestamp", now.to_string())].into_iter().chain(signature);
+            headers.extend(own.filter_map(|(name, value)| header(name, value.as_bytes())));
+            return Ok(headers);
+        };
+        // Don't set `webhook-id` and `webhook-timestamp` here. The provider's signature may cover headers of the same
+        // names, and overwriting them would make the signature invalid.
+        let headers: Headers = headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
+        let method = target::method(&self.forward, route);
+        let url = target::url(&self.forward.to, id, route);
+        let unsigned = Unsigned { method: method.as_str(), url: &url, headers: &headers, body, id: "", now };
+        Ok(resign(provider, &unsigned, key)?.iter().filter_map(|(name, value)| header(name, value)).collect())
+    }
+}
+
+/// This can't fail: names and values were either received as headers, or are tokens made by signing.
+fn header(name: &str, value: &[u8]) -> Option<(HeaderName, HeaderValue)> {
+    Some((name.parse().ok()?, HeaderValue::from_bytes(value).ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::settings;
+    use hookgate_config as config;
+
+    #[test]
+    fn a_signature_that_covers_the_method_differs_for_put() {
+        let signed = |method| {
+            let mut forward = settings("https://example.com/", "sign = 'provider'\nsecret = 'a-client-secret'");
+            let Signing::Provider { provider, .. } = &mut forward.signing else { panic!("another signature") };
+            **provider = *hookgate_providers::find("hubspot").unwrap();
+            forward.repeats.method = method;
+            Signer::of(&Arc::new(forward))
+                .unwrap()
+                .sign(HeaderMap::new(), "key-1", 1_700_000_000, b"[]", &Route::default())
+                .unwrap()
+        };
+        assert_eq!(signed(config::Method::Post), signed(config::Method::Post));
+        assert_ne!(signed(config::Method::Post), signed(config::Method::Put));
+    }
+}

@@ -1,0 +1,72 @@
+//! Calls `SendMessage` in SQS's JSON protocol, with the client of HTTP forwards:
+//! <https://docs.aws.amazon.com/AWSSimpleQueueService/latest/SQSDeveloperGuide/sqs-making-api-requests-json.html>.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use http::header::{CONTENT_TYPE, USER_AGENT};
+use http::{HeaderMap, HeaderName, HeaderValue, Method};
+use reqwest::Url;
+
+use super::answer;
+use super::request::SendMessage;
+use crate::http::Credentials;
+use crate::{Accepted, Destination, Message};
+use hookgate_config::kinds::sqs as settings;
+use hookgate_config::{ForwardSettings, Permanent};
+use hookgate_net::dialer::Dialer;
+use hookgate_net::failure::{BoxError, Failure};
+use hookgate_net::http::endpoint::{Endpoint, Wording, quoted, short_body};
+use hookgate_net::masking::MaskedSecrets;
+
+const WORDING: Wording = Wording { secure: "sqs://", plain: "sqs+http://", ..Wording::DESTINATION };
+
+struct Sqs {
+    forward: Arc<ForwardSettings>,
+    queue_url: String,
+    endpoint: Endpoint,
+    credentials: Credentials,
+}
+
+pub(super) fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
+    let queue = Url::parse(&settings::queue_url(forward.to.as_str()))?;
+    Ok(Box::new(Sqs {
+        forward: Arc::clone(forward),
+        endpoint: Endpoint::new(queue.join("/")?, forward.connection.clone(), &WORDING, dialer)?,
+        credentials: Credentials::of(forward, dialer)?,
+        queue_url: queue.into(),
+    }))
+}
+
+impl Destination for Sqs {
+    fn send<'a>(&'a self, message: Message<'a>) -> BoxFuture<'a, Result<Accepted, Failure>> {
+        Box::pin(async move {
+            let request = SendMessage::new(&self.queue_url, &message)?;
+            let body =
+                Bytes::from(serde_json::to_vec(&request).map_err(|error| Failure::Unsendable(error.to_string()))?);
+            let mut url = self.endpoint.url.to_string();
+            let mut headers = HeaderMap::from_iter([
+                (CONTENT_TYPE, HeaderValue::from_static("application/x-amz-json-1.0")),
+                (HeaderName::from_static("x-amz-target"), HeaderValue::from_static("AmazonSQS.SendMessage")),
+                (USER_AGENT, HeaderValue::from_static(concat!("hookgate/", env!("CARGO_PKG_VERSION")))),
+            ]);
+            self.credentials.add(&Method::POST, &mut url, &mut headers, &body, message.deadline).await?;
+            let secrets = || MaskedSecrets::of(&self.forward, &headers);
+            let response = self.endpoint.request(Method::POST, &url, headers.clone(), body, secrets).await?;
+            let status = response.status();
+            let answered = short_body(response.into_body()).await;
+            if status.is_success() {
+                answer::confirmation(&answered, &request.message_body)?;
+                return Ok(Accepted { status: 200, answer: None });
+            }
+            let error = answer::Error::read(status, &answered);
+            let said = error.said();
+            let why = format!("SQS answered {status}: {}", quoted(said.as_bytes(), &secrets()));
+            Err(match self.credentials.refused(status, &said, &headers) {
+                Some(advice) => Failure::refused(403, format!("{why}; {advice}"), &Permanent::default()),
+                None => error.judge(why, request.size(), &self.forward.permanent),
+            })
+        })
+    }
+}

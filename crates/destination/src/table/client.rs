@@ -1,0 +1,139 @@
+//! Hands a forward's rows to a few writers. Rows that wait at the same time share a transaction, and none waits for
+//! company.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use tokio::sync::{Mutex, OnceCell, oneshot};
+use tokio::time::{Instant, timeout};
+
+use super::failure::Fault;
+use super::row::Row;
+use super::writer::{Place, Writer};
+use crate::{Accepted, Destination, Message};
+use hookgate_base::batcher::{self, Batcher, Batches, UNLIMITED};
+use hookgate_base::error::with_causes;
+use hookgate_config::ForwardSettings;
+use hookgate_net::dialer::Dialer;
+use hookgate_net::failure::{BoxError, Failure, left};
+use hookgate_store::database::{Addresses, Route};
+
+/// The most connections of one forward in one process.
+const WRITERS: usize = 2;
+/// How long a writer works alone, before another takes the rows that wait. A transaction costs the server more than a
+/// row does, so one large batch is faster than two small ones.
+const ALONE: Duration = Duration::from_millis(5);
+/// The most rows in one transaction.
+const ROWS: usize = 128;
+/// A row with a larger body is written alone, which limits the size of a statement.
+const SMALL: usize = 256 * 1024;
+/// How long an unused connection stays open.
+const IDLE: Duration = Duration::from_secs(60);
+/// The time for a row, as a fraction of what is left of its attempt. The rest is for reporting a failure.
+const PART: f64 = 0.9;
+
+struct Table {
+    place: Arc<Place>,
+    dialer: Arc<Dialer>,
+    /// The writers start with the first event, and end when this is dropped.
+    queue: OnceCell<Batcher<Waiting>>,
+}
+
+struct Waiting {
+    row: Row,
+    deadline: Instant,
+    reply: oneshot::Sender<Result<(), Failure>>,
+}
+
+pub(super) fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
+    let table = forward.table.clone().ok_or("`table` is missing: write it in the configuration")?;
+    let target = forward.database().map_err(|why| format!("`to` {why}"))?.target;
+    Route::check_files_of(&target).map_err(|why| format!("`to` can't be used: {why}"))?;
+    let place = Arc::new(Place { forward: Arc::clone(forward), table, target });
+    Ok(Box::new(Table { place, dialer: Arc::clone(dialer), queue: OnceCell::new() }))
+}
+
+impl Destination for Table {
+    fn send<'a>(&'a self, message: Message<'a>) -> BoxFuture<'a, Result<Accepted, Failure>> {
+        Box::pin(async move {
+            let queue = self.queue.get_or_try_init(|| async { self.start() }).await?;
+            let (reply, result) = oneshot::channel();
+            let deadline = Instant::now() + left(message.deadline).mul_f64(PART);
+            // If there are no writers, `reply` is dropped.
+            let _ = queue.push(|| Waiting { row: Row::of(&message), deadline, reply });
+            let stopped = |_| Err(Failure::Unanswered("the table's writer has stopped".to_owned()));
+            result.await.unwrap_or_else(stopped).map(|()| Accepted { status: 200, answer: None })
+        })
+    }
+}
+
+impl Table {
+    fn start(&self) -> Result<Batcher<Waiting>, Failure> {
+        let dialer = Arc::clone(&self.dialer);
+        let allowed: Addresses = Box::new(move |host, port| {
+            let dialer = Arc::clone(&dialer);
+            Box::pin(async move { dialer.addresses(&host, port).await.map_err(|error| with_causes(&*error)) })
+        });
+        let route = Route::to_destination(&self.place.target, allowed).map_err(|error| {
+            Failure::Unreachable(format!("no connection to {}: {error}", self.place.forward.shown_servers()))
+        })?;
+        let (queue, batches) = batcher::queue(UNLIMITED, ROWS);
+        let shared = Arc::new((Mutex::new(batches), route));
+        for _ in 0..WRITERS.min(self.place.forward.policy.concurrency) {
+            let place = Arc::clone(&self.place);
+            let shared = Arc::clone(&shared);
+            tokio::spawn(async move {
+                let (batches, route) = &*shared;
+                work(Writer::new(place, route.options()), batches).await;
+            });
+        }
+        Ok(queue)
+    }
+}
+
+async fn work(mut writer: Writer, batches: &Mutex<Batches<Waiting>>) {
+    loop {
+        let next = async {
+            let mut turn = batches.lock().await;
+            turn.next().await.map(|batch| (turn, batch))
+        };
+        let next = if writer.is_connected() { timeout(IDLE, next).await } else { Ok(next.await) };
+        match next {
+            Ok(Some((mut turn, mut batch))) => {
+                turn.top_up(&mut batch).await;
+                let mut writing = pin!(write(&mut writer, batch));
+                if timeout(ALONE, &mut writing).await.is_err() {
+                    drop(turn);
+                    writing.await;
+                }
+            }
+            Ok(None) => return writer.close().await,
+            Err(_) => writer.close().await,
+        }
+    }
+}
+
+async fn write(writer: &mut Writer, batch: Vec<Waiting>) {
+    // The row of an attempt that has ended might overtake a later one.
+    let wanted = batch.into_iter().filter(|one| !one.reply.is_closed());
+    let (mut shared, mut alone): (Vec<_>, Vec<_>) =
+        wanted.partition(|one| !one.row.replaces && one.row.content().len() <= SMALL);
+    if let Some(deadline) = shared.iter().map(|one| one.deadline).min().filter(|_| shared.len() > 1) {
+        let rows: Vec<&Row> = shared.iter().map(|one| &one.row).collect();
+        let written = writer.write(&rows, deadline).await;
+        if !written.as_ref().is_err_and(Fault::may_be_of_a_row) {
+            for one in shared.drain(..) {
+                let _ = one.reply.send(written.as_ref().copied().map_err(|fault| writer.explain(fault)));
+            }
+        }
+    }
+    shared.append(&mut alone);
+    for Waiting { mut row, deadline, reply } in shared {
+        if !reply.is_closed() {
+            let written = writer.write_alone(&mut row, deadline).await;
+            let _ = reply.send(written.map_err(|fault| writer.explain(&fault)));
+        }
+    }
+}

@@ -1,0 +1,224 @@
+//! One connection to a forward's database, and the transactions on it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use sqlx::postgres::PgConnectOptions;
+use sqlx::{AssertSqlSafe, ConnectOptions, Connection, Executor, PgConnection};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::failure::{Fault, text};
+use super::row::Row;
+use super::sql::{self, Layout};
+use hookgate_base::sqlstate::ErrorClass;
+use hookgate_config::target::Target;
+use hookgate_config::{ForwardSettings, TableName};
+use hookgate_net::failure::{Failure, left};
+use hookgate_store::database::with_timeout;
+
+/// The server's time for a statement, as a fraction of ours. So it is the server that gives up, and it says why.
+const PART: f64 = 0.9;
+/// The age at which a connection is replaced, so that it follows a name that has moved.
+const LIFETIME: Duration = Duration::from_secs(300);
+/// How often rows are written anew because the table was altered. A migration may have several statements.
+const ANEW: usize = 3;
+
+/// Where a forward writes.
+pub(super) struct Place {
+    pub(super) forward: Arc<ForwardSettings>,
+    pub(super) table: TableName,
+    pub(super) target: Arc<Target>,
+}
+
+pub(super) struct Writer {
+    place: Arc<Place>,
+    options: PgConnectOptions,
+    /// The table, with its schema once that is known.
+    table: TableName,
+    /// The name and type of each of its columns, as last read.
+    columns: Vec<(String, String)>,
+    /// Only a session that has ended its last transaction in order is kept.
+    session: Option<Session>,
+}
+
+struct Session {
+    conn: PgConnection,
+    opened: Instant,
+    /// Read again after an error, which may come from a change of the table.
+    layout: Option<Layout>,
+}
+
+impl Writer {
+    pub(super) fn new(place: Arc<Place>, options: &PgConnectOptions) -> Self {
+        // Poolers refuse `extra_float_digits`.
+        let options = options.clone().application_name("hookgate table").extra_float_digits(None);
+        let options = options.disable_statement_logging();
+        Self { table: place.table.clone(), columns: Vec::new(), place, options, session: None }
+    }
+
+    pub(super) fn explain(&self, fault: &Fault) -> Failure {
+        fault.explained(&self.place.forward, &self.table, &self.place.target.user)
+    }
+
+    pub(super) fn is_connected(&self) -> bool {
+        self.session.is_some()
+    }
+
+    pub(super) async fn close(&mut self) {
+        if let Some(session) = self.session.take() {
+            // This only spares the server a line in its log.
+            let _ = timeout(Duration::from_secs(1), session.conn.close()).await;
+        }
+    }
+
+    /// Writes the rows into the columns that the table has when they commit.
+    pub(super) async fn write(&mut self, rows: &[&Row], deadline: Instant) -> Result<(), Fault> {
+        for _ in 0..ANEW {
+            let written = self.write_once(rows, deadline).await;
+            let is_altered = match &written {
+                Err(Fault::Altered) => true,
+                Err(Fault::NotJson | Fault::Writing(sqlx::Error::Database(_))) => self.is_altered(deadline).await,
+                _ => false,
+            };
+            if !is_altered {
+                return written;
+            }
+        }
+        self.write_once(rows, deadline).await
+    }
+
+    /// Whether the columns are known to have changed since they were read.
+    async fn is_altered(&mut self, deadline: Instant) -> bool {
+        let Ok(mut session) = self.begin(deadline).await else { return false };
+        let Ok(Ok(found)) = timeout_at(deadline, sql::columns(&mut session.conn, &self.table)).await else {
+            return false;
+        };
+        self.roll_back(session, deadline).await;
+        found != self.columns
+    }
+
+    /// Transaction: the rows commit together. Either all of them replace earlier ones, or none.
+    async fn write_once(&mut self, rows: &[&Row], deadline: Instant) -> Result<(), Fault> {
+        let mut session = self.begin(deadline).await?;
+        let written = async {
+            let layout = match &mut session.layout {
+                Some(layout) => layout,
+                unknown => unknown.insert(self.examine(&mut session.conn, deadline).await?),
+            };
+            if !rows.iter().all(|row| layout.holds(row)) {
+                return Err(Fault::NotJson);
+            }
+            layout.write(&mut session.conn, rows, rows.iter().any(|row| row.replaces)).await?;
+            // Only now, because the insert's lock keeps `alter table` out until the commit:
+            // <https://www.postgresql.org/docs/current/explicit-locking.html#LOCKING-TABLES>
+            if sql::columns(&mut session.conn, &self.table).await? != self.columns {
+                return Err(Fault::Altered);
+            }
+            run(&mut session.conn, "commit".to_owned()).await.map_err(Fault::Committing)
+        };
+        let written = timeout_at(deadline, written).await.unwrap_or(Err(Fault::Late));
+        match &written {
+            Ok(()) => self.session = Some(session),
+            Err(fault) if fault.may_be_of_a_row() || matches!(fault, Fault::Altered) => {
+                self.roll_back(session, deadline).await
+            }
+            Err(_) => {}
+        }
+        written
+    }
+
+    /// Writes one row. If Postgres can't hold its body as `jsonb`, the row gets no `payload`.
+    pub(super) async fn write_alone(&mut self, row: &mut Row, deadline: Instant) -> Result<(), Fault> {
+        let written = self.write(&[&*row], deadline).await;
+        if !row.is_json || !written.as_ref().is_err_and(Fault::may_be_of_json) {
+            return written;
+        }
+        // The cause may as well be a constraint or a trigger of the table.
+        let mut session = self.begin(deadline).await?;
+        let tried = timeout_at(deadline, sql::try_as_json(&mut session.conn, row)).await.map_err(|_| Fault::Late)?;
+        self.roll_back(session, deadline).await;
+        if !tried.map_err(Fault::Writing).is_err_and(|fault| fault.may_be_of_json()) {
+            return written;
+        }
+        row.is_json = false;
+        self.write(&[&*row], deadline).await
+    }
+
+    async fn roll_back(&mut self, mut session: Session, deadline: Instant) {
+        session.layout = None;
+        if let Ok(Ok(())) = timeout_at(deadline, run(&mut session.conn, "rollback".to_owned())).await {
+            self.session = Some(session);
+        }
+    }
+
+    /// Begins a transaction, on a new connection if the kept one has broken meanwhile.
+    async fn begin(&mut self, deadline: Instant) -> Result<Session, Fault> {
+        if self.session.as_ref().is_some_and(|session| session.opened.elapsed() > LIFETIME) {
+            self.close().await;
+        }
+        if let Some(mut session) = self.session.take() {
+            let patience = self.place.target.connect_timeout.min(left(deadline) / 2);
+            if with_timeout(patience, run(&mut session.conn, beginning(deadline))).await.is_ok() {
+                return Ok(session);
+            }
+        }
+        let opening = async {
+            let mut conn = self.options.connect().await?;
+            run(&mut conn, beginning(deadline)).await?;
+            Ok::<_, sqlx::Error>(Session { conn, opened: Instant::now(), layout: None })
+        };
+        with_timeout(left(deadline), Box::pin(opening)).await.map_err(Fault::Connecting)
+    }
+
+    /// Reads the table's columns, in a transaction that is open before and after.
+    ///
+    /// Transaction: a missing table is created and committed by itself, so that it stays if the first row is refused.
+    async fn examine(&mut self, conn: &mut PgConnection, deadline: Instant) -> Result<Layout, Fault> {
+        self.table = sql::locate(conn, &self.place.table).await?;
+        let mut columns = sql::columns(conn, &self.table).await?;
+        if columns.is_empty() {
+            sql::lock(conn).await?;
+            if sql::columns(conn, &self.table).await?.is_empty() {
+                self.create(conn).await?;
+            }
+            run(conn, format!("commit; {}", beginning(deadline))).await?;
+            columns = sql::columns(conn, &self.table).await?;
+        }
+        self.columns = columns;
+        Layout::of(&self.table, &self.columns).map_err(|why| Fault::Unfit(format!("{} {why}", self.table)))
+    }
+
+    async fn create(&self, conn: &mut PgConnection) -> Result<(), Fault> {
+        let table = &self.table;
+        if let Some(name) = sql::namesake(conn, table).await? {
+            let other = TableName { schema: table.schema.clone(), name };
+            return Err(Fault::Unfit(format!(
+                "{table} does not exist, but {other} does: write table = '{other}', or choose another name"
+            )));
+        }
+        let definition = sql::definition(table, sql::has_schema(conn, table).await?);
+        match run(conn, definition.clone()).await {
+            Err(error) if ErrorClass::of(&error).is_some_and(|class| !class.is_outage()) => Err(Fault::Unfit(format!(
+                "{table} does not exist, and can't be created ({}). As the database's owner, run: {definition} {}",
+                text(&error),
+                sql::grant(table, &self.place.target.user)
+            ))),
+            created => Ok(created?),
+        }
+    }
+}
+
+/// The limits end with the transaction, so they hold behind a pooler. The second frees the keys of a gateway that has
+/// vanished before its commit. A stricter isolation level would fail on a row that another gateway has just written.
+fn beginning(deadline: Instant) -> String {
+    let limit = left(deadline).mul_f64(PART).as_millis().clamp(1, i32::MAX.unsigned_abs().into());
+    format!(
+        "begin isolation level read committed; set local statement_timeout = {limit}; \
+         set local idle_in_transaction_session_timeout = {limit}"
+    )
+}
+
+/// Runs statements that hold nothing of an event.
+async fn run(conn: &mut PgConnection, statements: String) -> sqlx::Result<()> {
+    conn.execute(sqlx::raw_sql(AssertSqlSafe(statements))).await.map(drop)
+}

@@ -1,0 +1,190 @@
+//! What all forwards share to make connections: the resolver, and the trust for TLS.
+//!
+//! `openssl req -x509` marks a self-signed certificate as a CA. The standard verifier rejects a CA certificate as a
+//! server certificate, even if it is explicitly trusted. This verifier accepts such a certificate if it is listed in
+//! `tls.ca` and its name and dates are valid. All other certificates are verified as usual.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use rustls::client::WebPkiServerVerifier;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
+use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use socket2::{SockRef, TcpKeepalive};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, timeout, timeout_at};
+use tokio_rustls::TlsConnector;
+
+use crate::failure::{BoxError, left};
+use hookgate_base::outbound::Resolver;
+use hookgate_config::{Connection, ForwardTls};
+
+/// The interval between TCP keepalive probes on an idle connection, so that firewalls keep the connection open and a
+/// dead peer is noticed.
+pub(super) const PROBE: Duration = Duration::from_secs(15);
+pub(super) const PROBES: u32 = 3;
+
+/// A connection's byte stream, with or without TLS.
+pub trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
+impl<S: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for S {}
+
+/// The forwards of one configuration share a dialer. A reload makes a new one, and so reads the system's certificates
+/// again.
+pub struct Dialer {
+    /// Resolves a destination's name, and refuses addresses that are not allowed.
+    pub resolver: Resolver,
+    provider: Arc<CryptoProvider>,
+    /// Trusts the system's root certificates. They are read on first use, because a system may have none.
+    system: OnceLock<Arc<dyn ServerCertVerifier>>,
+}
+
+impl Dialer {
+    pub fn new(resolver: Resolver) -> Arc<Self> {
+        let provider = CryptoProvider::get_default().cloned();
+        let provider = provider.unwrap_or_else(|| Arc::new(rustls::crypto::ring::default_provider()));
+        Arc::new(Self { resolver, provider, system: OnceLock::new() })
+    }
+
+    /// The addresses of `host` that `outbound` allows: at least one. `host` is a name or an address, as in a URL.
+    pub async fn addresses(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>, BoxError> {
+        Ok(self.resolver.addresses_of(host).await?.into_iter().map(|address| (address, port).into()).collect())
+    }
+
+    /// Connects to a server within the forward's `connect_timeout`.
+    pub async fn connect(
+        &self,
+        host: &str,
+        port: u16,
+        tls: bool,
+        settings: &Connection,
+    ) -> Result<Box<dyn Stream>, BoxError> {
+        let deadline = Instant::now() + settings.connect_timeout;
+        let connecting = async {
+            let tcp = reach(self.addresses(host, port).await?, deadline).await?;
+            if !tls {
+                return Ok::<Box<dyn Stream>, BoxError>(Box::new(tcp));
+            }
+            let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())?;
+            let connector = TlsConnector::from(Arc::new(self.tls(settings.tls.as_ref())?));
+            let stream = connector.connect(name, tcp).await.map_err(|error| format!("TLS failed: {error}"))?;
+            Ok(Box::new(stream))
+        };
+        timeout_at(deadline, connecting).await.map_err(|_| SILENT)?
+    }
+
+    /// Builds a forward's TLS configuration. If `ca` is set, it replaces the system's root certificates, so that only
+    /// the operator's own CA can vouch for the destination.
+    pub fn tls(&self, tls: Option<&ForwardTls>) -> Result<ClientConfig, BoxError> {
+        let verifier = match tls.and_then(|tls| tls.ca.as_ref()) {
+            Some(ca) => Arc::new(OwnAuthority::new(ca.expose().as_bytes(), &self.provider)?),
+            None => self.system()?,
+        };
+        let config = ClientConfig::builder_with_provider(Arc::clone(&self.provider))
+            .with_safe_default_protocol_versions()?
+            .dangerous()
+            .with_custom_certificate_verifier(verifier);
+        let Some((certificate, key)) = tls.and_then(|tls| tls.client_cert.as_ref().zip(tls.client_key.as_ref())) else {
+            return Ok(config.with_no_client_auth());
+        };
+        let chain = CertificateDer::pem_slice_iter(certificate.expose().as_bytes()).collect::<Result<_, _>>()?;
+        Ok(config.with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(key.expose().as_bytes())?)?)
+    }
+
+    fn system(&self) -> Result<Arc<dyn ServerCertVerifier>, Error> {
+        if let Some(system) = self.system.get() {
+            return Ok(Arc::clone(system));
+        }
+        let system = rustls_platform_verifier::Verifier::new(Arc::clone(&self.provider))?;
+        Ok(Arc::clone(self.system.get_or_init(|| Arc::new(system))))
+    }
+}
+
+const SILENT: &str = "it did not answer within `connect_timeout`";
+
+/// Connects to the first address that answers. Each gets its share of the time that is left.
+async fn reach(addresses: Vec<SocketAddr>, deadline: Instant) -> Result<TcpStream, BoxError> {
+    let mut why = BoxError::from(SILENT);
+    for (tried, address) in addresses.iter().enumerate() {
+        match timeout(left(deadline) / (addresses.len() - tried) as u32, TcpStream::connect(address)).await {
+            Ok(Ok(tcp)) => {
+                tcp.set_nodelay(true)?;
+                let probes = TcpKeepalive::new().with_time(PROBE).with_interval(PROBE).with_retries(PROBES);
+                SockRef::from(&tcp).set_tcp_keepalive(&probes)?;
+                return Ok(tcp);
+            }
+            Ok(Err(error)) => why = error.into(),
+            Err(_) => why = SILENT.into(),
+        }
+    }
+    Err(why)
+}
+
+#[derive(Debug)]
+struct OwnAuthority {
+    usual: Arc<WebPkiServerVerifier>,
+    named: Vec<CertificateDer<'static>>,
+}
+
+impl OwnAuthority {
+    fn new(ca: &[u8], provider: &Arc<CryptoProvider>) -> Result<Self, BoxError> {
+        let named: Vec<CertificateDer<'static>> = CertificateDer::pem_slice_iter(ca).collect::<Result<_, _>>()?;
+        let mut roots = RootCertStore::empty();
+        for certificate in &named {
+            roots.add(certificate.clone())?;
+        }
+        let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider)).build()?;
+        Ok(Self { usual, named })
+    }
+}
+
+impl ServerCertVerifier for OwnAuthority {
+    fn verify_server_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        server_name: &ServerName<'_>,
+        ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let judged = self.usual.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);
+        match judged {
+            // Accept a CA certificate as the server's certificate if `tls.ca` lists it. The standard verifier has
+            // already checked the dates, so only the host name is left to check.
+            Err(Error::InvalidCertificate(CertificateError::Other(why)))
+                if why.0.to_string().contains("CaUsedAsEndEntity") && self.named.contains(end_entity) =>
+            {
+                rustls::client::verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?;
+                Ok(ServerCertVerified::assertion())
+            }
+            judged => judged,
+        }
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.usual.verify_tls12_signature(message, certificate, signed)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.usual.verify_tls13_signature(message, certificate, signed)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.usual.supported_verify_schemes()
+    }
+}

@@ -1,0 +1,70 @@
+//! Why a message was not accepted, and what that says about its effect.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use hookgate_config::Permanent;
+
+pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
+/// Why a message was not accepted. The texts are shown to operators, so they hold no secret.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Failure {
+    /// This event can't be sent to this destination, now or later.
+    Unsendable(String),
+    /// Nothing was sent, because there is no connection.
+    Unreachable(String),
+    /// It was sent, but the connection broke or the answer makes no sense.
+    Unanswered(String),
+    /// No answer came in time, and it may have been sent.
+    TimedOut(String),
+    /// The destination answered that it does not accept it.
+    Refused(Refusal),
+}
+
+impl Failure {
+    /// The server answered that it did not take the message. `status` is the nearest code of HTTP.
+    pub fn refused(status: u16, why: String, permanent: &Permanent) -> Self {
+        let retry = if permanent.holds(status) { Retry::Never } else { Retry::Later(None) };
+        Self::Refused(Refusal { status, why, retry, proves_no_effect: true })
+    }
+
+    /// The message has `size` bytes, and `whose` limit, such as "the server's `max_payload`", is lower.
+    pub fn too_large(size: usize, limit: usize, whose: &str) -> Self {
+        Self::above(&format!("it has {size} bytes, and {whose} is {limit} bytes"))
+    }
+
+    /// The message is too large, as `how` explains. No retry would change that, so the job is dead at once.
+    pub fn above(how: &str) -> Self {
+        let why =
+            format!("the message is too large: {how}. Raise the limit or shorten it with `transform`, and replay it");
+        Self::Refused(Refusal { status: 413, why, retry: Retry::Never, proves_no_effect: true })
+    }
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub struct Refusal {
+    /// A code of HTTP. 5xx counts against the breaker.
+    pub status: u16,
+    pub why: String,
+    pub retry: Retry,
+    /// Whether the answer proves that the message had no effect. Otherwise the status decides: after a 5xx, for example,
+    /// it may have had one.
+    pub proves_no_effect: bool,
+}
+
+/// When a refused message is sent again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Retry {
+    /// By the forward's schedule, but not before the time that the destination asked for.
+    Later(Option<Duration>),
+    /// The destination limits its rate, so the whole forward pauses, and the job counts no failure.
+    AfterPause(Option<Duration>),
+    Never,
+}
+
+/// The time until `deadline`.
+pub fn left(deadline: Instant) -> Duration {
+    deadline.saturating_duration_since(Instant::now())
+}

@@ -1,0 +1,87 @@
+//! Sends one forward's HTTP requests, with a minimal client.
+//!
+//! The client uses hyper directly, because reqwest gives no access to the underlying connections. hookgate needs that
+//! access to report invalid responses, and to read responses that arrive before the request is fully sent. See
+//! `wire.rs`.
+
+use std::time::Duration;
+
+use axum::body::Body;
+use bytes::Bytes;
+use http::header::{ACCEPT, HeaderMap, HeaderValue, PROXY_AUTHORIZATION};
+use http::uri::Scheme;
+use http::{Method, Request, Uri};
+use hyper_util::client::legacy::{self, ResponseFuture};
+use hyper_util::rt::{TokioExecutor, TokioTimer};
+
+use super::connect::{Connector, Via};
+use super::pool::Pool;
+use crate::dialer::Dialer;
+use crate::failure::BoxError;
+use hookgate_config::{Connection, Http2};
+
+/// How long an idle connection is kept. If the server closes a connection just as an attempt reuses it, the attempt
+/// fails. So hookgate should close idle connections first. The value is therefore just below the 5 s after which a
+/// Node.js server closes them (<https://nodejs.org/api/http.html#serverkeepalivetimeout>).
+pub(super) const IDLE: Duration = Duration::from_secs(4);
+
+/// Sends requests to one destination, without following redirects or decompressing responses. Only the configured proxy
+/// is used. HTTP_PROXY and NO_PROXY are ignored, so they can't change where payloads go.
+pub(super) struct Client {
+    pool: Pool,
+    /// Proxy credentials to add to each plain HTTP request. For HTTPS, the connector sends the credentials when it
+    /// opens the tunnel.
+    proxy_auth: Option<HeaderValue>,
+}
+
+impl Client {
+    /// Builds a client for the destination `to`. The client has no request timeout, so the caller must enforce one.
+    pub(super) fn new(to: &Uri, connection: &Connection, idle: Duration, dialer: &Dialer) -> Result<Self, BoxError> {
+        let via = match &connection.proxy {
+            Some(proxy) => Some(Via {
+                proxy: proxy.as_str().parse()?,
+                auth: connection.proxy_auth.as_ref().map(|auth| auth.value.clone()),
+            }),
+            None => None,
+        };
+        let secure = |uri: &Uri| uri.scheme() == Some(&Scheme::HTTPS);
+        let needs_tls = secure(to) || via.as_ref().is_some_and(|via| secure(&via.proxy));
+        // Set up TLS only if needed, so that plain HTTP works on systems without CA certificates.
+        let mut tls = needs_tls.then(|| dialer.tls(connection.tls.as_ref())).transpose()?;
+        if let Some(tls) = &mut tls {
+            let spoken: &[&[u8]] = match connection.http2 {
+                Http2::Auto => &[b"h2", b"http/1.1"],
+                Http2::Never => &[b"http/1.1"],
+                Http2::PriorKnowledge => &[b"h2"],
+            };
+            tls.alpn_protocols = spoken.iter().map(|protocol| protocol.to_vec()).collect();
+        }
+        let proxy_auth = via.as_ref().filter(|_| !secure(to)).and_then(|via| via.auth.clone());
+        let connector = Connector::new(dialer.resolver.clone(), tls, via, connection.connect_timeout);
+        let mut builder = legacy::Client::builder(TokioExecutor::new());
+        builder
+            .timer(TokioTimer::new())
+            .pool_timer(TokioTimer::new())
+            .pool_idle_timeout(idle)
+            .http2_only(connection.http2 == Http2::PriorKnowledge);
+        Ok(Self { pool: Pool::new(to.clone(), builder, connector, &dialer.resolver), proxy_auth })
+    }
+
+    /// Sends one request. hyper retries on another connection only if no byte of the request has been written yet.
+    pub(super) fn request(&self, method: Method, to: Uri, mut headers: HeaderMap, body: Bytes) -> ResponseFuture {
+        headers.entry(ACCEPT).or_insert(HeaderValue::from_static("*/*"));
+        let mut request = Request::new(Body::from(body));
+        *request.method_mut() = method;
+        *request.uri_mut() = to;
+        *request.headers_mut() = headers;
+        self.pass(request)
+    }
+
+    /// Like [`Client::request`], but adds no header that the destination sees, except `host`.
+    pub(super) fn pass(&self, mut request: Request<Body>) -> ResponseFuture {
+        if let Some(auth) = &self.proxy_auth {
+            request.headers_mut().insert(PROXY_AUTHORIZATION, auth.clone());
+        }
+        self.pool.request(request)
+    }
+}

@@ -1,0 +1,181 @@
+//! Connects a forward to its destination: directly or through a proxy, with TLS or without.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use http::uri::Scheme;
+use http::{HeaderValue, Uri};
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::connect::dns::Name;
+use hyper_util::client::legacy::connect::proxy::Tunnel;
+use hyper_util::rt::TokioIo;
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_rustls::TlsConnector;
+use tower::{Service, ServiceExt as _};
+
+use super::wire::{Speaks, Wire};
+use crate::dialer::{PROBE, PROBES};
+use crate::failure::BoxError;
+use hookgate_base::lock::locked;
+use hookgate_base::outbound::{Resolver, is_address};
+
+/// A connection's byte stream, with or without TLS.
+pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
+
+type Io = TokioIo<Box<dyn Stream>>;
+
+/// The proxy that a forward goes through.
+#[derive(Debug, Clone)]
+pub(super) struct Via {
+    pub(super) proxy: Uri,
+    pub(super) auth: Option<HeaderValue>,
+}
+
+/// Makes the connections of one forward.
+#[derive(Clone)]
+pub(super) struct Connector {
+    tcp: HttpConnector<Names>,
+    resolver: Resolver,
+    /// The addresses that this connector and its clones have connected to.
+    used: Arc<Mutex<Vec<IpAddr>>>,
+    /// The TLS configuration. `None` if neither the destination nor the proxy uses TLS.
+    tls: Option<Arc<ClientConfig>>,
+    via: Option<Via>,
+    /// How long connecting may take, including the proxy and the TLS handshakes.
+    within: Duration,
+}
+
+impl Connector {
+    pub(super) fn new(resolver: Resolver, tls: Option<ClientConfig>, via: Option<Via>, within: Duration) -> Self {
+        let mut tcp = HttpConnector::new_with_resolver(Names(resolver.clone()));
+        tcp.enforce_http(false);
+        tcp.set_nodelay(true);
+        tcp.set_connect_timeout(Some(within));
+        tcp.set_keepalive(Some(PROBE));
+        tcp.set_keepalive_interval(Some(PROBE));
+        tcp.set_keepalive_retries(Some(PROBES));
+        Self { tcp, resolver, used: Arc::default(), tls: tls.map(Arc::new), via, within }
+    }
+
+    /// A connector like this one that has made no connection yet.
+    pub(super) fn anew(&self) -> Self {
+        Self { used: Arc::default(), ..self.clone() }
+    }
+
+    /// Whether new connections should replace those that were made so far.
+    pub(super) async fn is_outdated(&self, to: &Uri) -> bool {
+        let used = locked(&self.used).clone();
+        match &self.via {
+            // Only the proxy knows where the name leads. So the connections are replaced whenever a new one can be
+            // made, which a trial without a request shows.
+            Some(_) if !used.is_empty() && !is_address(to.host().unwrap_or_default()) => {
+                self.anew().oneshot(to.clone()).await.is_ok()
+            }
+            via => {
+                let next_hop = via.as_ref().map_or(to, |via| &via.proxy);
+                self.resolver.has_moved(next_hop.host().unwrap_or_default(), &used).await
+            }
+        }
+    }
+
+    async fn connect(self, to: Uri) -> Result<Wire, BoxError> {
+        let secure = to.scheme() == Some(&Scheme::HTTPS);
+        let Some(via) = self.via.clone() else {
+            let tcp = self.reach(&to).await?;
+            return if secure { self.secure(tcp, &to).await } else { Ok(Wire::new(tcp, Speaks::Http1)) };
+        };
+        if !secure {
+            return Ok(Wire::new(self.reach_proxy(via.proxy).await?.into_inner(), Speaks::Http1ToProxy));
+        }
+        let reach = self.clone();
+        let reach = tower::service_fn(move |proxy| reach.clone().reach_proxy(proxy));
+        let mut tunnel = Tunnel::new(via.proxy, reach);
+        if let Some(auth) = via.auth {
+            tunnel = tunnel.with_auth(auth);
+        }
+        let through = tunnel.call(to.clone()).await?;
+        self.secure(through.into_inner(), &to).await
+    }
+
+    async fn reach(&self, to: &Uri) -> Result<Box<dyn Stream>, BoxError> {
+        let tcp = self.tcp.clone().oneshot(to.clone()).await?.into_inner();
+        let mut used = locked(&self.used);
+        let new = tcp.peer_addr().ok().map(|peer| peer.ip()).filter(|address| !used.contains(address));
+        used.extend(new);
+        Ok(Box::new(tcp))
+    }
+
+    async fn reach_proxy(self, proxy: Uri) -> Result<Io, BoxError> {
+        let tcp = self.reach(&proxy).await?;
+        if proxy.scheme() != Some(&Scheme::HTTPS) {
+            return Ok(TokioIo::new(tcp));
+        }
+        // Disable ALPN for the handshake with the proxy, because the configured protocols apply only to the
+        // destination.
+        let mut tls = self.tls()?.as_ref().clone();
+        tls.alpn_protocols.clear();
+        let stream = TlsConnector::from(Arc::new(tls)).connect(name(&proxy)?, tcp).await?;
+        Ok(TokioIo::new(Box::new(stream)))
+    }
+
+    async fn secure(&self, tcp: Box<dyn Stream>, to: &Uri) -> Result<Wire, BoxError> {
+        let stream = TlsConnector::from(self.tls()?).connect(name(to)?, tcp).await?;
+        let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
+        Ok(Wire::new(Box::new(stream), if is_http2 { Speaks::Http2 } else { Speaks::Http1 }))
+    }
+
+    fn tls(&self) -> Result<Arc<ClientConfig>, BoxError> {
+        self.tls.clone().ok_or_else(|| "there is no TLS configuration".into())
+    }
+}
+
+/// The host name to check the certificate against. Strips the brackets that URLs put around IPv6 addresses.
+fn name(of: &Uri) -> Result<ServerName<'static>, BoxError> {
+    let host = of.host().unwrap_or_default().trim_start_matches('[').trim_end_matches(']');
+    Ok(ServerName::try_from(host.to_owned())?)
+}
+
+impl Service<Uri> for Connector {
+    type Response = TokioIo<Wire>;
+    type Error = BoxError;
+    type Future = BoxFuture<'static, Result<TokioIo<Wire>, BoxError>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, to: Uri) -> Self::Future {
+        let connector = self.clone();
+        Box::pin(async move {
+            let within = connector.within;
+            let late = |_| BoxError::from(io::Error::from(io::ErrorKind::TimedOut));
+            tokio::time::timeout(within, connector.connect(to)).await.map_err(late)?.map(TokioIo::new)
+        })
+    }
+}
+
+/// Adapts the DNS resolver from the `outbound` module to hyper's connector interface.
+#[derive(Clone)]
+struct Names(Resolver);
+
+impl Service<Name> for Names {
+    type Response = std::vec::IntoIter<SocketAddr>;
+    type Error = BoxError;
+    type Future = BoxFuture<'static, Result<Self::Response, BoxError>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, name: Name) -> Self::Future {
+        let resolver = self.0.clone();
+        Box::pin(async move { Ok(resolver.right_addresses(name.as_str()).await?.into_iter()) })
+    }
+}

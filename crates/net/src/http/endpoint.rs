@@ -1,0 +1,122 @@
+//! A server that a forward calls over HTTP: its destination, or the one that hands out its tokens.
+
+use std::time::Duration;
+
+use axum::body::Body;
+use bytes::Bytes;
+use http::{HeaderMap, Method, Request, Response};
+use http_body_util::{BodyExt, Limited};
+use hyper::body::Incoming;
+use reqwest::Url;
+
+use super::client::{Client, IDLE};
+use super::diagnosis;
+use super::echoed_secrets::MaskedSecrets;
+use super::response::{Excerpt, LONGEST_READ};
+use super::service::NoAnswer;
+use crate::dialer::Dialer;
+use crate::failure::{BoxError, Failure};
+use hookgate_config::Connection;
+
+/// The words in which errors about an endpoint differ.
+pub struct Wording {
+    /// The option that holds its URL.
+    pub url: &'static str,
+    /// How that URL begins if the endpoint uses TLS.
+    pub secure: &'static str,
+    /// How it begins if the endpoint does not.
+    pub plain: &'static str,
+    /// The option that holds its certificates.
+    pub tls: &'static str,
+    /// More advice about a certificate that is not trusted.
+    pub public_authority: &'static str,
+    /// What it means that a request got no answer.
+    pub doubt: &'static str,
+}
+
+impl Wording {
+    pub const DESTINATION: Self = Self {
+        url: "to",
+        secure: "https://",
+        plain: "http://",
+        tls: "tls",
+        public_authority: "",
+        doubt: "; whether the destination handled it is not known",
+    };
+}
+
+pub struct Endpoint {
+    pub url: Url,
+    pub(super) connection: Connection,
+    pub(super) wording: &'static Wording,
+    client: Client,
+}
+
+impl Endpoint {
+    /// Opens no connection yet.
+    pub fn new(url: Url, connection: Connection, wording: &'static Wording, dialer: &Dialer) -> Result<Self, BoxError> {
+        Self::keeping(IDLE, url, connection, wording, dialer)
+    }
+
+    /// Like [`Self::new`], but keeps an unused connection for `idle`.
+    pub(super) fn keeping(
+        idle: Duration,
+        url: Url,
+        connection: Connection,
+        wording: &'static Wording,
+        dialer: &Dialer,
+    ) -> Result<Self, BoxError> {
+        let Wording { url: option, tls, .. } = wording;
+        let uri = (url.as_str().parse())
+            .map_err(|_| format!("`{option}` is not a URL: use one such as `http://127.0.0.1:3000/hooks`"))?;
+        let client = Client::new(&uri, &connection, idle, dialer).map_err(|_| {
+            format!(
+                "the HTTP client could not be set up: for https, are CA certificates installed? With `{tls}`, does the \
+                 key belong to the certificate?"
+            )
+        })?;
+        Ok(Self { url, connection, wording, client })
+    }
+
+    /// Sends one request to `url`, which is on this server, and waits for the head of the response.
+    pub async fn request(
+        &self,
+        method: Method,
+        url: &str,
+        headers: HeaderMap,
+        body: Bytes,
+        secrets: impl FnOnce() -> MaskedSecrets,
+    ) -> Result<Response<Incoming>, Failure> {
+        let uri = url.parse().map_err(|_| invalid_url())?;
+        self.client.request(method, uri, headers, body).await.map_err(|error| {
+            let why = diagnosis::attempt_error(&error, self, &secrets());
+            if error.is_connect() { Failure::Unreachable(why) } else { Failure::Unanswered(why) }
+        })
+    }
+
+    /// Sends a request as it is. An error quotes nothing of what the server sent.
+    pub(super) async fn pass(&self, request: Request<Body>) -> Result<Response<Incoming>, NoAnswer> {
+        self.client.pass(request).await.map_err(|error| {
+            let mut why = diagnosis::attempt_error(&error, self, &MaskedSecrets::escaped_too(Vec::new()));
+            why.truncate(why.find(diagnosis::QUOTE).unwrap_or(why.len()));
+            NoAnswer { why, was_sent: !error.is_connect() }
+        })
+    }
+}
+
+pub fn invalid_url() -> Failure {
+    Failure::Unsendable("the URL is too long or not valid, with the key and the script's path and query".to_owned())
+}
+
+/// Reads a body that should be short. It is empty if it is not, or if it breaks off.
+pub async fn short_body(body: Incoming) -> Bytes {
+    Limited::new(body, LONGEST_READ).collect().await.map(|all| all.to_bytes()).unwrap_or_default()
+}
+
+/// What a server said, as one short line without the secrets.
+pub fn quoted(said: &[u8], secrets: &MaskedSecrets) -> String {
+    let mut excerpt = Excerpt::default();
+    let _ = excerpt.take(said);
+    excerpt.end();
+    excerpt.without(secrets).text()
+}

@@ -1,0 +1,12 @@
+//! The HTTP client. It follows no redirects, and knows whether a request that failed was sent.
+
+pub(crate) mod client;
+pub(crate) mod connect;
+pub(crate) mod diagnosis;
+pub mod echoed_secrets;
+pub mod endpoint;
+pub(crate) mod pool;
+pub mod response;
+pub mod service;
+pub mod upstream;
+pub(crate) mod wire;

@@ -1,0 +1,215 @@
+//! Classifies and quotes an HTTP response that is no success. This module does no I/O.
+
+use std::ops::ControlFlow;
+
+use chrono::{DateTime, Utc};
+use http::StatusCode;
+use http::header::{self, HeaderMap};
+use reqwest::Url;
+
+use super::echoed_secrets::MaskedSecrets;
+use crate::failure::{Refusal, Retry};
+use hookgate_base::hops;
+use hookgate_base::retry_after::retry_after;
+use hookgate_base::text::misleads;
+use hookgate_config::Permanent;
+
+/// The maximum number of bytes to read from a response body. Reading the whole body allows the connection to be reused.
+/// If the body is longer, the connection is closed instead.
+pub(super) const LONGEST_READ: usize = 64 * 1024;
+
+/// The maximum number of bytes of a response's body that are kept for the operator.
+pub(super) const LONGEST_KEPT: usize = 1024;
+
+/// The beginning of a response's body.
+#[derive(Default)]
+pub struct Excerpt {
+    kept: Vec<u8>,
+    read: usize,
+    /// The body was read to its end.
+    ended: bool,
+}
+
+impl Excerpt {
+    /// Adds a part of the body. Returns `Break` when enough has been read.
+    pub fn take(&mut self, chunk: &[u8]) -> ControlFlow<()> {
+        let room = LONGEST_KEPT - self.kept.len();
+        self.kept.extend_from_slice(&chunk[..chunk.len().min(room)]);
+        self.read += chunk.len();
+        if self.read >= LONGEST_READ { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    }
+
+    /// Marks the body as completely read.
+    pub fn end(&mut self) {
+        self.ended = true;
+    }
+
+    /// Masks these secrets in the excerpt. Call this before `text`.
+    pub fn without(self, secrets: &MaskedSecrets) -> Self {
+        Self { kept: secrets.mask(&self.kept), ..self }
+    }
+
+    /// Formats the excerpt as one line, with a note if the body was truncated. Control characters are removed, so that
+    /// a destination can't move an operator's cursor or forge a log line.
+    pub fn text(&self) -> String {
+        let mut text = String::from_utf8_lossy(&self.kept)
+            .split(|c: char| c.is_whitespace() || misleads(c))
+            .filter(|word| !word.is_empty())
+            .collect::<Vec<_>>()
+            .join(" ");
+        if !text.is_empty() && (!self.ended || self.read > LONGEST_KEPT) {
+            text.push_str(" … (cut off here)");
+        }
+        text
+    }
+}
+
+/// The 3xx statuses that are redirects (RFC 9110 section 15.4).
+const REDIRECTS: [u16; 5] = [301, 302, 303, 307, 308];
+
+/// Judges a response whose status is not 2xx.
+pub fn refusal(
+    status: StatusCode,
+    headers: &HeaderMap,
+    asked: &Url,
+    excerpt: &Excerpt,
+    permanent: &Permanent,
+    now: DateTime<Utc>,
+) -> Refusal {
+    let refusal = |why, retry| Refusal { status: status.as_u16(), why, retry, proves_no_effect: false };
+    if status == StatusCode::LOOP_DETECTED && headers.contains_key(hops::HEADER) {
+        let why = "the destination is a gateway that already had this event, so it refuses it (508): check the destinations of both gateways' forwards";
+        return refusal(why.to_owned(), Retry::Never);
+    }
+    let mut why = format!("the destination answered {status}");
+    if REDIRECTS.contains(&status.as_u16()) {
+        why.push_str(&redirected(headers, asked));
+    }
+    let text = excerpt.text();
+    if !text.is_empty() {
+        why.push_str(&format!(": {text}"));
+    }
+    if permanent.holds(status.as_u16()) {
+        return refusal(format!("{why} (not retried: `permanent` holds {})", status.as_u16()), Retry::Never);
+    }
+    let retry_after = retry_after(headers, now);
+    match status {
+        StatusCode::TOO_MANY_REQUESTS => refusal(why, Retry::AfterPause(retry_after)),
+        _ => refusal(why, Retry::Later(retry_after)),
+    }
+}
+
+/// Describes a redirect. Shows only the target's host, since paths and queries may hold tokens.
+fn redirected(headers: &HeaderMap, asked: &Url) -> String {
+    let target = headers.get(header::LOCATION).and_then(|value| value.to_str().ok());
+    match target.and_then(|target| asked.join(target).ok()) {
+        Some(target) => format!(
+            ", a redirect to {}, which is not followed; if that is right, put the new address into `to`",
+            target.host_str().unwrap_or("nowhere"),
+        ),
+        None => ", a redirect, which is not followed".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use http::HeaderValue;
+
+    const NOW: i64 = 784_111_777; // Sun, 06 Nov 1994 08:49:37 GMT
+
+    fn judged(status: u16, headers: &[(&'static str, &'static str)], body: &[u8]) -> Refusal {
+        let status = StatusCode::from_u16(status).expect("a status");
+        let headers = headers
+            .iter()
+            .map(|(name, value)| (name.parse().expect("a name"), HeaderValue::from_static(value)))
+            .collect();
+        let mut excerpt = Excerpt::default();
+        let _ = excerpt.take(body);
+        excerpt.end();
+        let asked = Url::parse("https://app.example.com/hooks?token=t").expect("a URL");
+        refusal(
+            status,
+            &headers,
+            &asked,
+            &excerpt,
+            &Permanent::default(),
+            DateTime::from_timestamp(NOW, 0).expect("a time"),
+        )
+    }
+
+    fn refused(refusal: Refusal) -> (String, Option<Duration>) {
+        match refusal.retry {
+            Retry::Later(wait) => (refusal.why, wait),
+            Retry::AfterPause(wait) if refusal.status == 429 => (refusal.why, wait),
+            _ => panic!("{refusal:?} must be retried"),
+        }
+    }
+
+    #[test]
+    fn every_refusal_names_its_status_and_is_retried() {
+        for status in [101, 300, 301, 302, 304, 307, 308, 400, 401, 404, 409, 410, 429, 500, 503] {
+            let (why, retry_after) = refused(judged(status, &[], b""));
+            assert!(why.contains(&status.to_string()), "{why}");
+            assert_eq!(retry_after, None);
+        }
+    }
+
+    #[test]
+    fn a_wait_asked_for_is_heard_and_nonsense_is_not() {
+        let seconds = |s| Some(Duration::from_secs(s));
+        let table = [
+            ("120", seconds(120)),
+            (" 7 ", seconds(7)),
+            ("0", seconds(0)),
+            ("Sun, 06 Nov 1994 08:50:37 GMT", seconds(60)),
+            ("Sun, 06 Nov 1994 08:00:00 GMT", None),
+            ("99999999999999999999999", seconds(u64::MAX)),
+            ("-5", None),
+            ("1.5", None),
+            ("soon", None),
+            ("", None),
+        ];
+        for (value, expected) in table {
+            for status in [429, 503, 500] {
+                assert_eq!(refused(judged(status, &[("retry-after", value)], b"")).1, expected, "{value:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_429_is_a_limit_and_names_its_wait() {
+        let limited = judged(429, &[("retry-after", "7")], b"slow down");
+        let why = "the destination answered 429 Too Many Requests: slow down".to_owned();
+        assert_eq!((limited.why, limited.retry), (why, Retry::AfterPause(Some(Duration::from_secs(7)))));
+    }
+
+    #[test]
+    fn a_redirect_is_a_failure_that_names_the_host_and_no_more() {
+        let (why, _) = refused(judged(302, &[("location", "https://evil.example.net/x?token=s3cret")], b""));
+        assert!(why.contains("evil.example.net") && !why.contains("s3cret"), "{why}");
+        let (why, _) = refused(judged(308, &[("location", "/hooks/")], b""));
+        assert!(why.contains("app.example.com"), "{why}");
+        let (why, _) = refused(judged(304, &[], b""));
+        assert!(!why.contains("redirect"), "{why}");
+    }
+
+    #[test]
+    fn what_the_destination_says_is_kept_short_and_on_one_line() {
+        let (why, _) = refused(judged(500, &[], b"no\r\n\x1b[31mtable\0 \xff here\n"));
+        assert_eq!(why, "the destination answered 500 Internal Server Error: no [31mtable \u{fffd} here");
+        let (why, _) = refused(judged(500, &[], "paid\u{202e}ton".as_bytes()));
+        assert!(why.ends_with(": paid ton"), "{why:?}");
+        let (why, _) = refused(judged(500, &[], &[b'x'; 70_000]));
+        assert!(why.len() < 1200 && why.ends_with("x … (cut off here)"), "{why}");
+    }
+
+    #[test]
+    fn reading_ends_at_64_kilobytes() {
+        let mut excerpt = Excerpt::default();
+        assert!(excerpt.take(&[b'x'; 60_000]).is_continue());
+        assert!(excerpt.take(&[b'x'; 6_000]).is_break());
+    }
+}

@@ -1,0 +1,212 @@
+//! Wraps a connection to a destination, and records the first bytes of each response.
+//!
+//! A destination may respond before reading the whole request, typically with 413, and then close the connection. The
+//! next write fails, and hyper would give up even though the response has arrived. This wrapper therefore hides write
+//! errors while the read side is open, so that the response decides the outcome.
+//!
+//! A destination may also send without end, `1xx` responses for example. hyper parses those in a loop for as long as
+//! bytes are ready, which can be seconds: `Buffered::parse` in
+//! <https://github.com/hyperium/hyper/blob/master/src/proto/h1/io.rs>. That would delay every sender and every other
+//! forward on the thread, so this wrapper makes it yield.
+
+use std::io;
+use std::mem::MaybeUninit;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, ready};
+
+use futures_util::future::BoxFuture;
+use hyper_util::client::legacy::connect::{Connected, Connection};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use super::connect::Stream;
+use super::response::LONGEST_KEPT;
+use hookgate_base::lock::locked;
+
+/// How many bytes a connection may read in a row, before other tasks get their turn.
+const TURN: usize = 4096;
+
+/// Whether these bytes start with a request line: `METHOD TARGET HTTP/1.1`. hyper sends a request's head in a single
+/// write, so the line is not split.
+fn is_head(bytes: &[u8]) -> bool {
+    let Some(line) = bytes.split(|byte| *byte == b'\r').next().and_then(|line| line.strip_suffix(b" HTTP/1.1")) else {
+        return false;
+    };
+    let method = line.split(|byte| *byte == b' ').next().unwrap_or_default();
+    !method.is_empty() && method.iter().all(u8::is_ascii_uppercase)
+}
+
+/// The first bytes of the destination's response to the current request.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Heard(Arc<Mutex<Vec<u8>>>);
+
+impl Heard {
+    /// Returns the recorded start of the response. Operators are shown at most `LONGEST_KEPT` bytes. One more byte is
+    /// recorded, which reveals whether the response was longer than that.
+    pub(super) fn bytes(&self) -> Vec<u8> {
+        locked(&self.0).clone()
+    }
+
+    fn add(&self, bytes: &[u8]) {
+        let mut heard = locked(&self.0);
+        let room = (LONGEST_KEPT + 1).saturating_sub(heard.len());
+        heard.extend_from_slice(&bytes[..bytes.len().min(room)]);
+    }
+}
+
+/// The connection's protocol, which is reported to hyper.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Speaks {
+    Http1,
+    /// HTTP/1 to a proxy, which needs the whole URL in the request line.
+    Http1ToProxy,
+    Http2,
+}
+
+pub(super) struct Wire {
+    io: Box<dyn Stream>,
+    speaks: Speaks,
+    heard: Heard,
+    /// Whether a write to this connection has failed.
+    lost: bool,
+    /// Whether the read side of this connection has closed.
+    ended: bool,
+    /// How many bytes may still be read in this turn.
+    turn: usize,
+    /// Completes when the next turn begins.
+    next_turn: Option<BoxFuture<'static, ()>>,
+}
+
+impl Wire {
+    pub(super) fn new(io: Box<dyn Stream>, speaks: Speaks) -> Self {
+        Self { io, speaks, heard: Heard::default(), lost: false, ended: false, turn: TURN, next_turn: None }
+    }
+
+    /// Hides a write error while the read side is open, so that hyper still reads an early response.
+    fn written<T>(&mut self, written: Poll<io::Result<T>>, all: T) -> Poll<io::Result<T>> {
+        match written {
+            Poll::Ready(Err(_)) if !self.ended => {
+                self.lost = true;
+                Poll::Ready(Ok(all))
+            }
+            written => written,
+        }
+    }
+
+    /// Called before each write. At the start of a new request, clears the recorded response bytes. If an earlier write
+    /// failed, the new request gets an error, so that it does not use the broken connection.
+    fn begins(&mut self, first: &[u8]) -> io::Result<()> {
+        if is_head(first) {
+            locked(&self.heard.0).clear();
+            if self.lost {
+                return Err(io::ErrorKind::BrokenPipe.into());
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Connection for Wire {
+    fn connected(&self) -> Connected {
+        let connected = Connected::new().extra(self.heard.clone());
+        match self.speaks {
+            Speaks::Http1 => connected,
+            Speaks::Http1ToProxy => connected.proxy(true),
+            Speaks::Http2 => connected.negotiated_h2(),
+        }
+    }
+}
+
+impl AsyncRead for Wire {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        if self.turn == 0 {
+            ready!(self.next_turn.get_or_insert_with(|| Box::pin(tokio::task::yield_now())).as_mut().poll(cx));
+            self.next_turn = None;
+            self.turn = TURN;
+        }
+        let room = self.turn.min(buffer.remaining());
+        // To copy what was read costs less than to zero the room for it at every poll.
+        let mut space = [MaybeUninit::uninit(); TURN];
+        let mut part = ReadBuf::uninit(&mut space[..room]);
+        let Poll::Ready(read) = Pin::new(&mut self.io).poll_read(cx, &mut part) else {
+            self.turn = TURN;
+            return Poll::Pending;
+        };
+        let count = part.filled().len();
+        self.heard.add(part.filled());
+        self.ended |= read.is_err() || count == 0;
+        self.turn -= count;
+        buffer.put_slice(part.filled());
+        Poll::Ready(read)
+    }
+}
+
+impl AsyncWrite for Wire {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[io::IoSlice::new(bytes)])
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.begins(slices.first().map(|first| &**first).unwrap_or_default())?;
+        let all = slices.iter().map(|slice| slice.len()).sum();
+        if self.lost && !self.ended {
+            return Poll::Ready(Ok(all));
+        }
+        let written = Pin::new(&mut self.io).poll_write_vectored(cx, slices);
+        self.written(written, all)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.io.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let flushed = Pin::new(&mut self.io).poll_flush(cx);
+        self.written(flushed, ())
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_destination_that_sends_without_a_break_lets_other_tasks_run() {
+        let sent: Vec<u8> = (0..=250).cycle().take(10 * TURN).collect();
+        let mut wire = Wire::new(Box::new(io::Cursor::new(sent.clone())), Speaks::Http1);
+        let mut read = Vec::new();
+        assert!(futures_util::FutureExt::now_or_never(wire.read_to_end(&mut read)).is_none());
+        assert_eq!(read.len(), TURN);
+        wire.read_to_end(&mut read).await.unwrap();
+        assert_eq!(read, sent);
+    }
+
+    #[tokio::test]
+    async fn each_request_forgets_what_came_before_and_takes_another_connection_after_a_failed_write() {
+        for method in ["POST", "PUT", "GET"] {
+            let head = format!("{method} /a HTTP/1.1\r\nhost: a\r\n\r\n");
+            let (near, mut far) = tokio::io::duplex(1024);
+            let mut wire = Wire::new(Box::new(near), Speaks::Http1);
+            wire.write_all(head.as_bytes()).await.unwrap();
+            far.write_all(b"HTTP/1.1 200 OK\r\n").await.unwrap();
+            wire.read_exact(&mut [0; 17]).await.unwrap();
+            assert_eq!(wire.heard.bytes(), b"HTTP/1.1 200 OK\r\n");
+            wire.write_all(head.as_bytes()).await.unwrap();
+            assert_eq!(wire.heard.bytes(), b"", "{method}");
+            drop(far);
+            wire.write_all(b"the rest of a body").await.unwrap();
+            assert!(wire.write_all(head.as_bytes()).await.is_err(), "{method}");
+        }
+        assert!(!is_head(b"POST is what this body begins with"));
+    }
+}

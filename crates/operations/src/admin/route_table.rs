@@ -1,0 +1,49 @@
+//! Collects the routes of the operator listener. The index page (`/`) and `/openapi.json` are generated from them.
+
+use super::openapi;
+use crate::api::auth::Role;
+use crate::api::login;
+use crate::api::routes::{Route, Routes};
+use crate::features::FEATURES;
+use crate::features::status::health;
+
+/// The routes under `/api/v1`.
+pub(super) fn api() -> Routes {
+    let routes = FEATURES.iter().fold(Routes::default(), |routes, feature| (feature.routes)(routes));
+    routes.get_for_tenants("/session", "Shows the caller's name, role and CSRF token", &[], login::show)
+}
+
+/// `/metrics`, which is outside `/api/v1` but also needs a token.
+pub(super) fn metrics() -> Routes {
+    Routes::default().beside("GET", "/metrics", Some(Role::Read), "Renders metrics for Prometheus", health::metrics)
+}
+
+/// The routes that need no token.
+pub(super) fn open() -> Routes {
+    Routes::default()
+        .beside("GET", "/healthz", None, "Answers while the process runs", health::alive)
+        .beside(
+            "GET",
+            "/readyz",
+            None,
+            "Checks the database, migrations, partitions, recording, workers",
+            health::ready,
+        )
+        .beside("GET", "/openapi.json", None, "Describes this API as OpenAPI 3.1", openapi::show)
+        .beside("GET", "/login", None, "Lists the ways to log in", login::ways)
+        .beside("POST", "/oidc-start", None, "Begins a sign-in with OpenID Connect", login::oidc::routes::start)
+        .beside(
+            "POST",
+            "/oidc-finish",
+            None,
+            "Exchanges the provider's code for a session cookie",
+            login::oidc::routes::finish,
+        )
+        .beside("POST", "/login", None, "Exchanges a token for a 12-hour session cookie", login::login)
+        .beside("POST", "/logout", None, "Ends the login, also for copies of its cookie", login::logout)
+}
+
+/// Every route of the operator listener.
+pub(super) fn all() -> Vec<Route> {
+    [open(), metrics(), api()].into_iter().flat_map(|routes| routes.all).collect()
+}

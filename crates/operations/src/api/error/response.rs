@@ -1,0 +1,130 @@
+//! Renders an error as problem details: <https://www.rfc-editor.org/rfc/rfc9457>.
+
+use axum::Json;
+use axum::response::{IntoResponse, Response};
+use http::{HeaderValue, StatusCode, header};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::{ApiError, Problem};
+use hookgate_store::database::without_rows;
+
+/// The possible values of a problem's `type` field.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+pub(super) enum ProblemType {
+    /// The token is missing or unknown.
+    #[serde(rename = "urn:hookgate:problem:unauthorized")]
+    Unauthorized,
+    /// The request needs a higher role.
+    #[serde(rename = "urn:hookgate:problem:role-too-low")]
+    RoleTooLow,
+    /// The sign-in failed; `detail` says why.
+    #[serde(rename = "urn:hookgate:problem:sign-in-failed")]
+    SignInFailed,
+    /// None of the person's groups has a role.
+    #[serde(rename = "urn:hookgate:problem:no-role")]
+    NoRole,
+    /// The request may come from another site, and the gateway has no tokens, or a proxy has signed the caller in.
+    #[serde(rename = "urn:hookgate:problem:other-site")]
+    OtherSite,
+    /// A state-changing request has a session cookie, but no valid `hookgate-csrf` header.
+    #[serde(rename = "urn:hookgate:problem:csrf-token-missing")]
+    CsrfTokenMissing,
+    /// The path or the resource does not exist.
+    #[serde(rename = "urn:hookgate:problem:not-found")]
+    NotFound,
+    /// The delivery has left Postgres for the archive; `detail` says how to restore it.
+    #[serde(rename = "urn:hookgate:problem:archived")]
+    Archived,
+    /// The delivery's content was erased.
+    #[serde(rename = "urn:hookgate:problem:erased")]
+    Erased,
+    /// The path does not support this HTTP method. The `Allow` header lists the supported methods.
+    #[serde(rename = "urn:hookgate:problem:method-not-allowed")]
+    MethodNotAllowed,
+    /// A parameter, cursor, id or member of the body is wrong; `detail` names it.
+    #[serde(rename = "urn:hookgate:problem:invalid-request")]
+    InvalidRequest,
+    /// The body is larger than 64 kB, or 8 MB for `/endpoints/bulk`.
+    #[serde(rename = "urn:hookgate:problem:body-too-large")]
+    BodyTooLarge,
+    /// The request conflicts with the current state; `detail` says how.
+    #[serde(rename = "urn:hookgate:problem:conflict")]
+    Conflict,
+    /// The configuration could not be reloaded; `problems` has each reason.
+    #[serde(rename = "urn:hookgate:problem:configuration-refused")]
+    ConfigurationRefused,
+    /// This gateway lacks the key that decrypts the payload; `detail` names the key.
+    #[serde(rename = "urn:hookgate:problem:sealed")]
+    Sealed,
+    /// The search was stopped after 5 s.
+    #[serde(rename = "urn:hookgate:problem:search-too-long")]
+    SearchTooLong,
+    /// A bug in hookgate; its log has the cause.
+    #[serde(rename = "urn:hookgate:problem:internal-error")]
+    InternalError,
+    /// The database did not answer; see `/readyz` and the log.
+    #[serde(rename = "urn:hookgate:problem:database-unavailable")]
+    DatabaseUnavailable,
+    /// The bucket of the intake log can't be used; `detail` says why.
+    #[serde(rename = "urn:hookgate:problem:bucket-unavailable")]
+    BucketUnavailable,
+}
+
+impl ProblemType {
+    /// Returns the problem type without the `urn:hookgate:problem:` prefix, for logging.
+    fn name(self) -> String {
+        let name = serde_json::to_value(self).unwrap_or_default();
+        name.as_str().and_then(|name| name.rsplit(':').next()).unwrap_or_default().to_owned()
+    }
+}
+
+/// The body of an error response. It says what is wrong and what to do.
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "Problem")]
+pub(crate) struct ProblemShown {
+    r#type: ProblemType,
+    title: &'static str,
+    status: u16,
+    /// A description of the problem. Parameters and fields are named as in the client's request.
+    detail: String,
+    /// Advice on how to solve the problem.
+    action: &'static str,
+    /// Each reason why a configuration was refused, as in `hookgate check --json`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    problems: Option<Vec<ConfigurationProblem>>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+struct ConfigurationProblem {
+    severity: &'static str,
+    sentence: String,
+}
+
+impl IntoResponse for ApiError {
+    fn into_response(self) -> Response {
+        let Problem { kind, title, status, detail, action } = self.problem();
+        if let Self::Database(error) | Self::LogoutNotStored(error) = &self {
+            tracing::error!(error = without_rows(error), problem = kind.name(), "api.query_failed");
+        }
+        let reason = |sentence: &str| ConfigurationProblem { severity: "error", sentence: sentence.to_owned() };
+        let problems = match &self {
+            Self::NotReloaded(sentences) => Some(sentences.lines().map(reason).collect()),
+            _ => None,
+        };
+        let shown = ProblemShown { r#type: kind, title, status: status.as_u16(), detail, action, problems };
+        let mut response = (status, Json(shown)).into_response();
+        let headers = response.headers_mut();
+        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
+        match status {
+            StatusCode::UNAUTHORIZED => {
+                headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer realm=\"hookgate\""));
+            }
+            StatusCode::SERVICE_UNAVAILABLE => {
+                headers.insert(header::RETRY_AFTER, HeaderValue::from_static("5"));
+            }
+            _ => {}
+        }
+        response
+    }
+}

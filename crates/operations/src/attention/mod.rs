@@ -1,0 +1,99 @@
+//! Answers "what needs attention" for the API, `status`, the dashboard, the metrics and the alert events.
+//!
+//! To add a kind of finding, write a function like those in `of_sources.rs`, and add its line to [`find`]. A row in
+//! `config::builtin_source::EVENTS` gives the kind its severity, and lets handlers subscribe to it by name.
+
+mod finding;
+mod of_conditions;
+mod of_continuity;
+mod of_database;
+mod of_endpoints;
+mod of_failing;
+mod of_handlers;
+mod of_intake;
+mod of_outbox;
+mod of_process;
+mod of_proxies;
+mod of_repair;
+mod of_sources;
+mod problem;
+
+use sqlx::{Connection, PgConnection};
+
+pub(crate) use finding::Finding;
+use hookgate_base::sqlstate::ErrorClass;
+use hookgate_receive::release::Receiving;
+pub(crate) use of_intake::backlog;
+pub(crate) use of_process::{no_worker, replaying_dropped};
+pub(crate) use problem::{Problem, problems};
+
+/// Returns all findings. `conn` must be in a transaction, which may be read-only. `receiving` is what this
+/// process knows apart from the database.
+pub(crate) async fn find(conn: &mut PgConnection, receiving: &Receiving) -> sqlx::Result<Vec<Finding>> {
+    let mut found = Vec::new();
+    // Each function gets a savepoint, so that a statement that Postgres refuses does not hide the other findings.
+    macro_rules! check {
+        ($what:literal, $function:path) => {
+            let mut part = conn.begin().await?;
+            let checked = $function(&mut part, receiving).await;
+            found.extend(checked.or_else(|error| not_checked($what, error))?);
+            part.rollback().await?;
+        };
+    }
+    check!("privileges", of_database::privileges);
+    check!("partitions", of_database::partitions);
+    check!("maintenance", of_database::maintenance);
+    check!("restores", of_continuity::went_back);
+    check!("stores", of_continuity::foreign_stores);
+    check!("ingest", of_process::no_ingest);
+    check!("workers", of_process::stall);
+    check!("configuration", of_process::configuration);
+    check!("missed events", of_process::missed_events);
+    check!("intake log", of_intake::logs);
+    check!("faults of intake logs", of_intake::faults);
+    check!("intake logs of others", of_intake::unshared_logs);
+    check!("dead jobs", of_handlers::dead_jobs);
+    check!("steps", of_handlers::unsettled);
+    check!("lanes", of_handlers::stopped_lanes);
+    check!("former keys", of_handlers::former_lanes);
+    check!("queues", of_handlers::queues);
+    check!("conditions", of_conditions::unmatched);
+    check!("outbox", of_outbox::late);
+    check!("messages", of_outbox::unhandled);
+    check!("proxied requests", of_proxies::held);
+    check!("breakers", of_handlers::breakers);
+    check!("pauses", of_handlers::pauses);
+    let of_sources = found.len();
+    check!("refusals", of_sources::refusals);
+    check!("wrong paths", of_sources::misdirected);
+    check!("conflicts", of_sources::conflicts);
+    check!("parked deliveries", of_sources::parked);
+    check!("event types", of_sources::untyped);
+    check!("silent sources", of_sources::silent);
+    check!("repair", of_repair::repair);
+    check!("secrets", of_sources::unused_secrets);
+    let of_sources = found.split_off(of_sources);
+    of_continuity::correct_waiting(&mut found);
+    let mut part = conn.begin().await?;
+    let samples = match of_endpoints::samples(&mut part, &of_sources).await {
+        Ok(samples) => samples,
+        Err(error) => {
+            found.extend(not_checked("endpoints", error)?);
+            of_endpoints::Samples::new()
+        }
+    };
+    part.rollback().await?;
+    found.extend(of_endpoints::by_template(of_sources, &samples));
+    Ok(found)
+}
+
+/// Turns a refused statement into a finding, because what could not be checked is not known to be well. An outage stays
+/// an error.
+fn not_checked(what: &str, error: sqlx::Error) -> sqlx::Result<Vec<Finding>> {
+    let why = match ErrorClass::of(&error) {
+        Some(ErrorClass::Canceled | ErrorClass::Locked) => "the database took too long".to_owned(),
+        Some(refusal) if !refusal.is_outage() => hookgate_store::database::without_rows(&error),
+        _ => return Err(error),
+    };
+    Ok(vec![Finding::of_check(what, &why)])
+}

@@ -1,0 +1,195 @@
+//! Folds the findings about endpoints into one for each kind and template, so that their number is bounded by the file.
+//!
+//! Among many customers, some always have a wrong secret or a revoked key. So what a customer can cause is named, but
+//! needs attention only if it is widespread.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+
+use serde_json::json;
+use sqlx::PgConnection;
+
+use super::{Finding, of_sources};
+use hookgate_base::text::counted;
+use hookgate_config::{is_endpoint, template_of};
+use hookgate_receive::refusal_log::is_fault_of_gateway;
+use hookgate_store::sql::search::attention::{self as facts, Sampled};
+
+/// How many endpoints a finding names in its detail, and how many others in its summary.
+const NAMED: usize = 20;
+const SAID: usize = 3;
+/// How many endpoints of a template the affected ones are compared with.
+const SAMPLE: i64 = 2_000;
+/// A problem is widespread if it affects at least `FEW` endpoints, and one in `SHARE`.
+const FEW: usize = 3;
+const SHARE: usize = 10;
+/// So many are widespread in any template. Not many more are read or remembered, so beyond them a share is too low.
+const MANY: usize = 4_000;
+
+const REFUSED: &str = "request.refused";
+
+/// Endpoints by the name of their template.
+pub(super) type Samples = BTreeMap<String, Vec<Sampled>>;
+
+/// The endpoints that could have a problem.
+#[derive(Debug, Clone, Copy)]
+enum Among {
+    Sending,
+    Repaired,
+}
+
+/// Returns `None` unless the finding needs attention, and one customer may be its cause. A gap is not among these: its
+/// events are lost for good, and it ends when it is dismissed.
+fn among(finding: &Finding) -> Option<Among> {
+    if !is_endpoint(&finding.about) || !finding.needs_attention() {
+        return None;
+    }
+    match family(finding) {
+        REFUSED if finding.detail["reason"].as_str().is_some_and(is_fault_of_gateway) => None,
+        REFUSED | "delivery.parked" | "source.misdirected" | "source.untyped" => Some(Among::Sending),
+        "repair.failing" | "repair.missing" => Some(Among::Repaired),
+        kind => kind.starts_with("endpoint.").then_some(Among::Repaired),
+    }
+}
+
+/// The kind under which a finding is folded.
+fn family(finding: &Finding) -> &str {
+    if finding.kind == "refusals.burst" { REFUSED } else { &finding.kind }
+}
+
+/// Reads the samples that [`by_template`] needs for these findings.
+pub(super) async fn samples(conn: &mut PgConnection, findings: &[Finding]) -> sqlx::Result<Samples> {
+    let mut templates: BTreeSet<&str> = BTreeSet::new();
+    for finding in findings {
+        templates.extend(among(finding).and(template_of(&finding.about)));
+    }
+    let mut samples = Samples::new();
+    for template in templates {
+        samples.insert(template.to_owned(), facts::sample(&mut *conn, template, SAMPLE).await?);
+    }
+    Ok(samples)
+}
+
+/// `findings` must all be about sources. The most severe of those that are folded gives the text.
+pub(super) fn by_template(findings: Vec<Finding>, samples: &Samples) -> Vec<Finding> {
+    let mut folded = Vec::new();
+    let mut groups: BTreeMap<(String, String), Vec<Finding>> = BTreeMap::new();
+    for finding in findings {
+        match template_of(&finding.about).map(str::to_owned) {
+            Some(template) => groups.entry((template, family(&finding).to_owned())).or_default().push(finding),
+            None => folded.push(finding),
+        }
+    }
+    for ((template, kind), mut group) in groups {
+        group.sort_by_key(Finding::rank);
+        if !is_widespread(&group, samples.get(&template).map(Vec::as_slice).unwrap_or_default()) {
+            let noted = |one: Finding| if among(&one).is_some() { one.info().event_if(false) } else { one };
+            group = group.into_iter().map(noted).collect();
+        }
+        // The template may have one of its own, for refusals that are the gateway's fault.
+        group.extend(folded.extract_if(.., |own| own.about == template && family(own) == kind));
+        group.sort_by_key(Finding::rank);
+        folded.extend(fold(template, &group));
+    }
+    folded
+}
+
+/// Without an endpoint that is known to be well, even one that is affected may stand for all.
+fn is_widespread(group: &[Finding], sample: &[Sampled]) -> bool {
+    let Some(peers) = group.iter().find_map(among) else { return false };
+    let affected: HashSet<&str> = group.iter().filter(|one| among(one).is_some()).map(|one| &*one.about).collect();
+    let (mut ill, mut well) = (0, 0);
+    for endpoint in sample {
+        match peers {
+            _ if affected.contains(endpoint.name.as_str()) => ill += 1,
+            Among::Sending => well += usize::from(endpoint.is_sending),
+            Among::Repaired => well += usize::from(endpoint.is_repaired),
+        }
+    }
+    well == 0 || ill >= FEW && ill * SHARE >= ill + well || affected.len() >= MANY
+}
+
+fn fold(template: String, group: &[Finding]) -> Option<Finding> {
+    let mut finding = group.first()?.clone();
+    let names: Vec<&str> = group.iter().map(|one| one.about.as_str()).filter(|name| *name != template).collect();
+    let others: Vec<&str> = names.iter().copied().filter(|name| *name != finding.about).collect();
+    if !others.is_empty() {
+        let count = counted(others.len(), "other endpoint", "other endpoints");
+        let which = if others.len() > SAID { ", such as" } else { ":" };
+        let said = others[..others.len().min(SAID)].join(", ");
+        finding.summary =
+            format!("{}. This kind of problem also affects {count} of {template}{which} {said}", finding.summary);
+    }
+    finding.detail["endpoints"] = json!(names[..names.len().min(NAMED)]);
+    finding.detail["endpoint_count"] = json!(names.len());
+    finding.count = group.iter().map(|one| one.count).sum();
+    finding.is_event = group.iter().any(|one| one.is_event);
+    let finding = Finding { about: template, ..finding };
+    let is_refused = family(&finding) == REFUSED && finding.needs_attention();
+    Some(if is_refused { of_sources::refused_together(finding, group) } else { finding })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn failing(source: &str) -> Finding {
+        Finding::new("repair.failing", source, format!("{source} fails"), "")
+    }
+
+    fn refused(source: &str, reason: &str) -> Finding {
+        Finding::new(REFUSED, source, "", "").notice().detail(json!({ "requests": 1, "reason": reason }))
+    }
+
+    fn each(endpoints: usize, finding: impl Fn(&str) -> Finding) -> Vec<Finding> {
+        (0..endpoints).map(|n| finding(&format!("shop.{n}"))).collect()
+    }
+
+    /// The kind and severity of the one finding that is left, and whether it is an event. Of 100 endpoints, the first
+    /// `sending` send, and all have repair.
+    fn judged(findings: Vec<Finding>, sending: usize) -> String {
+        let sampled = |n: usize| Sampled { name: format!("shop.{n}"), is_sending: n < sending, is_repaired: true };
+        let samples = Samples::from([("shop".to_owned(), (0..100).map(sampled).collect())]);
+        let folded = by_template(findings, &samples);
+        let [only] = &folded[..] else { panic!("{folded:?}") };
+        format!("{} {} {}", only.kind, only.severity, only.is_event)
+    }
+
+    #[test]
+    fn many_endpoints_with_one_problem_are_one_finding_of_their_template() {
+        let mut findings = each(30, |name| failing(name).notice());
+        findings.extend([failing("shop.worst"), failing("stripe")]);
+        let folded = by_template(findings, &Samples::new());
+        let [of_file, of_template] = &folded[..] else { panic!("{folded:?}") };
+        assert_eq!(*of_file, failing("stripe"));
+        assert_eq!(
+            of_template.summary,
+            "shop.worst fails. This kind of problem also affects 30 other endpoints of shop, such as shop.0, shop.1, shop.2"
+        );
+        assert_eq!((of_template.about.as_str(), of_template.count, of_template.is_event), ("shop", 31, true));
+        assert_eq!(of_template.detail["endpoints"].as_array().unwrap().len(), NAMED);
+    }
+
+    #[test]
+    fn a_customers_problem_needs_attention_only_if_it_is_widespread() {
+        assert_eq!(judged(each(9, failing), 0), "repair.failing info false");
+        assert_eq!(judged(each(10, failing), 0), "repair.failing error true");
+        let beyond_the_sample = |endpoints| each(endpoints, |name| failing(&format!("{name}-late")));
+        assert_eq!(judged(beyond_the_sample(MANY - 1), 0), "repair.failing info false");
+        assert_eq!(judged(beyond_the_sample(MANY), 0), "repair.failing error true");
+
+        let forged = |endpoints| each(endpoints, |name| refused(name, "signature_mismatch"));
+        assert_eq!(judged(forged(2), 3), "request.refused info false");
+        assert_eq!(judged(forged(3), 4), "request.refused notice false");
+        assert_eq!(judged(forged(1), 1), "request.refused notice false", "no other sends");
+        assert_eq!(judged(forged(10), 100), "refusals.burst error true", "they add up");
+    }
+
+    #[test]
+    fn what_no_customer_can_mend_needs_attention_at_one_endpoint() {
+        assert_eq!(judged(vec![Finding::new("repair.gap", "shop.0", "", "")], 100), "repair.gap error true");
+        assert_eq!(judged(vec![refused("shop.0", "key_unavailable")], 100), "request.refused notice false");
+        let burst = Finding::new("refusals.burst", "shop.0", "", "").detail(json!({ "requests": 50 }));
+        assert_eq!(judged(vec![burst.clone()], 100), "refusals.burst info false");
+        assert_eq!(judged(vec![burst, refused("shop", "no_memory")], 100), "request.refused notice false");
+    }
+}

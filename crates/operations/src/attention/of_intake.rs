@@ -1,0 +1,141 @@
+//! Findings about intake logs. What they say of a bucket was read beforehand, so none waits for it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use chrono::{TimeDelta, Utc};
+use serde_json::json;
+use sqlx::PgConnection;
+
+use super::Finding;
+use crate::in_force::report;
+use hookgate_base::text::counted;
+use hookgate_config::show_duration;
+use hookgate_receive::intake::bucket::Inspector;
+use hookgate_receive::intake::{BucketReport, Leftover, LogStatus};
+use hookgate_receive::release::Receiving;
+use hookgate_store::sql::processes;
+
+/// How long it is shown that the order of a request was not checked.
+const RECENT: TimeDelta = TimeDelta::minutes(10);
+/// How long the bucket log may take to run empty once the database is there.
+const EMPTYING: Duration = Duration::from_secs(60);
+
+pub(super) async fn logs(_: &mut PgConnection, receiving: &Receiving) -> sqlx::Result<Vec<Finding>> {
+    let logs = &receiving.logs;
+    let mut found = logs.leftover.as_deref().map(leftover).unwrap_or_default();
+    found.extend(logs.own.as_ref().and_then(|own| own.behind_for()).filter(|time| *time > EMPTYING).map(not_emptied));
+    let Some(report) = logs.report() else { return Ok(found) };
+    found.extend(waiting("intake", "the intake log", &report.status));
+    match logs.bucket.as_deref().zip(report.bucket) {
+        Some((inspector, bucket)) => found.extend(set_aside(inspector).into_iter().chain(of_bucket(&bucket))),
+        None => found.extend(refused("intake", "the intake log", &report.status)),
+    }
+    Ok(found)
+}
+
+/// Finds the logs that fail, of any process. What this one knows of the bucket is in [`logs`].
+pub(super) async fn faults(conn: &mut PgConnection, receiving: &Receiving) -> sqlx::Result<Vec<Finding>> {
+    let own = receiving.logs.report().and_then(|report| report.bucket);
+    let mut is_bucket_named = own.as_ref().is_some_and(|bucket| bucket.fault.is_some());
+    let mut found = Vec::new();
+    for (host, is_bucket, fault) in processes::intake_faults(conn).await? {
+        if !is_bucket {
+            let summary = format!("The intake log on {host} can't be written: {fault}");
+            let advice = "Until that disk has room and takes writes, senders get 503 whenever the database is away";
+            found.push(Finding::new("intake.disk_failing", &host, summary, advice));
+        } else if !std::mem::replace(&mut is_bucket_named, true) {
+            let url = own.as_ref().map(|bucket| bucket.url.as_str());
+            found.push(bucket_away(&format!("The intake log on {host}"), &fault, url));
+        }
+    }
+    Ok(found)
+}
+
+fn bucket_away(log: &str, fault: &str, url: Option<&str>) -> Finding {
+    let summary = format!("{log} can't use its bucket: {fault}");
+    let advice =
+        "Until that is mended, senders get 503 whenever the database is away, or their requests stay in the bucket";
+    Finding::new("intake.bucket_away", "intake", summary, advice).detail(json!({ "url": url }))
+}
+
+fn not_emptied(time: Duration) -> Finding {
+    let time = show_duration(Duration::from_secs(time.as_secs()));
+    let summary =
+        format!("The intake log has not run empty for {time} although the database answers, so events are late");
+    let advice =
+        "Check that the bucket lists and reads within half a second, and that every gateway reaches the database";
+    Finding::new("intake.not_emptied", "intake", summary, advice)
+}
+
+/// Says how many deliveries wait in `log`, and for how long.
+pub(crate) fn backlog(log: &str, status: &LogStatus) -> String {
+    let age = status.oldest.map(|oldest| (Utc::now() - oldest.0).num_seconds()).filter(|seconds| *seconds > 0);
+    let age = age.map(|seconds| format!(", the oldest for {}", show_duration(Duration::from_secs(seconds as u64))));
+    format!("{} in {log}{}", counted(status.deliveries, "delivery waits", "deliveries wait"), age.unwrap_or_default())
+}
+
+fn waiting(about: &str, log: &str, status: &LogStatus) -> Option<Finding> {
+    let advice = "They are recorded as soon as the database takes them. See `hookgate intake`";
+    let finding = Finding::new("intake.waiting", about, backlog(log, status), advice).count(status.deliveries as i64);
+    (status.deliveries > 0).then(|| finding.detail(json!({ "oldest": status.oldest })).notice())
+}
+
+fn refused(about: &str, log: &str, status: &LogStatus) -> Option<Finding> {
+    let summary = format!("The database refuses {} of {log}", counted(status.set_aside, "delivery", "deliveries"));
+    let advice = "The gateway's log says why. Fix the cause, and restart the gateway";
+    (status.set_aside > 0)
+        .then(|| Finding::new("intake.set_aside", about, summary, advice).count(status.set_aside as i64))
+}
+
+fn leftover(leftover: &Leftover) -> Vec<Finding> {
+    let log = format!("the earlier intake log in {}", leftover.folder.display());
+    match leftover.status() {
+        None => Vec::new(),
+        Some(Ok(status)) => {
+            waiting("folder", &log, &status).into_iter().chain(refused("folder", &log, &status)).collect()
+        }
+        Some(Err(why)) => {
+            let summary = format!("Acknowledged requests may be left in {log}, which can't be read: {why}");
+            vec![Finding::new("intake.stranded", "folder", summary, "Then restart the gateway")]
+        }
+    }
+}
+
+fn set_aside(inspector: &Inspector) -> Option<Finding> {
+    let survey = inspector.latest().survey;
+    let mut reasons: BTreeMap<&str, u64> = BTreeMap::new();
+    for object in &survey.aside {
+        *reasons.entry(object.reason.as_str()).or_default() += 1;
+    }
+    let each: Vec<String> = reasons.iter().map(|(reason, objects)| format!("{objects} {reason}")).collect();
+    let objects = counted(survey.aside.len(), "object", "objects");
+    let summary = format!("The intake log has set aside {objects} ({})", each.join(", "));
+    let advice = "`hookgate intake` lists them, and says what to do";
+    let finding = Finding::new("intake.set_aside", "intake", summary, advice).count(survey.set_aside() as i64);
+    (!reasons.is_empty()).then(|| finding.detail(json!({ "reasons": reasons })))
+}
+
+fn of_bucket(bucket: &BucketReport) -> Vec<Finding> {
+    let mut found = Vec::new();
+    if let Some(fault) = &bucket.fault {
+        found.push(bucket_away("The intake log", fault, Some(&bucket.url)));
+    }
+    if bucket.last_unchecked_at.is_some_and(|last| Utc::now() - last.0 < RECENT) {
+        let requests = counted(bucket.order_unchecked, "request", "requests");
+        let summary = format!("This process has recorded {requests} while the bucket did not answer in time");
+        let advice = "Events that waited in the bucket then may be marked `out_of_order`. Check the bucket's latency";
+        let finding = Finding::new("intake.order_unchecked", "intake", summary, advice);
+        found.push(finding.count(bucket.order_unchecked as i64).event_if(false).info());
+    }
+    found
+}
+
+/// Finds gateways whose intake logs can't keep order between them. That may be a choice, so it needs no attention.
+pub(super) async fn unshared_logs(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+    let finding = |gateways| {
+        let (summary, advice) = report::unshared_logs(gateways);
+        Finding::new("intake.not_shared", "intake", summary, advice).count(gateways).event_if(false).info()
+    };
+    Ok(processes::without_common_order(conn).await?.into_iter().map(finding).collect())
+}

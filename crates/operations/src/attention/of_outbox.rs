@@ -1,0 +1,46 @@
+//! Findings about published messages.
+
+use std::time::Duration;
+
+use serde_json::json;
+use sqlx::PgConnection;
+
+use super::Finding;
+use hookgate_base::text::counted;
+use hookgate_config::{OUTBOX, show_duration};
+use hookgate_receive::release::Receiving;
+use hookgate_store::sql::outbox;
+
+/// How long a message may wait in the outbox before it counts as late.
+const LATE: Duration = Duration::from_secs(60);
+
+pub(super) async fn late(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+    let finding = |(messages, seconds): (i64, i64)| {
+        let summary = format!(
+            "The outbox has {} for {}",
+            counted(messages, "message waiting", "messages waiting, the first"),
+            show_duration(Duration::from_secs(seconds.unsigned_abs() / 60 * 60))
+        );
+        let advice = "If their number does not fall, see what the gateways log about `outbox`";
+        let finding = Finding::new("outbox.old", OUTBOX, summary, advice);
+        finding.count(messages).detail(json!({ "messages": messages, "seconds": seconds }))
+    };
+    Ok(outbox::late(conn, LATE).await?.into_iter().map(finding).collect())
+}
+
+/// An application may publish topics that nobody needs yet, so these need attention only if no handler takes any message.
+pub(super) async fn unhandled(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+    let (messages, topics) = outbox::unhandled(conn).await?;
+    if messages == 0 {
+        return Ok(Vec::new());
+    }
+    let summary = format!(
+        "No handler took {} that an application published ({})",
+        counted(messages, "message", "messages"),
+        topics.join(", ")
+    );
+    let advice = "Add a forward with `from = \"@outbox\"`, and see `hookgate deliveries list --source @outbox --state unhandled`";
+    let finding = Finding::new("outbox.unhandled", OUTBOX, summary, advice).count(messages);
+    let finding = finding.detail(json!({ "messages": messages, "topics": topics })).notice();
+    Ok(vec![if outbox::look(conn).await?.has_takers { finding.info() } else { finding }])
+}

@@ -1,0 +1,160 @@
+//! Findings about events that never arrived, and about the endpoints at the providers.
+
+use chrono::TimeDelta;
+use serde_json::json;
+use sqlx::PgConnection;
+
+use super::Finding;
+use hookgate_base::text::counted;
+use hookgate_receive::release::Receiving;
+use hookgate_repair::report::{self, Completeness, Which};
+use hookgate_repair::state::ProblemKind;
+use hookgate_store::sql::search::Stamp;
+
+/// For this long, a failure or a missing event may pass by itself, and causes no alert.
+const PATIENCE: TimeDelta = TimeDelta::minutes(5);
+/// So many failures in a row cause an alert sooner.
+const FAILURES: i32 = 3;
+/// How long it is mentioned that events had to be recovered.
+const RECENT: TimeDelta = TimeDelta::hours(1);
+
+const ENDPOINT_KINDS: [(ProblemKind, &str); 5] = [
+    (ProblemKind::Gone, "endpoint.gone"),
+    (ProblemKind::Disabled, "endpoint.disabled"),
+    (ProblemKind::Elsewhere, "endpoint.elsewhere"),
+    (ProblemKind::LacksEvents, "endpoint.lacks_events"),
+    (ProblemKind::Remark, "endpoint.remark"),
+];
+
+pub(super) async fn repair(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+    Ok(report::read(conn, Which::Remarkable).await?.iter().flat_map(findings).collect())
+}
+
+fn findings(state: &Completeness) -> Vec<Finding> {
+    let own = [missing, gaps, failing, overdue, recovered].into_iter().filter_map(|find| find(state));
+    own.chain(ENDPOINT_KINDS.iter().filter_map(|(problem, kind)| endpoint(state, problem, kind))).collect()
+}
+
+fn is_older(state: &Completeness, time: Option<Stamp>, age: TimeDelta) -> bool {
+    time.is_some_and(|time| state.now - time.0 >= age)
+}
+
+fn missing(state: &Completeness) -> Option<Finding> {
+    let Completeness { source, missing, missing_since: since, missing_because: why, .. } = state;
+    since.as_ref()?;
+    let events = counted(missing, "event", "events");
+    let outlook = why.as_ref().map_or(", and repair is at work".to_owned(), |why| format!(": {why}"));
+    let summary = format!("{events} of source {source} never arrived{outlook}");
+    let finding = Finding::new("repair.missing", source, summary, format!("See `hookgate repairs missing {source}`"));
+    let finding = finding.count(*missing).detail(json!({ "events": missing, "since": since, "reason": why }));
+    Some(if why.is_some() || is_older(state, *since, PATIENCE) { finding } else { finding.notice() })
+}
+
+fn gaps(Completeness { source, gaps, .. }: &Completeness) -> Option<Finding> {
+    let newest = gaps.iter().max_by_key(|gap| gap.id)?;
+    let summary = match gaps.len() {
+        1 => format!("Source {source} has a gap that repair can't close: {}", newest.text()),
+        count => format!("Source {source} has {count} gaps that repair can't close. In the newest, {}", newest.text()),
+    };
+    let advice = format!(
+        "See `hookgate sources show {source}`, and check your data against the provider's. Then run `hookgate repairs \
+         dismiss {source}`"
+    );
+    Some(Finding::new("repair.gap", source, summary, advice).count(gaps.len() as i64).detail(json!({ "gaps": gaps })))
+}
+
+fn failing(state: &Completeness) -> Option<Finding> {
+    let Completeness { source, failing_since: since, failures, .. } = state;
+    let failure = state.failure.as_ref()?;
+    let summary = format!("The repair of source {source} fails: {failure}");
+    let advice = format!("It is tried again by itself. To try now, run `hookgate repair {source}`");
+    let finding = Finding::new("repair.failing", source, summary, advice);
+    let finding = finding.detail(json!({ "since": since, "reason": failure }));
+    Some(if *failures >= FAILURES || is_older(state, *since, PATIENCE) { finding } else { finding.notice() })
+}
+
+fn overdue(state: &Completeness) -> Option<Finding> {
+    let source = &state.source;
+    let since = state.due_since?;
+    let minutes = (state.now - since.0).num_minutes();
+    let summary = format!("The repair of source {source} has been due for {minutes} minutes, and no gateway does it");
+    let advice = "Start a process that has the role `ingest` and the source's `repair`";
+    let finding = Finding::new("repair.overdue", source, summary, advice).detail(json!({ "since": since }));
+    is_older(state, Some(since), PATIENCE).then_some(finding)
+}
+
+/// Nothing is lost, so this needs no attention. But it causes an event, because repair would otherwise hide a broken
+/// address for good.
+fn recovered(state: &Completeness) -> Option<Finding> {
+    let source = &state.source;
+    let at = state.recovered_at?;
+    let summary = format!("Webhooks of source {source} did not arrive, and were recovered in the last hour");
+    let advice = "Unless the gateway was down, check that the provider can reach it";
+    let finding = Finding::new("repair.recovered", source, summary, advice).info();
+    (!is_older(state, Some(at), RECENT)).then(|| finding.detail(json!({ "at": at, "recovered": state.recovered })))
+}
+
+fn endpoint(state: &Completeness, problem: &ProblemKind, kind: &'static str) -> Option<Finding> {
+    let own: Vec<_> = state.problems.iter().filter(|one| one.kind == *problem).collect();
+    let mut letters = own.first()?.advice.chars();
+    let advice: String = letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).collect();
+    let advice = format!("{advice}. Then `hookgate repair {}` looks again", state.source);
+    let texts: Vec<&str> = own.iter().map(|one| one.text.as_str()).collect();
+    let summary = format!("Source {}: {}", state.source, texts.join("; "));
+    let finding = Finding::new(kind, &state.source, summary, advice).count(own.len() as i64);
+    let finding = finding.detail(json!({ "problems": texts }));
+    Some(if *problem == ProblemKind::Remark { finding.info().event_if(false) } else { finding })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hookgate_repair::state::EndpointProblem;
+
+    fn ago(minutes: i64) -> Option<Stamp> {
+        Some(Stamp(Completeness::default().now - TimeDelta::minutes(minutes)))
+    }
+
+    /// Each finding's kind and severity, and whether it is an event.
+    fn found(state: Completeness) -> Vec<String> {
+        findings(&state).iter().map(|one| format!("{} {} {}", one.kind, one.severity, one.is_event)).collect()
+    }
+
+    #[test]
+    fn what_may_pass_by_itself_causes_an_alert_only_if_it_lasts() {
+        let missing = |minutes| Completeness { missing: 2, missing_since: ago(minutes), ..Completeness::default() };
+        assert_eq!(found(missing(4)), ["repair.missing notice false"]);
+        assert_eq!(found(missing(5)), ["repair.missing error true"]);
+        assert_eq!(found(Completeness { missing_because: Some("no".into()), ..missing(0) }), found(missing(5)));
+
+        let failing = |failures, minutes| Completeness {
+            failure: Some("503".into()),
+            failing_since: ago(minutes),
+            failures,
+            ..Completeness::default()
+        };
+        assert_eq!(found(failing(2, 4)), ["repair.failing notice false"]);
+        assert_eq!(found(failing(3, 0)), ["repair.failing error true"]);
+        assert_eq!(found(failing(1, 5)), ["repair.failing error true"]);
+
+        let due = |minutes| Completeness { due_since: ago(minutes), ..Completeness::default() };
+        assert_eq!(found(due(4)), [""; 0]);
+        assert_eq!(found(due(5)), ["repair.overdue warning true"]);
+    }
+
+    #[test]
+    fn a_recovery_is_an_event_for_an_hour_and_needs_no_attention() {
+        let recovered = |minutes| Completeness { recovered_at: ago(minutes), ..Completeness::default() };
+        assert_eq!(found(recovered(59)), ["repair.recovered info true"]);
+        assert_eq!(found(recovered(60)), [""; 0]);
+    }
+
+    #[test]
+    fn two_endpoints_with_one_problem_are_one_finding() {
+        let disabled =
+            |text: &str| EndpointProblem { kind: ProblemKind::Disabled, text: text.into(), advice: "go".into() };
+        let state = Completeness { problems: vec![disabled("a"), disabled("b")], ..Completeness::default() };
+        assert!(findings(&state)[0].summary.ends_with("a; b"));
+        assert_eq!(found(state), ["endpoint.disabled error true"]);
+    }
+}

@@ -1,0 +1,132 @@
+//! Findings about sources and their requests.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chrono::TimeDelta;
+use serde_json::json;
+use sqlx::PgConnection;
+
+use super::Finding;
+use hookgate_base::text::counted;
+use hookgate_config::is_endpoint;
+use hookgate_receive::release::Receiving;
+use hookgate_receive::sql::misdirected::{self, Misdirected};
+use hookgate_store::sql::partitions;
+use hookgate_store::sql::search::attention::{self as facts, RefusedRequests};
+
+/// This many refusals within ten minutes cause an alert.
+const BURST: i64 = 10;
+
+pub(super) async fn refusals(conn: &mut PgConnection, receiving: &Receiving) -> sqlx::Result<Vec<Finding>> {
+    let since = partitions::now(conn).await? - TimeDelta::hours(1);
+    let kept = facts::refused(conn, since).await?;
+    let mut sources: BTreeMap<_, _> = kept.into_iter().map(|refused| (refused.source.clone(), refused)).collect();
+    let with_kept: BTreeSet<String> = sources.keys().cloned().collect();
+    for (source, reason) in receiving.refused_and_not_kept(since) {
+        let none = RefusedRequests { source: source.clone(), requests: 0, recent: 0, reason: reason.to_owned() };
+        sources.entry(source).or_insert(none).requests += 1;
+    }
+    let finding = |RefusedRequests { source, requests, recent, reason }| {
+        let refused = counted(requests, "request was", "requests were");
+        let summary = format!("{refused} refused in the last hour at source {source} ({reason})");
+        let advice = match with_kept.contains(source.as_str()) {
+            true => format!("See `hookgate refusals list --source {source}`"),
+            false => "The quarantine has none of them. See `hookgate refusals`".to_owned(),
+        };
+        let finding = match recent >= BURST {
+            true => Finding::new("refusals.burst", &source, summary, advice),
+            false => Finding::new("request.refused", &source, summary, advice).notice(),
+        };
+        finding.count(requests).detail(json!({ "requests": recent, "reason": reason }))
+    };
+    Ok(sources.into_values().map(finding).collect())
+}
+
+/// Completes the finding that stands for the refusals of several endpoints. Those that need attention may add up to a burst.
+pub(super) fn refused_together(mut finding: Finding, group: &[Finding]) -> Finding {
+    let alarming = group.iter().filter(|one| one.needs_attention());
+    let recent: i64 = alarming.filter_map(|one| one.detail["requests"].as_i64()).sum();
+    finding.detail["requests"] = json!(recent);
+    if recent < BURST {
+        return finding;
+    }
+    let Finding { about, summary, advice, count, detail, .. } = finding;
+    Finding::new("refusals.burst", &about, summary, advice).count(count).detail(detail)
+}
+
+pub(super) async fn misdirected(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+    let finding = |Misdirected { source, path, requests }| {
+        let refused = counted(requests, "webhook for source", "webhooks for source");
+        let summary = format!("{refused} {source} went to a wrong path, the last to {path}, and got refused");
+        let right = match is_endpoint(&source) {
+            true => format!("the URL from `hookgate endpoints show {source}`"),
+            false => format!("a URL that ends in /in/{source}, or in its `url_key` after that"),
+        };
+        let advice = format!("Give the provider {right}, and have it send them again");
+        let finding = Finding::new("source.misdirected", &source, summary, advice);
+        finding.count(requests).detail(json!({ "requests": requests, "path": path }))
+    };
+    Ok(misdirected::recent(conn).await?.into_iter().map(finding).collect())
+}
+
+/// A conflict alone needs no attention, because it may have run. If it has not, [`parked`] finds it.
+pub(super) async fn conflicts(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+    let finding = |(source, conflicts, delivery): (String, i64, String)| {
+        let summary = format!("Source {source} reused an event id with a different body");
+        let advice = format!("See `hookgate deliveries show {delivery}`");
+        let finding = Finding::new("delivery.conflict", &source, summary, advice).info();
+        finding.count(conflicts).detail(json!({ "conflicts": conflicts, "delivery": delivery }))
+    };
+    Ok(facts::conflicts(conn).await?.into_iter().map(finding).collect())
+}
+
+/// A parked delivery needs attention for a day. After that it is only listed, because leaving it parked may be right.
+pub(super) async fn parked(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+    let finding = |(source, deliveries, is_recent): (String, i64, bool)| {
+        let parked = counted(deliveries, "delivery is", "deliveries are");
+        let summary = format!("{parked} parked at source {source}, and given to no handler");
+        let advice = format!("See `hookgate deliveries list --source {source} --state conflict`");
+        let finding = Finding::new("delivery.parked", &source, summary, advice).count(deliveries).notice();
+        if is_recent { finding } else { finding.info() }
+    };
+    Ok(facts::parked(conn).await?.into_iter().map(finding).collect())
+}
+
+/// Finds events that no handler could choose, as after a release with a wrong `event_type`.
+pub(super) async fn untyped(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+    let finding = |(source, deliveries): (String, i64)| {
+        let summary = format!(
+            "{} at source {source} had no event type, and so went to no handler",
+            counted(deliveries, "delivery", "deliveries")
+        );
+        let advice = format!(
+            "Check the source's `event_type`. See `hookgate deliveries list --source {source} --state unhandled`, and run \
+             them with `hookgate replay ID --handler NAME --force`"
+        );
+        Finding::new("source.untyped", &source, summary, advice).count(deliveries)
+    };
+    Ok(facts::untyped(conn).await?.into_iter().map(finding).collect())
+}
+
+pub(super) async fn silent(conn: &mut PgConnection, receiving: &Receiving) -> sqlx::Result<Vec<Finding>> {
+    let finding = |(source, seconds, usual): (String, i64, i64)| {
+        let summary = format!(
+            "Source {source} has sent nothing for {} minutes; usually it is silent for at most {}",
+            seconds / 60,
+            usual / 60
+        );
+        let advice = "Is the endpoint still switched on at the provider?";
+        Finding::new("source.silent", &source, summary, advice)
+            .detail(json!({ "seconds": seconds, "usual_seconds": usual }))
+    };
+    Ok(facts::silent(conn, &receiving.heard()).await?.into_iter().map(finding).collect())
+}
+
+pub(super) async fn unused_secrets(conn: &mut PgConnection, receiving: &Receiving) -> sqlx::Result<Vec<Finding>> {
+    let finding = |(source, days): (String, i32)| {
+        let summary = format!("A secret of source {source} has verified nothing for {days} days, and another one has");
+        let advice = format!("Remove it if the provider does not need it. See `hookgate sources show {source}`");
+        Finding::new("secret.unused", &source, summary, advice).detail(json!({ "days": days }))
+    };
+    Ok(facts::unused_secrets(conn, &receiving.heard()).await?.into_iter().map(finding).collect())
+}

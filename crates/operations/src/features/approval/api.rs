@@ -1,0 +1,100 @@
+//! The requests and responses of `/held`.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use serde_json::value::RawValue;
+use sqlx::FromRow;
+use uuid::Uuid;
+
+use crate::api::RequestBody;
+use hookgate_base::states::states;
+use hookgate_store::sql::search::Stamp;
+
+states! {
+    /// What was decided about a held job. `waiting` means that there is no decision yet.
+    enum HeldState {
+        Waiting = "waiting",
+        Approved = "approved",
+        Confirmed = "confirmed",
+        Rejected = "rejected",
+        Expired = "expired",
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, FromRow, JsonSchema)]
+#[schemars(rename = "HoldRow")]
+pub(crate) struct HeldJob {
+    pub(crate) id: i64,
+    pub(crate) delivery: Uuid,
+    pub(crate) event: i32,
+    /// The run number: 0 for the original job, and higher for a rerun by a replay.
+    pub(crate) run: i32,
+    pub(crate) source: String,
+    pub(crate) handler: String,
+    pub(crate) event_type: Option<String>,
+    /// The event's id at its provider.
+    pub(crate) provider_id: Option<String>,
+    pub(crate) state: HeldState,
+    pub(crate) held_at: Stamp,
+    pub(crate) expires_at: Option<Stamp>,
+    /// Why the job needs approval after an attempt that may have taken effect. Null if the job is waiting for approval
+    /// of its first run.
+    pub(crate) why: Option<String>,
+    /// The name of the durable step whose call may have taken effect. A decision applies to that call alone.
+    pub(crate) step: Option<String>,
+    pub(crate) decided_at: Option<Stamp>,
+    pub(crate) decided_by: Option<String>,
+    pub(crate) reason: Option<String>,
+    /// Set if this is no job, but a request to a proxy. Then `source` is the proxy, `handler` is the route or else the
+    /// proxy, and `delivery` is all zeros.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[sqlx(skip)]
+    pub(crate) request: Option<HeldRequest>,
+}
+
+/// A proxied request, with its credentials masked. A while after the decision, its method, target, key and body are
+/// cleared.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct HeldRequest {
+    pub(crate) proxy: String,
+    pub(crate) route: Option<String>,
+    pub(crate) method: String,
+    /// The path and the query.
+    pub(crate) target: String,
+    /// The key that the caller sent, or that the route derived.
+    pub(crate) key: String,
+    /// The key that hookgate makes for the API. Null unless the API gets it, by `pass_key` or `put`.
+    pub(crate) downstream_key: Option<Uuid>,
+    /// The body to approve, if it is text. Null for a request that was sent.
+    pub(crate) body: Option<String>,
+    /// The body to approve, if it is not text.
+    pub(crate) body_base64: Option<String>,
+    /// Whether there is a body that is not shown: it can't be decrypted, or is above 64 KiB and `id` was not given.
+    pub(crate) body_left_out: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct DecisionRequest {
+    /// The reason to store with the decision, at most 500 characters.
+    pub(crate) reason: String,
+    /// Only for `confirm`: the result of the call that did happen, as any JSON value. A durable step returns it to its
+    /// handler. For a forward or a proxy, it takes the place of the destination's response.
+    #[schemars(with = "Option<Value>")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) result: Option<Box<RawValue>>,
+}
+
+impl RequestBody for DecisionRequest {
+    const EXAMPLE: &'static str = r#"{"reason": "agreed by phone"}"#;
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct DecisionMade {
+    pub(crate) id: i64,
+    pub(crate) state: HeldState,
+    /// The decision was on a proxied request, and applies when its caller repeats it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) proxied: bool,
+}

@@ -1,0 +1,220 @@
+//! `held`: lists the jobs that wait for approval, and approves, confirms or rejects them.
+
+use serde_json::json;
+use serde_json::value::RawValue;
+
+use super::api::{DecisionMade, DecisionRequest, HeldJob, HeldRequest, HeldState};
+use crate::features::deliveries::api::Delivery;
+use crate::terminal::format::{query, text};
+use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, Run, Table};
+use hookgate_config::Name;
+
+/// See what waits for a person, and approve, confirm or reject it
+#[derive(Debug, clap::Parser)]
+#[command(name = "held")]
+pub(crate) enum Command {
+    /// List held jobs, newest first, or jobs that were already decided
+    List(List),
+    /// Show one held job or proxied request, with what it would send
+    Show(Show),
+    /// Let a held job run; a call that it is held for is made again
+    Approve(Decision),
+    /// Say that the call which a job is held for did happen, so that it is not made again
+    Confirm(Confirmation),
+    /// Reject a held job and mark it dead; `replay` can queue it again
+    Reject(Decision),
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct List {
+    /// Only jobs in this state
+    #[arg(long, value_parser = HeldState::NAMES.to_vec(), default_value = "waiting")]
+    state: String,
+    /// Only jobs of this handler, or requests of this route
+    #[arg(long)]
+    handler: Option<Name>,
+    /// Only jobs of this source, or requests of this proxy
+    #[arg(long)]
+    source: Option<String>,
+    /// Only jobs of this tenant
+    #[arg(long)]
+    tenant: Option<String>,
+    /// How many jobs to show
+    #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
+    limit: u32,
+    #[command(flatten)]
+    api: Api,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Show {
+    /// The number that `list` shows
+    id: u32,
+    #[command(flatten)]
+    api: Api,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Decision {
+    /// The number that `list` shows
+    id: u32,
+    /// The reason for the decision; it is stored together with your token's name
+    #[arg(long, value_name = "TEXT")]
+    reason: String,
+    #[command(flatten)]
+    api: Api,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Confirmation {
+    /// The call's result: what the step returns to its handler, or what a forward's destination or a proxy's API would have answered
+    #[arg(long, value_name = "JSON", value_parser = result)]
+    result: Option<Box<RawValue>>,
+    #[command(flatten)]
+    decision: Decision,
+}
+
+/// Keeps the JSON as it was written, so that no digit of a number is lost.
+fn result(text: &str) -> Result<Box<RawValue>, String> {
+    serde_json::from_str(text)
+        .map_err(|error| format!(r#"write JSON, such as '{{"id": "ch_1"}}' or '"ch_1"': {error}"#))
+}
+
+impl Run for Command {
+    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
+        let (verb, told, Decision { id, reason, api }, result) = match self {
+            Command::List(args) => return list(invocation, args).await,
+            Command::Show(args) => return show(invocation, args).await,
+            Command::Approve(decision) => ("approve", "is approved, and runs", decision, None),
+            Command::Confirm(Confirmation { decision, result }) => {
+                ("confirm", "is confirmed: its call is not made again", decision, result.clone())
+            }
+            Command::Reject(decision) => ("reject", "is rejected", decision, None),
+        };
+        let client = Client::connect(invocation, api)?;
+        let request = DecisionRequest { reason: reason.clone(), result };
+        let done = client.post::<DecisionMade>(&format!("held/{id}/{verb}"), &request).await?;
+        invocation.screen.line(match (done.proxied, verb) {
+            (false, _) => format!("Job {id} {told}."),
+            (true, "approve") => format!("Request {id} is approved, and is sent when its caller repeats it."),
+            (true, "confirm") => format!("Request {id} is confirmed: it is not sent again."),
+            (true, _) => format!("Request {id} is rejected: a repeat of it is not sent."),
+        });
+        invocation.screen.value(&done);
+        Ok(Exit::Done)
+    }
+}
+
+async fn list(invocation: &Invocation, args: &List) -> Result<Exit, Failure> {
+    let client = Client::connect(invocation, &args.api)?;
+    let mut filters = vec![("state", args.state.clone())];
+    filters.extend(args.handler.as_ref().map(|name| ("handler", name.as_str().to_owned())));
+    filters.extend(query([("source", args.source.clone()), ("tenant", args.tenant.clone())]));
+    let (items, next) = client.list::<HeldJob>("held", &filters, args.limit as usize).await?;
+    invocation.screen.table(&table(&items));
+    // The table cuts long cells short, and a person must see all of a call before deciding on it.
+    for job in items.iter().filter(|job| job.state == HeldState::Waiting) {
+        details(job).iter().for_each(|line| invocation.screen.line(line));
+    }
+    invocation.screen.value(&json!({"items": items, "more": next.is_some()}));
+    Ok(Exit::Done)
+}
+
+async fn show(invocation: &Invocation, Show { id, api }: &Show) -> Result<Exit, Failure> {
+    let client = Client::connect(invocation, api)?;
+    let (items, _) = client.list::<HeldJob>("held", &[("id", id.to_string())], 1).await?;
+    let Some(job) = items.first() else {
+        return Err(Failure::new(
+            Exit::NotFound,
+            format!("nothing is held under the number {id}: see `hookgate held list`"),
+        ));
+    };
+    invocation.screen.table(&table(&items));
+    details(job).iter().for_each(|line| invocation.screen.line(line));
+    if job.request.is_none() && job.state == HeldState::Waiting {
+        let delivery = client.get::<Delivery>(&format!("deliveries/{}", job.delivery), &[]).await?;
+        payload(&delivery).iter().for_each(|line| invocation.screen.line(line));
+    }
+    invocation.screen.value(job);
+    Ok(Exit::Done)
+}
+
+/// The lines that show what a held job would act on.
+fn payload(Delivery { caller, query, body, .. }: &Delivery) -> Vec<String> {
+    let mut lines = vec![String::new()];
+    lines.extend(caller.iter().map(|caller| format!("  caller: {}", text(caller))));
+    lines.extend(query.iter().map(|query| format!("  query: {}", text(query))));
+    lines.push(format!("  body, in {}:", text(&body.encoding)));
+    lines.extend(body.preview.lines().map(|line| format!("  | {}", text(&line))));
+    if body.truncated {
+        lines.push(format!("  This is only the start of its {} bytes: the dashboard has all of it.", body.size));
+    }
+    lines
+}
+
+/// What the approver must know besides the payload.
+fn why(job: &HeldJob) -> Option<&str> {
+    job.why.as_deref().or((job.run > 0).then_some("a replay of a finished job: approving it can repeat its effect"))
+}
+
+/// The lines that describe the call or the request which a decision is about.
+fn details(job: &HeldJob) -> Vec<String> {
+    let Some(request) = &job.request else {
+        return why(job).iter().map(|why| format!("\nJob {}: {}", job.id, text(why))).collect();
+    };
+    let HeldRequest { method, target, key, downstream_key, body, body_base64, body_left_out, .. } = request;
+    let mut lines =
+        vec![format!("\nRequest {}: {} {}", job.id, text(method), text(target)), format!("  key: {}", text(key))];
+    if let Some(why) = &job.why {
+        lines.extend(downstream_key.map(|key| format!("  downstream key: {key}")));
+        lines.push(format!("  It may have taken effect: {}.", text(why)));
+        lines.push("  Check at the API. If it did, confirm it. If not, approve it, or reject it.".to_owned());
+    }
+    // The bar keeps a body from passing for lines of this command.
+    lines.extend(body.iter().flat_map(|body| body.lines()).map(|line| format!("  | {}", text(&line))));
+    lines.extend(body_base64.iter().map(|body| format!("  body, in base64: {}", text(body))));
+    if *body_left_out {
+        lines.push(format!("  Its body is long, or can't be decrypted: see `hookgate held show {}`.", job.id));
+    }
+    lines
+}
+
+fn table(items: &[ApiResponse<HeldJob>]) -> Table {
+    Columns::of(items)
+        .column("ID", |job| text(&job.id))
+        .column("HELD AT", |job| text(&job.held_at))
+        .column("HANDLER", |job| text(&job.handler))
+        .column("EVENT", |job| match &job.request {
+            Some(request) => {
+                text(&format!("{} {}", request.method, request.target.split('?').next().unwrap_or_default()))
+            }
+            None => text(&job.event_type),
+        })
+        .column("DELIVERY", |job| text(&job.request.is_none().then_some(job.delivery)))
+        .column("STATE", |job| text(&job.state))
+        .column("BY", |job| text(&job.decided_by))
+        .column("WHY", |job| text(&job.reason.as_deref().or(why(job))))
+        .table()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::terminal::samples::{ID, TIME, answer, cells};
+
+    #[test]
+    fn a_row_tells_what_happened_or_who_decided() {
+        let job = json!({"id": 1, "delivery": ID, "event": 0, "run": 0, "source": "shop", "handler": "pay",
+                         "event_type": "order", "state": "waiting", "held_at": TIME, "why": "no answer came"});
+        let decided =
+            answer(job.clone(), json!({"id": 2, "state": "rejected", "decided_by": "ann", "reason": "a test"}));
+        assert_eq!(
+            cells(&table(&[answer(job, json!({})), decided])),
+            [
+                "ID|HELD AT|HANDLER|EVENT|DELIVERY|STATE|BY|WHY",
+                "1|T|pay|order|ID|waiting|-|no answer came",
+                "2|T|pay|order|ID|rejected|ann|a test",
+            ]
+        );
+    }
+}

@@ -1,0 +1,111 @@
+//! Decisions on proxied requests: those that wait for approval, and those that may have taken effect.
+//!
+//! The gateway has no credentials, so it sends nothing itself. A decision stays with the request's key, and applies when
+//! the caller repeats the request.
+
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::response::IntoResponse;
+use chrono::{DateTime, TimeDelta, Utc};
+use hookgate_idempotency::contract::Kept;
+use serde_json::json;
+use sqlx::{PgConnection, PgPool};
+
+use super::{CONFIRMED, Decision, GATEWAY, HeldError, MAX_EXPIRED_PER_CHECK, TOO_LATE};
+use hookgate_base::answers::Answer;
+use hookgate_base::sealing::DataKeys;
+use hookgate_proxy::keys::stored;
+use hookgate_proxy::sql::proxy_holds::{self as store, Hold};
+use hookgate_proxy::sql::proxy_keys;
+use hookgate_store::database::{begin, single};
+use hookgate_store::sql::audit::audit;
+use hookgate_store::sql::configuration;
+
+/// Why a request is uncertain whose attempt never ended.
+const CUT_OFF: &str = "its gateway stopped, or lost the database, before it stored the response";
+
+/// Approves or rejects a request. Transaction: the decision, the key's next state and the audit record commit together.
+pub(super) async fn decide(
+    pool: &PgPool,
+    id: i64,
+    decision: Decision,
+    actor: &str,
+    reason: &str,
+) -> Result<(), HeldError> {
+    let mut tx = begin(pool).await?;
+    let action = if decision == Decision::Approve { "request.approve" } else { "request.reject" };
+    let (hold, now) = record(&mut tx, id, action, (decision.as_str(), actor, reason)).await?;
+    let retention = configuration::limits(&mut tx).await?.retention();
+    // A rejection proves nothing about a request that was sent, so its key is kept as that of a finished one is.
+    let may_have_happened = hold.is_uncertain && decision != Decision::Approve;
+    let kept = if may_have_happened { retention.receipts } else { retention.short };
+    let kept = TimeDelta::from_std(Duration::from_secs_f64(proxy_keys::seconds(kept))).unwrap_or_default();
+    proxy_keys::park(&mut tx, hold.attempt, hold.attempt.owner, now + kept, may_have_happened).await?;
+    Ok(tx.commit().await?)
+}
+
+/// Records that an uncertain request did take effect. Repeats get `result`, or are told that the response is not stored.
+/// Transaction: the decision, the response and the audit record commit together.
+pub(super) async fn confirm(
+    pool: &PgPool,
+    keys: &DataKeys,
+    id: i64,
+    result: Option<&Answer>,
+    actor: &str,
+    reason: &str,
+) -> Result<(), HeldError> {
+    let mut kept = Kept { status: 200, answer: None, location: None };
+    if let Some(result) = result {
+        let response = ([(http::header::CONTENT_TYPE, "application/json")], Body::from(result.body.clone()));
+        let read = Kept::of(response.into_response(), usize::MAX).await;
+        kept = read.map_err(|error| sqlx::Error::Encode(error.into()))?.0;
+    }
+    let mut tx = begin(pool).await?;
+    let (hold, _) = record(&mut tx, id, "request.confirm", (CONFIRMED, actor, reason)).await?;
+    if !hold.is_uncertain {
+        return Err(HeldError::NeverSent);
+    }
+    let kept = stored::response(keys, hold.attempt.key, kept, &[]).map_err(sqlx::Error::from)?;
+    let retention = configuration::limits(&mut tx).await?.retention();
+    proxy_keys::finish(&mut tx, &[&(hold.attempt, kept)], &retention).await?;
+    Ok(tx.commit().await?)
+}
+
+/// Lists the requests whose gateway went away during their attempt, and rejects those whose deadline has passed.
+pub(super) async fn expire(pool: &PgPool) -> sqlx::Result<()> {
+    let mut conn = single(pool).await?;
+    store::open_uncertain(&mut conn, None, CUT_OFF).await?;
+    let expired = store::expired(&mut conn, MAX_EXPIRED_PER_CHECK).await?;
+    conn.done().await?;
+    for id in expired {
+        match decide(pool, id, Decision::Expire, GATEWAY, TOO_LATE).await {
+            Err(HeldError::Database(error)) => return Err(error),
+            // A person or a repeat came first.
+            Err(_) => {}
+            Ok(()) => tracing::warn!(hold = id, "request.expired: nobody decided on a proxied request in time"),
+        }
+    }
+    Ok(())
+}
+
+/// Locks the request's key, and stores the decision and its audit record. That names nothing of the request, because it
+/// is neither sealed nor erased.
+async fn record(
+    tx: &mut PgConnection,
+    id: i64,
+    action: &str,
+    (decision, actor, reason): (&str, &str, &str),
+) -> Result<(Hold, DateTime<Utc>), HeldError> {
+    let hold = store::find(tx, id).await?.ok_or(HeldError::NotFound)?;
+    let Some(now) = store::decide(tx, hold.attempt, (decision, actor, reason)).await? else {
+        let decided = store::find(tx, id).await?.and_then(|hold| hold.decision.zip(hold.decided_by));
+        return Err(decided.map_or(HeldError::Repeated, |(decision, by)| HeldError::RequestDecided { decision, by }));
+    };
+    let detail = json!({
+        "hold": id, "proxy": hold.proxy, "route": hold.route, "uncertain": hold.is_uncertain, "decision": decision,
+        "reason": reason,
+    });
+    audit(tx, actor, action, &id.to_string(), &detail).await?;
+    Ok((hold, now))
+}

@@ -1,0 +1,196 @@
+//! The requests and responses of `/archive`.
+
+use std::borrow::Cow;
+use std::fmt;
+use std::str::FromStr;
+
+use chrono::{Datelike as _, NaiveDate};
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use serde::{Deserialize, Serialize};
+use sqlx::FromRow;
+use uuid::Uuid;
+
+use crate::api::RequestBody;
+use crate::features::batch::BulkState;
+use hookgate_store::sql::search::Stamp;
+
+/// A day in UTC that delivery ids can have.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, sqlx::Type)]
+#[serde(try_from = "String")]
+#[sqlx(transparent)]
+pub(super) struct Date(pub(super) NaiveDate);
+
+impl FromStr for Date {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let day = NaiveDate::parse_from_str(text, "%Y-%m-%d").ok().filter(|day| (1970..9999).contains(&day.year()));
+        day.map(Self).ok_or("write a day such as 2026-01-31")
+    }
+}
+
+impl TryFrom<String> for Date {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        text.parse()
+    }
+}
+
+impl fmt::Display for Date {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl JsonSchema for Date {
+    fn inline_schema() -> bool {
+        true
+    }
+
+    fn schema_name() -> Cow<'static, str> {
+        "Date".into()
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        json_schema!({"type": "string", "format": "date"})
+    }
+}
+
+/// What the archive has of one source and day.
+#[derive(Debug, Serialize, Deserialize, FromRow, JsonSchema)]
+pub(super) struct ArchivedDay {
+    pub(super) day: Date,
+    pub(super) source: String,
+    pub(super) deliveries: i64,
+    /// How many of the deliveries have no content.
+    pub(super) erased: i64,
+    pub(super) attempts: i64,
+    pub(super) objects: i64,
+    /// The compressed size.
+    pub(super) bytes: i64,
+    /// Until when a restore keeps the day in Postgres.
+    pub(super) restored_until: Option<Stamp>,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct RestoreRequest {
+    /// The name that the source had on those days.
+    pub(super) source: String,
+    /// The first day, in UTC.
+    pub(super) from: Date,
+    /// The last day. The default is `from`.
+    pub(super) to: Option<Date>,
+    /// How long the days stay in Postgres once they are restored, such as `36h`. The default is `7d`.
+    pub(super) keep: Option<String>,
+    /// Text for the audit trail, at most 500 characters.
+    pub(super) reason: Option<String>,
+    /// Only count the deliveries, without changing anything.
+    #[serde(default)]
+    pub(super) plan: bool,
+}
+
+impl RequestBody for RestoreRequest {
+    const EXAMPLE: &'static str = r#"{"source": "stripe", "from": "2026-01-01", "to": "2026-01-31", "plan": true}"#;
+}
+
+/// The preview of a restore.
+#[derive(Debug, Serialize, Deserialize, FromRow, JsonSchema)]
+pub(super) struct RestorePlan {
+    /// The number of days in the range that the archive has.
+    pub(super) days: i64,
+    pub(super) deliveries: i64,
+    /// How many of the deliveries have no content.
+    pub(super) erased: i64,
+    pub(super) attempts: i64,
+    pub(super) objects: i64,
+    /// The compressed size.
+    pub(super) bytes: i64,
+    /// How many of the days are restored already. These only stay longer.
+    pub(super) restored_days: i64,
+    /// Whether the guards of some deliveries have expired. These are replayed only with `force`.
+    pub(super) unguarded: bool,
+    /// How long the days would stay.
+    pub(super) keep_seconds: i64,
+}
+
+/// A restore as the API shows it.
+#[derive(Debug, Serialize, Deserialize, FromRow, JsonSchema)]
+pub(super) struct Restore {
+    pub(super) id: i64,
+    pub(super) state: BulkState,
+    pub(super) asked_at: Stamp,
+    pub(super) asked_by: String,
+    pub(super) reason: Option<String>,
+    pub(super) source: String,
+    pub(super) from: Date,
+    pub(super) to: Date,
+    /// The number of deliveries that the archive had when the restore started.
+    pub(super) expected: i64,
+    /// The number of deliveries restored so far.
+    pub(super) restored: i64,
+    /// Deliveries that Postgres had already.
+    pub(super) present: i64,
+    /// Deliveries that were not restored, because their objects are damaged or missing.
+    pub(super) unreadable: i64,
+    /// What is wrong with the first 100 of those objects.
+    pub(super) problems: Vec<String>,
+    /// What a running restore waits for.
+    pub(super) waits_for: Option<String>,
+    pub(super) ended_at: Option<Stamp>,
+    /// When the days leave Postgres again, unless another restore, a legal hold or an unfinished job keeps them.
+    pub(super) kept_until: Option<Stamp>,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct DiscardRequest {
+    /// The object's name, relative to `archive.url`.
+    pub(super) object: String,
+}
+
+impl RequestBody for DiscardRequest {
+    const EXAMPLE: &'static str = r#"{"object": "stripe/2026-01-31/019c1168-6d3e-7a11-9d0b-2f4c1a7be502.ndjson.zst"}"#;
+}
+
+/// An object that was given up.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(super) struct Discarded {
+    pub(super) object: String,
+    /// The number of deliveries that it had.
+    pub(super) deliveries: i32,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub(super) struct AdoptRequest {
+    /// Take the objects of the database with this id. The default is this database's own id.
+    pub(super) deployment: Option<Uuid>,
+    /// Also take objects whose manifests no configured sealing key vouches for.
+    pub(super) trust_bucket: bool,
+    /// Only count the objects, without changing anything.
+    pub(super) plan: bool,
+    /// The `next` of the previous response.
+    pub(super) cursor: Option<String>,
+}
+
+impl RequestBody for AdoptRequest {
+    const EXAMPLE: &'static str = r#"{"plan": true}"#;
+}
+
+/// What was found in one part of the bucket. Objects that the catalog lists already are not counted.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub(super) struct Adopted {
+    /// The number of objects that were added to the catalog, or would be.
+    pub(super) objects: i64,
+    pub(super) deliveries: i64,
+    /// Objects that were left, because no sealing key vouches for them.
+    pub(super) unsigned: i64,
+    /// The other databases whose objects were left.
+    pub(super) other_deployments: Vec<Uuid>,
+    /// What is wrong with manifests, objects or data keys that were left.
+    pub(super) problems: Vec<String>,
+    /// If set, ask again with this `cursor`.
+    pub(super) next: Option<String>,
+}

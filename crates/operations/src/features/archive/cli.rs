@@ -1,0 +1,307 @@
+//! `archive`: lists the archive's days, restores them and shows the progress, and mends the catalog.
+
+use std::io::{self, IsTerminal, Write};
+use std::sync::Mutex;
+use std::time::Duration;
+
+use chrono::Days;
+use serde_json::json;
+use uuid::Uuid;
+
+use super::api::{
+    AdoptRequest, Adopted, ArchivedDay, Date, DiscardRequest, Discarded, Restore, RestorePlan, RestoreRequest,
+};
+use crate::features::batch::{self, BulkOperation, BulkState};
+use crate::terminal::format::{query, text, time};
+use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, Run, Table};
+use hookgate_base::lock::locked;
+use hookgate_base::text::counted;
+use hookgate_config::{parse_duration, show_duration};
+
+/// See the days in the archive, and restore them
+#[derive(Debug, clap::Parser)]
+#[command(name = "archive")]
+pub(super) enum Command {
+    /// List the days in the archive, newest first
+    List(ListArgs),
+    /// Bring a source's days back into Postgres, for search and replay
+    Restore(RestoreArgs),
+    /// List the newest restores, with their progress
+    Restores(Api),
+    /// Stop a restore, and let its days leave Postgres now
+    Release {
+        /// The restore's number
+        number: u32,
+        #[command(flatten)]
+        api: Api,
+    },
+    /// Give up an object that is damaged or missing, with all its deliveries
+    Discard {
+        /// The object's name, as a restore or an erasure shows it
+        object: String,
+        #[command(flatten)]
+        api: Api,
+    },
+    /// Take over objects that the database does not know, after it was lost or restored from a backup
+    Adopt(AdoptArgs),
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct ListArgs {
+    /// Only days of this source
+    #[arg(long)]
+    source: Option<String>,
+    /// Only from this day on, such as 2026-01-31 (UTC)
+    #[arg(long, value_name = "DAY")]
+    from: Option<Date>,
+    /// Only up to and including this day
+    #[arg(long, value_name = "DAY")]
+    to: Option<Date>,
+    /// Only the day of the delivery with this id, hookgate's or the provider's
+    #[arg(long)]
+    id: Option<String>,
+    #[command(flatten)]
+    api: Api,
+}
+
+#[derive(Debug, clap::Args)]
+#[command(
+    group(clap::ArgGroup::new("days").required(true).args(["day", "from"])),
+    after_help = "A restore runs no handler: `hookgate replay` does that. It is safe to repeat."
+)]
+pub(super) struct RestoreArgs {
+    /// The source, by the name that it had on those days
+    #[arg(long)]
+    source: String,
+    /// One day, such as 2026-01-31 (UTC)
+    #[arg(long, value_name = "DAY")]
+    day: Option<Date>,
+    /// The first of several days
+    #[arg(long, value_name = "DAY", requires = "to")]
+    from: Option<Date>,
+    /// The last of several days
+    #[arg(long, value_name = "DAY", conflicts_with = "day")]
+    to: Option<Date>,
+    /// How long the days stay in Postgres [default: 7d]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    keep: Option<Duration>,
+    /// The reason, shown with the restore and in the audit trail
+    #[arg(long, value_name = "TEXT")]
+    reason: Option<String>,
+    /// Only count what would be restored
+    #[arg(long, visible_alias = "plan")]
+    dry_run: bool,
+    #[command(flatten)]
+    api: Api,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct AdoptArgs {
+    /// Take the objects of the database with this id, which must no longer be in use
+    #[arg(long, value_name = "ID")]
+    deployment: Option<Uuid>,
+    /// Also take objects that no sealing key vouches for; anyone who could write to the bucket may have forged them
+    #[arg(long)]
+    trust_bucket: bool,
+    /// Only count what would be taken over
+    #[arg(long, visible_alias = "plan")]
+    dry_run: bool,
+    #[command(flatten)]
+    api: Api,
+}
+
+impl Run for Command {
+    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
+        let screen = invocation.screen;
+        match self {
+            Command::List(args) => return args.run(invocation).await,
+            Command::Restore(args) => return args.run(invocation).await,
+            Command::Restores(api) => return batch::list_command(invocation, api, restores).await,
+            Command::Adopt(args) => return args.run(invocation).await,
+            Command::Release { number, api } => {
+                let path = format!("{}/{number}/release", Restore::PATH);
+                let restore = Client::connect(invocation, api)?.post::<Restore>(&path, &()).await?;
+                screen.line(format!(
+                    "Restore {number} keeps no days. They leave Postgres soon, unless another restore, a legal hold or \
+                     an unfinished job keeps them."
+                ));
+                screen.value(&restore);
+            }
+            Command::Discard { object, api } => {
+                let request = DiscardRequest { object: object.clone() };
+                let gone = Client::connect(invocation, api)?.post::<Discarded>("archive/discard", &request).await?;
+                let deliveries = counted(gone.deliveries, "delivery", "deliveries");
+                screen.line(format!("{} is given up, with {deliveries}.", text(&gone.object)));
+                screen.value(&gone);
+            }
+        }
+        Ok(Exit::Done)
+    }
+}
+
+impl ListArgs {
+    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
+        let start = |day: chrono::NaiveDate| format!("{day}T00:00:00Z");
+        let filters = query([
+            ("source", self.source.clone()),
+            ("id", self.id.clone()),
+            ("after", self.from.map(|day| start(day.0))),
+            ("before", self.to.map(|day| start(day.0 + Days::new(1)))),
+        ]);
+        let (items, _) = Client::connect(invocation, &self.api)?.list("archive", &filters, usize::MAX).await?;
+        let nothing = match filters.is_empty() {
+            true => "The archive is empty. If `archive.url` is set, days go there when their retention is over.",
+            false => "The archive has no such day.",
+        };
+        invocation.screen.table_or(&days(&items), nothing);
+        invocation.screen.value(&json!({ "items": items }));
+        Ok(Exit::Done)
+    }
+}
+
+fn days(days: &[ApiResponse<ArchivedDay>]) -> Table {
+    Columns::of(days)
+        .column("DAY", |day| text(&day.day))
+        .column("SOURCE", |day| text(&day.source))
+        .column("DELIVERIES", |day| text(&day.deliveries))
+        .column("ERASED", |day| text(&day.erased))
+        .column("ATTEMPTS", |day| text(&day.attempts))
+        .column("BYTES", |day| text(&day.bytes))
+        .column("RESTORED UNTIL", |day| time(day.restored_until))
+        .table()
+}
+
+fn restores(restores: &[Restore]) -> Table {
+    Columns::of(restores)
+        .column("RESTORE", |restore| text(&restore.id))
+        .column("STATE", |restore| text(&restore.state))
+        .column("SOURCE", |restore| text(&restore.source))
+        .column("FROM", |restore| text(&restore.from))
+        .column("TO", |restore| text(&restore.to))
+        .column("DELIVERIES", |restore| text(&(restore.restored + restore.present)))
+        .column("OF", |restore| text(&restore.expected))
+        .column("KEPT UNTIL", |restore| time(restore.kept_until))
+        .column("BY", |restore| text(&restore.asked_by))
+        .column("WAITS FOR", |restore| text(&restore.waits_for))
+        .table()
+}
+
+impl RestoreArgs {
+    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
+        let screen = invocation.screen;
+        let client = Client::connect(invocation, &self.api)?;
+        let request = RestoreRequest {
+            source: self.source.clone(),
+            from: self.day.or(self.from).ok_or_else(|| Failure::usage("give --day, or --from and --to"))?,
+            to: self.to,
+            keep: self.keep.map(show_duration),
+            reason: self.reason.clone(),
+            plan: self.dry_run,
+        };
+        if self.dry_run {
+            let plan = client.post::<RestorePlan>(Restore::PATH, &request).await?;
+            screen.line(summary(&plan));
+            screen.value(&plan);
+            return Ok(Exit::Done);
+        }
+        let restore = client.post::<Restore>(Restore::PATH, &request).await?;
+        screen.line(format!("Restore {} continues in the gateway if this command exits.", restore.id));
+        let draws = !screen.json && io::stderr().is_terminal();
+        // What it waited for at the last reading, and whether it has left anything out.
+        let seen = Mutex::new((None, false));
+        let exit = batch::follow(invocation, &client, restore, |restore| {
+            let (waited, _) =
+                std::mem::replace(&mut *locked(&seen), (restore.waits_for.clone(), restore.unreadable > 0));
+            let news = restore.waits_for.as_ref().filter(|what| waited.as_ref() != Some(what));
+            let is_last = restore.state != BulkState::Running;
+            if draws {
+                let bar = batch::bar(restore.restored + restore.present + restore.unreadable, restore.expected);
+                let _ = write!(io::stderr(), "\r{bar}{}", if is_last || news.is_some() { "\n" } else { "" });
+            }
+            if let Some(what) = news {
+                screen.line(format!("It waits for {}.", text(what)));
+            }
+            if is_last {
+                screen.line(result(restore));
+            }
+        })
+        .await?;
+        Ok(if locked(&seen).1 { Exit::No } else { exit })
+    }
+}
+
+fn summary(plan: &RestorePlan) -> String {
+    let mut said = format!(
+        "{} with {} on {}, {} bytes in the archive. Run it without --dry-run to restore them for {}.",
+        counted(plan.deliveries, "delivery", "deliveries"),
+        counted(plan.attempts, "attempt", "attempts"),
+        counted(plan.days, "day", "days"),
+        plan.bytes,
+        show_duration(Duration::from_secs(plan.keep_seconds.unsigned_abs()))
+    );
+    if plan.erased > 0 {
+        said += &format!(" {} without content.", counted(plan.erased, "is erased, and comes", "are erased, and come"));
+    }
+    if plan.restored_days > 0 {
+        said += &format!(" {} restored already.", counted(plan.restored_days, "day is", "days are"));
+    }
+    if plan.unguarded {
+        said += " Those whose guards have expired can be replayed only with --force.";
+    }
+    said
+}
+
+fn result(restore: &Restore) -> String {
+    let restored = counted(restore.restored, "delivery is", "deliveries are");
+    let mut said = format!("Restore {} is {}: {restored} restored.", restore.id, text(&restore.state));
+    if restore.present > 0 {
+        said += &format!(" {} in Postgres already.", counted(restore.present, "was", "were"));
+    }
+    if restore.state == BulkState::Done {
+        said += &format!(" The days stay until {}.", time(restore.kept_until));
+    }
+    if restore.unreadable > 0 {
+        said += &format!("\n{} not restored:", counted(restore.unreadable, "delivery is", "deliveries are"));
+    }
+    restore.problems.iter().fold(said, |said, problem| format!("{said}\n  {}", text(problem)))
+}
+
+impl AdoptArgs {
+    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
+        let screen = invocation.screen;
+        let client = Client::connect(invocation, &self.api)?;
+        let Self { deployment, trust_bucket, dry_run: plan, .. } = *self;
+        let mut all = Adopted::default();
+        let mut cursor = None;
+        loop {
+            let request = AdoptRequest { deployment, trust_bucket, plan, cursor };
+            let part = client.post::<Adopted>("archive/adopt", &request).await?;
+            all.objects += part.objects;
+            all.deliveries += part.deliveries;
+            all.unsigned += part.unsigned;
+            all.other_deployments.extend(&part.other_deployments);
+            all.problems.extend_from_slice(&part.problems);
+            cursor = part.next.clone();
+            if cursor.is_none() {
+                break;
+            }
+        }
+        all.other_deployments.sort_unstable();
+        all.other_deployments.dedup();
+        let (objects, deliveries) =
+            (counted(all.objects, "object", "objects"), counted(all.deliveries, "delivery", "deliveries"));
+        screen.line(format!("{} {objects} with {deliveries}.", if plan { "This would adopt" } else { "Adopted" }));
+        if all.unsigned > 0 {
+            let left = counted(all.unsigned, "object", "objects");
+            screen.line(format!(
+                "No sealing key vouches for {left}: configure the key of that time, or add --trust-bucket."
+            ));
+        }
+        for other in &all.other_deployments {
+            screen.line(format!("Another database wrote objects here. If it is gone, add --deployment {other}."));
+        }
+        all.problems.iter().for_each(|problem| screen.line(text(problem)));
+        screen.value(&all);
+        Ok(if all.problems.is_empty() { Exit::Done } else { Exit::No })
+    }
+}

@@ -1,0 +1,264 @@
+//! Runs, controls and follows a *bulk operation*: a bulk replay, an erasure or a restore, which works through
+//! deliveries in small batches.
+//!
+//! Promise: an operation goes on if a gateway crashes, and no batch is applied twice. The operation is a row with a
+//! cursor, and every gateway works on every running row. A batch's transaction first moves the cursor, and changes
+//! nothing if another gateway has moved it, or an operator has stopped the operation.
+
+mod sql;
+
+use std::time::Duration;
+
+use axum::response::{IntoResponse, Response};
+use http::StatusCode;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use sqlx::PgPool;
+
+pub(super) use self::sql::{end_lease, lease, move_cursor};
+use super::numbered::{self, Numbered};
+use crate::api::Json;
+use crate::api::openapi::{Accepted, Answers, Description};
+use crate::api::{ApiError, Page};
+use crate::terminal::{Api, ApiResponse, Client, Exit, Failure, Invocation, Table};
+use hookgate_base::states::states;
+use hookgate_store::database::{begin, polled, single, with_timeout};
+use hookgate_store::lookout::{Lookout, Sign};
+use hookgate_store::outage;
+use hookgate_store::sql::audit::audit;
+use hookgate_store::sql::statement::{DecodeRow, Statement};
+
+/// The pause between two rounds if there is nothing to do.
+const IDLE: Duration = Duration::from_secs(1);
+/// The timeout for one round over all running operations of a kind.
+const ROUND: Duration = Duration::from_secs(60);
+/// How often a command reads the progress.
+const POLL: Duration = Duration::from_millis(500);
+/// The width of the progress bar.
+const BAR: usize = 30;
+/// The maximum number of deliveries that one query examines when looking for the next batch.
+pub(super) const EXAMINED: i64 = 5_000;
+
+states! {
+    /// The state of a bulk operation. Only a replay can be paused.
+    enum BulkState {
+        Running = "running",
+        Paused = "paused",
+        Done = "done",
+        Cancelled = "cancelled",
+    }
+}
+
+/// A bulk operation as the API shows it. Its table has the columns `state` and `ended_at`, and for [`move_cursor`] also
+/// `cursor` and `last`.
+pub(super) trait BulkOperation: Numbered + Serialize + DeserializeOwned + JsonSchema {
+    /// What messages and the audit trail call it.
+    const NOUN: &str;
+    /// Its path under `/api/v1`, which also names its background task in the log.
+    const PATH: &str;
+    /// Describes the operation that a repeated request gets, for `/openapi.json`.
+    const SAME: &str;
+
+    fn state(&self) -> &BulkState;
+
+    /// The exit code of a command that has waited for it.
+    fn exit(&self) -> Exit {
+        if *self.state() == BulkState::Done { Exit::Done } else { Exit::No }
+    }
+}
+
+/// Works on the running operations until the future is dropped. In each round, `advance` gets each row of the query
+/// `running`, even if it failed for another row. It returns whether this gateway is working on that operation. If so,
+/// the next round follows after `tick`. While none is running, this waits for the lookout to see `signs`.
+pub(super) async fn run<B: BulkOperation, Row, Advance>(
+    pool: &PgPool,
+    running: &'static str,
+    (lookout, signs): (&Lookout, &'static [Sign]),
+    tick: Duration,
+    advance: impl Fn(Row) -> Advance,
+) where
+    Row: DecodeRow,
+    Advance: Future<Output = sqlx::Result<bool>>,
+{
+    loop {
+        let round = with_timeout(ROUND, async {
+            let rows: Vec<Row> = polled(async { Statement::new(running).all(&mut *single(pool).await?).await }).await?;
+            let mut is_busy = false;
+            let mut failed = None;
+            for row in rows {
+                match advance(row).await {
+                    Ok(is_working) => is_busy |= is_working,
+                    Err(error) => failed = Some(error),
+                }
+            }
+            failed.map_or(Ok(is_busy), Err)
+        })
+        .await;
+        outage::noted(B::PATH, &round);
+        match round {
+            Ok(true) => tokio::time::sleep(tick).await,
+            Ok(false) => lookout.wait(signs, IDLE).await,
+            Err(_) => tokio::time::sleep(IDLE).await,
+        }
+    }
+}
+
+/// What an operator can do to a bulk operation. Batches that have committed are not undone.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Control {
+    Pause,
+    Resume,
+    Cancel,
+}
+
+impl Control {
+    pub(super) const ALL: [Self; 3] = [Self::Pause, Self::Resume, Self::Cancel];
+
+    /// The word in the route's path and in the audit trail.
+    pub(super) fn verb(self) -> &'static str {
+        match self {
+            Self::Pause => "pause",
+            Self::Resume => "resume",
+            Self::Cancel => "cancel",
+        }
+    }
+
+    /// Returns the states that allow this control, and the resulting state.
+    fn transition(self) -> (&'static [BulkState], BulkState) {
+        match self {
+            Self::Pause => (&[BulkState::Running], BulkState::Paused),
+            Self::Resume => (&[BulkState::Paused], BulkState::Running),
+            Self::Cancel => (&[BulkState::Running, BulkState::Paused], BulkState::Cancelled),
+        }
+    }
+}
+
+/// Pauses, resumes or cancels an operation, and fails unless it is in the resulting state afterwards. `detail` makes
+/// the audit record's detail from the states before and after. Transaction: the change and its audit record commit
+/// together.
+pub(super) async fn control<B: BulkOperation>(
+    pool: &PgPool,
+    id: i64,
+    control: Control,
+    actor: &str,
+    detail: fn(&BulkState, &BulkState) -> Value,
+) -> Result<B, ApiError> {
+    let (from, to) = control.transition();
+    let mut tx = begin(pool).await?;
+    if let Some(before) = sql::change_state::<B>(&mut tx, id, from, &to).await? {
+        let action = format!("{}.{}", B::NOUN, control.verb());
+        audit(&mut tx, actor, &action, &id.to_string(), &detail(&before, &to)).await?;
+    }
+    let operation = numbered::read::<B>(&mut tx, id).await?;
+    tx.commit().await?;
+    let operation = operation.ok_or(B::NOT_FOUND)?;
+    if *operation.state() != to {
+        return Err(ApiError::Conflict(format!("{} {id} is {}", B::NOUN, operation.state())));
+    }
+    Ok(operation)
+}
+
+/// The response to a request that starts a bulk operation.
+#[derive(Debug)]
+pub(super) enum Started<Plan, B> {
+    /// The request has `plan`, so the deliveries were only counted.
+    Planned(Plan),
+    /// An identical operation exists, so no new one was started.
+    Same(B),
+    New(B),
+}
+
+impl<Plan: Serialize, B: Serialize> IntoResponse for Started<Plan, B> {
+    fn into_response(self) -> Response {
+        match self {
+            Self::Planned(plan) => Json(plan).into_response(),
+            Self::Same(operation) => Json(operation).into_response(),
+            Self::New(operation) => Accepted(operation).into_response(),
+        }
+    }
+}
+
+impl<Plan: JsonSchema, B: BulkOperation> Answers for Started<Plan, B> {
+    fn describe(route: &mut Description<'_>) {
+        let either = json!({"anyOf": [route.schema::<Plan>(), route.schema::<B>()]});
+        let says = format!("The counts if `plan` is set; otherwise {}", B::SAME);
+        route.answers(StatusCode::OK, &says, Some(("application/json", either)));
+        route.answers_json::<B>(StatusCode::ACCEPTED);
+    }
+}
+
+/// The command that lists the newest operations.
+pub(super) async fn list_command<B: BulkOperation>(
+    invocation: &Invocation,
+    api: &Api,
+    table: fn(&[B]) -> Table,
+) -> Result<Exit, Failure> {
+    let page = Client::connect(invocation, api)?.get::<Page<B>>(B::PATH, &[]).await?;
+    invocation.screen.table(&table(&page.items));
+    invocation.screen.value(&page);
+    Ok(Exit::Done)
+}
+
+/// The command that pauses, resumes or cancels an operation.
+pub(super) async fn control_command<B: BulkOperation>(
+    invocation: &Invocation,
+    api: &Api,
+    number: u32,
+    control: Control,
+    table: fn(&[B]) -> Table,
+) -> Result<Exit, Failure> {
+    let path = format!("{}/{number}/{}", B::PATH, control.verb());
+    let operation = Client::connect(invocation, api)?.post::<B>(&path, &()).await?;
+    invocation.screen.table(&table(std::slice::from_ref(&*operation)));
+    invocation.screen.value(&operation);
+    Ok(Exit::Done)
+}
+
+/// Like [`until_stopped`], as the end of a command.
+pub(super) async fn follow<B: BulkOperation>(
+    invocation: &Invocation,
+    client: &Client,
+    operation: ApiResponse<B>,
+    progress: impl Fn(&B),
+) -> Result<Exit, Failure> {
+    let operation = until_stopped(client, operation, progress).await?;
+    invocation.screen.value(&operation);
+    Ok(operation.exit())
+}
+
+/// Waits until an operation has stopped running, and calls `progress` with every reading, the last one included.
+pub(super) async fn until_stopped<B: BulkOperation>(
+    client: &Client,
+    mut operation: ApiResponse<B>,
+    progress: impl Fn(&B),
+) -> Result<ApiResponse<B>, Failure> {
+    progress(&operation);
+    while *operation.state() == BulkState::Running {
+        tokio::time::sleep(POLL).await;
+        operation = client.get(&format!("{}/{}", B::PATH, operation.id()), &[]).await?;
+        progress(&operation);
+    }
+    Ok(operation)
+}
+
+/// Draws how far an operation has got.
+pub(super) fn bar(done: i64, expected: i64) -> String {
+    let done = usize::try_from(done).unwrap_or_default();
+    let expected = usize::try_from(expected).unwrap_or_default().max(done);
+    let filled = (done * BAR).checked_div(expected).unwrap_or(BAR);
+    format!("[{}{}] {done} of {expected}", "#".repeat(filled), " ".repeat(BAR - filled))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bar_is_full_when_all_is_done() {
+        assert_eq!(bar(3, 3), format!("[{}] 3 of 3", "#".repeat(BAR)));
+        assert!(bar(0, 3).starts_with("[ "));
+        assert!(bar(0, 0).ends_with("0 of 0"));
+    }
+}

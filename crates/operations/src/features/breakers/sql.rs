@@ -1,0 +1,13 @@
+//! Lists circuit breakers for the operator API.
+
+use sqlx::PgConnection;
+
+use super::api::Breaker;
+use hookgate_store::sql::statement::sql;
+/// Lists up to 1,000 breakers, sorted by name, with closed breakers last.
+pub(crate) async fn all(conn: &mut PgConnection) -> sqlx::Result<Vec<Breaker>> {
+    let query = "\
+         select name, state, failures, openings, opened_at, open_until, closed_at
+           from hookgate.breakers order by state = 'closed', name limit 1000";
+    sql!(query).all(conn).await
+}

@@ -1,0 +1,265 @@
+//! `replay` with a filter, which starts a bulk replay and shows its progress, and `replays`, which lists and controls
+//! bulk replays.
+
+use std::io::{self, IsTerminal, Write};
+use std::time::Duration;
+
+use chrono::{DateTime, DurationRound, SecondsFormat, TimeDelta, Utc};
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+
+use super::api::{BulkReplay, BulkReplayRequest, ReplayPlan};
+use crate::api::confirmation::UNCONFIRMED;
+use crate::features::batch::{self, BulkOperation, BulkState, Control};
+use crate::features::deliveries::api::DeliveryState;
+use crate::features::filter::{DeliveryFilter, FilterArgs};
+use crate::features::replay::api::{Only, ReplayRequest};
+use crate::terminal::format::{query, text};
+use crate::terminal::{Api, Client, Columns, Exit, Failure, Invocation, Run, Table, archived_days};
+use hookgate_base::text::counted;
+
+/// See bulk replays, and pause, resume or cancel one
+#[derive(Debug, clap::Parser)]
+#[command(name = "replays")]
+pub(super) enum Command {
+    /// List the newest replays of many deliveries, with their progress
+    List(Api),
+    /// Pause a replay; jobs that it queued already still run
+    Pause(ReplayArgs),
+    /// Continue a paused replay
+    Resume(ReplayArgs),
+    /// End a replay; jobs that it queued already still run
+    Cancel(ReplayArgs),
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct ReplayArgs {
+    /// The replay's number
+    number: u32,
+    #[command(flatten)]
+    api: Api,
+}
+
+impl Run for Command {
+    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
+        let (one, control) = match self {
+            Command::List(api) => return batch::list_command(invocation, api, table).await,
+            Command::Pause(one) => (one, Control::Pause),
+            Command::Resume(one) => (one, Control::Resume),
+            Command::Cancel(one) => (one, Control::Cancel),
+        };
+        batch::control_command(invocation, &one.api, one.number, control, table).await
+    }
+}
+
+fn table(replays: &[BulkReplay]) -> Table {
+    Columns::of(replays)
+        .column("REPLAY", |replay| text(&replay.id))
+        .column("STATE", |replay| text(&replay.state))
+        .column("DELIVERIES", |replay| text(&replay.replayed))
+        .column("OF", |replay| text(&replay.expected))
+        .column("RATE", |replay| text(&replay.rate))
+        .column("ASKED AT", |replay| text(&replay.asked_at))
+        .column("BY", |replay| text(&replay.asked_by))
+        .column("REASON", |replay| text(&replay.reason))
+        .table()
+}
+
+#[derive(Debug, clap::Args)]
+#[command(
+    next_help_heading = "Many deliveries",
+    mut_arg("key", |key| key.help("Deliveries with this ordering key"))
+)]
+pub(crate) struct StartArgs {
+    #[command(flatten)]
+    filter: FilterArgs,
+    // `--help` lists it after `--event`.
+    /// Deliveries in this state
+    #[arg(long, value_parser = PossibleValuesParser::new(DeliveryState::NAMES.iter().copied()), display_order = 3)]
+    state: Option<String>,
+    /// Which jobs to run: "failed" runs dead jobs; "unfinished" runs dead and waiting jobs; "unhandled" creates jobs
+    /// for handlers that never got the event
+    #[arg(long, value_parser = only(), conflicts_with = "id")]
+    only: Option<Only>,
+    /// Also run dead jobs that may have had their effect, which --plan names; this can repeat the effect
+    #[arg(long, conflicts_with = "id")]
+    run_uncertain: bool,
+    /// How many deliveries to replay per second [default: 50]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..), conflicts_with = "id")]
+    rate: Option<i32>,
+    /// The reason, shown with the replay
+    #[arg(long, value_name = "TEXT", conflicts_with = "id")]
+    reason: Option<String>,
+    /// Only count what would be done
+    #[arg(long, conflicts_with = "id")]
+    plan: bool,
+    /// The number of deliveries that you expect; required with --force or --run-uncertain, or if more than 1,000 match
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..), conflicts_with_all = ["id", "plan"])]
+    count: Option<i64>,
+}
+
+/// The options that select deliveries. Without an id, at least one of them is required.
+pub(crate) const FILTERS: [&str; 8] = ["source", "tenant", "event", "state", "since", "after", "before", "key"];
+
+fn only() -> impl TypedValueParser<Value = Only> {
+    PossibleValuesParser::new(["failed", "unfinished", "unhandled", "all"])
+        .try_map(|word| serde_json::from_value::<Only>(word.into()))
+}
+
+impl StartArgs {
+    fn request(&self, each: ReplayRequest, now: DateTime<Utc>) -> BulkReplayRequest {
+        let state = self.state.clone().map(DeliveryState::from);
+        BulkReplayRequest {
+            filter: DeliveryFilter { state, ..self.filter.filter(|ago| whole_minute(now, ago)) },
+            only: self.only.unwrap_or_default(),
+            handlers: each.handlers,
+            force: each.force,
+            run_uncertain: self.run_uncertain,
+            reason: self.reason.clone(),
+            rate: self.rate,
+            plan: self.plan,
+            count: self.count,
+        }
+    }
+
+    /// Warns of dead jobs that may have had their effect, and lists those deliveries that the plan names.
+    fn uncertain(&self, deliveries: i64, plan: &ReplayPlan) -> String {
+        if deliveries == 0 {
+            return String::new();
+        }
+        let which = counted(deliveries, "delivery has", "deliveries have");
+        let what = if self.run_uncertain {
+            "Running such a job again can repeat its effect."
+        } else {
+            "Such jobs are left alone. Check each with `hookgate deliveries show ID`, and run it with `hookgate replay \
+             ID`, or all with --run-uncertain."
+        };
+        let ids: String = plan.uncertain_ids.iter().map(|id| format!("\n  {id}")).collect();
+        let more =
+            if !ids.is_empty() && deliveries > plan.uncertain_ids.len() as i64 { "\n  and later ones" } else { "" };
+        format!(
+            "\n{which} a dead job that may have had its effect (its last run was cut off, or ended its transaction). \
+             {what}{ids}{more}"
+        )
+    }
+
+    /// Plans a replay, or starts one and shows the progress until it ends or is paused.
+    pub(crate) async fn run(
+        &self,
+        invocation: &Invocation,
+        client: &Client,
+        each: ReplayRequest,
+    ) -> Result<Exit, Failure> {
+        let screen = invocation.screen;
+        let now = Utc::now();
+        let handlers = each.handlers.clone();
+        let request = self.request(each, now);
+        let DeliveryFilter { source, after, before, .. } = request.filter.clone();
+        archived_days::mention(client, &query([("source", source), ("after", after), ("before", before)])).await;
+        if self.plan {
+            let plan = client.post::<ReplayPlan>(BulkReplay::PATH, &request).await?;
+            screen.table(&plan_table(&plan));
+            let summary = summary(&plan, request.force || self.run_uncertain);
+            screen.line(summary + &unguarded(plan.unguarded, request.force) + &self.uncertain(plan.uncertain, &plan));
+            screen.value(&plan);
+            return Ok(Exit::Done);
+        }
+        let replay = client.post::<BulkReplay>(BulkReplay::PATH, &request).await?;
+        screen.line(format!("Replay {} continues in the gateway if this command exits.", replay.id));
+        let named = if replay.uncertain > 0 && !self.run_uncertain {
+            // The replay leaves them as they are, so its plan still names them. Without the ids, the number is enough.
+            let request = BulkReplayRequest { plan: true, count: None, ..self.request(ReplayRequest::default(), now) };
+            let request = BulkReplayRequest { handlers, ..request };
+            client.post::<ReplayPlan>(BulkReplay::PATH, &request).await.ok()
+        } else {
+            None
+        };
+        let uncertain = self.uncertain(replay.uncertain, named.as_deref().unwrap_or(&ReplayPlan::default()));
+        let draws = !screen.json && io::stderr().is_terminal();
+        batch::follow(invocation, client, replay, |replay| {
+            let is_last = replay.state != BulkState::Running;
+            if draws {
+                let end = if is_last { "\n" } else { "" };
+                let _ = write!(io::stderr(), "\r{}{end}", batch::bar(replay.replayed, replay.expected));
+            }
+            if is_last {
+                screen.line(result(replay) + &unguarded(replay.unguarded, request.force) + &uncertain);
+            }
+        })
+        .await
+    }
+}
+
+/// Returns `now` minus `ago`, rounded down to the minute. Because of the rounding, a command that is run twice in the
+/// same minute sends two identical requests. The gateway then starts no second replay while the first is unfinished.
+fn whole_minute(now: DateTime<Utc>, ago: Duration) -> Option<String> {
+    let moment = now.checked_sub_signed(TimeDelta::from_std(ago).ok()?)?.duration_trunc(TimeDelta::minutes(1)).ok()?;
+    Some(moment.to_rfc3339_opts(SecondsFormat::Secs, true))
+}
+
+fn result(replay: &BulkReplay) -> String {
+    format!(
+        "Replay {} is {}: {}; {} new, {} dead, {} waiting.",
+        replay.id,
+        text(&replay.state),
+        counted(replay.replayed, "delivery", "deliveries"),
+        counted(replay.queued, "job is", "jobs are"),
+        counted(replay.redriven, "was", "were"),
+        counted(replay.hastened, "was", "were")
+    )
+}
+
+/// Warns of restored deliveries whose guards have expired.
+fn unguarded(deliveries: i64, force: bool) -> String {
+    let which = counted(deliveries, "restored delivery", "restored deliveries");
+    match (deliveries, force) {
+        (0, _) => String::new(),
+        (_, true) => format!(" The guards of {which} have expired, so handlers may repeat their effects."),
+        (_, false) => format!(
+            " The guards of {which} have expired, so handlers may repeat their effects: only --force replays these. \
+             Add --only failed to leave finished handlers alone."
+        ),
+    }
+}
+
+fn plan_table(plan: &ReplayPlan) -> Table {
+    let mut table = Table::new(["HANDLER", "STATE", "DELIVERIES", "WHAT"]);
+    for part in &plan.handlers {
+        let what = if part.replayed { "replayed" } else { "left alone" };
+        let why = if part.unguarded { " (guards expired)" } else { "" };
+        table.row([text(&part.handler), text(&part.state), text(&part.deliveries), format!("{what}{why}")]);
+    }
+    table
+}
+
+fn summary(plan: &ReplayPlan, force: bool) -> String {
+    let how = match plan.deliveries {
+        0 => return "There is nothing to replay.".to_owned(),
+        deliveries if force || deliveries > UNCONFIRMED => format!("with --count {deliveries} instead of"),
+        _ => "without".to_owned(),
+    };
+    format!(
+        "\n{} from {} to {}, in about {} s. Run it {how} --plan.",
+        counted(plan.deliveries, "delivery", "deliveries"),
+        text(&plan.oldest),
+        text(&plan.newest),
+        plan.seconds
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Args, FromArgMatches};
+
+    use super::*;
+
+    #[test]
+    fn the_same_command_within_a_minute_asks_for_the_same() {
+        let command = StartArgs::augment_args(clap::Command::new("replay").arg(clap::Arg::new("id")));
+        let given = command.get_matches_from(["replay", "--since", "1h", "--only", "failed"]);
+        let start = StartArgs::from_arg_matches(&given).unwrap();
+        let request = |now: &str| start.request(ReplayRequest::default(), now.parse().expect("a time"));
+        assert_eq!(request("2026-11-30T12:00:01Z"), request("2026-11-30T12:00:59Z"));
+        assert_eq!(request("2026-11-30T12:00:01Z").filter.after.as_deref(), Some("2026-11-30T11:00:00Z"));
+        assert_eq!(request("2026-11-30T12:00:01Z").only, Only::Failed);
+    }
+}

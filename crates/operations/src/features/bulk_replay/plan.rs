@@ -1,0 +1,64 @@
+//! Counts the deliveries that a bulk replay would cover, without changing anything.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use sqlx::PgConnection;
+
+use super::api::{ReplayPart, ReplayPlan};
+use super::{ReplaySelection, sql};
+use crate::features::batch::EXAMINED;
+use crate::features::filter::COUNTING;
+use crate::features::replay::PartState;
+use hookgate_store::sql::ordering_keys::without_jit;
+use hookgate_store::sql::search::scan::Range;
+
+/// Counts the deliveries that a bulk replay would cover. Returns `None` if counting times out.
+pub(super) async fn plan(
+    conn: &mut PgConnection,
+    selection: &ReplaySelection,
+    mut range: Range,
+    rate: i32,
+) -> sqlx::Result<Option<ReplayPlan>> {
+    let started = Instant::now();
+    without_jit(&mut *conn).await?;
+    let criteria = selection.criteria(&mut *conn).await?;
+    let runs_dead = criteria.replayed.iter().any(|state| state == PartState::Dead.as_str());
+    let mut plan = ReplayPlan::default();
+    let mut parts = BTreeMap::new();
+    loop {
+        let window = criteria.window(&mut *conn, range, EXAMINED).await?;
+        for count in sql::count(&mut *conn, &window, &criteria).await? {
+            match (count.handler, count.state) {
+                (Some(handler), Some(state)) => {
+                    let unguarded = count.is_unguarded.unwrap_or_default();
+                    let part = parts
+                        .entry((handler.clone(), state.to_string(), unguarded))
+                        .or_insert_with(|| ReplayPart { handler, state, deliveries: 0, replayed: false, unguarded });
+                    part.deliveries += count.deliveries;
+                    part.replayed |= count.replayed > 0;
+                }
+                _ => {
+                    plan.deliveries += count.replayed;
+                    plan.unguarded += count.unguarded;
+                    if runs_dead {
+                        plan.uncertain += count.uncertain;
+                        plan.uncertain_ids.extend(count.uncertain_ids.into_iter().flatten());
+                        plan.uncertain_ids.truncate(sql::NAMED);
+                    }
+                    plan.oldest = plan.oldest.or(count.oldest);
+                    plan.newest = count.newest.or(plan.newest);
+                }
+            }
+        }
+        match window.end {
+            Some(_) if started.elapsed() > COUNTING => return Ok(None),
+            Some(end) => range.after = end,
+            None => break,
+        }
+    }
+    plan.seconds = plan.deliveries.div_euclid(i64::from(rate.max(1))) + 1;
+    plan.handlers = parts.into_values().collect();
+    plan.done = plan.handlers.iter().filter(|part| part.state == PartState::Done).map(|part| part.deliveries).sum();
+    Ok(Some(plan))
+}

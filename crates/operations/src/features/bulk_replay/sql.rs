@@ -1,0 +1,303 @@
+//! Queries for the table `bulk_replays`, which stores each bulk replay and its progress, and the search for the
+//! deliveries that a bulk replay selects.
+
+use serde_json::Value;
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
+use uuid::Uuid;
+
+use super::api::BulkReplay;
+use crate::api::ApiError;
+use crate::features::numbered::Numbered;
+use crate::features::replay::PartState;
+use crate::features::replay::api::Replayed;
+use hookgate_store::sql::attempts::SKIPPED;
+use hookgate_store::sql::dead::is_uncertain;
+use hookgate_store::sql::ordering_keys::has_key;
+use hookgate_store::sql::replays::orphaned_call;
+use hookgate_store::sql::restored::{UNGUARDED, all_dead};
+use hookgate_store::sql::scope::selects;
+use hookgate_store::sql::search::Stamp;
+use hookgate_store::sql::search::lookup::{self, Clue, Lead};
+use hookgate_store::sql::search::scan::{Order, Range, Window, takes};
+use hookgate_store::sql::search::{like_stored, state};
+use hookgate_store::sql::statement::{Statement, sql};
+
+const COLUMNS: &str =
+    "id, state, asked_at, asked_by, reason, request, rate, expected, replayed, queued, redriven, hastened,
+    unguarded, uncertain, ended_at";
+
+impl Numbered for BulkReplay {
+    const TABLE: &str = "hookgate.bulk_replays";
+    const COLUMNS: &str = COLUMNS;
+    const NOT_FOUND: ApiError =
+        ApiError::NotFound("there is no replay with this number; GET /api/v1/replays lists them");
+
+    fn id(&self) -> i64 {
+        self.id
+    }
+}
+
+/// A bulk replay to start.
+#[derive(Debug)]
+pub(super) struct NewBulkReplay<'a> {
+    pub(super) asked_by: &'a str,
+    pub(super) reason: Option<&'a str>,
+    pub(super) request: &'a Value,
+    pub(super) key: Option<&'a str>,
+    pub(super) rate: i32,
+    pub(super) expected: i64,
+    pub(super) unguarded: i64,
+    pub(super) uncertain: i64,
+    pub(super) range: Range,
+}
+
+/// Stores a bulk replay. Returns `None` if its idempotency key was already used, or an identical replay is running or
+/// paused.
+pub(super) async fn insert(conn: &mut PgConnection, new: &NewBulkReplay<'_>) -> sqlx::Result<Option<BulkReplay>> {
+    let query = format!(
+        "insert into hookgate.bulk_replays (asked_by, reason, request, key, rate, expected, cursor, last, unguarded, uncertain)
+         values ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10) on conflict do nothing returning {COLUMNS}"
+    );
+    let NewBulkReplay { asked_by, reason, request, key, rate, expected, unguarded, uncertain, range } = new;
+    sql!(AssertSqlSafe(query), asked_by, reason, request, key, rate, expected, range.after, range.last, unguarded)
+        .bind(uncertain)
+        .optional(conn)
+        .await
+}
+
+/// Returns the bulk replay with this idempotency key. If there is none, returns a running or paused replay with an
+/// identical request.
+pub(super) async fn same(
+    conn: &mut PgConnection,
+    key: Option<&str>,
+    request: &Value,
+) -> sqlx::Result<Option<BulkReplay>> {
+    let query = format!(
+        "select {COLUMNS} from hookgate.bulk_replays
+          where key = $1 or (md5(request::text) = md5($2::jsonb::text) and state in ('running', 'paused'))
+          order by key is not distinct from $1 desc limit 1"
+    );
+    sql!(AssertSqlSafe(query), key, request).optional(conn).await
+}
+
+/// A running bulk replay.
+#[derive(Debug, Clone, FromRow)]
+pub(super) struct RunningReplay {
+    pub(super) id: i64,
+    pub(super) asked_by: String,
+    pub(super) request: Value,
+    pub(super) cursor: Uuid,
+    pub(super) last: Uuid,
+    /// The number of deliveries that the replay's rate limit allows right now.
+    pub(super) allowed: i64,
+}
+
+/// Selects each [`RunningReplay`]. After a pause or a crash, `allowed` is capped at one second's worth of deliveries.
+pub(super) const RUNNING: &str = "
+    select id, asked_by, request, cursor, last,
+           floor(least(extract(epoch from clock_timestamp() - paced_at), 1) * rate)::bigint as allowed
+      from hookgate.bulk_replays where state = 'running' order by id";
+
+/// Adds a batch of `deliveries` to a bulk replay's counters, and charges it to the rate limit.
+pub(super) async fn tally(conn: &mut PgConnection, id: i64, deliveries: usize, done: &Replayed) -> sqlx::Result<()> {
+    let query = "\
+         update hookgate.bulk_replays
+            set replayed = replayed + $2, queued = queued + $3, redriven = redriven + $4, hastened = hastened + $5,
+                paced_at = greatest(paced_at, clock_timestamp() - interval '1 second') + interval '1 second' * $2 / rate
+          where id = $1";
+    let counts = [deliveries, done.queued.len(), done.redriven.len(), done.hastened.len()];
+    counts.into_iter().fold(sql!(query, id), |statement, count| statement.bind(count as i64)).run(conn).await
+}
+
+/// Whether a handler of this name has a subscription. With `or_retired`, a retired handler counts too.
+pub(super) async fn subscribes(conn: &mut PgConnection, handler: &str, or_retired: bool) -> sqlx::Result<bool> {
+    let query = "\
+         select exists (select from hookgate.subscriptions
+                         where parent is null
+                           and handler = (select id from hookgate.handlers where name = $1 and ($2 or retired_at is null)))";
+    sql!(query, handler, or_retired).value(conn).await
+}
+
+/// The criteria by which a bulk replay selects deliveries and jobs.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Criteria {
+    /// A source, or a template for all of its endpoints.
+    pub(super) source: Option<i32>,
+    pub(super) tenant: Option<String>,
+    /// A LIKE pattern for the event type.
+    pub(super) event: Option<String>,
+    pub(super) ordering_key: Option<String>,
+    pub(super) ids: Option<Vec<Uuid>>,
+    pub(super) states: Option<Vec<String>>,
+    /// If set, only this handler's jobs are considered when a delivery's state is compared with `states`.
+    pub(super) of: Option<String>,
+    /// The handlers that run, or `None` for all.
+    pub(super) handlers: Option<Vec<String>>,
+    /// The job states to replay. A delivery is replayed to a handler if that handler's job has one of these states.
+    pub(super) replayed: Vec<String>,
+    /// Whether restored deliveries are replayed although their guards have expired.
+    pub(super) force: bool,
+}
+
+impl Criteria {
+    /// The first window of the range, with up to `most` deliveries. The plan and the replay both go by these.
+    pub(super) async fn window(&self, conn: &mut PgConnection, range: Range, most: i64) -> sqlx::Result<Window> {
+        let state =
+            self.states.as_deref().and_then(|states| if let [only] = states { Some(only.as_str()) } else { None });
+        let clue = Clue::of(self.ids.as_deref(), self.ordering_key.as_deref(), state);
+        let sources = lookup::sources(conn, self.source, self.tenant.as_deref()).await?;
+        lookup::window(conn, &Lead { clue, sources }, (range, Order::OldestFirst), most).await
+    }
+}
+
+/// Returns SQL that filters the deliveries of the window (alias `d`). Each delivery is joined with one row (alias `w`) per
+/// subscribed handler, which holds the state of that handler's job. Subscriptions are looked up by the delivery's
+/// source, or its template, so that a delivery costs the same however many sources there are.
+fn matching(window: &Window, criteria: &Criteria) -> String {
+    let rows = window.rows(SEARCHED);
+    let dead = all_dead();
+    let of = "array(select u.id from hookgate.subscriptions u
+                     where u.source = d.source and u.handler = (select id from hookgate.handlers where name = $9))";
+    let is_uncertain = is_uncertain("x");
+    let orphaned_call = orphaned_call();
+    let pattern = like_stored("n.pattern");
+    let state = state(criteria.of.as_ref().map(|_| of));
+    format!(
+        "from ({rows}) d
+         cross join lateral (
+               select t.handler, t.active, z.has_uncertain,
+                      case when z.has_certain then 'dead'
+                           when exists (select from hookgate.jobs x
+                                         where x.delivery = d.id and x.subscription = t.subscription
+                                           and x.state = 'waiting') then 'waiting'
+                           when z.has_uncertain then 'uncertain'
+                           when exists (select from hookgate.jobs x
+                                         where x.delivery = d.id and x.subscription = t.subscription) then 'queued'
+                           when exists (select from hookgate.attempts a
+                                         where a.retention = d.retention and a.delivery = d.id
+                                           and a.subscription = t.subscription and {SKIPPED}) then 'skipped'
+                           when exists (select from hookgate.attempts x
+                                         where x.retention = d.retention and x.delivery = d.id
+                                           and x.subscription = t.subscription)
+                             or exists (select from {dead} x
+                                         where x.delivery = d.id and x.subscription = t.subscription) then 'done'
+                           -- The delivery is held back as a conflict, and no operator has released it.
+                           when d.conflict_with is not null
+                            and not exists (select from hookgate.jobs x where x.delivery = d.id)
+                            and not exists (select from {dead} x where x.delivery = d.id)
+                            and not exists (select from hookgate.attempts x
+                                             where x.retention = d.retention and x.delivery = d.id) then 'conflict'
+                           when t.subscription = any(d.filtered) then 'filtered'
+                           -- The delivery is a command (a request to an `api` source) that another handler has already
+                           -- received.
+                           when d.source in (select id from hookgate.sources where provider = 'api')
+                            and (exists (select from hookgate.jobs x where x.delivery = d.id)
+                                 or exists (select from hookgate.attempts x
+                                             where x.retention = d.retention and x.delivery = d.id)) then 'taken'
+                           when {orphaned_call} then 'taken'
+                           else 'unhandled' end as state
+                 -- An endpoint has no subscription to a handler that came later, until the first job needs one.
+                 from (select p.handler, p.active,
+                              case when p.source = d.source then p.id
+                                   else coalesce((select u.id from hookgate.subscriptions u
+                                                   where (u.source, u.handler) = (d.source, p.handler)), 0) end as subscription
+                         from hookgate.subscriptions p
+                        where p.source = (select coalesce(s.template, s.id) from hookgate.sources s where s.id = d.source)
+                          -- `in (..) is true` makes Postgres put the handlers in a hash table.
+                          and (p.handler in (select id from hookgate.handlers
+                                              where retired_at is null and ($10::text[] is null or name = any($10)))) is true
+                          and exists (select from unnest(p.patterns) as n(pattern) where {} offset 0)
+                       offset 0) t
+                cross join lateral (
+                      select bool_or(is_uncertain) is true as has_uncertain, bool_and(is_uncertain) is false as has_certain
+                        from (select {is_uncertain} as is_uncertain from {dead} x
+                               where x.delivery = d.id and x.subscription = t.subscription and x.redriven_to is null) x) z
+               offset 0) w
+         where d.erased_at is null
+           -- A handler that has left a source keeps only the deliveries that it got.
+           and (w.active or w.state in ('dead', 'uncertain', 'waiting', 'queued', 'skipped', 'done'))
+           and {}
+           and ($5::text is null or {})
+           and ($6::text is null or {})
+           and ($7::uuid[] is null or d.id = any($7))
+           and ($8::text[] is null or {state} = any($8))",
+        takes(&pattern),
+        selects("d.source", "$4::int", "$13::text"),
+        takes("$5"),
+        has_key("$6")
+    )
+}
+
+/// Binds the parameters of [`matching`] in their order.
+fn search(query: String, window: &Window, criteria: &Criteria) -> Statement {
+    let Criteria { source, tenant, event, ordering_key, ids, states, of, handlers, replayed, force } = criteria;
+    sql!(AssertSqlSafe(query), window, source, event, ordering_key, ids, states, of)
+        .bind(handlers)
+        .bind(replayed)
+        .bind(force)
+        .bind(tenant)
+}
+
+/// Returns up to `limit` deliveries of the window that need a replay, oldest first,
+/// each as its id and its number of events.
+pub(super) async fn next(
+    conn: &mut PgConnection,
+    window: &Window,
+    criteria: &Criteria,
+    limit: i64,
+) -> sqlx::Result<Vec<(Uuid, i32)>> {
+    let query = format!(
+        "select distinct on (d.id) d.id, d.events {} and w.state = any($11::text[]) and ($12 or not {UNGUARDED})
+          order by d.id limit $14",
+        matching(window, criteria)
+    );
+    search(query, window, criteria).bind(limit).all(conn).await
+}
+
+/// The columns of `deliveries` that the search reads. Headers and bodies are left out.
+const SEARCHED: &str =
+    "id, retention, source, received_at, event_type, ordering_key, events, batch, filtered, conflict_with, erased_at,
+     handler_keys, restored_at";
+
+/// A row of the result of `count`. It covers either one handler and state, or the total.
+#[derive(Debug, Clone, PartialEq, FromRow)]
+pub(super) struct Count {
+    /// The handler that this row counts, or `None` if the row is the total for all handlers.
+    pub(super) handler: Option<String>,
+    pub(super) state: Option<PartState>,
+    /// Whether this row counts restored deliveries whose guards have expired. `None` in the total.
+    pub(super) is_unguarded: Option<bool>,
+    /// The number of matching deliveries.
+    pub(super) deliveries: i64,
+    /// How many of the matching deliveries would be replayed.
+    pub(super) replayed: i64,
+    /// How many have something to replay, but no guards. `replayed` includes them only if the replay is forced.
+    pub(super) unguarded: i64,
+    /// How many have an uncertain dead job, and the first [`NAMED`] of them.
+    pub(super) uncertain: i64,
+    pub(super) uncertain_ids: Option<Vec<Uuid>>,
+    pub(super) oldest: Option<Stamp>,
+    pub(super) newest: Option<Stamp>,
+}
+
+/// How many deliveries with an uncertain job a plan names.
+pub(super) const NAMED: usize = 20;
+
+/// Counts the matches in the window. Returns one row per handler and job
+/// state, plus a total. `oldest` and `newest` cover only the deliveries that would be replayed.
+pub(super) async fn count(conn: &mut PgConnection, window: &Window, criteria: &Criteria) -> sqlx::Result<Vec<Count>> {
+    let query = format!(
+        "select (select h.name from hookgate.handlers h where h.id = f.handler) as handler, state, is_unguarded,
+                count(distinct id) as deliveries, count(distinct id) filter (where has_uncertain) as uncertain,
+                (array_agg(distinct id order by id) filter (where has_uncertain))[1:{NAMED}] as uncertain_ids,
+                count(distinct id) filter (where runs) as replayed,
+                count(distinct id) filter (where is_due and is_unguarded) as unguarded,
+                min(received_at) filter (where runs) as oldest, max(received_at) filter (where runs) as newest
+           from (select d.id, d.received_at, w.handler, w.state, w.has_uncertain, w.state = any($11::text[]) as is_due,
+                        {UNGUARDED} as is_unguarded {}) f
+          cross join lateral (select is_due and ($12 or not is_unguarded) as runs) r
+          group by grouping sets ((f.handler, state, is_unguarded), ())",
+        matching(window, criteria)
+    );
+    search(query, window, criteria).all(conn).await
+}

@@ -1,0 +1,65 @@
+//! The requests and responses of `/configuration`.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::api::RequestBody;
+use crate::in_force::announcement::Announcement;
+use hookgate_store::sql::processes::ProcessRow;
+use hookgate_store::sql::search::Stamp;
+
+/// The configuration in force.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Configuration {
+    /// The `registry.release` of the file in force. Null until a process has received webhooks.
+    pub(crate) release: Option<i64>,
+    /// The fingerprint of that file, as `hookgate check` prints it.
+    pub(crate) fingerprint: Option<String>,
+    pub(crate) since: Option<Stamp>,
+    /// Null while no limits are in force, so that nothing is deleted.
+    pub(crate) retention: Option<KeptLimits>,
+    pub(crate) announced: Option<Announcement>,
+    pub(crate) processes: Vec<ProcessRow>,
+    /// What needs attention, each with its next step.
+    pub(crate) warnings: Vec<String>,
+}
+
+/// How long and how much is kept.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct KeptLimits {
+    pub(crate) receipts_seconds: u64,
+    pub(crate) short_seconds: u64,
+    pub(crate) standard_seconds: u64,
+    pub(crate) long_seconds: u64,
+    pub(crate) quarantine_requests: i64,
+    pub(crate) quarantine_bytes: i64,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct TakeOverRequest {
+    /// Only list what would be taken over.
+    pub(crate) plan: bool,
+}
+
+impl RequestBody for TakeOverRequest {
+    const EXAMPLE: &'static str = r#"{"plan": true}"#;
+}
+
+/// The intake logs and the archive of this process that belonged to another database.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct TakenOver {
+    /// A sentence for each, which says whose it was.
+    pub(crate) stores: Vec<String>,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ConfirmRequest {
+    /// The `code` of the announcement, from `GET /api/v1/configuration`.
+    pub(crate) code: String,
+}
+
+impl RequestBody for ConfirmRequest {
+    const EXAMPLE: &'static str = r#"{"code": "5d41402a"}"#;
+}

@@ -1,0 +1,127 @@
+//! `config`: shows which configuration is in force, and confirms a shorter retention.
+
+use std::time::Duration;
+
+use super::api::{Configuration, ConfirmRequest, TakeOverRequest, TakenOver};
+use crate::in_force::announcement::Announcement;
+use crate::terminal::format::text;
+use crate::terminal::{Api, Client, Exit, Failure, Invocation, Run, Screen, Table};
+use hookgate_config::{show_duration, show_size};
+
+/// See which configuration is in force, and confirm a shorter retention
+#[derive(Debug, clap::Parser)]
+#[command(name = "config")]
+pub(crate) enum Command {
+    /// Show the release and retention in force, and whether each process's file agrees
+    Show {
+        #[command(flatten)]
+        api: Api,
+    },
+    /// Put an announced shorter retention in force now; what it deletes can't be restored
+    Confirm {
+        /// The announcement's code, which `reload`, `status` and `config show` print
+        code: String,
+        #[command(flatten)]
+        api: Api,
+    },
+    /// Give this database the intake log and the archive of one that it has replaced; never do this for a copy
+    TakeOver {
+        /// Do it; without this, only list what would be taken over
+        #[arg(long)]
+        yes: bool,
+        #[command(flatten)]
+        api: Api,
+    },
+}
+
+impl Run for Command {
+    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
+        let screen = invocation.screen;
+        match self {
+            Command::Show { api } => {
+                let shown = Client::connect(invocation, api)?.get::<Configuration>("configuration", &[]).await?;
+                show(screen, &shown);
+                screen.value(&shown);
+            }
+            Command::Confirm { code, api } => {
+                let client = Client::connect(invocation, api)?;
+                let request = ConfirmRequest { code: code.clone() };
+                let done = client.post::<Announcement>("configuration/confirm", &request).await?;
+                screen.table(&changes(&done));
+                screen.line("These limits are in force. What is past them is being deleted.");
+                screen.value(&done);
+            }
+            Command::TakeOver { yes, api } => {
+                let client = Client::connect(invocation, api)?;
+                let request = TakeOverRequest { plan: !yes };
+                let done = client.post::<TakenOver>("configuration/take-over", &request).await?;
+                done.stores.iter().for_each(|sentence| screen.line(format!("- {}", text(sentence))));
+                screen.line(match (done.stores.is_empty(), yes) {
+                    (true, _) => "Nothing was changed: this gateway has no intake log or archive of another database.",
+                    (false, true) => {
+                        "This database has them now. Spooled requests that the other has recorded stay there."
+                    }
+                    (false, false) => {
+                        "Nothing was changed. If the other database is still in use, taking over loses its spooled \
+                         requests. If it is gone for good, add --yes."
+                    }
+                });
+                screen.value(&done);
+                if !yes && !done.stores.is_empty() {
+                    return Ok(Exit::No);
+                }
+            }
+        }
+        Ok(Exit::Done)
+    }
+}
+
+fn show(screen: Screen, shown: &Configuration) {
+    if let Some(fingerprint) = &shown.fingerprint {
+        screen.line(format!("Release {} is in force (fingerprint {}).", text(&shown.release), text(fingerprint)));
+    }
+    if let Some(kept) = &shown.retention {
+        for (setting, seconds) in [
+            ("receipts", kept.receipts_seconds),
+            ("short", kept.short_seconds),
+            ("standard", kept.standard_seconds),
+            ("long", kept.long_seconds),
+        ] {
+            screen.line(format!("retention.{setting} = {}", show_duration(Duration::from_secs(seconds))));
+        }
+        screen.line(format!("quarantine.requests = {}", kept.quarantine_requests));
+        screen.line(format!("quarantine.size = {}", show_size(kept.quarantine_bytes.try_into().unwrap_or_default())));
+    } else {
+        screen.line("No retention is in force yet, so nothing is deleted.");
+    }
+    let mut processes = Table::new(["HOST", "PID", "ROLES", "RELEASE", "FINGERPRINT", "FILE"]);
+    for process in &shown.processes {
+        let is_in_force = process.differences.is_empty() && !process.asks_for_less;
+        processes.row([
+            text(&process.host),
+            text(&process.pid),
+            process.roles.join(","),
+            text(&process.release),
+            text(&process.fingerprint),
+            if is_in_force { "in force" } else { "not in force" }.to_owned(),
+        ]);
+    }
+    screen.line("");
+    screen.table(&processes);
+    if let Some(announced) = &shown.announced {
+        screen.line("");
+        screen.table(&changes(announced));
+    }
+    for warning in &shown.warnings {
+        screen.line("");
+        screen.line(format!("warning: {warning}"));
+    }
+}
+
+fn changes(announcement: &Announcement) -> Table {
+    let mut table = Table::new(["SETTING", "FROM", "TO"]);
+    for change in &announcement.changes {
+        table.row([text(&change.setting), text(&change.from), text(&change.to)]);
+    }
+    table
+}

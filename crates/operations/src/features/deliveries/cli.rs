@@ -1,0 +1,419 @@
+//! `deliveries`: shows received deliveries and their processing results, using the operator API.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+
+use super::api::{Attempt, Delivery, DeliveryState, DeliverySummary, Job, JobState, LaneStop, Moment, Occurrence};
+use super::export::{self, Export};
+use super::sent;
+use crate::features::sources::api::secret_name;
+use crate::terminal::client::refuse_unknown_source;
+use crate::terminal::format::{ago, at_least_one, query, text, time};
+use crate::terminal::id::archived;
+use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Id, Invocation, Run, Table, archived_days};
+use hookgate_config::parse_duration;
+use hookgate_store::sql::search::Stamp;
+
+/// The time limit for a search that reads bodies, unless `--all` is given.
+const TIME_LIMIT: Duration = Duration::from_secs(10);
+
+/// See received deliveries and their results
+#[derive(Debug, clap::Parser)]
+#[command(name = "deliveries")]
+pub(super) enum Command {
+    /// List deliveries, newest first
+    List(List),
+    /// Write deliveries in full, one JSON value per line
+    Export(Export),
+    /// Show a delivery with its jobs, attempts and history, what forwards sent and what commands printed
+    Show {
+        /// The delivery's id, or the provider's id of the event
+        id: Id,
+        #[command(flatten)]
+        api: Api,
+    },
+    /// Write a delivery's body, byte for byte as received
+    Body {
+        /// The delivery's id, or the provider's id of the event
+        id: Id,
+        /// The file to write to, instead of standard output
+        #[arg(short, long, value_name = "FILE")]
+        output: Option<PathBuf>,
+        #[command(flatten)]
+        api: Api,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct List {
+    #[command(flatten)]
+    filters: Filters,
+    /// How many deliveries to show
+    #[arg(long, value_name = "N", default_value_t = 50, value_parser = at_least_one)]
+    limit: usize,
+    /// Show every delivery, however many there are
+    #[arg(long, conflicts_with = "limit")]
+    all: bool,
+    /// Show the chosen deliveries oldest first: the order in which to replay them
+    #[arg(long)]
+    oldest_first: bool,
+    /// Show the error of each dead or retrying delivery; it may quote the payload
+    #[arg(long)]
+    errors: bool,
+    #[command(flatten)]
+    api: Api,
+}
+
+/// The options that select deliveries.
+#[derive(Debug, clap::Args)]
+pub(super) struct Filters {
+    /// Only deliveries of this source or endpoint, or of all endpoints of this template
+    #[arg(long)]
+    source: Option<String>,
+    /// Only deliveries of this tenant
+    #[arg(long)]
+    tenant: Option<String>,
+    /// Only deliveries that this handler got; the state is then that of its jobs
+    #[arg(long)]
+    handler: Option<String>,
+    /// Only event types that match this pattern, such as "invoice.*"
+    #[arg(long)]
+    event: Option<String>,
+    /// Only deliveries in this state
+    #[arg(long, value_parser = ["unhandled", "filtered", "conflict", "pending", "retrying", "dead", "done"])]
+    state: Option<String>,
+    /// Only deliveries with a failed attempt that will be tried again
+    #[arg(long)]
+    retrying: bool,
+    /// Only deliveries with a job that waits for approval
+    #[arg(long)]
+    held: bool,
+    /// Only deliveries with this id, the provider's or hookgate's
+    #[arg(long)]
+    id: Option<String>,
+    /// Only deliveries with exactly this ordering key, the source's or a handler's own
+    #[arg(long, value_name = "KEY", conflicts_with_all = ["id", "operation", "pointer"])]
+    key: Option<String>,
+    /// Only the webhook or command with this hookgate-operation-id, and its messages and compensations
+    #[arg(long, value_name = "ID", conflicts_with_all = ["id", "pointer"])]
+    operation: Option<String>,
+    /// Only deliveries with a value at this JSON pointer, such as /data/object/id; needs --since or --after
+    #[arg(long, value_name = "JSON POINTER")]
+    pointer: Option<String>,
+    /// Only deliveries whose value at --pointer is this one
+    #[arg(long, value_name = "VALUE", requires = "pointer")]
+    equals: Option<String>,
+    /// Only deliveries received within this period before now, such as 30m, 1h or 2d
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, conflicts_with = "after")]
+    since: Option<Duration>,
+    /// Only deliveries received from this time on (2026-01-31T12:00:00Z, or a delivery's id)
+    #[arg(long, value_name = "TIME")]
+    after: Option<String>,
+    /// Only deliveries received before this time
+    #[arg(long, value_name = "TIME")]
+    before: Option<String>,
+}
+
+impl Run for Command {
+    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
+        match self {
+            Command::List(args) => list(invocation, args).await,
+            Command::Export(args) => export::run(invocation, args).await,
+            Command::Show { id, api } => show(invocation, &Client::connect(invocation, api)?, id).await,
+            Command::Body { id, output, api } => {
+                let client = Client::connect(invocation, api)?;
+                let id = id.delivery(&client).await?;
+                let bytes = client.bytes(&format!("deliveries/{id}/body")).await?;
+                let written = match output {
+                    Some(file) => std::fs::write(file, bytes),
+                    None => invocation.screen.bytes(&bytes),
+                };
+                written.map_err(|error| Failure::no(format!("the body cannot be written: {error}")))?;
+                Ok(Exit::Done)
+            }
+        }
+    }
+}
+
+async fn list(invocation: &Invocation, args: &List) -> Result<Exit, Failure> {
+    let client = Client::connect(invocation, &args.api)?;
+    let most = if args.all { usize::MAX } else { args.limit };
+    let began = Instant::now();
+    let is_slow = args.filters.pointer.is_some() || args.filters.operation.is_some();
+    let goes_on = || !is_slow || args.all || began.elapsed() < TIME_LIMIT;
+    let mut asked = args.filters.query();
+    asked.extend(args.errors.then(|| ("errors", "true".to_owned())));
+    let (mut items, next) = client.list_while("deliveries", &asked, most, goes_on).await?;
+    if items.is_empty() {
+        refuse_unknown_source(&client, args.filters.source.as_deref()).await?;
+    }
+    if args.oldest_first {
+        items.reverse();
+    }
+    let advice = match args.filters.id.as_ref().filter(|_| items.is_empty() && !invocation.screen.json) {
+        Some(id) => archived(&client, id).await,
+        None => None,
+    };
+    let nothing = advice.map(|advice| format!("The archive has a delivery with this id: {advice}."));
+    invocation.screen.table_or(&table(&items), nothing.as_deref().unwrap_or("There is no such delivery."));
+    if next.is_some() && items.len() < most {
+        invocation.screen.line(format!(
+            "\nThe search ended after {} s. Narrow it with --source, --event, --since or --before, or let --all search everything.",
+            TIME_LIMIT.as_secs()
+        ));
+    } else if next.is_some() {
+        let shown = items.len();
+        invocation.screen.line(format!("\nThere may be more than these {shown}: --limit N or --all shows them."));
+    }
+    // Archived days are the oldest, so a list that stops early would not have reached them unless it asks for old times.
+    let Filters { id, since, after, before, .. } = &args.filters;
+    if id.is_none() && (next.is_none() || since.is_some() || after.is_some() || before.is_some()) {
+        archived_days::mention(&client, &args.filters.query()).await;
+    }
+    invocation.screen.value(&json!({"items": items, "more": next.is_some()}));
+    Ok(Exit::Done)
+}
+
+impl Filters {
+    /// These options as query parameters of the API.
+    pub(super) fn query(&self) -> Vec<(&'static str, String)> {
+        // `--state retrying` becomes the parameter `retrying`. The API has no such state: it lists these deliveries as
+        // `pending`.
+        let is_retrying = self.retrying || self.state.as_deref() == Some("retrying");
+        query([
+            ("source", self.source.clone()),
+            ("tenant", self.tenant.clone()),
+            ("handler", self.handler.clone()),
+            ("event", self.event.clone()),
+            ("state", self.state.clone().filter(|state| state != "retrying")),
+            ("id", self.id.clone()),
+            ("key", self.key.clone()),
+            ("operation", self.operation.clone()),
+            ("pointer", self.pointer.clone()),
+            ("equals", self.equals.clone()),
+            ("after", self.since.and_then(ago).or_else(|| self.after.clone())),
+            ("retrying", is_retrying.then(|| "true".to_owned())),
+            ("held", self.held.then(|| "true".to_owned())),
+            ("before", self.before.clone()),
+        ])
+    }
+}
+
+pub(crate) fn table(items: &[ApiResponse<DeliverySummary>]) -> Table {
+    Columns::of(items)
+        .column("DELIVERY", |item| text(&item.id))
+        .column("RECEIVED", |item| time(item.received_at))
+        .column("SOURCE", |item| text(&item.source))
+        .column("EVENT", |item| text(&item.event_type))
+        .column("STATE", |item| state(item))
+        .column_if(items.iter().any(|item| item.fetched), "CAME", |item| came(item).to_owned())
+        .column("COPIES", |item| text(&item.copies))
+        .column("BYTES", |item| text(&item.body_size))
+        .column("PROVIDER ID", |item| text(&item.provider_id))
+        .column_if(items.iter().any(|item| item.error.is_some()), "ERROR", |item| text(&item.error))
+        .table()
+}
+
+fn came(delivery: &DeliverySummary) -> &'static str {
+    if delivery.fetched { "fetched" } else { "webhook" }
+}
+
+async fn show(invocation: &Invocation, client: &Client, id: &Id) -> Result<Exit, Failure> {
+    let id = id.delivery(client).await?;
+    let delivery = client.get::<Delivery>(&format!("deliveries/{id}"), &[]).await?;
+    let Delivery { summary, body, .. } = &*delivery;
+    let screen = invocation.screen;
+    for (label, value) in [
+        ("delivery", text(&summary.id)),
+        ("source", text(&summary.source)),
+        ("event", text(&summary.event_type)),
+        ("state", state(summary)),
+        ("received", text(&summary.received_at)),
+        ("recorded", text(&summary.recorded_at)),
+        ("fetched", if summary.fetched { "from the provider's API: its webhook was missed" } else { "" }.to_owned()),
+        ("provider id", text(&summary.provider_id)),
+        ("ordering key", text(&summary.ordering_key)),
+        ("bytes", text(&body.size)),
+        ("parsed", text(&body.parsed)),
+        ("sha-256", text(&body.sha256)),
+        ("copies", text(&summary.copies)),
+        ("conflicts with", text(&summary.conflict_with)),
+        ("repeats", text(&summary.repeats)),
+        ("erased", text(&summary.erased_at)),
+        ("restored", text(&summary.restored_at)),
+        ("guards", if delivery.unguarded { "expired: a replay needs --force" } else { "" }.to_owned()),
+    ] {
+        if !value.is_empty() {
+            screen.line(format!("{label:<15} {value}"));
+        }
+    }
+    for (title, table) in [
+        ("Jobs", jobs(&delivery.jobs, delivery.summary.events > 1)),
+        ("Attempts", attempts(&delivery.attempts, delivery.summary.events > 1)),
+        ("Timeline", timeline(&delivery.timeline)),
+    ] {
+        screen.line(format!("\n{title}"));
+        screen.table(&table);
+    }
+    let filtered: Vec<&Job> = delivery.jobs.iter().filter(|job| !job.filtered_because.is_empty()).collect();
+    if !filtered.is_empty() {
+        screen.line("\nFiltered, by the present conditions");
+    }
+    for job in filtered {
+        let event = if summary.events > 1 { format!(", event {}", job.event) } else { String::new() };
+        for why in &job.filtered_because {
+            screen.line(format!("  {}{event}: {}", text(&job.handler), text(why)));
+        }
+    }
+    let sent = sent::cli::fetch(client, id).await?;
+    sent::cli::print(screen, &delivery, sent.as_deref());
+    for advice in delivery.jobs.iter().filter_map(Job::advice).collect::<BTreeSet<_>>() {
+        screen.line(format!("\n{advice}"));
+    }
+    let mut whole = json!(delivery);
+    whole["sent"] = json!(sent);
+    screen.value(&whole);
+    Ok(Exit::Done)
+}
+
+impl Job {
+    /// When the job runs by itself. One that waits for a person has no such time.
+    pub(crate) fn next_try(&self) -> Option<Stamp> {
+        self.due.filter(|_| self.stopped.is_none() && self.state != JobState::Held)
+    }
+
+    /// If the job's lane is halted or paused, returns a message with the commands that unblock the lane.
+    pub fn advice(&self) -> Option<String> {
+        let stop = self.stopped.as_ref()?;
+        let [key, handler, state, id] = [text(&self.lane), text(&self.handler), text(stop), text(&self.lane_id)];
+        let mut line =
+            format!("Lane {key} of {handler} is {state}: nothing in it runs until `hookgate lanes resume {id}`.");
+        // `skip` refuses a first job that has not failed, such as a dead one that was queued again.
+        if *stop == LaneStop::Halted && self.failures != 0 {
+            line += &format!(" `hookgate lanes skip {id}` continues without its first job.");
+        }
+        Some(line)
+    }
+}
+
+fn jobs(jobs: &[Job], is_batch: bool) -> Table {
+    Columns::of(jobs)
+        .column("HANDLER", |job| text(&job.handler))
+        .column_if(is_batch, "EVENT", |job| text(&job.event))
+        .column("RUN", |job| text(&job.run))
+        .column("STATE", |job| job.stopped.as_ref().map_or_else(|| text(&job.state), text))
+        .column("ATTEMPTS", |job| text(&job.attempt))
+        .column("DUE", |job| time(job.next_try()))
+        .column("LANE", |job| text(&job.lane))
+        .column("ERROR", |job| text(&job.error))
+        .table()
+}
+
+fn attempts(attempts: &[Attempt], is_batch: bool) -> Table {
+    Columns::of(attempts)
+        .column("HANDLER", |attempt| text(&attempt.handler))
+        .column_if(is_batch, "EVENT", |attempt| text(&attempt.event))
+        .column("RUN", |attempt| text(&attempt.run))
+        .column("ATTEMPT", |attempt| text(&attempt.attempt))
+        .column("OUTCOME", |attempt| text(&attempt.outcome))
+        .column("STARTED", |attempt| time(attempt.started_at))
+        .column("STATUS", |attempt| text(&attempt.status))
+        .column("ERROR", |attempt| text(&attempt.error))
+        .table()
+}
+
+fn timeline(moments: &[Moment]) -> Table {
+    let mut table = Table::new(["AT", "WHAT", "WHO", "DETAILS"]);
+    for moment in moments {
+        let (what, who, details) = describe(&moment.what);
+        let details = details.iter().filter(|(_, value)| !value.is_empty());
+        let details: Vec<String> = details.map(|(name, value)| format!("{name} {value}")).collect();
+        table.row([time(moment.at), what.to_owned(), who.to_owned(), details.join(", ")]);
+    }
+    table
+}
+
+/// Returns what happened, to whom, and the details with their names.
+fn describe(what: &Occurrence) -> (&'static str, &str, Vec<(&'static str, String)>) {
+    let job = |event: &i32, run: &i32, more: &[(&'static str, String)]| {
+        [&[("event", text(event)), ("run", text(run))], more].concat()
+    };
+    match what {
+        Occurrence::Received { source, secret_index } => {
+            ("received", source, vec![("secret", secret_name(*secret_index))])
+        }
+        Occurrence::Recorded => ("recorded", "", Vec::new()),
+        Occurrence::ReceivedAgain { event, act } => {
+            ("received again", "", vec![("event", text(event)), ("act", text(act))])
+        }
+        Occurrence::Replayed { run, by, .. } => ("replayed", by, vec![("run", text(run))]),
+        Occurrence::AttemptStarted { handler, event, run, attempt } => {
+            ("attempt started", handler, job(event, run, &[("attempt", text(attempt))]))
+        }
+        Occurrence::AttemptEnded { handler, event, run, attempt, outcome, status, error } => {
+            let result = [
+                ("attempt", text(attempt)),
+                ("outcome", text(outcome)),
+                ("status", text(status)),
+                ("error", text(error)),
+            ];
+            ("attempt ended", handler, job(event, run, &result))
+        }
+        Occurrence::Held { handler, event, run } => ("held", handler, job(event, run, &[])),
+        Occurrence::Decided { handler, event, run, decision, reason, .. } => {
+            ("decided", handler, job(event, run, &[("decision", text(decision)), ("reason", text(reason))]))
+        }
+        Occurrence::Answered { handler, event, status } => {
+            ("answered", handler, vec![("event", text(event)), ("status", text(status))])
+        }
+        Occurrence::Erased => ("erased", "", Vec::new()),
+        Occurrence::Dead { handler, event, run, reason } => {
+            ("dead", handler, job(event, run, &[("reason", text(reason))]))
+        }
+        Occurrence::Unknown => ("unknown", "", vec![("see", "--json".to_owned())]),
+    }
+}
+
+/// The state to display. `pending` is replaced by `held`, `halted`, `paused` or `retrying` where one of these applies.
+fn state(delivery: &DeliverySummary) -> String {
+    match &delivery.state {
+        DeliveryState::Pending if delivery.held => "held".to_owned(),
+        DeliveryState::Pending if delivery.stopped.is_some() => text(&delivery.stopped),
+        DeliveryState::Pending if delivery.retrying => "retrying".to_owned(),
+        state => text(state),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::features::deliveries::samples::{self, ID};
+
+    #[test]
+    fn deliveries_are_shown_in_columns_and_what_is_missing_as_a_dash() {
+        let items = [samples::delivery(json!({
+            "received_at": "2026-01-31T12:00:00.123456Z", "source": "stripe", "event_type": null,
+            "state": "pending", "retrying": true, "copies": 2, "body_size": 17, "provider_id": "evt_1",
+        }))];
+        let lines = table(&items).lines(None);
+        assert_eq!(
+            lines[1].split_whitespace().collect::<Vec<_>>(),
+            [ID, "2026-01-31", "12:00:00.123Z", "stripe", "-", "retrying", "2", "17", "evt_1"]
+        );
+    }
+
+    #[test]
+    fn a_timeline_may_have_entries_of_a_newer_gateway() {
+        let at = "2026-01-31T12:00:00Z";
+        let delivery: Delivery = samples::delivery(json!({"timeline": [
+            {"at": at, "what": "attempt_ended", "handler": "a", "event": 0, "run": 1, "attempt": 2, "outcome": "ok"},
+            {"at": at, "what": "archived", "bucket": "b"},
+        ]}));
+        let lines = timeline(&delivery.timeline).lines(None);
+        assert!(lines[1].ends_with("attempt ended  a    event 0, run 1, attempt 2, outcome ok"), "{lines:?}");
+        assert!(lines[2].ends_with("see --json"), "{lines:?}");
+    }
+}

@@ -1,0 +1,61 @@
+//! `/deliveries/{id}/events`: the events of a request, of which a batch has many.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::{NO_DELIVERY, Visible};
+use crate::api::Json;
+use crate::api::parameters::{Parameter, Parameters};
+use crate::api::{JsonResult, OperatorState, Page};
+use crate::features::archive::or_archived;
+use hookgate_store::sql::batch_events::BatchEvent;
+use hookgate_store::sql::receipts::origins;
+use hookgate_store::sql::{deliveries, derived_keys};
+
+pub(super) const PARAMETERS: &[Parameter] = &[Parameter::text("handler", "The handler whose `key` is wanted")];
+
+/// An event of a delivery.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct DeliveryEvent {
+    /// The event's position in its request, from 0.
+    pub event: i32,
+    pub provider_id: Option<String>,
+    pub event_type: Option<String>,
+    pub ordering_key: Option<String>,
+    /// The JSON pointer to the event in a batch. Null if the request is no batch.
+    pub pointer: Option<String>,
+    /// The downstream key of `handler` for this event by itself. A forward that sends a batch whole has another.
+    pub key: Option<Uuid>,
+}
+
+pub(super) async fn list(
+    operator: OperatorState,
+    Visible(id): Visible,
+    parameters: Parameters,
+) -> JsonResult<Page<DeliveryEvent>> {
+    let mut reading = operator.read().await?;
+    let stored = deliveries::load(&mut reading, &operator.data_keys, id, None).await?;
+    drop(reading);
+    let stored = or_archived(&operator, id, stored.ok_or(NO_DELIVERY)).await?;
+    let events = match &stored.batch {
+        Some(batch) => batch.0.clone(),
+        None => vec![BatchEvent {
+            id: stored.provider_id.clone(),
+            event_type: stored.event_type.clone(),
+            key: stored.ordering_key.clone(),
+            ..BatchEvent::default()
+        }],
+    };
+    let items = events.into_iter().zip(0..).map(|(found, event)| DeliveryEvent {
+        event,
+        provider_id: found.id,
+        event_type: found.event_type,
+        ordering_key: found.key,
+        pointer: found.pointer,
+        key: parameters
+            .get("handler")
+            .map(|handler| derived_keys::downstream(origins::of_work(&stored, event, false), id, event, handler, 0)),
+    });
+    Ok(Json(Page { items: items.collect(), next: None }))
+}

@@ -1,0 +1,86 @@
+//! `deliveries export`: writes deliveries in full, one JSON value per line.
+
+use std::path::PathBuf;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use futures_util::stream::{self, StreamExt as _};
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use super::api::{Body, Delivery, DeliverySummary};
+use super::cli::Filters;
+use crate::api::Page;
+use crate::terminal::{Api, Client, Exit, Failure, Invocation, archived_days, print_stderr};
+use hookgate_base::text::counted;
+
+/// How many deliveries are read at once.
+const TOGETHER: usize = 4;
+
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Each line is a delivery as `deliveries show --json` prints it, newest first, without `sent` but with its \
+                  whole body as `body.base64`. \
+                  Credentials and signatures are left out. An erased delivery has `erased_at` and no `body.base64`."
+)]
+pub(super) struct Export {
+    #[command(flatten)]
+    filters: Filters,
+    /// The file to write to, instead of standard output
+    #[arg(short, long, value_name = "FILE")]
+    output: Option<PathBuf>,
+    #[command(flatten)]
+    api: Api,
+}
+
+pub(super) async fn run(invocation: &Invocation, args: &Export) -> Result<Exit, Failure> {
+    let client = Client::connect(invocation, &args.api)?;
+    let unwritten = |error: std::io::Error| Failure::no(format!("the deliveries cannot be written: {error}"));
+    let mut out: Box<dyn std::io::Write + Send> = match &args.output {
+        Some(file) => Box::new(std::io::BufWriter::new(std::fs::File::create(file).map_err(unwritten)?)),
+        None => Box::new(std::io::stdout()),
+    };
+    if let Some(note) = args.output.as_deref().and_then(hookgate_base::git_ignore::payloads) {
+        print_stderr(format!("note: {note}"));
+    }
+    // Build the filters once, because `--since` is relative to the current time. If they were rebuilt for each page,
+    // the start of the time range would move forward, and the export would miss the oldest deliveries.
+    let filters = args.filters.query();
+    let mut cursor = None;
+    let mut count = 0;
+    loop {
+        let mut query = filters.clone();
+        query.push(("limit", "200".to_owned()));
+        query.extend(cursor.take().map(|cursor: String| ("cursor", cursor)));
+        let page = client.get::<Page<DeliverySummary>>("deliveries", &query).await?;
+        let ids = page.items.iter().map(|item| item.id);
+        let mut whole = stream::iter(ids).map(|id| whole(&client, id)).buffered(TOGETHER);
+        while let Some(delivery) = whole.next().await {
+            writeln!(out, "{}", delivery?).map_err(unwritten)?;
+            count += 1;
+        }
+        cursor = page.next.clone();
+        if cursor.is_none() {
+            break;
+        }
+    }
+    out.flush().map_err(unwritten)?;
+    if let Some(file) = &args.output {
+        print_stderr(format!("{} in {}", counted(count, "delivery is", "deliveries are"), file.display()));
+    }
+    archived_days::mention(&client, &filters).await;
+    Ok(Exit::Done)
+}
+
+/// Fetches a delivery and replaces its body preview with the complete body.
+async fn whole(client: &Client, id: Uuid) -> Result<Value, Failure> {
+    let delivery = client.get::<Delivery>(&format!("deliveries/{id}"), &[]).await?;
+    let mut line = json!(delivery);
+    if delivery.summary.erased_at.is_none() {
+        let base64 = BASE64_STANDARD.encode(client.bytes(&format!("deliveries/{id}/body")).await?);
+        let Body { size, content_type, sha256, parsed, .. } = &delivery.body;
+        line["body"] =
+            json!({"size": size, "content_type": content_type, "sha256": sha256, "parsed": parsed, "base64": base64});
+    }
+    Ok(line)
+}

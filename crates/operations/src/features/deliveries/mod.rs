@@ -1,0 +1,163 @@
+//! Searches deliveries, and shows one with its jobs, attempts and history.
+
+pub mod api;
+mod body;
+mod cli;
+mod contents;
+pub mod events;
+mod export;
+mod filtered;
+mod jobs_sql;
+mod routes;
+pub mod samples;
+mod sent;
+pub(crate) mod sql;
+mod timeline;
+mod visible;
+
+use hookgate_providers::{Provider, Request};
+use serde_json::{Value, json};
+use sqlx::PgConnection;
+use uuid::Uuid;
+
+use super::{Command, Feature, approval};
+use crate::api::parameters::Parameters;
+use crate::api::path::Segment;
+use crate::api::{ApiError, Caller, Operator, Page, cursor, masking};
+use api::{Body, Delivery, DeliverySummary};
+pub(super) use cli::table;
+use hookgate_base::headers;
+use hookgate_store::envelope::Envelope;
+use hookgate_store::sql::search::lookup::{self, Clue};
+use hookgate_store::sql::search::scan::{self, Order};
+use hookgate_store::sql::{deliveries, replays};
+use sql::{Detail, Filter};
+pub(crate) use visible::Visible;
+
+pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Command>()] };
+
+/// How many deliveries a filtered search examines for one page.
+const EXAMINED: i64 = 5_000;
+/// How many deliveries one page examines if they are chosen by state, key, id or source, so that most of them match.
+const CANDIDATES: i64 = 1_000;
+/// How many deliveries one page examines if the parameter `search` is given. The limit is lower than `EXAMINED`,
+/// because this search also reads the bodies.
+const EXAMINED_BODIES: i64 = 1_000;
+/// The maximum number of rows of each kind (jobs, attempts, …) in a delivery's details.
+const ROWS: i64 = 1_000;
+
+/// A range of ids: `from` included, `below` excluded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Range {
+    pub(crate) from: Uuid,
+    pub(crate) below: Uuid,
+}
+
+impl Range {
+    /// The ids between the parameters `after` and `before`, without those of the pages before `cursor`.
+    pub(crate) fn of(parameters: &Parameters) -> Result<Self, ApiError> {
+        let from = parameters.bound("after")?.unwrap_or(Uuid::nil());
+        let before = parameters.bound("before")?.unwrap_or(Uuid::max());
+        let cursor = parameters.get("cursor").map_or(Ok(Uuid::max()), cursor::delivery)?;
+        Ok(Self { from, below: before.min(cursor) })
+    }
+
+    pub(crate) fn scanned(self) -> scan::Range {
+        scan::Range::below(self.from, self.below)
+    }
+}
+
+/// Returns a page of the newest matching deliveries. Only one window is examined, so the page may be short even if more
+/// deliveries match. The next page then starts where the window ended.
+async fn page(
+    operator: &Operator,
+    reading: &mut PgConnection,
+    range: Range,
+    filter: &Filter,
+    limit: i64,
+) -> Result<Page<DeliverySummary>, ApiError> {
+    let lead = filter.lead(reading).await?;
+    let most = match lead.clue {
+        _ if filter.is_open() => limit + 1,
+        _ if filter.search.is_some() => EXAMINED_BODIES,
+        Clue::None if lead.sources.is_none() => EXAMINED,
+        _ => CANDIDATES.max(limit + 1),
+    };
+    let window = lookup::window(reading, &lead, (range.scanned(), Order::NewestFirst), most).await?;
+    let found = sql::list(reading, &operator.data_keys, &window, filter, limit + 1).await?;
+    let page = Page::cut(found, limit, |last| cursor::of_delivery(last.id));
+    Ok(Page { next: page.next.or(window.end.map(cursor::of_delivery)), ..page })
+}
+
+/// Reads a delivery with all its details, and masks its credentials.
+async fn read(operator: &Operator, caller: &Caller, id: Uuid) -> Result<Delivery, ApiError> {
+    let mut reading = operator.read().await?;
+    let Detail { summary, method, secret, deduplicated, unguarded } =
+        sql::detail(&mut reading, &operator.data_keys, id).await?.ok_or(NO_DELIVERY)?;
+    let stored = deliveries::load(&mut reading, &operator.data_keys, id, None).await?.ok_or(NO_DELIVERY)?;
+    let provider = operator.settings().configured.provider(&summary.source, &summary.provider);
+    let conflicts = match &summary.provider_id {
+        Some(provider_id) => sql::conflicts(&mut reading, id, &(operator.receipt_key)(provider_id)).await?,
+        None => Vec::new(),
+    };
+    let headers = headers::decode(&stored.headers);
+    let request = Request { method: &stored.method, url: &stored.target, headers: &headers, body: &stored.body };
+    let envelope = Envelope::of(&stored);
+    let mut jobs = jobs_sql::jobs(&mut reading, &operator.data_keys, id, ROWS).await?;
+    // A condition is the operator's, and may name other tenants.
+    if caller.tenant.is_none() {
+        filtered::explain(&mut reading, &stored, provider.as_ref().unwrap_or(&Provider::DEFAULT), &mut jobs).await?;
+    }
+    let delivery = Delivery {
+        summary,
+        method,
+        target: masking::target(&stored.target, provider.as_ref()),
+        query: envelope.shown_query(),
+        path: envelope.path,
+        caller: envelope.caller,
+        secret_index: secret,
+        deduplicated,
+        unguarded,
+        headers: masking::headers(&headers, provider.as_ref()),
+        body: Body::of(&request, stored.content_type.clone(), &stored.provider),
+        jobs,
+        attempts: jobs_sql::attempts(&mut reading, &operator.data_keys, id, ROWS).await?,
+        answers: jobs_sql::answers(&mut reading, id, ROWS).await?,
+        received_again: sql::copies(&mut reading, id, ROWS).await?,
+        conflicts,
+        timeline: Vec::new(),
+    };
+    let replays = replays::of(&mut reading, id, ROWS).await?;
+    let holds = approval::sql::of(&mut reading, id, ROWS).await?;
+    Ok(Delivery { timeline: timeline::of(&delivery, replays, holds), ..delivery })
+}
+
+/// Returns a 404 error if the delivery does not exist, so that clients can tell this case from an empty list of jobs.
+pub(crate) async fn must_exist(conn: &mut PgConnection, id: Uuid) -> Result<(), ApiError> {
+    if sql::exists(conn, id).await? { Ok(()) } else { Err(NO_DELIVERY) }
+}
+
+pub(crate) const NO_DELIVERY: ApiError =
+    ApiError::NotFound("no delivery has this id, or it was purged after its retention period");
+
+/// A delivery's id in the path.
+#[derive(Debug)]
+pub(crate) struct DeliveryId(pub(crate) Uuid);
+
+impl Segment for DeliveryId {
+    fn schema() -> Value {
+        json!({"type": "string", "format": "uuid"})
+    }
+
+    fn read(text: &str) -> Result<Self, ApiError> {
+        delivery_id(text).map(Self)
+    }
+}
+
+pub(crate) fn delivery_id(text: &str) -> Result<Uuid, ApiError> {
+    Uuid::parse_str(text).map_err(|_| {
+        ApiError::invalid(
+            "the path needs hookgate's delivery id, a UUID; GET /api/v1/deliveries?id=… looks up a provider's id",
+        )
+    })
+}

@@ -1,0 +1,328 @@
+//! Lists deliveries by filter, newest first, and shows one in full.
+//!
+//! A page examines one window of deliveries (`store/sql/search/lookup.rs`), and the caller resumes from the window's end.
+
+use chrono::{DateTime, Utc};
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
+use uuid::Uuid;
+
+use super::api::{DeliverySummary, Duplicate};
+use hookgate_base::sealing::DataKeys;
+use hookgate_config::OUTBOX;
+use hookgate_store::sql::ordering_keys::has_key;
+use hookgate_store::sql::restored::{UNGUARDED, all_dead};
+use hookgate_store::sql::search::lookup::{self, Clue, Lead};
+use hookgate_store::sql::search::scan::{Window, just_before};
+use hookgate_store::sql::search::{like, state};
+use hookgate_store::sql::statement::sql;
+use hookgate_store::sql::{data_keys, scope};
+
+/// The most characters of an error that a summary shows.
+const ERROR: usize = 500;
+
+/// Selects the deliveries to list.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Filter {
+    /// A source, or a template for all of its endpoints.
+    pub(super) source: Option<String>,
+    pub(super) tenant: Option<String>,
+    /// With a handler, only its jobs decide the state, `retrying`, `held` and the error.
+    pub(super) handler: Option<String>,
+    /// A LIKE pattern for the event type.
+    pub(super) event: Option<String>,
+    pub(super) state: Option<&'static str>,
+    pub(super) ids: Option<Vec<Uuid>>,
+    pub(super) provider_id: Option<String>,
+    /// An ordering key in its stored form.
+    pub(super) key: Option<String>,
+    /// An event id, an ordering key or a tenant, in its stored form.
+    pub(super) exact: Option<String>,
+    /// Text to search for. It can match the provider's event id, the ordering key, part of the event type, or part of
+    /// the body.
+    pub(super) search: Option<String>,
+    /// Deliveries that count as matches of `provider_id`, `exact` or `search`.
+    pub(super) or_ids: Vec<Uuid>,
+    /// Selects deliveries that may have this operation id. The filter lets all outbox messages through: their operation
+    /// id is in their headers, which may be encrypted, so SQL can't check it.
+    pub(super) operation: Option<String>,
+    pub(super) conflicts_only: bool,
+    pub(super) retrying: Option<bool>,
+    pub(super) held: Option<bool>,
+    /// Whether the summaries get their errors. An error may quote the payload, which a list otherwise never shows.
+    pub(super) shows_errors: bool,
+}
+
+impl Filter {
+    /// Whether no filter is set. A search scans a limited number of deliveries, so with a filter, any page may have
+    /// fewer results than requested. Without a filter, this happens only on the last page.
+    pub(super) fn is_open(&self) -> bool {
+        *self == Self { shows_errors: self.shows_errors, ..Self::default() }
+    }
+
+    /// What all matches have in common.
+    pub(super) async fn lead(&self, conn: &mut PgConnection) -> sqlx::Result<Lead> {
+        let source = match &self.source {
+            // No source has the id 0.
+            Some(name) => Some(scope::source_id(conn, name, self.tenant.as_deref()).await?.unwrap_or(0)),
+            None => None,
+        };
+        let mut sources = lookup::sources(conn, source, self.tenant.as_deref()).await?;
+        if let (None, Some(handler)) = (&sources, &self.handler) {
+            sources = lookup::sources_of_handler(conn, handler).await?;
+        }
+        let clue = match (self.exact.as_ref().or(self.provider_id.as_ref()), &self.ids, &self.key) {
+            (Some(text), None, _) => {
+                let or_sources = lookup::sources(conn, None, self.exact.as_deref()).await?.unwrap_or_default();
+                Clue::Term { text: text.clone(), or_ids: self.or_ids.clone(), or_sources }
+            }
+            (_, None, None) if self.retrying == Some(true) => Clue::Retrying,
+            (_, None, None) if self.held == Some(true) => Clue::Held,
+            (_, ids, key) => Clue::of(ids.as_deref(), key.as_deref(), self.state),
+        };
+        Ok(Lead { clue, sources })
+    }
+}
+
+/// SQL: the columns `state`, `retrying` and `held` of the delivery `d`. `of` is as for [`state`].
+fn states(of: Option<&str>) -> String {
+    let jobs = format!("select from hookgate.jobs x where x.delivery = d.id and {}", counts(of));
+    format!(
+        "{} as state, exists ({jobs} and x.failures > 0) as retrying, exists ({jobs} and x.state = 'held') as held",
+        state(of)
+    )
+}
+
+/// SQL condition: the job `x` counts.
+fn counts(of: Option<&str>) -> String {
+    of.map_or_else(|| "true".to_owned(), |of| format!("x.subscription = any({of})"))
+}
+
+/// Adds the columns `error` and `error_handler` to a query for summaries, and sorts them. They are those of the dead or
+/// retrying job that failed last. `handler` is an SQL expression for a name, and may be null. The deliveries must be in
+/// the range of $1 and $2, as for a window.
+fn with_errors(summaries: &str, handler: &str) -> String {
+    format!(
+        "select d.*, f.error, f.error_handler
+           from ({summaries}) d
+           left join lateral (
+                select f.error, h.name as error_handler
+                  from (select x.subscription, x.error, x.died_at as at from {} x
+                         where x.delivery = d.id and x.redriven_to is null
+                         union all
+                        select x.subscription, a.error, a.ended_at from hookgate.jobs x,
+                               lateral (select a.error, a.ended_at from hookgate.attempts a
+                                         where (a.retention, a.delivery, a.event, a.subscription, a.run)
+                                             = (d.retention, d.id, x.event, x.subscription, x.run)
+                                           and a.delivery > $1 and a.delivery <= $2
+                                           and a.outcome not in ('snoozed', 'held') and a.error is not null
+                                         order by a.attempt desc limit 1) a
+                         where x.delivery = d.id and x.failures > 0) f
+                  join hookgate.handlers h
+                    on h.id = (select u.handler from hookgate.subscriptions u where u.id = f.subscription)
+                 where f.error is not null and ({handler} is null or h.name = {handler})
+                 order by f.at desc limit 1) f on true
+          order by d.id desc",
+        all_dead()
+    )
+}
+
+/// Decrypts and shortens the error.
+async fn open_error(conn: &mut PgConnection, keys: &DataKeys, summary: &mut DeliverySummary) {
+    data_keys::open_text(conn, keys, summary.id, &mut summary.error).await;
+    summary.error = summary.error.take().map(|error| error.chars().take(ERROR).collect());
+}
+
+/// SQL condition: an event type of the delivery `d` matches the pattern $5. `event_type` holds only the first event's
+/// type, so `batch` is searched too.
+const EVENT_LIKE: &str = "(d.event_type like $5
+    or exists (select from jsonb_array_elements(d.batch) e where e ->> 'type' like $5))";
+
+/// SQL condition for free-text search. `$11` is the search text, and `$12` is that text as a lower-case LIKE pattern.
+/// Bodies are checked last, because searching them is the most expensive.
+const SEARCHED: &str = "($11 = d.provider_id or lower(d.event_type) like $12
+    or exists (select from jsonb_array_elements(d.batch) e
+                where $11 = e ->> 'id' or lower(e ->> 'type') like $12)
+    or (d.data_key is null and octet_length(d.body) <= 65536 and position(convert_to($11, 'UTF8') in d.body) > 0))";
+
+/// The SQL columns of a `DeliverySummary`. The body size is cheap to get, because `octet_length` reads it from the TOAST
+/// pointer. An encrypted body is stored with 40 extra bytes, for the nonce and tag.
+const SUMMARY: &str =
+    "d.id, s.name as source, s.provider, s.tenant, v.state, v.retrying, v.held, d.received_at, d.recorded_at, d.event_type,
+    d.provider_id, d.ordering_key, d.version, d.events,
+    (select count(*) from hookgate.copies c where c.retention = d.retention and c.delivery = d.id) as copies,
+    (select min((select l.state from hookgate.lanes l where l.lane = x.lane and l.state in ('halted', 'paused')))
+       from hookgate.jobs x where x.delivery = d.id) as stopped,
+    octet_length(d.body) - case when d.data_key is null then 0 else 40 end as body_size, d.content_type, d.retention, d.conflict_with,
+    d.repeats, d.erased_at, d.restored_at, coalesce(d.sender ? 'fetched', false) as fetched";
+
+/// Returns up to `limit` deliveries of the window that match the filter, newest first. The window must come from the
+/// filter's [`Filter::lead`].
+pub(super) async fn list(
+    conn: &mut PgConnection,
+    keys: &DataKeys,
+    window: &Window,
+    filter: &Filter,
+    limit: i64,
+) -> sqlx::Result<Vec<DeliverySummary>> {
+    if window.is_empty() {
+        return Ok(Vec::new());
+    }
+    let subscription = "array(select u.id from hookgate.subscriptions u
+                               where u.source = d.source and u.handler = (select id from hookgate.handlers where name = $17))";
+    let of = filter.handler.as_ref().map(|_| subscription);
+    // As in a bulk replay, a handler without a state selects the deliveries that it got.
+    let of_handler = match (of, filter.state) {
+        (None, _) => "true".to_owned(),
+        (Some(_), None) => "v.state in ('dead', 'pending', 'done')".to_owned(),
+        (Some(of), Some(_)) => format!("cardinality({of}) > 0"),
+    };
+    let has_id =
+        |id: &str| format!("d.provider_id = {id} or d.batch @> jsonb_build_array(jsonb_build_object('id', {id}))");
+    let summaries = format!(
+        "select {SUMMARY}
+           from ({}) d
+          cross join lateral (select name, provider, tenant from hookgate.sources where id = d.source offset 0) s
+          cross join lateral (select {}) v
+          where {} and {of_handler}
+            and ($5::text is null or {EVENT_LIKE})
+            and ($6::text is null or d.id = any($19) or {})
+            and (not $7 or d.conflict_with is not null)
+            and ($8::text is null or v.state = $8)
+            and ($10::bool is null or v.retrying = $10)
+            and ($11::text is null or d.id = any($19) or {} or {SEARCHED})
+            and ($15::text is null or {})
+            and ($18::text is null or d.id = any($19) or s.tenant = $18 or {} or {})
+            and ($13::bool is null or v.held = $13)
+            and ($14::text is null or s.name = '{OUTBOX}' or $14 in (d.id::text, d.provider_id))
+          order by d.id desc
+          limit $9",
+        window.rows("*"),
+        states(of),
+        scope::selects_by_name("d.source", "$4::text", "$16::text"),
+        has_id("$6"),
+        has_key("$11"),
+        has_key("$15"),
+        has_id("$18"),
+        has_key("$18")
+    );
+    let query = if filter.shows_errors { with_errors(&summaries, "$17::text") } else { summaries };
+    let mut found: Vec<DeliverySummary> = sql!(
+        AssertSqlSafe(query),
+        window,
+        &filter.source,
+        &filter.event,
+        &filter.provider_id,
+        filter.conflicts_only,
+        filter.state,
+        limit,
+        filter.retrying,
+        &filter.search,
+        filter.search.as_ref().map(|text| format!("%{}%", like(&text.to_lowercase()))),
+        filter.held,
+        &filter.operation,
+        &filter.key,
+        &filter.tenant,
+        &filter.handler,
+        &filter.exact,
+        &filter.or_ids
+    )
+    .all(conn)
+    .await?;
+    for summary in &mut found {
+        open_error(conn, keys, summary).await;
+    }
+    Ok(found)
+}
+
+/// Finds deliveries by an id that may be either a hookgate delivery id or a provider's event id. `own` is the id parsed
+/// as a delivery id. `key` is the id hashed as a dedup key. The receipts and conflicts of the file's sources are searched
+/// for that hash, using their primary key indexes, and so are the restored events. Endpoints are too many for that.
+pub(super) async fn meant_by(conn: &mut PgConnection, own: Option<Uuid>, key: &[u8; 16]) -> sqlx::Result<Vec<Uuid>> {
+    let query = "\
+         select id from hookgate.deliveries where id = $1
+          union
+         select r.delivery from hookgate.sources s,
+                lateral (select delivery from hookgate.receipts where source = s.id and key = $2
+                          union all
+                         select delivery from hookgate.conflicts where source = s.id and key = $2
+                         offset 0) r
+          where s.template is null
+          union
+         select delivery from hookgate.restored_events where key = $2";
+    sql!(query, own, key.as_slice()).values(conn).await
+}
+
+/// Whether any source is an endpoint.
+pub(super) async fn has_endpoints(conn: &mut PgConnection) -> sqlx::Result<bool> {
+    sql!("select max(template) is not null from hookgate.sources").value(conn).await
+}
+
+/// A delivery's data without its payload.
+#[derive(Debug, Clone, PartialEq, FromRow)]
+pub(super) struct Detail {
+    #[sqlx(flatten)]
+    pub(super) summary: DeliverySummary,
+    pub(super) method: String,
+    pub(super) secret: i16,
+    pub(super) deduplicated: bool,
+    pub(super) unguarded: bool,
+}
+
+/// Returns a delivery's metadata, or `None` if the delivery is unknown or was purged.
+pub(super) async fn detail(conn: &mut PgConnection, keys: &DataKeys, id: Uuid) -> sqlx::Result<Option<Detail>> {
+    let summary = format!(
+        "select {SUMMARY}, d.method, d.secret, not d.no_dedup as deduplicated, {UNGUARDED} as unguarded
+           from hookgate.deliveries d
+           join hookgate.sources s on s.id = d.source
+          cross join lateral (select {}) v
+          where d.id = $2",
+        states(None)
+    );
+    let query = with_errors(&summary, "null::text");
+    let mut found: Option<Detail> = sql!(AssertSqlSafe(query), just_before(id), id).optional(conn).await?;
+    if let Some(detail) = &mut found {
+        open_error(conn, keys, &mut detail.summary).await;
+    }
+    Ok(found)
+}
+
+/// Whether the delivery is stored.
+pub(super) async fn exists(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<bool> {
+    sql!("select exists (select from hookgate.deliveries where id = $1)", id).value(conn).await
+}
+
+/// Returns the newest `limit` duplicates of this delivery's events.
+pub(super) async fn copies(conn: &mut PgConnection, id: Uuid, limit: i64) -> sqlx::Result<Vec<Duplicate>> {
+    let query = "\
+         select event, received_at, act, gateway from hookgate.copies
+          where delivery = $1 order by received_at desc limit $2";
+    sql!(query, id, limit).all(conn).await
+}
+
+/// Returns the deliveries that have the same provider id as the delivery `id`, but a different body. `key` is that
+/// delivery's dedup key. Costs two primary key lookups.
+pub(super) async fn conflicts(conn: &mut PgConnection, id: Uuid, key: &[u8; 16]) -> sqlx::Result<Vec<Uuid>> {
+    let query = "\
+         select distinct c.delivery
+           from hookgate.deliveries d
+           join hookgate.receipts r on r.source = d.source and r.key = $2 and r.delivery = d.id
+           join hookgate.conflicts c on c.source = r.source and c.key = r.key
+          where d.id = $1 and c.delivery <> d.id
+          order by c.delivery
+          limit 100";
+    sql!(query, id, key.as_slice()).values(conn).await
+}
+
+/// Returns up to `limit` ids of late deliveries that were recorded at or after `from`. The ids are lower than `below`,
+/// and the highest comes first.
+pub(super) async fn late(
+    conn: &mut PgConnection,
+    from: DateTime<Utc>,
+    below: Uuid,
+    limit: i64,
+) -> sqlx::Result<Vec<Uuid>> {
+    let query = "\
+         select delivery from hookgate.late_deliveries
+          where recorded_at >= $1 and delivery < $2 order by delivery desc limit $3";
+    sql!(query, from, below, limit).values(conn).await
+}

@@ -1,0 +1,273 @@
+//! `endpoints`: creates, changes, lists and deletes endpoints. No secret is ever an argument.
+
+use std::path::{Path, PathBuf};
+
+use serde_json::{Map, Value, json};
+
+use super::api::{Effect, EndpointChanged, EndpointRequest, EndpointSecretRequest, EndpointShown, RotateUrlRequest};
+use super::import;
+use crate::terminal::format::{at_least_one, query, text, time};
+use crate::terminal::{Api, ApiResponse, Client, Exit, Failure, Invocation, Run, Screen, Table};
+use hookgate_store::endpoint::{EndpointName, EndpointState, Hidden};
+
+/// Give each customer an endpoint of a template
+#[derive(Debug, clap::Parser)]
+#[command(name = "endpoints")]
+pub(super) enum Command {
+    /// Create an endpoint or change it, and print its URL; what is left out stays as it is
+    Put(Put),
+    /// Create or change the endpoints in a file
+    Import {
+        /// One JSON object a line, such as {"name": "shopify.acme", "secret": "…"}; - is standard input
+        file: PathBuf,
+        #[command(flatten)]
+        api: Api,
+    },
+    /// List endpoints by name
+    List(List),
+    /// Show an endpoint with its URL
+    Show(One),
+    /// Set an endpoint's secret; the former one stays valid for a time
+    SetSecret {
+        #[command(flatten)]
+        one: One,
+        #[command(flatten)]
+        secret: SecretArgs,
+    },
+    /// Give an endpoint a new URL; the former one works for a time
+    RotateUrl {
+        #[command(flatten)]
+        one: One,
+        /// How long former URLs go on working, from 0s to 30d [default: 24h]
+        #[arg(long, value_name = "DURATION")]
+        overlap: Option<String>,
+    },
+    /// Make an endpoint answer 404 until it is enabled
+    Disable(One),
+    /// Let a disabled endpoint receive again
+    Enable(One),
+    /// Wipe an endpoint's URL, secrets and metadata; its deliveries stay, and queued jobs still run
+    Delete(One),
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct One {
+    /// The endpoint's name: TEMPLATE.ID
+    #[arg(value_name = "ENDPOINT")]
+    name: EndpointName,
+    #[command(flatten)]
+    api: Api,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct SecretArgs {
+    /// The environment variable that holds the secret
+    #[arg(long, value_name = "VARIABLE", conflicts_with = "secret_file")]
+    secret_env: Option<String>,
+    /// The file that holds the secret; - is standard input
+    #[arg(long, value_name = "FILE")]
+    secret_file: Option<PathBuf>,
+    /// How long former secrets stay valid, from 0s to 30d [default: 24h]
+    #[arg(long, value_name = "DURATION")]
+    overlap: Option<String>,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Put {
+    #[command(flatten)]
+    one: One,
+    /// The customer that the endpoint belongs to, for good [default: its ID]
+    #[arg(long)]
+    tenant: Option<String>,
+    /// A JSON object that handlers get with each event
+    #[arg(long, value_name = "JSON", value_parser = object)]
+    metadata: Option<Map<String, Value>>,
+    #[command(flatten)]
+    secret: SecretArgs,
+    /// Turn repair on, with the options in this JSON file, such as {"token": "…"}; - is standard input
+    #[arg(long, value_name = "FILE")]
+    repair_file: Option<PathBuf>,
+    /// Turn repair off
+    #[arg(long, conflicts_with = "repair_file")]
+    no_repair: bool,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct List {
+    /// Only endpoints of this template
+    #[arg(long, value_name = "NAME")]
+    template: Option<String>,
+    /// Only endpoints of this tenant
+    #[arg(long)]
+    tenant: Option<String>,
+    /// Only endpoints in this state [default: all but deleted ones]
+    #[arg(long, value_parser = clap::builder::PossibleValuesParser::new(EndpointState::NAMES.iter().copied()))]
+    state: Option<String>,
+    /// Only endpoints whose name begins with this, such as shopify.ac
+    #[arg(long, value_name = "TEXT")]
+    prefix: Option<String>,
+    /// How many endpoints to show
+    #[arg(long, value_name = "N", default_value_t = 50, value_parser = at_least_one)]
+    limit: usize,
+    /// Show all that match
+    #[arg(long, conflicts_with = "limit")]
+    all: bool,
+    #[command(flatten)]
+    api: Api,
+}
+
+impl Run for Command {
+    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
+        let (one, action, body) = match self {
+            Self::Import { file, api } => return import::run(invocation, api, &read(file)?).await,
+            Self::List(list) => return list.run(invocation).await,
+            Self::Show(one) => {
+                let client = Client::connect(invocation, &one.api)?;
+                let endpoint = client.get::<EndpointShown>(&format!("endpoints/{}", one.name), &[]).await?;
+                describe(invocation.screen, &endpoint);
+                invocation.screen.value(&endpoint);
+                return Ok(Exit::Done);
+            }
+            Self::Put(put) => (&put.one, None, json!(put.request(invocation)?)),
+            Self::SetSecret { one, secret: args } => {
+                let secret = args.read(invocation)?.ok_or_else(|| {
+                    Failure::usage("the secret is missing").advise("name it with --secret-env or --secret-file")
+                })?;
+                (one, Some("secret"), json!(EndpointSecretRequest { secret, overlap: args.overlap.clone() }))
+            }
+            Self::RotateUrl { one, overlap } => {
+                (one, Some("rotate-url"), json!(RotateUrlRequest { overlap: overlap.clone() }))
+            }
+            Self::Disable(one) => (one, Some("disable"), json!({})),
+            Self::Enable(one) => (one, Some("enable"), json!({})),
+            Self::Delete(one) => (one, Some("delete"), json!({})),
+        };
+        let path = action.map_or_else(|| "endpoints".to_owned(), |action| format!("endpoints/{}/{action}", one.name));
+        let changed = Client::connect(invocation, &one.api)?.post::<EndpointChanged>(&path, &body).await?;
+        invocation.screen.line(match changed.result {
+            Effect::Created => "The endpoint is created.",
+            Effect::Unchanged => "Nothing changed: the endpoint already was as you asked.",
+            Effect::Changed | Effect::Unknown(_) => "The endpoint is changed.",
+        });
+        describe(invocation.screen, &changed.endpoint);
+        invocation.screen.value(&changed);
+        Ok(Exit::Done)
+    }
+}
+
+impl Put {
+    fn request(&self, invocation: &Invocation) -> Result<EndpointRequest, Failure> {
+        let repair = match &self.repair_file {
+            Some(file) => {
+                let options = object(&read(file)?).map_err(|why| Failure::usage(format!("--repair-file: {why}")))?;
+                Some(Value::Object(options))
+            }
+            None => self.no_repair.then_some(Value::Null),
+        };
+        Ok(EndpointRequest {
+            name: self.one.name.to_string(),
+            tenant: self.tenant.clone(),
+            metadata: self.metadata.clone(),
+            secret: self.secret.read(invocation)?,
+            overlap: self.secret.overlap.clone(),
+            repair,
+        })
+    }
+}
+
+impl SecretArgs {
+    /// As in the configuration, one newline at the end of a file is not part of the secret.
+    fn read(&self, invocation: &Invocation) -> Result<Option<Hidden>, Failure> {
+        if let Some(variable) = &self.secret_env {
+            return Ok(Some(invocation.variable_named_by("--secret-env", variable)?.to_owned().into()));
+        }
+        let Some(file) = &self.secret_file else { return Ok(None) };
+        let content = read(file)?;
+        let secret = content.strip_suffix('\n').unwrap_or(&content);
+        Ok(Some(secret.strip_suffix('\r').unwrap_or(secret).to_owned().into()))
+    }
+}
+
+impl List {
+    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
+        let filters = query([
+            ("template", self.template.clone()),
+            ("tenant", self.tenant.clone()),
+            ("state", self.state.clone()),
+            ("prefix", self.prefix.clone()),
+        ]);
+        let most = if self.all { usize::MAX } else { self.limit };
+        let client = Client::connect(invocation, &self.api)?;
+        let (items, next) = client.list::<EndpointShown>("endpoints", &filters, most).await?;
+        let screen = invocation.screen;
+        screen.table_or(&table(&items), "No endpoint matches. `hookgate endpoints put TEMPLATE.ID` creates one.");
+        if next.is_some() {
+            screen.line("There are more: narrow the list, or add --all.");
+        }
+        screen.value(&json!({"items": items, "next": next}));
+        Ok(Exit::Done)
+    }
+}
+
+/// The error does not quote the text, which may hold a secret.
+fn object(json: &str) -> Result<Map<String, Value>, String> {
+    serde_json::from_str(json).map_err(|_| r#"write a JSON object, such as {"name": "value"}"#.to_owned())
+}
+
+fn read(file: &Path) -> Result<String, Failure> {
+    let content =
+        if file == Path::new("-") { std::io::read_to_string(std::io::stdin()) } else { std::fs::read_to_string(file) };
+    content.map_err(|error| Failure::usage(format!("{} can't be read: {error}", file.display())))
+}
+
+fn table(endpoints: &[ApiResponse<EndpointShown>]) -> Table {
+    let mut table = Table::new(["ENDPOINT", "TENANT", "STATE", "SECRETS", "CHANGED AT"]);
+    for one in endpoints {
+        table.row([
+            text(&one.name),
+            text(&one.tenant),
+            text(&one.state),
+            text(&one.secrets.len()),
+            time(one.changed_at),
+        ]);
+    }
+    table
+}
+
+/// Lines and not a table, which would cut the URL to the terminal's width.
+fn describe(screen: Screen, endpoint: &EndpointShown) {
+    let line = |label: &str, value: &str| screen.line(format!("{label:<11}{value}"));
+    line("endpoint", &text(&endpoint.name));
+    line("tenant", &text(&endpoint.tenant));
+    line("state", &text(&endpoint.state));
+    if endpoint.state == EndpointState::Deleted {
+        return screen.line("Its deliveries stay until they expire or are erased.");
+    }
+    if let Some(why) = &endpoint.unserved {
+        line("problem", &format!("senders get 404, because {}", text(why)));
+    }
+    match (&endpoint.url, &endpoint.path) {
+        (Some(url), _) => line("url", &text(url)),
+        (None, Some(path)) => line("path", &text(path)),
+        (None, None) => line("url", "unknown: this gateway lacks the key that it was sealed with"),
+    }
+    if endpoint.former_url_expires_at.is_some() {
+        line("former url", &format!("works until {}", time(endpoint.former_url_expires_at)));
+    }
+    for secret in &endpoint.secrets {
+        let end = secret.expires_at.map(|end| format!(", valid until {}", time(end))).unwrap_or_default();
+        line("secret", &format!("number {}, added {}{end}", secret.number, time(secret.added_at)));
+    }
+    if endpoint.secrets.is_empty() {
+        line(
+            "secret",
+            "none is set: `hookgate endpoints set-secret` sets one; `hookgate sources show` lists paired ones",
+        );
+    }
+    if !endpoint.metadata.is_empty() {
+        line("metadata", &text(&json!(endpoint.metadata).to_string()));
+    }
+    if endpoint.has_repair {
+        line("repair", "on");
+    }
+}

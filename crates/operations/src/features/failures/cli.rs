@@ -1,0 +1,189 @@
+//! `failures`: lists the events whose handlers fail, with the causes.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::stream::{self, StreamExt, TryStreamExt};
+use serde::Serialize;
+use serde_json::json;
+use uuid::Uuid;
+
+use crate::features::deliveries::api::{Delivery, DeliverySummary, JobState, LaneStop};
+use crate::terminal::client::refuse_unknown_source;
+use crate::terminal::format::{ago, query, text, time};
+use crate::terminal::{Api, Client, Columns, Exit, Failure, Invocation, Run, Table};
+use hookgate_config::parse_duration;
+use hookgate_store::sql::search::Stamp;
+
+/// How many deliveries are fetched concurrently.
+const TOGETHER: usize = 8;
+
+/// See the events whose handlers fail, with the causes
+#[derive(Debug, clap::Parser)]
+#[command(
+    name = "failures",
+    after_help = "An event is listed while a handler retries it, its retry waits for a person or its lane is halted, \
+                  and after the handler has given up."
+)]
+pub(super) struct Args {
+    /// Only events of this source
+    #[arg(long)]
+    source: Option<String>,
+    /// Only events of this tenant
+    #[arg(long)]
+    tenant: Option<String>,
+    /// Only event types that match this pattern, such as "invoice.*"
+    #[arg(long)]
+    event: Option<String>,
+    /// Only events received within this period before now, such as 30m, 1h or 2d
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    since: Option<Duration>,
+    /// How many deliveries to show, newest first
+    #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
+    limit: u32,
+    #[command(flatten)]
+    api: Api,
+}
+
+impl Run for Args {
+    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
+        let client = Client::connect(invocation, &self.api)?;
+        let mut ids = BTreeSet::new();
+        let mut more = false;
+        for (name, value) in [("retrying", "true"), ("state", "dead")] {
+            let filters = query([
+                ("source", self.source.clone()),
+                ("tenant", self.tenant.clone()),
+                ("event", self.event.clone()),
+                ("after", self.since.and_then(ago)),
+                (name, Some(value.to_owned())),
+            ]);
+            let (items, next) = client.list::<DeliverySummary>("deliveries", &filters, self.limit as usize).await?;
+            ids.extend(items.iter().map(|delivery| delivery.id));
+            more |= next.is_some();
+        }
+        if ids.is_empty() {
+            refuse_unknown_source(&client, self.source.as_deref()).await?;
+        }
+        more |= ids.len() > self.limit as usize;
+        // Ids begin with the arrival time, so the highest are the newest.
+        let newest = ids.into_iter().rev().take(self.limit as usize);
+        let client = &client;
+        let read = |id| async move { client.get::<Delivery>(&format!("deliveries/{id}"), &[]).await };
+        let found: Vec<_> = stream::iter(newest).map(read).buffered(TOGETHER).try_collect().await?;
+        let items: Vec<_> = found.iter().flat_map(|delivery| failing_jobs(delivery)).collect();
+        let screen = invocation.screen;
+        if items.is_empty() {
+            screen.line("No matching failures.");
+        } else {
+            screen.table(&table(&items));
+            screen.line("\n`hookgate deliveries show ID` shows all attempts.");
+            if items.iter().any(|item| !item.erased && item.stopped.is_none() && item.state != "held") {
+                screen.line("After you fix the cause, `hookgate replay ID` runs a dead or retrying event now.");
+            }
+            if items.iter().any(|item| item.state == "held") {
+                screen.line("A held event runs only after a person decides: see `hookgate held list`.");
+            }
+            for advice in items.iter().filter_map(|item| item.advice.as_ref()).collect::<BTreeSet<_>>() {
+                screen.line(advice);
+            }
+        }
+        if more {
+            screen.line("There are more: --limit N shows them.");
+        }
+        screen.value(&json!({"items": items, "more": more}));
+        Ok(Exit::Done)
+    }
+}
+
+/// A line of the command's output.
+#[derive(Debug, Serialize)]
+struct FailingJob<'a> {
+    delivery: Uuid,
+    source: &'a str,
+    event_type: Option<&'a str>,
+    handler: &'a str,
+    event: i32,
+    run: i32,
+    /// `dead`, `held`, `halted`, `paused` or `retrying`.
+    state: &'a str,
+    attempts: i32,
+    next_try: Option<Stamp>,
+    error: Option<&'a str>,
+    /// Whether the delivery is erased, so that it can't be replayed.
+    erased: bool,
+    lane: Option<&'a str>,
+    lane_id: Option<&'a str>,
+    stopped: Option<&'a LaneStop>,
+    #[serde(skip)]
+    advice: Option<String>,
+}
+
+/// Returns the delivery's jobs that are dead, or that have failed and not succeeded since.
+fn failing_jobs(Delivery { summary, jobs, .. }: &Delivery) -> impl Iterator<Item = FailingJob<'_>> {
+    let failing =
+        jobs.iter().filter(|job| job.state == JobState::Dead || job.state != JobState::Done && job.failures != 0);
+    failing.map(|job| FailingJob {
+        delivery: summary.id,
+        source: &summary.source,
+        event_type: summary.event_type.as_deref(),
+        handler: &job.handler,
+        event: job.event,
+        run: job.run,
+        state: match job.state {
+            JobState::Dead => "dead",
+            JobState::Held => "held",
+            _ => job.stopped.as_ref().map_or("retrying", LaneStop::as_str),
+        },
+        attempts: job.attempt,
+        next_try: job.next_try(),
+        error: job.error.as_deref(),
+        erased: summary.erased_at.is_some(),
+        lane: job.lane.as_deref(),
+        lane_id: job.lane_id.as_deref(),
+        stopped: job.stopped.as_ref(),
+        advice: job.advice(),
+    })
+}
+
+fn table(items: &[FailingJob<'_>]) -> Table {
+    Columns::of(items)
+        .column("DELIVERY", |item| text(&item.delivery))
+        .column("SOURCE", |item| text(&item.source))
+        .column("EVENT", |item| text(&item.event_type))
+        .column("HANDLER", |item| text(&item.handler))
+        .column("STATE", |item| text(&item.state))
+        .column("ATTEMPTS", |item| text(&item.attempts))
+        .column("NEXT TRY", |item| time(item.next_try))
+        .column("ERROR", |item| if item.erased { "(erased)".to_owned() } else { text(&item.error) })
+        .table()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::Value;
+
+    use super::*;
+    use crate::features::deliveries::samples;
+
+    #[test]
+    fn jobs_that_failed_and_are_not_done_are_listed_with_their_error() {
+        let job = |handler: &str, state: &str, failures: i64| -> Value {
+            samples::job(
+                json!({"handler": handler, "state": state, "failures": failures, "error": (failures > 0).then_some("422")}),
+            )
+        };
+        let jobs = [job("a", "waiting", 2), job("b", "done", 1), job("c", "ready", 0), job("d", "dead", 9)];
+        let delivery = samples::delivery(json!({"jobs": jobs}));
+        let found: Vec<_> = failing_jobs(&delivery).map(|job| (job.handler, job.state, job.error)).collect();
+        assert_eq!(found, [("a", "retrying", Some("422")), ("d", "dead", Some("422"))]);
+    }
+
+    #[test]
+    fn a_held_job_has_no_next_try() {
+        let job: Value = samples::job(json!({"state": "held", "failures": 1, "due": "2126-01-31T12:00:00Z"}));
+        let delivery = samples::delivery(json!({"jobs": [job]}));
+        let found: Vec<_> = failing_jobs(&delivery).map(|job| (job.state, job.next_try.is_some())).collect();
+        assert_eq!(found, [("held", false)]);
+    }
+}

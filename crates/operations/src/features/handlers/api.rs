@@ -1,0 +1,199 @@
+//! The requests and responses of `/handlers` and `/workers`.
+
+use chrono::{DateTime, Utc};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use sqlx::FromRow;
+use sqlx::types::Json;
+use uuid::Uuid;
+
+use crate::api::RequestBody;
+use crate::features::lanes::api::Ordering;
+use hookgate_base::states::states;
+use hookgate_store::sql::search::Stamp;
+
+states! {
+    /// What runs the jobs of a handler.
+    enum HandlerKind {
+        Rust = "rust",
+        Forward = "forward",
+        Pull = "pull",
+    }
+}
+
+/// A handler in an API response.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Handler {
+    #[serde(flatten)]
+    pub(crate) row: DeclaredHandler,
+    /// The forward's destination URL, without credentials and query. Several servers are separated by commas. Null for
+    /// other kinds of handlers, and for a forward that is not in this process's configuration.
+    pub(crate) to: Option<String>,
+    /// Where within its server a forward puts events, such as `topic hooks.{source}`. Missing if the URL says it all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) place: Option<String>,
+    /// The file of a forward's script, or `transform` if the script is in the configuration. Missing if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) transform: Option<String>,
+}
+
+/// A handler, and how many workers run it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, FromRow, JsonSchema)]
+pub(crate) struct DeclaredHandler {
+    pub(crate) name: String,
+    pub(crate) kind: HandlerKind,
+    /// The sources whose events the handler takes: a name, or a pattern of names.
+    pub(crate) from: String,
+    pub(crate) events: Vec<String>,
+    pub(crate) order: Ordering,
+    /// The filter conditions that an event must meet to reach this handler, as written in the configuration.
+    pub(crate) when: serde_json::Value,
+    /// Whether the handler's responses are sent to the provider.
+    pub(crate) respond: bool,
+    pub(crate) release: i64,
+    pub(crate) retired_at: Option<Stamp>,
+    /// The sources that the handler is subscribed to.
+    pub(crate) sources: Vec<String>,
+    /// The sources whose events the handler can't process now, because a pause applies.
+    pub(crate) paused: Vec<String>,
+    /// When the handler itself was paused, by whom and why.
+    pub(crate) paused_at: Option<Stamp>,
+    pub(crate) paused_by: Option<String>,
+    pub(crate) paused_reason: Option<String>,
+    /// The number of workers that run this handler and sent a heartbeat within their lease. If zero, the handler's jobs
+    /// wait.
+    pub(crate) live_workers: i64,
+    /// Set if no live worker has been available to run this handler for at least a minute.
+    #[schemars(with = "Option<Unserved>")]
+    pub(crate) handler_unserved: Option<Json<Unserved>>,
+}
+
+/// A handler without a live worker.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Unserved {
+    #[schemars(with = "Stamp")]
+    pub(crate) since: DateTime<Utc>,
+    /// The number of this handler's unfinished jobs.
+    pub(crate) jobs: i64,
+}
+
+/// A worker process.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, FromRow, JsonSchema)]
+pub(crate) struct Worker {
+    pub(crate) id: Uuid,
+    pub(crate) host: String,
+    pub(crate) started_at: Stamp,
+    pub(crate) heartbeat_at: Stamp,
+    /// Whether the worker's last heartbeat is recent enough for its lease to be valid.
+    pub(crate) alive: bool,
+    pub(crate) stopping: bool,
+    pub(crate) release: i64,
+    pub(crate) config_hash: String,
+    pub handlers: Vec<String>,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct RetireRequest {
+    /// Retire the handler even if it may still be needed to undo external calls (durable steps) that jobs have made.
+    #[serde(default)]
+    pub(crate) force: bool,
+    /// The number of jobs that you expect to be affected. If it is wrong by more than 10%, the request fails with 409
+    /// and changes nothing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) count: Option<i64>,
+}
+
+impl RequestBody for RetireRequest {
+    const EXAMPLE: &'static str = r#"{"force": false}"#;
+    const IS_OPTIONAL: bool = true;
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Retirement {
+    pub(crate) handler: String,
+    /// Whether this request retired the handler. False if it was retired before.
+    pub(crate) changed: bool,
+    pub(crate) cancelled: i64,
+    /// The number of running jobs. They are not cancelled.
+    pub(crate) running: i64,
+    /// Whether more jobs remain to be cancelled. If true, repeat the request.
+    pub(crate) more: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct RedriveRequest {
+    /// The handler that takes the jobs over.
+    pub(crate) to: String,
+    /// Count the jobs without moving them.
+    #[serde(default)]
+    pub(crate) dry_run: bool,
+    /// The number of jobs that you expect to be affected. If it is wrong by more than 10%, the request fails with 409
+    /// and changes nothing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) count: Option<i64>,
+}
+
+impl RequestBody for RedriveRequest {
+    const EXAMPLE: &'static str = r#"{"to": "billing-2", "dry_run": true}"#;
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Handover {
+    pub(crate) from: String,
+    pub(crate) to: String,
+    pub(crate) dry_run: bool,
+    /// The number of jobs that were removed from the old handler. On a dry run: the number that were examined.
+    pub(crate) moved: i64,
+    /// The number of jobs that were created for the new handler.
+    pub(crate) made: i64,
+    /// Jobs that were not moved, for one of these reasons: the new handler does not take the event type, the payload is
+    /// gone, the job has not been approved, or the job made external calls that were not undone.
+    pub(crate) left: i64,
+    /// The number of dead jobs that are not moved because they may have had their effect. Except on a dry run, `left`
+    /// includes them.
+    #[serde(default)]
+    pub(crate) uncertain: i64,
+    /// The number of the old handler's jobs that are running. These jobs are not moved.
+    pub(crate) running: i64,
+    /// Whether more jobs remain to be moved. If true, repeat the request.
+    pub(crate) more: bool,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub(crate) struct CatchUpRequest {
+    /// Take the events off the list without running them.
+    pub(crate) dismiss: bool,
+    /// Also run the `doubtful` events.
+    pub(crate) force: bool,
+    /// Only count the events.
+    pub(crate) dry_run: bool,
+}
+
+impl RequestBody for CatchUpRequest {
+    const EXAMPLE: &'static str = r#"{"dry_run": true}"#;
+}
+
+/// What became of the events that missed a handler while another file was in force.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct CaughtUp {
+    pub(crate) handler: String,
+    /// The number of events that got a job.
+    pub(crate) queued: i64,
+    pub(crate) dismissed: i64,
+    /// The number of events that can't run, because they have expired or were erased.
+    pub(crate) gone: i64,
+    /// The number of events that are still on the list.
+    pub(crate) left: i64,
+    /// How many of those may repeat an effect: commands, conflicts, and events that went to a handler which was added or
+    /// changed meanwhile.
+    pub(crate) doubtful: i64,
+    /// How many of those another file's order or script has dropped. Only a replay runs them.
+    pub(crate) dropped: i64,
+    /// The oldest 20 deliveries that are still on the list.
+    pub(crate) deliveries: Vec<Uuid>,
+    /// Whether more events remain to be run. If true, repeat the request.
+    pub(crate) more: bool,
+}

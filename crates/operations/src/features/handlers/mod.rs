@@ -1,0 +1,14 @@
+//! Lists handlers and workers, retires a handler, and moves its jobs to another.
+
+pub(crate) mod api;
+pub mod catch_up;
+mod cli;
+pub mod misread;
+mod redrive;
+pub(crate) mod retire;
+mod routes;
+mod sql;
+
+use super::{Command, Feature};
+
+pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Command>()] };

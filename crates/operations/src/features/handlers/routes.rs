@@ -1,0 +1,87 @@
+//! `/handlers` and `/workers`. The lists are not paginated, because the configuration limits their size.
+
+use super::api::{
+    CatchUpRequest, CaughtUp, DeclaredHandler, Handler, Handover, RedriveRequest, RetireRequest, Retirement, Worker,
+};
+use super::sql;
+use crate::api::Json;
+use crate::api::confirmation::confirm_jobs;
+use crate::api::path::Path;
+use crate::api::{Body, Caller, JsonResult, OperatorState, Page, Role, Routes};
+use crate::features::jobs::{JobFilter, count_cancellable};
+
+#[rustfmt::skip]
+pub(super) fn table(routes: Routes) -> Routes {
+    routes
+        .get("/handlers", "Lists the handlers", &[], handlers)
+        .post(Role::Operate, "/handlers/{name}/retire", "Ends a handler's subscriptions, and cancels its queued jobs", retire)
+        .post(Role::Operate, "/handlers/{name}/redrive", "Moves a handler's queued and dead jobs to another one", redrive)
+        .post(Role::Operate, "/handlers/{name}/catch-up", "Runs or dismisses the events that missed a handler while another file was in force", catch_up)
+        .get("/workers", "Lists the workers, the longest running first", &[], workers)
+}
+
+async fn retire(
+    operator: OperatorState,
+    caller: Caller,
+    Path(name): Path<String>,
+    Body(RetireRequest { force, count }): Body<RetireRequest>,
+) -> JsonResult<Retirement> {
+    if let Some(count) = count {
+        let queued = JobFilter { handler: Some(name.clone()), ..JobFilter::default() };
+        confirm_jobs(count_cancellable(&operator.pool, &queued).await?.cancelled, count)?;
+    }
+    super::retire::retire(&operator.pool, &name, &caller.name, force).await.map(Json)
+}
+
+async fn redrive(
+    operator: OperatorState,
+    caller: Caller,
+    Path(name): Path<String>,
+    Body(RedriveRequest { to, dry_run, count }): Body<RedriveRequest>,
+) -> JsonResult<Handover> {
+    let redrive =
+        |dry_run| super::redrive::redrive(&operator.pool, &operator.data_keys, &name, &to, &caller.name, dry_run);
+    if let Some(count) = count {
+        confirm_jobs(redrive(true).await?.moved, count)?;
+    }
+    let done = redrive(dry_run).await?;
+    if done.made > 0 {
+        (operator.work_queued)();
+    }
+    Ok(Json(done))
+}
+
+async fn catch_up(
+    operator: OperatorState,
+    caller: Caller,
+    Path(name): Path<String>,
+    Body(asked): Body<CatchUpRequest>,
+) -> JsonResult<CaughtUp> {
+    let done = super::catch_up::catch_up(&operator.pool, &operator.data_keys, &name, &asked, &caller.name).await?;
+    if done.queued > 0 {
+        (operator.work_queued)();
+    }
+    Ok(Json(done))
+}
+
+async fn handlers(operator: OperatorState) -> JsonResult<Page<Handler>> {
+    let rows = sql::handlers(&mut *operator.read().await?, operator.lease).await?;
+    let settings = operator.settings();
+    let handler = |row: DeclaredHandler| {
+        let leads = settings.configured.destinations.get(&row.name);
+        let transform = leads.and_then(|leads| leads.transform.clone());
+        Handler {
+            to: leads.map(|leads| leads.to.clone()),
+            place: leads.and_then(|leads| leads.place.clone()),
+            transform,
+            row,
+        }
+    };
+    let items = rows.into_iter().map(handler).collect();
+    Ok(Json(Page { items, next: None }))
+}
+
+async fn workers(operator: OperatorState) -> JsonResult<Page<Worker>> {
+    let items = sql::workers(&mut *operator.read().await?, operator.lease).await?;
+    Ok(Json(Page { items, next: None }))
+}

@@ -1,0 +1,126 @@
+//! The requests and responses of `/jobs` and `/dead`.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use sqlx::FromRow;
+use uuid::Uuid;
+
+use crate::api::RequestBody;
+use hookgate_base::states::states;
+use hookgate_store::sql::JobKey;
+use hookgate_store::sql::search::Stamp;
+
+states! {
+    /// The state of an unfinished job.
+    enum QueuedState {
+        Ready = "ready",
+        Running = "running",
+        Waiting = "waiting",
+        Held = "held",
+    }
+}
+
+/// An unfinished job.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, FromRow, JsonSchema)]
+pub(crate) struct QueuedJob {
+    pub(crate) delivery: Uuid,
+    pub(crate) event: i32,
+    #[serde(skip)]
+    pub(crate) subscription: i32,
+    /// The run number: 0 for the original job, and higher for a rerun by a replay.
+    pub(crate) run: i32,
+    pub(crate) source: String,
+    pub(crate) handler: String,
+    pub(crate) state: QueuedState,
+    /// Whether the job can't start because its handler, source or subscription is paused, or a global pause is active.
+    pub(crate) paused: bool,
+    pub(crate) attempt: i32,
+    pub(crate) failures: i32,
+    pub(crate) rescues: i32,
+    pub(crate) due: Stamp,
+    pub(crate) snoozed_until: Option<Stamp>,
+    pub(crate) started_at: Option<Stamp>,
+    pub(crate) worker: Option<Uuid>,
+    pub(crate) lane: Option<String>,
+    pub(crate) seq: Option<i64>,
+    pub(crate) out_of_order: bool,
+}
+
+/// An entry in the list of all dead jobs.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, FromRow, JsonSchema)]
+pub(crate) struct DeadJob {
+    pub(crate) delivery: Uuid,
+    pub(crate) event: i32,
+    #[serde(skip)]
+    pub(crate) subscription: i32,
+    pub(crate) run: i32,
+    pub(crate) source: String,
+    pub(crate) handler: String,
+    pub(crate) attempt: i32,
+    pub(crate) reason: String,
+    pub(crate) error: Option<String>,
+    /// The handler that took over this job, if any.
+    pub(crate) redriven_to: Option<String>,
+    pub(crate) died_at: Stamp,
+    pub(crate) lane: Option<String>,
+    pub(crate) seq: Option<i64>,
+}
+
+/// Selects the jobs to cancel: either the jobs of one delivery, or queued jobs filtered by handler, source and tenant.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct CancelRequest {
+    /// The delivery whose jobs are cancelled. Without it, `handler`, `source` or `tenant` is needed.
+    pub(crate) delivery: Option<String>,
+    /// Cancel only jobs of the delivery's event with this index, counted from 0.
+    pub(crate) event: Option<i32>,
+    /// Cancel only jobs of this run of the delivery. Run 0 is the original run, before any replay.
+    pub(crate) run: Option<i32>,
+    pub(crate) handler: Option<String>,
+    pub(crate) source: Option<String>,
+    /// Cancel only jobs of this tenant's endpoints and sources.
+    // Left out if unset, because the previous release refuses it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) tenant: Option<String>,
+    /// Cancel running jobs, too. Their results are refused, and their writes through `cx.tx()` are rolled back. A
+    /// local command is stopped.
+    #[serde(default)]
+    pub(crate) running: bool,
+    /// Count the jobs without cancelling them.
+    #[serde(default)]
+    pub(crate) dry_run: bool,
+    /// The number of jobs that you expect to cancel. If it is wrong by more than 10%, the request fails with 409 and
+    /// changes nothing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) count: Option<i64>,
+    /// The reason to store with each job, at most 500 characters.
+    pub(crate) reason: Option<String>,
+}
+
+impl RequestBody for CancelRequest {
+    const EXAMPLE: &'static str = r#"{"handler": "billing", "dry_run": true}"#;
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Cancelled")]
+pub(crate) struct CancelResult {
+    pub(crate) dry_run: bool,
+    /// The number of cancelled jobs. A dry run counts the jobs that would be cancelled.
+    pub(crate) cancelled: i64,
+    /// The number of running jobs that were not cancelled.
+    pub(crate) running: i64,
+    /// Whether more jobs remain to be cancelled. If true, repeat the request.
+    pub(crate) more: bool,
+}
+
+impl QueuedJob {
+    pub(crate) fn key(&self) -> JobKey {
+        JobKey { delivery: self.delivery, event: self.event, subscription: self.subscription, run: self.run }
+    }
+}
+
+impl DeadJob {
+    pub(crate) fn key(&self) -> JobKey {
+        JobKey { delivery: self.delivery, event: self.event, subscription: self.subscription, run: self.run }
+    }
+}

@@ -1,0 +1,207 @@
+//! `jobs`: lists unfinished jobs, and cancels them.
+
+use serde_json::json;
+
+use super::api::{CancelRequest, CancelResult, QueuedJob, QueuedState};
+use crate::terminal::format::{query, text};
+use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Id, Invocation, JobCount, Run, Table};
+use hookgate_base::text::counted;
+use hookgate_config::Name;
+use hookgate_config::internal::*;
+
+/// See unfinished jobs, and cancel them
+#[derive(Debug, clap::Parser)]
+#[command(name = "jobs")]
+pub(crate) enum Command {
+    /// List unfinished jobs, starting with the newest delivery
+    List(List),
+    /// Cancel jobs: they become dead, and `replay` brings them back
+    Cancel(Cancel),
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct List {
+    /// Only jobs in this state
+    #[arg(long, value_parser = QueuedState::NAMES.to_vec())]
+    state: Option<String>,
+    /// Only jobs of this handler
+    #[arg(long)]
+    handler: Option<Name>,
+    /// Only jobs of this source
+    #[arg(long, value_parser = Name::of_source)]
+    source: Option<Name>,
+    /// Only jobs of this tenant
+    #[arg(long)]
+    tenant: Option<String>,
+    /// Only jobs with this ordering key; applies only to handlers that run their jobs in order
+    #[arg(long, value_name = "KEY")]
+    lane: Option<String>,
+    /// Only jobs that are due now, or only those that are due later
+    #[arg(long, value_parser = ["now", "later"])]
+    due: Option<String>,
+    /// How many jobs to show
+    #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
+    limit: u32,
+    #[command(flatten)]
+    api: Api,
+}
+
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Either --dry-run or --yes is needed. Running jobs are counted but not cancelled, unless you add \
+                  --running. Then their results are refused and their writes through cx.tx() are rolled back. \
+                  A local command is stopped within seconds; other handlers run to their end. \
+                  Their effects in other systems are not undone."
+)]
+pub(crate) struct Cancel {
+    #[command(flatten)]
+    which: Which,
+    /// Only the delivery's event with this index, counted from 0
+    #[arg(long, value_name = "N", requires = "delivery")]
+    event: Option<u32>,
+    /// Only this run of the delivery: 0 is the original run, higher numbers are replays
+    #[arg(long, value_name = "N", requires = "delivery")]
+    run: Option<u32>,
+    /// Cancel running jobs, too
+    #[arg(long)]
+    running: bool,
+    /// The reason, shown with the cancelled jobs
+    #[arg(long, value_name = "TEXT")]
+    reason: Option<String>,
+    /// Only show how many jobs would be cancelled
+    #[arg(long, conflicts_with = "yes")]
+    dry_run: bool,
+    /// Cancel the jobs
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    count: JobCount,
+    #[command(flatten)]
+    api: Api,
+}
+
+#[derive(Debug, clap::Args)]
+#[group(required = true, multiple = true)]
+struct Which {
+    /// Jobs of this delivery: its id, or the provider's id of the event
+    #[arg(long, value_name = "ID")]
+    delivery: Option<Id>,
+    /// Jobs of this handler
+    #[arg(long)]
+    handler: Option<Name>,
+    /// Jobs of this source
+    #[arg(long, value_parser = Name::of_source)]
+    source: Option<Name>,
+    /// Jobs of this tenant
+    #[arg(long)]
+    tenant: Option<String>,
+}
+
+impl Run for Command {
+    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
+        match self {
+            Command::List(args) => list(invocation, args).await,
+            Command::Cancel(args) => cancel(invocation, args).await,
+        }
+    }
+}
+
+async fn list(invocation: &Invocation, args: &List) -> Result<Exit, Failure> {
+    let client = Client::connect(invocation, &args.api)?;
+    let filters = query([
+        ("state", args.state.clone()),
+        ("handler", args.handler.as_ref().map(Name::to_string)),
+        ("source", args.source.as_ref().map(Name::to_string)),
+        ("tenant", args.tenant.clone()),
+        ("lane", args.lane.clone()),
+        ("due", args.due.clone()),
+    ]);
+    let (items, next) = client.list("jobs", &filters, args.limit as usize).await?;
+    invocation.screen.table(&table(&items));
+    if next.is_some() {
+        invocation.screen.line(format!("\nThere may be more than these {}: --limit N shows them.", items.len()));
+    }
+    invocation.screen.value(&json!({"items": items, "more": next.is_some()}));
+    Ok(Exit::Done)
+}
+
+async fn cancel(invocation: &Invocation, args: &Cancel) -> Result<Exit, Failure> {
+    let client = Client::connect(invocation, &args.api)?;
+    let delivery = match &args.which.delivery {
+        Some(id) => Some(id.delivery(&client).await?),
+        None => None,
+    };
+    let number = |number: Option<u32>| number.map(|number| i32::try_from(number).unwrap_or(i32::MAX));
+    let mut request = CancelRequest {
+        delivery: delivery.map(|delivery| delivery.to_string()),
+        event: number(args.event),
+        run: number(args.run),
+        handler: args.which.handler.as_ref().map(Name::to_string),
+        source: args.which.source.as_ref().map(Name::to_string),
+        tenant: args.which.tenant.clone(),
+        running: args.running,
+        dry_run: !args.yes,
+        count: args.count.expected(),
+        reason: args.reason.clone(),
+    };
+    let mut done = CancelResult::clone(&*client.post("jobs/cancel", &request).await?);
+    request.count = None;
+    while args.yes && done.more {
+        let next = client.post::<CancelResult>("jobs/cancel", &request).await?;
+        done = CancelResult { cancelled: done.cancelled + next.cancelled, ..*next };
+    }
+    let jobs = counted(done.cancelled, "job", "jobs");
+    let mut line = match (args.yes, args.dry_run) {
+        (true, _) => format!("{} cancelled.", counted(done.cancelled, "job is", "jobs are")),
+        (false, true) => format!("{jobs} would be cancelled."),
+        (false, false) => {
+            let advice = format!("add --yes --count {} to confirm", done.cancelled);
+            return Err(Failure::usage(format!("this would cancel {jobs}")).advise(advice));
+        }
+    };
+    if done.running > 0 {
+        line += &format!(" {} still running or waiting for a batch: --running cancels them too.", done.running);
+    }
+    invocation.screen.line(line);
+    invocation.screen.value(&done);
+    Ok(Exit::Done)
+}
+
+fn table(items: &[ApiResponse<QueuedJob>]) -> Table {
+    Columns::of(items)
+        .column("DELIVERY", |job| text(&job.delivery))
+        .column("EVENT", |job| text(&job.event))
+        .column("RUN", |job| text(&job.run))
+        .column("SOURCE", |job| text(&job.source))
+        .column("HANDLER", |job| text(&job.handler))
+        .column("STATE", |job| state(job))
+        .column("DUE", |job| text(&(job.state != QueuedState::Held).then_some(job.due)))
+        .column("FAILURES", |job| text(&job.failures))
+        .column("LANE", |job| text(&job.lane))
+        .table()
+}
+
+fn state(job: &QueuedJob) -> String {
+    let is_paused = job.paused && job.state != QueuedState::Running;
+    if is_paused { format!("{} (paused)", text(&job.state)) } else { text(&job.state) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::terminal::samples::{ID, TIME, answer, cells};
+
+    #[test]
+    fn a_job_that_a_pause_holds_says_so() {
+        let job = json!({"delivery": ID, "event": 0, "run": 0, "source": "stripe", "handler": "mail", "paused": true,
+                         "attempt": 2, "failures": 2, "rescues": 0, "due": TIME, "out_of_order": false});
+        assert_eq!(
+            cells(&table(&["ready", "running"].map(|state| answer(job.clone(), json!({"state": state}))))),
+            [
+                "DELIVERY|EVENT|RUN|SOURCE|HANDLER|STATE|DUE|FAILURES|LANE",
+                "ID|0|0|stripe|mail|ready (paused)|T|2|-",
+                "ID|0|0|stripe|mail|running|T|2|-",
+            ]
+        );
+    }
+}

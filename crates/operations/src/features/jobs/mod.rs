@@ -1,0 +1,142 @@
+//! Cancels unfinished jobs. Cancelled jobs are kept as dead jobs, so an operator can requeue them.
+
+pub(crate) mod api;
+mod cli;
+mod routes;
+mod sql;
+
+use serde::Serialize;
+use serde_json::{Value, json};
+use sqlx::PgPool;
+use uuid::Uuid;
+
+use super::{BATCH, BATCHES, Command, Feature, must_exist};
+use crate::api::ApiError;
+use api::CancelResult;
+use hookgate_store::database::{begin, single};
+use hookgate_store::sql::audit::audit;
+use hookgate_store::sql::cancel::{self as store, CancelNote, FIRST, JobSelection, Picked};
+use hookgate_store::sql::{JobKey, registry, session};
+use hookgate_telemetry as telemetry;
+
+pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Command>()] };
+
+/// Selects the jobs to cancel: those of a delivery, or all queued jobs of a handler, a source, a tenant, or a
+/// combination of these.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub(crate) struct JobFilter {
+    pub(crate) delivery: Option<Uuid>,
+    pub(crate) event: Option<i32>,
+    pub(crate) run: Option<i32>,
+    pub(crate) handler: Option<String>,
+    pub(crate) source: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) tenant: Option<String>,
+    /// Whether to cancel running jobs too. Any result that they later report is discarded.
+    pub(crate) running: bool,
+}
+
+/// The actor and the reason of a cancellation.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Cancellation<'a> {
+    /// The explanation that is stored with each cancelled job.
+    pub(crate) text: &'a str,
+    pub(crate) actor: &'a str,
+    /// The operator's request, for the audit trail.
+    pub(crate) asked: &'a Value,
+    /// The retired handler whose jobs are being cancelled, if any. If that handler is reactivated, cancellation stops
+    /// and its remaining jobs are kept.
+    pub(crate) retired: Option<&'a str>,
+}
+
+/// Cancels the chosen jobs. Transaction: each batch commits together with its audit record.
+///
+/// By default, running jobs are counted but not cancelled. If `filter.running` is set, their claims are revoked and
+/// their writes through `cx.tx()` are rolled back. Other side effects are not undone.
+pub(crate) async fn cancel(
+    pool: &PgPool,
+    filter: &JobFilter,
+    reason: Option<&str>,
+    actor: &str,
+) -> Result<CancelResult, ApiError> {
+    let selection = select(pool, filter).await?;
+    let text = match reason {
+        Some(reason) => format!("cancelled by {actor}: {reason}"),
+        None => format!("cancelled by {actor}"),
+    };
+    let order = Cancellation { text: &text, actor, asked: &json!(filter), retired: None };
+    let mut done = end(pool, &selection, order).await?;
+    if !filter.running {
+        done.running = store::count(&mut *single(pool).await?, &selection).await?.1;
+    }
+    Ok(done)
+}
+
+/// Counts the jobs that [`cancel`] would cancel, and the running ones that it would leave alone.
+pub(crate) async fn count_cancellable(pool: &PgPool, filter: &JobFilter) -> Result<CancelResult, ApiError> {
+    let selection = select(pool, filter).await?;
+    let (cancelled, running) = store::count(&mut *single(pool).await?, &selection).await?;
+    Ok(CancelResult { dry_run: true, cancelled, running: if filter.running { 0 } else { running }, more: false })
+}
+
+async fn select(pool: &PgPool, filter: &JobFilter) -> Result<JobSelection, ApiError> {
+    let (handler, source) = (filter.handler.as_deref(), filter.source.as_deref());
+    let mut conn = single(pool).await?;
+    must_exist(&mut conn, handler, source).await?;
+    let subscriptions = match (handler, source) {
+        (None, None) => None,
+        _ => Some(registry::places(&mut conn, handler, source).await?.iter().map(|place| place.subscription).collect()),
+    };
+    let JobFilter { delivery, event, run, running, .. } = *filter;
+    Ok(JobSelection { subscriptions, tenant: filter.tenant.clone(), delivery, event, run, running })
+}
+
+/// Selects the next jobs to cancel, without locking them. A transaction is needed only to keep the planner settings
+/// local to this query.
+async fn pick(pool: &PgPool, selection: &JobSelection, after: JobKey) -> sqlx::Result<Vec<Picked>> {
+    let mut tx = begin(pool).await?;
+    session::plan_by_index(&mut tx).await?;
+    store::pick(&mut tx, selection, after, BATCH).await
+}
+
+/// Cancels the selected jobs in batches. Transaction: each batch commits together with its audit record.
+pub(crate) async fn end(
+    pool: &PgPool,
+    selection: &JobSelection,
+    order: Cancellation<'_>,
+) -> sqlx::Result<CancelResult> {
+    let Cancellation { text, actor, asked, retired } = order;
+    let mut done = CancelResult::default();
+    let mut after = FIRST;
+    for _ in 0..BATCHES {
+        let picked = pick(pool, selection, after).await?;
+        let Some(last) = picked.last() else {
+            return Ok(done);
+        };
+        after = last.key;
+        let mut tx = begin(pool).await?;
+        if let Some(handler) = retired {
+            registry::lock_shared(&mut tx).await?;
+            if !registry::is_retired(&mut tx, handler).await? {
+                return Ok(done);
+            }
+        }
+        let keys: Vec<_> = picked.iter().map(|job| job.key).collect();
+        let lanes: Vec<&[u8]> = picked.iter().filter_map(|job| job.lane.as_deref()).collect();
+        store::lock(&mut tx, &lanes).await?;
+        let note = CancelNote { text, redriven_to: None };
+        let ended = store::cancel(&mut tx, &keys, &lanes, selection.running, note).await?.len() as i64;
+        if ended > 0 {
+            let detail = json!({ "asked": asked, "cancelled": ended, "text": text });
+            audit(&mut tx, actor, "jobs.cancel", "jobs", &detail).await?;
+        }
+        tx.commit().await?;
+        metrics::counter!(telemetry::CANCELLED).increment(ended.unsigned_abs());
+        done.cancelled += ended;
+        if (picked.len() as i64) < BATCH {
+            return Ok(done);
+        }
+    }
+    done.more = true;
+    Ok(done)
+}

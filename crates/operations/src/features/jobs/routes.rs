@@ -1,0 +1,139 @@
+//! `/jobs`: lists and cancels unfinished jobs of all handlers.
+
+use sqlx::PgConnection;
+
+use super::JobFilter;
+use super::api::{CancelRequest, CancelResult, DeadJob, QueuedJob, QueuedState};
+use super::sql::{self, Filter};
+use crate::api::Json;
+use crate::api::confirmation::{confirm_jobs, reason};
+use crate::api::parameters::{CURSOR, HANDLER, LIMIT, Parameter, Parameters, SOURCE, TENANT};
+use crate::api::{ApiError, Body, Caller, JsonResult, OperatorState, Page, Role, Routes, cursor};
+use crate::features::deliveries::{delivery_id, must_exist};
+use hookgate_config::check_tenant;
+use hookgate_store::hashes::storable_key;
+use hookgate_store::sql::{JobKey, registry};
+
+#[rustfmt::skip]
+pub(super) fn table(routes: Routes) -> Routes {
+    routes
+        .get_for_tenants("/dead", "Lists dead jobs, those of the newest delivery first", &[HANDLER, SOURCE, TENANT, LIMIT, CURSOR], dead)
+        .get_for_tenants("/jobs", "Lists unfinished jobs, those of the newest delivery first", SEARCH, list)
+        .post(Role::Operate, "/jobs/cancel", "Cancels unfinished jobs, or counts them", cancel)
+}
+
+/// How many jobs a filtered search examines for one page.
+const EXAMINED: i64 = 5_000;
+
+const LAST: JobKey = JobKey { delivery: uuid::Uuid::max(), event: i32::MAX, subscription: i32::MAX, run: i32::MAX };
+
+const SEARCH: &[Parameter] = &[
+    Parameter::word("state", QueuedState::NAMES, "Jobs in this state"),
+    HANDLER,
+    SOURCE,
+    TENANT,
+    Parameter::text("lane", "An ordering key"),
+    Parameter::word("due", &["now", "later"], "Jobs that are due now, or later"),
+    LIMIT,
+    CURSOR,
+];
+
+async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<QueuedJob>> {
+    let limit = parameters.limit()?;
+    let below = parameters.get("cursor").map(cursor::job).transpose()?.unwrap_or(LAST);
+    let mut reading = operator.read().await?;
+    let filter = filter(&mut reading, &parameters).await?;
+    // A filtered search scans at most `EXAMINED` rows. If the page is not full, the next page starts where the scan
+    // ended.
+    let (end, examined) = match filter.is_open() {
+        true => (None, limit + 1),
+        false => (sql::nth_newest(&mut reading, below, EXAMINED, &filter).await?, EXAMINED),
+    };
+    let items = sql::list(&mut reading, below, examined, &filter, limit + 1).await?;
+    let Page { items, next } = Page::cut(items, limit, |last| cursor::of_job(last.key()));
+    Ok(Json(Page { items, next: next.or(end.map(cursor::of_job)) }))
+}
+
+async fn dead(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<DeadJob>> {
+    let limit = parameters.limit()?;
+    let below = parameters.get("cursor").map(cursor::job).transpose()?.unwrap_or(LAST);
+    let mut reading = operator.read().await?;
+    let whose = (parameters.get("handler"), parameters.get("source"), parameters.get("tenant"));
+    let items = sql::dead(&mut reading, &operator.data_keys, below, whose, limit + 1).await?;
+    Ok(Json(Page::cut(items, limit, |last| cursor::of_job(last.key()))))
+}
+
+async fn filter(conn: &mut PgConnection, parameters: &Parameters) -> Result<Filter, ApiError> {
+    let (handler, source, key) = (parameters.get("handler"), parameters.get("source"), parameters.get("lane"));
+    let mut filter = Filter {
+        state: parameters.word("state")?,
+        due: parameters.word("due")?.map(|due| due == "now"),
+        lane: key.map(storable_key),
+        subscriptions: None,
+        tenant: parameters.get("tenant").map(str::to_owned),
+    };
+    if handler.is_some() || source.is_some() {
+        let places = registry::places(conn, handler, source).await?;
+        filter.subscriptions = Some(places.iter().map(|place| place.subscription).collect());
+    }
+    Ok(filter)
+}
+
+async fn cancel(operator: OperatorState, caller: Caller, Body(asked): Body<CancelRequest>) -> JsonResult<CancelResult> {
+    let reason = reason(asked.reason.as_deref())?;
+    let filter = job_filter(&asked)?;
+    if let Some(delivery) = filter.delivery {
+        must_exist(&mut *operator.read().await?, delivery).await?;
+    }
+    if let Some(count) = asked.count {
+        confirm_jobs(super::count_cancellable(&operator.pool, &filter).await?.cancelled, count)?;
+    }
+    let done = if asked.dry_run {
+        super::count_cancellable(&operator.pool, &filter).await?
+    } else {
+        super::cancel(&operator.pool, &filter, reason, &caller.name).await?
+    };
+    // Wake the workers. If a cancelled job was the first in its lane, the lane's next job may be able to run now.
+    (operator.work_queued)();
+    Ok(Json(done))
+}
+
+fn job_filter(asked: &CancelRequest) -> Result<JobFilter, ApiError> {
+    let delivery = asked.delivery.as_deref().map(delivery_id).transpose()?;
+    if delivery.is_none() && (asked.event.is_some() || asked.run.is_some()) {
+        return Err(ApiError::invalid("\"event\" and \"run\" can only be used with \"delivery\""));
+    }
+    if delivery.is_none() && asked.handler.is_none() && asked.source.is_none() && asked.tenant.is_none() {
+        return Err(ApiError::invalid("select jobs by \"delivery\", \"handler\", \"source\" or \"tenant\""));
+    }
+    if let Some(tenant) = &asked.tenant {
+        check_tenant(tenant).map_err(|why| ApiError::Invalid(format!("tenant: {why}")))?;
+    }
+    Ok(JobFilter {
+        delivery,
+        event: asked.event,
+        run: asked.run,
+        handler: asked.handler.clone(),
+        source: asked.source.clone(),
+        tenant: asked.tenant.clone(),
+        running: asked.running,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::body::RequestBody;
+
+    #[test]
+    fn nothing_is_cancelled_that_was_not_named() {
+        let job_filter = |body: &str| job_filter(&CancelRequest::read(body.as_bytes())?);
+        assert!(job_filter(r#"{"handler": "billing"}"#).is_ok());
+        assert!(job_filter(r#"{"delivery": "01998f6e-7a11-7c3e-9d0b-2f4c1a7be502", "event": 1, "run": 0}"#).is_ok());
+        for bad in
+            ["{}", r#"{"event": 1}"#, r#"{"handler": "a", "run": 1}"#, r#"{"delivery": "x"}"#, r#"{"all": true}"#]
+        {
+            assert!(job_filter(bad).is_err(), "{bad}");
+        }
+    }
+}

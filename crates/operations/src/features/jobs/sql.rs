@@ -1,0 +1,113 @@
+//! Lists the unfinished and the dead jobs of all handlers.
+
+use sqlx::{AssertSqlSafe, PgConnection};
+
+use super::api::{DeadJob, QueuedJob};
+use hookgate_base::sealing::DataKeys;
+use hookgate_store::sql::scope::{selects_by_name, serves};
+use hookgate_store::sql::statement::sql;
+use hookgate_store::sql::{JobKey, data_keys};
+
+/// Selects jobs. `None` matches any value.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Filter {
+    pub(crate) state: Option<&'static str>,
+    pub(crate) subscriptions: Option<Vec<i32>>,
+    /// Selects only jobs in the lanes of this ordering key, in its stored form.
+    pub(crate) lane: Option<String>,
+    /// Whether the job is due.
+    pub(crate) due: Option<bool>,
+    /// A scan skips the jobs of other tenants without counting them, so that its cursor tells nothing of them.
+    pub(crate) tenant: Option<String>,
+}
+
+impl Filter {
+    pub(crate) fn is_open(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// Scans jobs in descending primary key order, starting at the first key less than `below`. Returns the matches, newest
+/// delivery first. The scan stops after `examined` rows, so even a filter with few matches can't cause a full table
+/// scan.
+pub(crate) async fn list(
+    conn: &mut PgConnection,
+    below: JobKey,
+    examined: i64,
+    filter: &Filter,
+    limit: i64,
+) -> sqlx::Result<Vec<QueuedJob>> {
+    let query = format!(
+        "select j.delivery, j.event, j.subscription, j.run, s.name as source, h.name as handler, j.state, u.paused,
+                j.attempt, j.failures, j.rescues, j.due, j.snoozed_until, j.started_at,
+                case j.state when 'running' then coalesce(j.worker, l.worker) end as worker, l.label as lane, j.seq,
+                j.out_of_order
+           from (select * from hookgate.jobs
+                  where (delivery, event, subscription, run) < ($1, $2, $3, $4) and {}
+                  order by delivery desc, event desc, subscription desc, run desc
+                  limit $5) j
+           join hookgate.routes u on u.id = j.subscription
+           join hookgate.handlers h on h.id = u.handler
+           join hookgate.sources s on s.id = u.source
+           left join hookgate.lanes l on l.lane = j.lane
+          where ($6::text is null or j.state = $6)
+            and ($7::int[] is null or u.id = any($7) or u.parent = any($7))
+            and ($8::text is null or l.label = $8)
+            and ($9::bool is null or (j.due <= clock_timestamp()
+                                      and (j.snoozed_until is null or j.snoozed_until <= clock_timestamp())) = $9)
+          order by j.delivery desc, j.event desc, j.subscription desc, j.run desc
+          limit $10",
+        serves("subscription", "$11::text")
+    );
+    sql!(AssertSqlSafe(query), below, examined, filter.state, &filter.subscriptions, &filter.lane, filter.due, limit)
+        .bind(&filter.tenant)
+        .all(conn)
+        .await
+}
+
+/// Returns the key at which a scan of `rows` jobs stops, or `None` if fewer jobs remain. The scan goes in descending
+/// key order, starting at the first key less than `below`.
+pub(crate) async fn nth_newest(
+    conn: &mut PgConnection,
+    below: JobKey,
+    rows: i64,
+    filter: &Filter,
+) -> sqlx::Result<Option<JobKey>> {
+    let query = format!(
+        "select delivery, event, subscription, run from hookgate.jobs
+          where (delivery, event, subscription, run) < ($1, $2, $3, $4) and {}
+          order by delivery desc, event desc, subscription desc, run desc
+          limit 1 offset $5 - 1",
+        serves("subscription", "$6::text")
+    );
+    sql!(AssertSqlSafe(query), below, rows, &filter.tenant).optional(conn).await
+}
+
+/// Lists dead jobs with keys less than `below`, newest delivery first. The query scans the primary key backwards.
+pub(crate) async fn dead(
+    conn: &mut PgConnection,
+    keys: &DataKeys,
+    below: JobKey,
+    (handler, source, tenant): (Option<&str>, Option<&str>, Option<&str>),
+    limit: i64,
+) -> sqlx::Result<Vec<DeadJob>> {
+    let query = format!(
+        "select d.delivery, d.event, d.subscription, d.run, s.name as source, h.name as handler, d.attempt, d.reason,
+                d.error, d.redriven_to, d.died_at, d.lane_label as lane, d.seq
+           from hookgate.dead d
+           join hookgate.subscriptions u on u.id = d.subscription
+           join hookgate.handlers h on h.id = u.handler
+           join hookgate.sources s on s.id = u.source
+          where (d.delivery, d.event, d.subscription, d.run) < ($1, $2, $3, $4)
+            and ($5::text is null or h.name = $5) and {} and {}
+          order by d.delivery desc, d.event desc, d.subscription desc, d.run desc
+          limit $6",
+        selects_by_name("s.id", "$7::text", "null::text"),
+        serves("d.subscription", "$8::text")
+    );
+    let mut dead: Vec<DeadJob> = sql!(AssertSqlSafe(query), below, handler, limit, source, tenant).all(conn).await?;
+    for one in &mut dead {
+        data_keys::open_text(&mut *conn, keys, one.delivery, &mut one.error).await;
+    }
+    Ok(dead)
+}

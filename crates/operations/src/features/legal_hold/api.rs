@@ -1,0 +1,50 @@
+//! The requests and responses of `/legal-holds`.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use sqlx::FromRow;
+
+use crate::api::RequestBody;
+use crate::features::filter::DeliveryFilter;
+use hookgate_store::sql::search::Stamp;
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub(super) struct LegalHoldRequest {
+    /// Selects the deliveries. Set at least one field; `handler` and `state` are not allowed.
+    pub(super) filter: DeliveryFilter,
+    /// Why the deliveries must be kept, at most 500 characters.
+    pub(super) reason: Option<String>,
+}
+
+impl RequestBody for LegalHoldRequest {
+    const EXAMPLE: &'static str = r#"{"filter": {"ordering_key": "cus_1"}, "reason": "case 12"}"#;
+}
+
+/// A legal hold as the API shows it.
+#[derive(Debug, Serialize, Deserialize, FromRow, JsonSchema)]
+pub(super) struct LegalHold {
+    pub(super) id: i64,
+    pub(super) made_at: Stamp,
+    pub(super) made_by: String,
+    pub(super) reason: String,
+    // Passed on as it is stored, because a gateway of another release may have written it.
+    pub(super) filter: Value,
+    /// The other names of the filter's source, from before or after a rename.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) also_covers: Vec<String>,
+    pub(super) released_at: Option<Stamp>,
+    pub(super) released_by: Option<String>,
+}
+
+/// A new legal hold, and what it protects so far. The counts are null if they could not be had within three seconds.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(super) struct NewLegalHold {
+    #[serde(flatten)]
+    pub(super) hold: LegalHold,
+    /// The number of deliveries in Postgres and in the archive that the hold keeps from erasure.
+    pub(super) deliveries: Option<i64>,
+    /// The number of refused requests that the hold protects.
+    pub(super) refusals: Option<i64>,
+}

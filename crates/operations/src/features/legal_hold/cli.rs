@@ -1,0 +1,121 @@
+//! `legal-holds`: adds, lists and releases holds, which protect deliveries from expiry and erasure.
+
+use serde_json::json;
+
+use super::api::{LegalHold, LegalHoldRequest, NewLegalHold};
+use crate::features::filter::ScopeArgs;
+use crate::terminal::format::{text, time};
+use crate::terminal::{Api, Client, Exit, Failure, Invocation, Run, Table};
+use hookgate_base::text::counted;
+
+/// Protect deliveries from expiry and erasure
+#[derive(Debug, clap::Parser)]
+#[command(name = "legal-holds")]
+pub(super) enum Command {
+    /// Keep matching deliveries, including future ones, until the hold is released
+    Add(Box<Add>),
+    /// List the legal holds, newest first
+    List(Api),
+    /// End a legal hold: retention and erasures apply to its deliveries again
+    Release {
+        /// The hold's number
+        number: u32,
+        #[command(flatten)]
+        api: Api,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Add {
+    #[command(flatten)]
+    scope: ScopeArgs,
+    /// Why the deliveries must be kept, such as the number of a case
+    #[arg(long, value_name = "TEXT")]
+    reason: String,
+    #[command(flatten)]
+    api: Api,
+}
+
+impl Run for Command {
+    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
+        let screen = invocation.screen;
+        match self {
+            Command::Add(add) => {
+                let request = LegalHoldRequest { filter: add.scope.filter(), reason: Some(add.reason.clone()) };
+                let added =
+                    Client::connect(invocation, &add.api)?.post::<NewLegalHold>("legal-holds", &request).await?;
+                screen.table(&table([&added.hold]));
+                if let Some(counts) = added.deliveries.zip(added.refusals) {
+                    screen.line(protected(counts));
+                }
+                screen.value(&added);
+            }
+            Command::List(api) => {
+                let client = Client::connect(invocation, api)?;
+                let (items, next) = client.list::<LegalHold>("legal-holds", &[], usize::MAX).await?;
+                screen.table(&table(items.iter().map(|hold| &**hold)));
+                screen.value(&json!({"items": items, "next": next}));
+            }
+            Command::Release { number, api } => {
+                let path = format!("legal-holds/{number}/release");
+                let hold = Client::connect(invocation, api)?.post::<LegalHold>(&path, &()).await?;
+                screen.table(&table([&*hold]));
+                screen.value(&hold);
+            }
+        }
+        Ok(Exit::Done)
+    }
+}
+
+/// Says how many deliveries and refused requests a new hold protects.
+fn protected(counts: (i64, i64)) -> String {
+    match counts {
+        (0, 0) => {
+            "The hold protects nothing yet: no stored request matches its filter. Keys are compared exactly.".to_owned()
+        }
+        (deliveries, refusals) => format!(
+            "The hold protects {} and {} so far.",
+            counted(deliveries, "delivery", "deliveries"),
+            counted(refusals, "refused request", "refused requests")
+        ),
+    }
+}
+
+fn table<'a>(holds: impl IntoIterator<Item = &'a LegalHold>) -> Table {
+    let mut table = Table::new(["HOLD", "FILTER", "MADE AT", "BY", "RELEASED AT", "REASON"]);
+    for hold in holds {
+        let filter = hold.filter.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
+        let mut filter: Vec<String> = filter.map(|(name, value)| format!("{name} {}", text(value))).collect();
+        filter.extend(hold.also_covers.iter().map(|name| format!("also under its name {}", text(name))));
+        table.row([
+            text(&hold.id),
+            filter.join(", "),
+            time(hold.made_at),
+            text(&hold.made_by),
+            time(hold.released_at),
+            text(&hold.reason),
+        ]);
+    }
+    table
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hold_that_protects_nothing_says_so() {
+        assert!(protected((0, 0)).contains("nothing yet"));
+        assert!(protected((0, 1)).contains("1 refused request so far"));
+    }
+
+    #[test]
+    fn a_hold_is_shown_with_its_filter() {
+        let hold = json!({
+            "id": 7, "made_at": "2026-01-31T12:00:00Z", "made_by": "ana", "reason": "case 12",
+            "filter": {"ordering_key": "cus_1", "source": null},
+        });
+        let lines = table([&serde_json::from_value::<LegalHold>(hold).unwrap()]).lines(None);
+        assert!(lines[1].contains("7") && lines[1].contains("ordering_key cus_1 ") && lines[1].contains("case 12"));
+    }
+}

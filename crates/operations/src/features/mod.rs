@@ -1,0 +1,130 @@
+//! What operators see and do, one folder a feature. In a folder, `mod.rs` has the actions, `sql.rs` the queries,
+//! `routes.rs` the routes and `cli.rs` the command. Statements that lock jobs or lanes are in `store/`.
+//!
+//! Promise: every change commits together with its audit record. Commands for many jobs work in batches of limited
+//! size. If jobs are left, the result says so, and the command can be repeated.
+
+pub mod approval;
+pub mod archive;
+pub(crate) mod audit;
+mod batch;
+pub(crate) mod breakers;
+pub mod bulk_replay;
+pub(crate) mod configuration;
+pub mod deliveries;
+pub mod endpoints;
+pub mod erasure;
+pub(crate) mod failures;
+mod filter;
+pub mod handlers;
+mod intake;
+pub(crate) mod jobs;
+pub mod lanes;
+pub(crate) mod legal_hold;
+mod numbered;
+pub mod pauses;
+pub(crate) mod pull;
+pub mod quarantine;
+pub(crate) mod reload;
+mod repair;
+pub mod replay;
+pub(crate) mod runs;
+mod search;
+pub mod sources;
+pub mod status;
+mod tenants;
+pub(crate) mod traffic;
+
+use clap::ArgMatches;
+use futures_util::future::LocalBoxFuture;
+use sqlx::PgConnection;
+
+use crate::api::{ApiError, Routes};
+use crate::terminal::{Exit, Failure, Invocation, Run};
+use hookgate_config::declared_name;
+use hookgate_store::sql::registry;
+
+/// Every feature, in the order of `hookgate --help` and of the API's index page.
+pub const FEATURES: &[Feature] = &[
+    status::FEATURE,
+    intake::FEATURE,
+    traffic::FEATURE,
+    failures::FEATURE,
+    search::FEATURE,
+    deliveries::FEATURE,
+    jobs::FEATURE,
+    approval::FEATURE,
+    replay::FEATURE,
+    bulk_replay::FEATURE,
+    repair::FEATURE,
+    erasure::FEATURE,
+    legal_hold::FEATURE,
+    archive::FEATURE,
+    runs::FEATURE,
+    quarantine::FEATURE,
+    handlers::FEATURE,
+    lanes::FEATURE,
+    pauses::FEATURE,
+    breakers::FEATURE,
+    sources::FEATURE,
+    endpoints::FEATURE,
+    tenants::FEATURE,
+    audit::FEATURE,
+    pull::FEATURE,
+    reload::FEATURE,
+    configuration::FEATURE,
+];
+
+/// What a feature adds to the operator API and to the command line.
+pub struct Feature {
+    /// Adds the feature's routes under `/api/v1`.
+    pub routes: fn(Routes) -> Routes,
+    pub commands: &'static [Command],
+}
+
+/// A subcommand of `hookgate`.
+pub struct Command {
+    pub define: fn() -> clap::Command,
+    pub run: for<'a> fn(&'a Invocation, &'a ArgMatches) -> LocalBoxFuture<'a, Result<Exit, Failure>>,
+}
+
+impl Command {
+    const fn of<C: Run + 'static>() -> Self {
+        Self {
+            define: C::command,
+            run: |invocation, arguments| {
+                Box::pin(async move {
+                    let command = C::from_arg_matches(arguments).map_err(|error| Failure::usage(error.to_string()))?;
+                    let exit = command.run(invocation).await?;
+                    // A legal hold covers every name.
+                    if !invocation.screen.json && C::command().get_name() != "legal-holds" {
+                        sources::other_names::note(invocation, arguments).await;
+                    }
+                    Ok(exit)
+                })
+            },
+        }
+    }
+}
+
+/// The maximum number of jobs per transaction.
+const BATCH: i64 = 500;
+
+/// The maximum number of transactions per call, so that a call returns within seconds. If jobs remain, the caller
+/// repeats the call.
+const BATCHES: usize = 40;
+
+/// Returns an error if the handler or the source is unknown, or if the handler was never subscribed to the source.
+async fn must_exist(conn: &mut PgConnection, handler: Option<&str>, source: Option<&str>) -> Result<(), ApiError> {
+    let (is_handler, is_source) =
+        registry::known(&mut *conn, handler.unwrap_or_default(), source.unwrap_or_default()).await?;
+    let missing = match (handler, source) {
+        (Some(_), _) if !is_handler => "there is no handler of this name; GET /api/v1/handlers lists them",
+        (_, Some(_)) if !is_source => "there is no source of this name; GET /api/v1/sources lists them",
+        (Some(_), Some(source)) if registry::places(conn, handler, Some(declared_name(source))).await?.is_empty() => {
+            "this handler is not subscribed to this source; GET /api/v1/handlers lists its sources"
+        }
+        _ => return Ok(()),
+    };
+    Err(ApiError::NotFound(missing))
+}

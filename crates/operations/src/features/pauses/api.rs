@@ -1,0 +1,37 @@
+//! The requests and responses of `/pause` and `/resume`.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::api::RequestBody;
+use hookgate_store::sql::pauses::PauseRow;
+
+/// The scope to pause or resume. An empty body is refused, so that nobody pauses everything by accident.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct PauseRequest {
+    /// Selects every handler on every source. Can't be combined with `source` or `handler`.
+    #[serde(default)]
+    pub(crate) all: bool,
+    /// The name of a source or an endpoint, or of a template for all of its endpoints.
+    pub(crate) source: Option<String>,
+    pub(crate) handler: Option<String>,
+    /// Selects every handler on the tenant's sources and endpoints, including later ones. Can't be combined.
+    // Left out if unset, because the previous release refuses it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) tenant: Option<String>,
+    /// The reason for the pause, at most 500 characters. Omit it when resuming.
+    pub(crate) reason: Option<String>,
+}
+
+impl RequestBody for PauseRequest {
+    const EXAMPLE: &'static str = r#"{"source": "stripe", "handler": "billing"}"#;
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct PauseChange {
+    /// Whether the request changed anything. False if the scope was already in the requested state.
+    pub changed: bool,
+    /// All pauses in force after the request.
+    pub(crate) pauses: Vec<PauseRow>,
+}

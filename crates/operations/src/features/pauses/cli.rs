@@ -1,0 +1,151 @@
+//! `pause` and `resume`: stop and restart handlers. The gateway still receives webhooks while handlers are paused.
+
+use super::api::{PauseChange, PauseRequest};
+use crate::terminal::format::text;
+use crate::terminal::{Api, ApiResponse, Client, Exit, Failure, Invocation, Run, Table};
+use hookgate_config::Name;
+use hookgate_config::internal::*;
+use hookgate_store::sql::pauses::{PauseKind, PauseRow};
+
+/// Pause handlers; webhooks are still received
+#[derive(Debug, clap::Parser)]
+#[command(
+    name = "pause",
+    after_help = "Running jobs finish. New events are still received and queued. A pause lasts until you resume \
+                  it, even across restarts and deploys. A handler runs only if no pause covers it or its source, \
+                  including `pause --all`."
+)]
+pub(crate) struct Pause {
+    #[command(flatten)]
+    what: Target,
+    /// The reason, shown with the pause
+    #[arg(long, value_name = "TEXT")]
+    reason: Option<String>,
+    #[command(flatten)]
+    api: Api,
+}
+
+/// Let paused handlers start again
+#[derive(Debug, clap::Parser)]
+#[command(
+    name = "resume",
+    after_help = "Ends the pause of just this scope: `resume --all` leaves a pause of one source in force."
+)]
+pub(crate) struct Resume {
+    #[command(flatten)]
+    what: Target,
+    #[command(flatten)]
+    api: Api,
+}
+
+#[derive(Debug, clap::Args)]
+#[group(required = true, multiple = true)]
+struct Target {
+    /// Every handler on every source
+    #[arg(long, conflicts_with_all = ["source", "handler"])]
+    all: bool,
+    /// Every handler on this source, endpoint or template; with --handler, only that handler on this source
+    #[arg(long, value_name = "SOURCE", value_parser = Name::of_source)]
+    source: Option<Name>,
+    /// This handler on every source
+    #[arg(long, value_name = "HANDLER")]
+    handler: Option<Name>,
+    /// Every handler on this tenant's sources and endpoints, including later ones
+    #[arg(long, conflicts_with_all = ["all", "source", "handler"])]
+    tenant: Option<String>,
+}
+
+impl Target {
+    fn request(&self, reason: Option<String>) -> PauseRequest {
+        let name = |name: &Option<Name>| name.as_ref().map(Name::to_string);
+        PauseRequest {
+            all: self.all,
+            source: name(&self.source),
+            handler: name(&self.handler),
+            tenant: self.tenant.clone(),
+            reason,
+        }
+    }
+
+    fn subject(&self) -> String {
+        match (&self.source, &self.handler) {
+            (Some(source), Some(handler)) => format!("Handler {} on source {}", handler.as_str(), source.as_str()),
+            (Some(source), None) => format!("Source {}", source.as_str()),
+            (None, Some(handler)) => format!("Handler {}", handler.as_str()),
+            (None, None) => self
+                .tenant
+                .as_ref()
+                .map_or_else(|| "Everything".to_owned(), |tenant| format!("Tenant {}", text(tenant))),
+        }
+    }
+}
+
+impl Run for Pause {
+    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
+        let request = self.what.request(self.reason.clone());
+        let done = Client::connect(invocation, &self.api)?.post::<PauseChange>("pause", &request).await?;
+        let what = if done.changed { "is paused" } else { "was paused already" };
+        print_result(invocation, &format!("{} {what}.", self.what.subject()), &done);
+        Ok(Exit::Done)
+    }
+}
+
+impl Run for Resume {
+    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
+        let done =
+            Client::connect(invocation, &self.api)?.post::<PauseChange>("resume", &self.what.request(None)).await?;
+        let what = match done.changed {
+            true if self.what.all && !done.pauses.is_empty() => "is resumed, except what has a pause of its own",
+            true => "is resumed",
+            false => "was not paused",
+        };
+        print_result(invocation, &format!("{} {what}.", self.what.subject()), &done);
+        Ok(Exit::Done)
+    }
+}
+
+fn print_result(invocation: &Invocation, sentence: &str, done: &ApiResponse<PauseChange>) {
+    let screen = invocation.screen;
+    screen.line(sentence);
+    if done.pauses.is_empty() {
+        screen.line("Nothing is paused now.");
+    } else {
+        screen.line("Paused now:\n");
+        screen.table(&table(&done.pauses));
+    }
+    screen.value(done);
+}
+
+fn table(pauses: &[PauseRow]) -> Table {
+    let mut table = Table::new(["WHAT", "SINCE", "BY", "REASON"]);
+    for pause in pauses {
+        let (source, handler) = (text(&pause.source), text(&pause.handler));
+        let what = match pause.scope {
+            PauseKind::Source => format!("source {source}"),
+            PauseKind::Handler => format!("handler {handler}"),
+            PauseKind::Subscription => format!("handler {handler} on source {source}"),
+            PauseKind::Tenant => format!("tenant {}", text(&pause.tenant)),
+            _ => "everything".to_owned(),
+        };
+        table.row([what, text(&pause.paused_at), text(&pause.paused_by), text(&pause.reason)]);
+    }
+    table
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::terminal::samples::{TIME, cells};
+
+    #[test]
+    fn every_pause_in_force_is_shown_with_who_and_why() {
+        let pauses = serde_json::json!([
+            {"scope": "all", "paused_at": TIME, "paused_by": "ops", "reason": "migration"},
+            {"scope": "subscription", "source": "stripe", "handler": "mail", "paused_at": TIME, "paused_by": "ops"},
+        ]);
+        assert_eq!(
+            cells(&table(&serde_json::from_value::<Vec<_>>(pauses).unwrap())),
+            ["WHAT|SINCE|BY|REASON", "everything|T|ops|migration", "handler mail on source stripe|T|ops|-"]
+        );
+    }
+}

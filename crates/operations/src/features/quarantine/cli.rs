@@ -1,0 +1,312 @@
+//! `refusals`: shows the requests that a gateway refused and what to do about them, and releases those that are kept.
+
+use std::time::Duration;
+
+use serde_json::json;
+use uuid::Uuid;
+
+use super::advice;
+use super::api::{
+    Explanation, KeptRefusal, RecentRefusals, RefusalFilter, RefusalSummary, ReleaseRequest, ReleaseStatus, Released,
+    ReleasedItem,
+};
+use crate::terminal::client::refuse_unknown_source;
+use crate::terminal::format::{ago, query, text, time};
+use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, Run, Table};
+use hookgate_config::parse_duration;
+use hookgate_receive::refusal_log::Refusal;
+use hookgate_receive::strays::StrayPath;
+
+/// See which requests were refused and why, and release them
+#[derive(Debug, clap::Parser)]
+#[command(
+    name = "refusals",
+    args_conflicts_with_subcommands = true,
+    after_help = "Without a command, this lists the refusals of one gateway since it started; choose the \
+                  gateway with --api. The commands work on the stored refused requests of all gateways."
+)]
+pub(super) struct Args {
+    #[command(subcommand)]
+    command: Option<Command>,
+    /// How many refusals to show, newest first
+    #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=200))]
+    limit: u32,
+    #[command(flatten)]
+    api: Api,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Command {
+    /// List the stored refused requests of all gateways, newest first
+    List(List),
+    /// Show a refused request, and why it is refused
+    Show {
+        /// The id of the refused request
+        id: Uuid,
+        #[command(flatten)]
+        api: Api,
+    },
+    /// Verify refused requests again, and record those that are accepted now
+    Release(Release),
+}
+
+/// The command-line filters that select refused requests.
+#[derive(Debug, clap::Args)]
+struct FilterArgs {
+    /// Only requests to this source
+    #[arg(long)]
+    source: Option<String>,
+    /// Only requests to the sources and endpoints of this tenant
+    #[arg(long)]
+    tenant: Option<String>,
+    /// Only requests that were refused for this reason, such as signature_mismatch
+    #[arg(long)]
+    reason: Option<String>,
+    /// Only requests received within this period before now, such as 30m, 1h or 2d
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    since: Option<Duration>,
+}
+
+#[derive(Debug, clap::Args)]
+struct List {
+    #[command(flatten)]
+    filter: FilterArgs,
+    /// How many requests to show
+    #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
+    limit: u32,
+    #[command(flatten)]
+    api: Api,
+}
+
+#[derive(Debug, clap::Args)]
+#[command(
+    group(clap::ArgGroup::new("which").required(true).multiple(true).args(["ids", "source", "tenant", "reason", "since"])),
+    after_help = "Requests are verified with the current secrets, as of the time at which they came. Those that are still refused stay."
+)]
+struct Release {
+    /// The ids of the refused requests
+    #[arg(value_name = "ID", conflicts_with_all = ["source", "tenant", "reason", "since"])]
+    ids: Vec<Uuid>,
+    #[command(flatten)]
+    filter: FilterArgs,
+    /// The number of requests that you expect; required if more than 1,000 match
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..))]
+    count: Option<i64>,
+    #[command(flatten)]
+    api: Api,
+}
+
+impl FilterArgs {
+    fn filter(&self) -> RefusalFilter {
+        let after = self.since.and_then(ago);
+        RefusalFilter {
+            source: self.source.clone(),
+            tenant: self.tenant.clone(),
+            reason: self.reason.clone(),
+            after,
+            ..RefusalFilter::default()
+        }
+    }
+}
+
+impl Run for Args {
+    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
+        match &self.command {
+            None => recent(invocation, self).await,
+            Some(Command::List(args)) => list(invocation, args).await,
+            Some(Command::Show { id, api }) => show(invocation, &Client::connect(invocation, api)?, *id).await,
+            Some(Command::Release(args)) => release(invocation, args).await,
+        }
+    }
+}
+
+async fn recent(invocation: &Invocation, args: &Args) -> Result<Exit, Failure> {
+    let client = Client::connect(invocation, &args.api)?;
+    let recent = client.get::<RecentRefusals>("refusals", &[("limit", args.limit.to_string())]).await?;
+    let screen = invocation.screen;
+    if recent.items.is_empty() && recent.paths.is_empty() {
+        screen.line("This gateway has refused nothing since it started.");
+    }
+    if !recent.items.is_empty() {
+        screen.table(&table(&recent.items));
+        screen.line("");
+        let mut told = Vec::new();
+        for item in &recent.items {
+            let advice = advice(item);
+            if !told.contains(&advice) {
+                screen.line(format!("{}: {advice}", text(&item.reason)));
+                told.push(advice);
+            }
+        }
+    }
+    if !recent.paths.is_empty() {
+        let gap = if recent.items.is_empty() { "" } else { "\n" };
+        screen.line(format!("{gap}These requests look like webhooks, but no source has their path:"));
+        screen.table(&paths_table(&recent.paths));
+        screen.line(
+            "\nThe right path is /in/SOURCE, and then its `url_key` if it has one. *** hides what may be a secret.",
+        );
+    }
+    screen.value(&recent);
+    Ok(Exit::Done)
+}
+
+fn paths_table(paths: &[StrayPath]) -> Table {
+    Columns::of(paths)
+        .column("PATH", |one| text(&one.path))
+        .column("MEANT FOR", |one| text(&one.sources.join(" or ")))
+        .column("SIGNATURE", |one| if one.verified { "verified" } else { "not verified" }.to_owned())
+        .column("REQUESTS", |one| text(&one.requests))
+        .column("LAST", |one| time(one.at))
+        .table()
+}
+
+fn table(items: &[Refusal]) -> Table {
+    let mut table = Table::new(["REFUSED", "SOURCE", "REASON", "SENDER", "BYTES"]);
+    for item in items {
+        table.row([time(item.at), text(&item.source), text(&item.reason), text(&item.peer), text(&item.size)]);
+    }
+    table
+}
+
+async fn list(invocation: &Invocation, args: &List) -> Result<Exit, Failure> {
+    let client = Client::connect(invocation, &args.api)?;
+    let RefusalFilter { source, tenant, reason, after, .. } = args.filter.filter();
+    let filters = query([("source", source), ("tenant", tenant), ("reason", reason), ("after", after)]);
+    let (items, next) = client.list::<RefusalSummary>("refusals/kept", &filters, args.limit as usize).await?;
+    let screen = invocation.screen;
+    if items.is_empty() {
+        refuse_unknown_source(&client, args.filter.source.as_deref()).await?;
+        screen.line("No stored refused request matches.");
+    } else {
+        screen.table(&kept_table(&items));
+        screen.line("\n`hookgate refusals show ID` says why.");
+    }
+    if next.is_some() {
+        screen.line(format!("There are more than these {}: --limit N shows them.", items.len()));
+    }
+    screen.value(&json!({"items": items, "more": next.is_some()}));
+    Ok(Exit::Done)
+}
+
+pub(crate) fn kept_table(items: &[ApiResponse<RefusalSummary>]) -> Table {
+    Columns::of(items)
+        .column("REFUSAL", |item| text(&item.id))
+        .column("REFUSED", |item| time(item.at))
+        .column("SOURCE", |item| text(&item.source))
+        .column("REASON", |item| text(&item.reason))
+        .column("SENDER", |item| text(&item.peer))
+        .column("BYTES", |item| text(&item.size))
+        .table()
+}
+
+async fn show(invocation: &Invocation, client: &Client, id: Uuid) -> Result<Exit, Failure> {
+    let refusal = client.get::<KeptRefusal>(&format!("refusals/{id}"), &[]).await?;
+    let summary = &refusal.summary;
+    let screen = invocation.screen;
+    for (label, value) in [
+        ("refusal", text(&summary.id)),
+        ("source", text(&summary.source)),
+        ("received", time(summary.at)),
+        ("sender", text(&summary.peer)),
+        ("request", format!("{} {}", text(&refusal.method), text(&refusal.target))),
+        ("bytes", text(&summary.size)),
+        ("reason", text(&summary.reason)),
+    ] {
+        screen.line(format!("{label:<9} {value}"));
+    }
+    if summary.reason == "handshake_kept" {
+        screen.line("\nThis handshake was answered. The provider needs its content to finish the set-up:");
+        screen.line(text(&refusal.body.preview));
+    } else {
+        for line in explained(refusal.explanation.as_ref(), id) {
+            screen.line(line);
+        }
+    }
+    screen.value(&refusal);
+    Ok(Exit::Done)
+}
+
+/// Formats whether the gateway would accept the request now, in the same wording as `hookgate explain`.
+fn explained(explanation: Option<&Explanation>, id: Uuid) -> Vec<String> {
+    let Some(explanation) = explanation else {
+        return vec![
+            "\nThis gateway does not serve the source, so it can't explain the refusal. Unless the source is \
+             disabled, removed or deleted, choose another gateway with --api."
+                .to_owned(),
+        ];
+    };
+    if explanation.accepted {
+        return vec![format!("now       it would be accepted: `hookgate refusals release {id}` records it")];
+    }
+    let mut lines = vec![format!("now       it would be refused: {}", text(&explanation.verdict)), String::new()];
+    let reasons = explanation.reasons.iter().enumerate();
+    lines.extend(reasons.map(|(n, reason)| {
+        let sure = if reason.is_certain { "certain" } else { "likely" };
+        format!("{}. ({sure}) {}", n + 1, text(&reason.sentence))
+    }));
+    lines.push(format!(
+        "\nAfter you fix the cause (`hookgate reload` applies changed settings), `hookgate refusals \
+         release {id}` records it."
+    ));
+    lines
+}
+
+async fn release(invocation: &Invocation, args: &Release) -> Result<Exit, Failure> {
+    let client = Client::connect(invocation, &args.api)?;
+    let filter = RefusalFilter { ids: (!args.ids.is_empty()).then(|| args.ids.clone()), ..args.filter.filter() };
+    let mut request = ReleaseRequest { filter, count: args.count, cursor: None };
+    let mut items = Vec::new();
+    // One API call releases only a limited batch, so follow the cursor until all requests are processed.
+    loop {
+        let page = client.post::<Released<ApiResponse<ReleasedItem>>>("refusals/release", &request).await?;
+        items.extend_from_slice(&page.items);
+        request.cursor.clone_from(&page.next);
+        if page.next.is_none() {
+            break;
+        }
+    }
+    let refused: Vec<_> = items.iter().filter(|item| item.status == ReleaseStatus::Refused).collect();
+    let screen = invocation.screen;
+    screen.line(format!("{} released, {} still refused.", items.len() - refused.len(), refused.len()));
+    if !refused.is_empty() {
+        let mut table = Table::new(["REFUSAL", "REASON"]);
+        refused.iter().for_each(|item| table.row([text(&item.id), text(&item.reason)]));
+        screen.table(&table);
+        screen.line("\n`hookgate refusals show ID` says why.");
+    }
+    let exit = if refused.is_empty() { Exit::Done } else { Exit::No };
+    screen.value(&json!({"released": items.len() - refused.len(), "refused": refused.len(), "items": items}));
+    Ok(exit)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_is_shown_with_the_command_that_explains_it() {
+        let refusal = |source: Option<&str>, reason: &str| -> Refusal {
+            let json = json!({"at": "2026-01-31T12:00:00Z", "source": source, "reason": reason, "peer": "192.0.2.1",
+                              "size": 9, "headers": [], "released": false});
+            serde_json::from_value(json).unwrap()
+        };
+        let mismatch = refusal(Some("github"), "signature_mismatch");
+        assert!(advice(&mismatch).contains("hookgate explain --source github"));
+        let lines = table(&[mismatch]).lines(None);
+        assert!(lines[1].contains("github  signature_mismatch  192.0.2.1  9"), "{lines:?}");
+        assert!(advice(&refusal(None, "unknown_source")).contains("hookgate sources list"));
+    }
+
+    #[test]
+    fn an_explanation_ends_with_what_to_do() {
+        let id = Uuid::nil();
+        let refused = json!({"accepted": false, "verdict": "signature_mismatch",
+                             "reasons": [{"code": "wrong_secret", "certain": false, "sentence": "another secret"}]});
+        let refused: Explanation = serde_json::from_value(refused).unwrap();
+        assert_eq!(explained(Some(&refused), id)[2], "1. (likely) another secret");
+        let accepted = Explanation { accepted: true, ..refused };
+        assert!(explained(Some(&accepted), id)[0].contains(&format!("hookgate refusals release {id}")));
+        assert!(explained(None, id)[0].contains("--api"));
+    }
+}

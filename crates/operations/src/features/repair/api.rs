@@ -1,0 +1,162 @@
+//! The requests and responses of `/repairs`, and of the routes of repair below `/sources`.
+
+use std::str::FromStr;
+use std::time::Duration;
+
+use chrono::{DateTime, TimeDelta, Utc};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use sqlx::FromRow;
+
+use crate::api::RequestBody;
+use hookgate_base::states::states;
+use hookgate_config::parse_duration;
+use hookgate_repair::state::PassState;
+use hookgate_store::sql::search::Stamp;
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct RepairRequest {
+    /// Where the comparison begins: a duration before now, such as `1d`, or a time. By default it begins where a regular
+    /// one would.
+    pub(super) since: Option<String>,
+    /// Where it ends, in the same form. It requires `since`. The default is now.
+    pub(super) until: Option<String>,
+    /// Also take events from before the source existed, as after the loss of its database. It requires `since`. Events
+    /// that were handled back then run again.
+    #[serde(default)]
+    pub(super) before_source: bool,
+    /// Only find the missing events, without recovering them.
+    #[serde(default)]
+    pub(super) plan: bool,
+}
+
+impl RequestBody for RepairRequest {
+    const EXAMPLE: &'static str = r#"{"since": "1d", "plan": true}"#;
+    const IS_OPTIONAL: bool = true;
+}
+
+/// One end of a comparison.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Moment {
+    Ago(Duration),
+    At(DateTime<Utc>),
+}
+
+impl FromStr for Moment {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let time = |_| DateTime::parse_from_rfc3339(text).map(|time| Self::At(time.to_utc()));
+        let moment = parse_duration(text).map(Self::Ago).or_else(time);
+        moment.map_err(|_| "write a duration such as 30m, 12h or 2d, or a time such as 2026-01-31T12:00:00Z")
+    }
+}
+
+impl Moment {
+    /// The time, but none before 1970.
+    pub(super) fn time(self, now: DateTime<Utc>) -> DateTime<Utc> {
+        let time = match self {
+            Self::At(time) => Some(time),
+            Self::Ago(length) => TimeDelta::from_std(length).ok().and_then(|length| now.checked_sub_signed(length)),
+        };
+        time.unwrap_or_default().max(DateTime::UNIX_EPOCH)
+    }
+}
+
+/// A comparison that an operator asked for. It is kept for a week after its end.
+#[derive(Debug, Serialize, Deserialize, FromRow, JsonSchema)]
+pub(super) struct Repair {
+    pub(super) id: i64,
+    pub(super) source: String,
+    /// Whether it only finds the missing events.
+    pub(super) plan: bool,
+    /// Whether it also takes events from before the source existed.
+    pub(super) before_source: bool,
+    pub(super) state: PassState,
+    pub(super) asked_at: Stamp,
+    pub(super) asked_by: Option<String>,
+    pub(super) asked_since: Option<Stamp>,
+    pub(super) asked_until: Option<Stamp>,
+    /// The time that is compared. Null before the comparison begins, and if no part of the time can be compared.
+    pub(super) since: Option<Stamp>,
+    pub(super) until: Option<Stamp>,
+    /// Why it begins later than was asked.
+    pub(super) cut: Option<String>,
+    /// The number of events that the provider has listed so far.
+    pub(super) listed: i64,
+    /// The number of those that had not arrived.
+    pub(super) missing: i64,
+    /// How many of the missing events have arrived since. It is 0 in a plan, as are the next two counts.
+    pub(super) recovered: i64,
+    /// How many repair is still trying to get.
+    pub(super) still_missing: i64,
+    /// How many can't be recovered, and are in a gap.
+    pub(super) lost: i64,
+    /// Why one event is still missing or lost.
+    pub(super) problem: Option<String>,
+    /// Why the comparison failed.
+    pub(super) failure: Option<String>,
+    pub(super) ended_at: Option<Stamp>,
+}
+
+/// A repair, with the types of its missing events.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(super) struct RepairDetail {
+    #[serde(flatten)]
+    pub(super) repair: Repair,
+    /// The 50 most frequent types.
+    pub(super) types: Vec<MissingType>,
+}
+
+#[derive(Debug, Serialize, Deserialize, FromRow, JsonSchema)]
+pub(super) struct MissingType {
+    pub(super) event_type: Option<String>,
+    pub(super) events: i64,
+}
+
+states! {
+    /// What has become of a missing event. It is `skipped` if it must not be brought back, as after an erasure.
+    enum MissingState {
+        Missing = "missing",
+        Recovered = "recovered",
+        Lost = "lost",
+        Skipped = "skipped",
+    }
+}
+
+/// An event that the provider lists, and that had not arrived.
+#[derive(Debug, Serialize, Deserialize, FromRow, JsonSchema)]
+pub(super) struct MissingEvent {
+    /// The provider's id.
+    pub(super) event_id: String,
+    pub(super) event_type: Option<String>,
+    pub(super) happened_at: Stamp,
+    pub(super) state: MissingState,
+    /// Why it is still missing or lost.
+    pub(super) problem: Option<String>,
+    /// The number of its gap, if it is lost.
+    pub(super) gap: Option<i64>,
+    #[serde(skip)]
+    pub(super) key: Vec<u8>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct DismissRequest {
+    /// The number of a gap. Without it, all of the source's gaps are dismissed.
+    pub(super) gap: Option<i64>,
+    /// Text for the audit trail, at most 500 characters.
+    pub(super) reason: Option<String>,
+}
+
+impl RequestBody for DismissRequest {
+    const EXAMPLE: &'static str = r#"{"gap": 3, "reason": "checked against the provider's export"}"#;
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(super) struct Dismissed {
+    pub(super) source: String,
+    /// The numbers of the gaps that were dismissed now.
+    pub(super) gaps: Vec<i64>,
+}

@@ -1,0 +1,304 @@
+//! `repair`, which compares a source with its provider or shows how complete all are, and `repairs`, which has the rest.
+
+use std::io::{self, IsTerminal, Write};
+use std::time::{Duration, Instant};
+
+use chrono::Utc;
+use serde_json::json;
+
+use super::api::{DismissRequest, Dismissed, MissingEvent, Moment, Repair, RepairDetail, RepairRequest};
+use super::words::{self, second};
+use crate::api::Page;
+use crate::terminal::format::{query, text};
+use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, Run, Screen, Table, print_stderr};
+use hookgate_base::text::counted;
+use hookgate_config::Name;
+use hookgate_config::internal::*;
+use hookgate_repair::report::Completeness;
+use hookgate_repair::state::PassState;
+
+/// How often a repair's progress is read.
+const POLL: Duration = Duration::from_millis(300);
+/// How long the command waits for a gateway to take work that is due.
+const UNTAKEN: Duration = Duration::from_secs(60);
+/// How many events are listed without `--all`.
+const FIRST: usize = 20;
+
+/// Get back the events that never arrived, or see how complete each source is
+#[derive(Debug, clap::Parser)]
+#[command(
+    name = "repair",
+    after_help = "The source needs `repair` in its configuration. A gateway does the work, and goes on if this command \
+                  exits.\n\nExits with 1 if events stay missing, or if the comparison fails. Finding missing events is \
+                  no failure for --plan."
+)]
+pub(super) struct Start {
+    /// The source to compare with its provider's events. Without it, the state of every source is shown
+    #[arg(value_parser = Name::of_source)]
+    source: Option<Name>,
+    /// From this long ago, such as 12h or 2d, or from this time [default: where a regular comparison would begin]
+    #[arg(long, value_name = "WHEN", value_parser = moment, requires = "source")]
+    since: Option<String>,
+    /// Up to this long ago, or up to this time, such as 2026-01-31T12:00:00Z [default: now]
+    #[arg(long, value_name = "WHEN", value_parser = moment, requires = "since")]
+    until: Option<String>,
+    /// Also take events from before the source existed, as after the loss of its database. Events that were handled back
+    /// then run again
+    #[arg(long, requires = "since")]
+    before_source: bool,
+    /// Only list the missing events
+    #[arg(long, requires = "source")]
+    plan: bool,
+    /// Return once the repair is queued
+    #[arg(long, requires = "source")]
+    no_wait: bool,
+    #[command(flatten)]
+    api: Api,
+}
+
+/// The text is passed on, because a duration counts from the database's time.
+fn moment(text: &str) -> Result<String, &'static str> {
+    text.parse::<Moment>().map(|_| text.to_owned())
+}
+
+/// See repairs and missing events, cancel a repair, or dismiss a gap
+#[derive(Debug, clap::Parser)]
+#[command(name = "repairs")]
+pub(super) enum Command {
+    /// List the newest repairs that were asked for
+    List {
+        /// Only those of this source
+        #[arg(long)]
+        source: Option<String>,
+        #[command(flatten)]
+        api: Api,
+    },
+    /// Show a repair, with the events that it found missing
+    Show {
+        /// The repair's number
+        number: u32,
+        /// List all events, not only the oldest 20
+        #[arg(long)]
+        all: bool,
+        #[command(flatten)]
+        api: Api,
+    },
+    /// End a repair's comparison; the events that it has found are still recovered
+    Cancel {
+        /// The repair's number
+        number: u32,
+        #[command(flatten)]
+        api: Api,
+    },
+    /// List a source's events that are missing or lost
+    Missing {
+        /// The source's name
+        #[arg(value_parser = Name::of_source)]
+        source: Name,
+        /// List all events, not only the oldest 20
+        #[arg(long)]
+        all: bool,
+        #[command(flatten)]
+        api: Api,
+    },
+    /// Stop reporting a source's gaps, once you have dealt with them
+    Dismiss {
+        /// The source's name
+        #[arg(value_parser = Name::of_source)]
+        source: Name,
+        /// Only this gap, by the number that `hookgate sources show` prints
+        #[arg(long, value_name = "NUMBER")]
+        gap: Option<u32>,
+        /// The reason, for the audit trail
+        #[arg(long, value_name = "TEXT")]
+        reason: Option<String>,
+        #[command(flatten)]
+        api: Api,
+    },
+}
+
+impl Run for Start {
+    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
+        let screen = invocation.screen;
+        let client = Client::connect(invocation, &self.api)?;
+        let Some(source) = &self.source else { return overview(screen, &client).await };
+        let request = RepairRequest {
+            since: self.since.clone(),
+            until: self.until.clone(),
+            before_source: self.before_source,
+            plan: self.plan,
+        };
+        let queued = client.post::<Repair>(&format!("sources/{source}/repair"), &request).await?;
+        let id = queued.id;
+        if self.no_wait {
+            screen.line(format!("Repair {id} is queued. `hookgate repairs show {id}` shows its progress."));
+            screen.value(&queued);
+            return Ok(Exit::Done);
+        }
+        screen.line(format!("Repair {id} continues in the gateway if this command exits."));
+        let ended = follow(screen, &client, id).await?;
+        show(screen, &client, &ended, FIRST).await?;
+        if let Some(state) = state_of(&client, &ended.repair.source).await? {
+            screen.line(format!("{source}: {}.", words::summary(&state, Utc::now())));
+            let problems = state.problems.iter();
+            problems.for_each(|one| screen.line(format!("Note that {}: {}.", text(&one.text), text(&one.advice))));
+        }
+        let Repair { state, failure, still_missing, lost, .. } = &ended.repair;
+        match state {
+            PassState::Failed => Err(Failure::no(format!("repair {id} failed: {}", text(failure)))),
+            PassState::Done if still_missing + lost == 0 => Ok(Exit::Done),
+            _ => Ok(Exit::No),
+        }
+    }
+}
+
+impl Run for Command {
+    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
+        let screen = invocation.screen;
+        let (Self::List { api, .. }
+        | Self::Show { api, .. }
+        | Self::Cancel { api, .. }
+        | Self::Missing { api, .. }
+        | Self::Dismiss { api, .. }) = self;
+        let client = Client::connect(invocation, api)?;
+        let most = |all: bool| if all { usize::MAX } else { FIRST };
+        match self {
+            Self::List { source, .. } => {
+                let page = client.get::<Page<Repair>>("repairs", &query([("source", source.clone())])).await?;
+                screen.table_or(&repairs(&page.items), "Nobody has asked for a repair in the last week.");
+                screen.value(&page);
+            }
+            Self::Show { number, all, .. } => {
+                let shown = client.get::<RepairDetail>(&format!("repairs/{number}"), &[]).await?;
+                show(screen, &client, &shown, most(*all)).await?;
+                shown.repair.failure.iter().for_each(|why| screen.line(format!("It failed: {}", text(why))));
+            }
+            Self::Cancel { number, .. } => {
+                let cancelled = client.post::<Repair>(&format!("repairs/{number}/cancel"), &()).await?;
+                words::result(&cancelled).iter().for_each(|line| screen.line(line));
+                screen.value(&cancelled);
+            }
+            Self::Missing { source, all, .. } => {
+                let (items, next) = client.list(&format!("sources/{source}/missing"), &[], most(*all)).await?;
+                screen.table_or(&events(&items), &format!("No event of {source} is known to be missing."));
+                if next.is_some() {
+                    screen.line("There are more: add --all.");
+                }
+                screen.value(&json!({"items": items, "next": next}));
+            }
+            Self::Dismiss { source, gap, reason, .. } => {
+                let request = DismissRequest { gap: gap.map(i64::from), reason: reason.clone() };
+                let done = client.post::<Dismissed>(&format!("sources/{source}/gaps/dismiss"), &request).await?;
+                screen.line(match done.gaps.len() {
+                    0 => format!("Nothing changed, because {source} has no gap."),
+                    gaps => format!("Dismissed {} of {source}.", counted(gaps, "gap", "gaps")),
+                });
+                screen.value(&done);
+            }
+        }
+        Ok(Exit::Done)
+    }
+}
+
+/// The first sources with repair, and whether there are more. A gateway from before repair has none.
+pub(crate) async fn first_sources(client: &Client) -> Result<(Vec<ApiResponse<Completeness>>, bool), Failure> {
+    match client.list("completeness", &[], 50).await {
+        Err(failure) if failure.exit == Exit::NotFound => Ok((Vec::new(), false)),
+        listed => listed.map(|(items, next)| (items, next.is_some())),
+    }
+}
+
+async fn state_of(client: &Client, source: &str) -> Result<Option<ApiResponse<Completeness>>, Failure> {
+    Ok(client.list("completeness", &[("source", source.to_owned())], 1).await?.0.pop())
+}
+
+async fn overview(screen: Screen, client: &Client) -> Result<Exit, Failure> {
+    let (items, _) = client.list::<Completeness>("completeness", &[], usize::MAX).await?;
+    if items.is_empty() {
+        screen.line("No source has repair. To turn it on, put an API key into [source.NAME.repair].");
+    }
+    for state in &items {
+        screen.line(format!("{}: {}", text(&state.source), words::summary(state, Utc::now())));
+        words::faults(state).iter().for_each(|(label, phrase)| screen.line(format!("  {label:<8} {phrase}")));
+    }
+    screen.value(&json!({ "items": items }));
+    Ok(Exit::Done)
+}
+
+/// Waits for the end of a repair, and says on standard error what delays it. Fails if no gateway works on it.
+async fn follow(screen: Screen, client: &Client, id: i64) -> Result<ApiResponse<RepairDetail>, Failure> {
+    let draws = !screen.json && io::stderr().is_terminal();
+    let draw = |line: &str| {
+        if draws {
+            let _ = write!(io::stderr(), "\r\x1b[K{line}");
+        }
+    };
+    let mut told = None;
+    let mut taken_at = Instant::now();
+    loop {
+        tokio::time::sleep(POLL).await;
+        let detail = client.get::<RepairDetail>(&format!("repairs/{id}"), &[]).await?;
+        draw("");
+        if detail.repair.ended_at.is_some() {
+            return Ok(detail);
+        }
+        let state = state_of(client, &detail.repair.source).await?;
+        if state.as_ref().is_some_and(|state| state.due_since.is_none()) {
+            taken_at = Instant::now();
+        } else if taken_at.elapsed() > UNTAKEN {
+            let advice = format!(
+                "start a process that has the role `ingest` and the source's `repair`, or run `hookgate repairs cancel {id}`"
+            );
+            return Err(Failure::no(format!("no gateway works on repair {id}, so it stays queued")).advise(advice));
+        }
+        if let Some(delay) = state.and_then(|state| words::delay(&state)).filter(|delay| told.as_ref() != Some(delay)) {
+            print_stderr(&delay);
+            told = Some(delay);
+        }
+        draw(&words::progress(&detail.repair));
+    }
+}
+
+/// Prints a repair with up to `most` of its events.
+async fn show(screen: Screen, client: &Client, shown: &ApiResponse<RepairDetail>, most: usize) -> Result<(), Failure> {
+    let RepairDetail { repair, types } = &**shown;
+    let (items, next) = client.list(&format!("repairs/{}/events", repair.id), &[], most).await?;
+    if !items.is_empty() {
+        screen.table(&events(&items));
+        screen.line("");
+    }
+    if next.is_some() {
+        let types = Columns::of(types.as_slice()).column("TYPE", |one| text(&one.event_type));
+        screen.table(&types.column("MISSING", |one| text(&one.events)).table());
+        screen.line(format!("\n`hookgate repairs show {} --all` lists every event.", repair.id));
+    }
+    words::result(repair).iter().for_each(|line| screen.line(line));
+    let mut value = json!(shown);
+    value["events"] = json!({"items": items, "next": next});
+    screen.value(&value);
+    Ok(())
+}
+
+fn events(items: &[ApiResponse<MissingEvent>]) -> Table {
+    Columns::of(items)
+        .column("EVENT", |event| text(&event.event_id))
+        .column("TYPE", |event| text(&event.event_type))
+        .column("HAPPENED AT", |event| second(event.happened_at))
+        .column("STATE", |event| text(&event.state))
+        .column_if(items.iter().any(|event| event.problem.is_some()), "WHY", |event| text(&event.problem))
+        .table()
+}
+
+fn repairs(items: &[Repair]) -> Table {
+    Columns::of(items)
+        .column("REPAIR", |repair| text(&repair.id))
+        .column("SOURCE", |repair| text(&repair.source))
+        .column("STATE", |repair| text(&repair.state))
+        .column("SINCE", |repair| second(repair.since))
+        .column("UNTIL", |repair| second(repair.until))
+        .column("LISTED", |repair| text(&repair.listed))
+        .column("MISSING", |repair| text(&repair.missing))
+        .column("RECOVERED", |repair| if repair.plan { "(plan)".to_owned() } else { text(&repair.recovered) })
+        .column("BY", |repair| text(&repair.asked_by))
+        .table()
+}

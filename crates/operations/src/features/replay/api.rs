@@ -1,0 +1,70 @@
+//! The request and the response of a replay.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::api::RequestBody;
+
+/// The options of a replay. With `{}` or an empty body, the replay runs the handlers that have not succeeded yet.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ReplayRequest {
+    /// Run only these handlers. A handler named here runs even if its condition filtered the event out, or its script
+    /// skipped it.
+    pub handlers: Option<Vec<String>>,
+    /// Also run the handlers that have already finished this delivery.
+    #[serde(default)]
+    pub force: bool,
+    /// Whether dead jobs that may have had their effect are left alone. Only an operator who names the delivery, or asks
+    /// for such jobs, runs them.
+    #[serde(skip)]
+    pub leaves_uncertain: bool,
+}
+
+impl RequestBody for ReplayRequest {
+    const EXAMPLE: &'static str = r#"{"handlers": ["billing"], "force": true}"#;
+    const IS_OPTIONAL: bool = true;
+}
+
+/// Selects which kinds of job a bulk replay runs.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Only {
+    /// Dead jobs are queued again.
+    Failed,
+    /// Dead jobs are queued again, and waiting jobs become due.
+    Unfinished,
+    /// Jobs are created for handlers that never received the event.
+    Unhandled,
+    /// Combines `failed`, `unfinished` and `unhandled`.
+    #[default]
+    All,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Replayed {
+    /// The replay's run number. It is set only if a finished or skipped job runs again.
+    pub run: Option<i32>,
+    /// Handlers that got a new job.
+    pub queued: Vec<String>,
+    /// Handlers whose dead job was queued again.
+    pub redriven: Vec<String>,
+    /// Those of `redriven` whose job may have had its effect already, so that this run may repeat it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub uncertain: Vec<String>,
+    /// Handlers whose waiting job was rescheduled to run now.
+    pub hastened: Vec<String>,
+    pub skipped: Vec<Skipped>,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Skipped {
+    pub handler: String,
+    pub(crate) why: String,
+}
+
+impl Replayed {
+    pub(super) fn skip(&mut self, handler: &str, why: &str) {
+        self.skipped.push(Skipped { handler: handler.to_owned(), why: why.to_owned() });
+    }
+}

@@ -1,0 +1,217 @@
+//! Decides what a replay acts on, and applies it to locked deliveries: creates jobs, requeues dead jobs, and makes
+//! waiting jobs due now. A bulk replay's plan and search follow the same rules, through [`states_to_run`].
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use sqlx::PgConnection;
+use uuid::Uuid;
+
+use super::Part;
+use super::api::{Only, ReplayRequest, Replayed};
+use crate::sql::missed;
+use hookgate_base::states::states;
+use hookgate_store::sql::dead::{self, Requester};
+use hookgate_store::sql::replays::{self, Queued, WorkState};
+use hookgate_store::sql::{holds, lanes, restored, waiting};
+
+/// The reason shown when a replay skips a held job. Whoever replays a delivery was not shown why the job is held.
+const HELD: &str = "waits for a person, and a replay decides nothing: see `hookgate held list`";
+
+/// The reason shown when a replay leaves a job alone that its script skipped.
+const SKIPPED: &str = "its script skipped this event; name the handler to run the script again";
+
+/// The reason shown when a replay leaves an uncertain dead job alone.
+const UNCERTAIN: &str = "it is dead, but may have had its effect: only an operator can run it again";
+
+/// The action that a replay takes for one handler and event, depending on the job's state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Action {
+    Redrive,
+    RunNow,
+    /// Do nothing: the job is finished or uncertain, and the replay does not ask for that.
+    Leave,
+    /// Create the first job: the handler never received the event.
+    Begin,
+    /// Run a finished job again, at its original position in the lane.
+    Repeat,
+}
+
+impl Action {
+    /// `job` is `None` if the handler never received the event.
+    fn on(job: Option<WorkState>, request: &ReplayRequest) -> Self {
+        match job {
+            None => Self::Begin,
+            Some(WorkState::Uncertain) if request.leaves_uncertain => Self::Leave,
+            Some(WorkState::Dead | WorkState::Uncertain) => Self::Redrive,
+            Some(WorkState::Unfinished) => Self::RunNow,
+            Some(WorkState::Skipped) if request.runs_filtered() => Self::Repeat,
+            Some(WorkState::Ended) if request.force => Self::Repeat,
+            Some(WorkState::Skipped | WorkState::Ended) => Self::Leave,
+        }
+    }
+}
+
+impl Only {
+    fn allows(self, action: Action) -> bool {
+        match self {
+            Self::Failed => action == Action::Redrive,
+            Self::Unfinished => matches!(action, Action::Redrive | Action::RunNow),
+            Self::Unhandled => action == Action::Begin,
+            Self::All => true,
+        }
+    }
+}
+
+impl ReplayRequest {
+    /// Whether a handler runs although its condition filtered the event out, or its script skipped it.
+    pub(super) fn runs_filtered(&self) -> bool {
+        self.force || self.handlers.is_some()
+    }
+
+    /// Whether an event without a type runs, although the handler takes only certain types.
+    pub(super) fn runs_untyped(&self) -> bool {
+        self.force && self.handlers.is_some()
+    }
+
+    /// Whether a handler runs although it may be the new name of a handler that already had the event.
+    pub(super) fn runs_taken(&self) -> bool {
+        self.handlers.is_some()
+    }
+}
+
+states! {
+    /// What has become of a delivery for one handler.
+    enum PartState {
+        Dead = "dead",
+        Uncertain = "uncertain",
+        Waiting = "waiting",
+        Queued = "queued",
+        Done = "done",
+        Skipped = "skipped",
+        Conflict = "conflict",
+        Filtered = "filtered",
+        Taken = "taken",
+        Unhandled = "unhandled",
+    }
+}
+
+/// Returns the states in which a bulk replay runs a handler.
+pub(crate) fn states_to_run(request: &ReplayRequest, only: Only, runs_conflicts: bool) -> Vec<PartState> {
+    let states = [
+        (PartState::Dead, Some(WorkState::Dead), true),
+        (PartState::Uncertain, Some(WorkState::Uncertain), true),
+        (PartState::Waiting, Some(WorkState::Unfinished), true),
+        (PartState::Done, Some(WorkState::Ended), true),
+        (PartState::Skipped, Some(WorkState::Skipped), true),
+        (PartState::Unhandled, None, true),
+        (PartState::Taken, None, request.runs_taken()),
+        (PartState::Filtered, None, request.runs_filtered()),
+        (PartState::Conflict, None, runs_conflicts),
+    ];
+    let runs = |action| action != Action::Leave && only.allows(action);
+    let states = states.into_iter().filter(|(_, job, is_asked)| *is_asked && runs(Action::on(*job, request)));
+    states.map(|(state, ..)| state).collect()
+}
+
+/// Applies the planned `parts` in order. Locks all lanes before changing any job. Otherwise this could deadlock with a
+/// transaction that holds a lane's lock and waits for a job's lock.
+pub(super) async fn apply(
+    tx: &mut PgConnection,
+    parts: &[Part<'_>],
+    request: &ReplayRequest,
+    bulk: Option<Only>,
+    actor: &str,
+    done: &mut Replayed,
+) -> sqlx::Result<()> {
+    let mut events = Vec::new();
+    let mut queued = Vec::new();
+    let mut unfinished = Vec::new();
+    let mut numbered = None;
+    let mut dead: BTreeMap<i32, Vec<Uuid>> = BTreeMap::new();
+    for part in parts {
+        let state = part.existing.map(|existing| existing.state);
+        let action = Action::on(state, request);
+        let job = &part.job;
+        let handler = part.subscription.handler.clone();
+        if bulk.is_some_and(|only| !only.allows(action)) {
+            continue;
+        }
+        events.push((job.delivery, job.event));
+        match action {
+            Action::Leave if state == Some(WorkState::Skipped) => done.skip(&handler, SKIPPED),
+            Action::Leave if state == Some(WorkState::Uncertain) => done.skip(&handler, UNCERTAIN),
+            Action::Leave => done.skip(&handler, "done"),
+            Action::RunNow => unfinished.push((job, handler)),
+            Action::Redrive => {
+                dead.entry(job.subscription).or_default().push(job.delivery);
+                done.uncertain.extend((state == Some(WorkState::Uncertain)).then(|| handler.clone()));
+                done.redriven.push(handler);
+            }
+            Action::Begin => {
+                queued.push(Queued::first(job));
+                done.queued.push(handler);
+            }
+            Action::Repeat => {
+                // When a forced replay reruns several jobs of one delivery, they all get the same run number.
+                let run = match numbered {
+                    Some((delivery, run)) if delivery == job.delivery => run,
+                    _ => {
+                        let handlers = request.handlers.as_deref().unwrap_or_default();
+                        replays::insert(&mut *tx, actor, job.delivery, handlers, request.force).await?
+                    }
+                };
+                (numbered, done.run) = (Some((job.delivery, run)), Some(run));
+                queued.push(Queued { run, seq: part.existing.and_then(|existing| existing.seq), ..Queued::first(job) });
+                done.queued.push(handler);
+            }
+        }
+    }
+
+    missed::settle(&mut *tx, &mut queued).await?;
+    let runs_uncertain = !request.leaves_uncertain;
+    for (subscription, deliveries) in &dead {
+        restored::revive(&mut *tx, deliveries, *subscription, runs_uncertain).await?;
+    }
+    lanes::lock(&mut *tx, &events, &queued.iter().map(|queued| queued.job).collect::<Vec<_>>()).await?;
+    let asking = Requester::Operator { is_bulk: bulk.is_some(), runs_uncertain };
+    for (subscription, mut deliveries) in dead {
+        deliveries.dedup();
+        dead::redrive(&mut *tx, &deliveries, None, Some(&[subscription]), asking).await?;
+    }
+    let (events, subscriptions): (Vec<_>, BTreeSet<_>) =
+        unfinished.iter().map(|(job, _)| ((job.delivery, job.event), job.subscription)).unzip();
+    let hastened = waiting::run_now(&mut *tx, &events, Some(&Vec::from_iter(subscriptions)), asking).await?;
+    for (job, handler) in unfinished {
+        let key = (job.delivery, job.event, job.subscription);
+        if hastened.contains(&key) {
+            done.hastened.push(handler);
+        } else if bulk.is_none() && holds::is_waiting(&mut *tx, key).await? {
+            done.skip(&handler, HELD);
+        } else {
+            done.skip(&handler, "queued already");
+        }
+    }
+    replays::queue(tx, &queued).await?;
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bulk_replay_runs_only_what_it_was_asked_for() {
+        let runs = |request: &ReplayRequest, only, conflicts| {
+            states_to_run(request, only, conflicts).iter().map(PartState::as_str).collect::<Vec<_>>().join(" ")
+        };
+        let plain = ReplayRequest { leaves_uncertain: true, ..ReplayRequest::default() };
+        let named = ReplayRequest { handlers: Some(vec!["billing".to_owned()]), ..plain };
+        let forced = ReplayRequest { handlers: None, force: true, ..plain };
+        assert_eq!(runs(&ReplayRequest::default(), Only::Failed, true), "dead uncertain");
+        assert_eq!(runs(&named, Only::Failed, true), "dead");
+        assert_eq!(runs(&named, Only::Unfinished, true), "dead waiting");
+        assert_eq!(runs(&named, Only::Unhandled, true), "unhandled taken filtered conflict");
+        assert_eq!(runs(&plain, Only::All, false), "dead waiting unhandled");
+        assert_eq!(runs(&forced, Only::All, false), "dead waiting done skipped unhandled filtered");
+    }
+}

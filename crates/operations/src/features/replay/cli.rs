@@ -1,0 +1,223 @@
+//! `replay`: runs a delivery's handlers again. With a filter instead of an id, it starts a bulk replay.
+
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+use uuid::Uuid;
+
+use super::OTHER_TYPE;
+use super::api::{ReplayRequest, Replayed};
+use crate::features::breakers::api::{Breaker, BreakerState};
+use crate::features::bulk_replay::cli::{FILTERS, StartArgs};
+use crate::features::deliveries::api::{DeliverySummary, Job};
+use crate::features::handlers::api::Handler;
+use crate::terminal::format::text;
+use crate::terminal::{Api, ApiResponse, Client, Exit, Failure, Id, Invocation, Run, Table};
+use hookgate_store::sql::pauses::PauseRow;
+
+/// Run the handlers of one delivery again, or of many
+#[derive(Debug, clap::Parser)]
+#[command(
+    name = "replay",
+    group(clap::ArgGroup::new("which").required(true).multiple(true).arg("id").args(FILTERS)),
+    after_help = "By default, only unfinished handlers run. Finished handlers run again only with --force. Events \
+                  that a condition filtered out or a script skipped run with --handler or --force. Deliveries that \
+                  were restored from the archive after their guards expired run only with --force."
+)]
+pub(super) struct Args {
+    /// The delivery's id, or the provider's id of the event
+    #[arg(conflicts_with_all = FILTERS)]
+    id: Option<Id>,
+    /// Only this handler; may be given several times
+    #[arg(long = "handler", value_name = "HANDLER")]
+    handlers: Vec<String>,
+    /// Also run finished handlers again; this repeats their side effects, unless they use a guard such as cx.once or
+    /// cx.step
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    many: StartArgs,
+    #[command(flatten)]
+    api: Api,
+}
+
+/// What `--json` prints.
+#[derive(Serialize)]
+struct Output<'a> {
+    #[serde(flatten)]
+    done: &'a ApiResponse<Replayed>,
+    delivery: Uuid,
+    /// Why the jobs can't start yet.
+    held: Vec<String>,
+}
+
+impl Run for Args {
+    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
+        let client = Client::connect(invocation, &self.api)?;
+        let handlers = (!self.handlers.is_empty()).then(|| self.handlers.clone());
+        let request = ReplayRequest { handlers, force: self.force, ..ReplayRequest::default() };
+        let Some(id) = &self.id else {
+            return self.many.run(invocation, &client, request).await;
+        };
+        let id = id.delivery(&client).await?;
+        let done = client.post::<Replayed>(&format!("deliveries/{id}/replay"), &request).await?;
+        invocation.screen.line(format!("delivery {id}"));
+        if is_empty(&done) {
+            invocation.screen.line(NOBODY);
+        } else {
+            invocation.screen.table(&table(&done));
+        }
+        let reasons = blockers(&client, id, &done).await.unwrap_or_default();
+        for sentence in &reasons {
+            invocation.screen.line(sentence);
+        }
+        invocation.screen.value(&Output { done: &done, delivery: id, held: reasons });
+        Ok(Exit::Done)
+    }
+}
+
+const NOBODY: &str =
+    "Nothing was queued: no handler takes this event. Add one whose source and events match, then replay it again.";
+
+/// The handlers that the replay runs.
+fn to_run(done: &Replayed) -> Vec<&str> {
+    [&done.queued, &done.redriven, &done.hastened].into_iter().flatten().map(String::as_str).collect()
+}
+
+/// Whether the replay's response shows that no handler subscribes to the event.
+fn is_empty(done: &Replayed) -> bool {
+    to_run(done).is_empty() && done.skipped.iter().all(|one| one.why == OTHER_TYPE)
+}
+
+/// Returns messages that explain why the delivery's queued jobs can't start yet, and which command unblocks them.
+async fn blockers(client: &Client, id: Uuid, done: &Replayed) -> Result<Vec<String>, Failure> {
+    let queued = to_run(done);
+    // Look for halted or paused lanes among all of the delivery's jobs, not only those in `queued`. A job that was
+    // queued before this replay can be blocked too.
+    let jobs = client.all::<Job>(&format!("deliveries/{id}/jobs")).await?;
+    let stopped: BTreeSet<String> = jobs.iter().filter_map(|job| job.advice()).collect();
+    let mut reasons: Vec<String> = stopped.into_iter().collect();
+    if queued.is_empty() {
+        return Ok(reasons);
+    }
+    let found = client.all::<DeliverySummary>(&format!("deliveries?id={id}")).await?;
+    let source = found.first().map_or("", |delivery| delivery.source.as_str());
+    let tenant = found.first().and_then(|delivery| delivery.tenant.as_ref());
+    for pause in client.all::<PauseRow>("pauses").await? {
+        reasons.extend(match &pause.tenant {
+            None => paused(pause.source.as_deref(), pause.handler.as_deref(), source, &queued),
+            Some(name) => (Some(name) == tenant).then(|| {
+                format!(
+                    "The job can't start yet: tenant {name} is paused. `hookgate resume --tenant {name}` starts it."
+                )
+            }),
+        });
+    }
+    for breaker in client.all::<Breaker>("breakers").await? {
+        reasons.extend(breaker_warning(&breaker, &queued));
+    }
+    for handler in client.all::<Handler>("handlers").await? {
+        reasons.extend(unserved(&handler.row.name, handler.row.live_workers, &queued));
+    }
+    Ok(reasons)
+}
+
+/// Returns a warning if the pause of this source and handler covers one of the `queued` handlers on `source`.
+fn paused(of_source: Option<&str>, of_handler: Option<&str>, source: &str, queued: &[&str]) -> Option<String> {
+    let is_about = of_source.is_none_or(|paused| paused == source || paused == hookgate_config::declared_name(source))
+        && of_handler.is_none_or(|handler| queued.contains(&handler));
+    let (what, scope) = match (of_source, of_handler) {
+        (None, None) => ("everything is paused".to_owned(), "--all".to_owned()),
+        (Some(source), None) => (format!("source {source} is paused"), format!("--source {source}")),
+        (None, Some(handler)) => (format!("handler {handler} is paused"), format!("--handler {handler}")),
+        (Some(source), Some(handler)) => {
+            (format!("handler {handler} is paused on {source}"), format!("--source {source} --handler {handler}"))
+        }
+    };
+    is_about.then(|| format!("The job can't start yet: {what}. `hookgate resume {scope}` starts it."))
+}
+
+/// Returns a warning if this breaker blocks one of the `queued` forwards. A forward's breaker is named `HOST#FORWARD`.
+fn breaker_warning(breaker: &Breaker, queued: &[&str]) -> Option<String> {
+    let (_, forward) = breaker.name.rsplit_once('#')?;
+    (breaker.state != BreakerState::Closed && queued.contains(&forward)).then(|| {
+        let name = text(&breaker.name);
+        format!(
+            "The job can't start yet: the destination of {forward} is failing and gets no calls until \
+             {}. `hookgate breakers close \
+             '{name}'` tries it at once.",
+            text(&breaker.open_until)
+        )
+    })
+}
+
+fn unserved(name: &str, live_workers: i64, queued: &[&str]) -> Option<String> {
+    (queued.contains(&name) && live_workers == 0)
+        .then(|| format!("The job can't start yet: no running worker has the handler {name}."))
+}
+
+fn table(done: &Replayed) -> Table {
+    let mut table = Table::new(["HANDLER", "WHAT"]);
+    for (handlers, what) in
+        [(&done.queued, "queued"), (&done.redriven, "was dead, queued again"), (&done.hastened, "was waiting, due now")]
+    {
+        for handler in handlers {
+            let doubt = if done.uncertain.contains(handler) { "; an earlier run may have had its effect" } else { "" };
+            table.row([text(handler), format!("{what}{doubt}")]);
+        }
+    }
+    for skipped in &done.skipped {
+        table.row([text(&skipped.handler), format!("left alone: {}", text(&skipped.why))]);
+    }
+    table
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn every_handler_is_listed_with_what_was_done_about_it() {
+        let done = json!({
+            "run": 4, "queued": ["a"], "redriven": ["b"], "hastened": ["c"],
+            "skipped": [{"handler": "d", "why": "done"}],
+        });
+        assert_eq!(
+            table(&from_value(done).unwrap()).lines(None),
+            [
+                "HANDLER  WHAT",
+                "a        queued",
+                "b        was dead, queued again",
+                "c        was waiting, due now",
+                "d        left alone: done",
+            ]
+        );
+    }
+
+    #[test]
+    fn what_keeps_a_job_from_starting_is_told_with_the_command_that_helps() {
+        let told = |source, handler| paused(source, handler, "stripe", &["billing"]).unwrap_or_default();
+        assert!(told(None, None).contains("hookgate resume --all"));
+        assert!(told(Some("stripe"), None).contains("hookgate resume --source stripe"));
+        assert!(told(None, Some("billing")).contains("hookgate resume --handler billing"));
+        assert_eq!(told(None, Some("mail")) + &told(Some("github"), None), "");
+        let breaker = |state: &str| -> Breaker {
+            from_value(json!({"name": "http://a:80#billing", "state": state, "failures": 5, "openings": 1})).unwrap()
+        };
+        let told = breaker_warning(&breaker("open"), &["billing"]).unwrap_or_default();
+        assert!(told.contains("hookgate breakers close 'http://a:80#billing'"), "{told}");
+        assert_eq!(breaker_warning(&breaker("open"), &["mail"]), None);
+        assert_eq!(breaker_warning(&breaker("closed"), &["billing"]), None);
+        assert!(unserved("billing", 0, &["billing"]).is_some());
+    }
+
+    #[test]
+    fn a_delivery_that_no_handler_takes_is_told_from_one_whose_handlers_are_done() {
+        let done = |skipped: Value| Replayed { skipped: from_value(skipped).unwrap(), ..Replayed::default() };
+        assert!(is_empty(&done(json!([]))));
+        assert!(is_empty(&done(json!([{"handler": "a", "why": OTHER_TYPE}]))));
+        assert!(!is_empty(&done(json!([{"handler": "a", "why": "done"}]))));
+    }
+}

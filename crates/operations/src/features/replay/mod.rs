@@ -1,0 +1,287 @@
+//! Replays one delivery: runs its unfinished and dead jobs again, and its finished jobs only with `force`.
+//!
+//! Promise: without `force`, no job that succeeded runs again. An unfinished or dead job is requeued as the same job. A
+//! handler that never received the event gets a new job. A finished job runs again only with `force`, and that run is
+//! recorded as a replay. A job that its script skipped runs again if the replay names its handler.
+//!
+//! A dead job that may have had its effect runs only for an operator who names its delivery, or asks for such jobs.
+//!
+//! If a handler has already received a command (`provider = "api"`), other handlers get that command only if the replay
+//! request names them. A delivery that was restored after its guards had expired runs only with `force`.
+
+pub mod api;
+mod apply;
+mod cli;
+mod routes;
+
+use std::collections::HashMap;
+
+use chrono::{DateTime, Utc};
+use serde_json::json;
+use sqlx::{PgConnection, PgPool};
+use uuid::Uuid;
+
+use super::{Command, Feature};
+use api::{Only, ReplayRequest, Replayed};
+pub(super) use apply::{PartState, states_to_run};
+use hookgate_base::condition::Pattern;
+use hookgate_base::sealing::DataKeys;
+use hookgate_receive::sql::commands;
+use hookgate_receive::stored_keys;
+use hookgate_store::database::begin;
+use hookgate_store::hashes::storable_key;
+use hookgate_store::new_job::JobOptions;
+use hookgate_store::registry::RequestParts;
+use hookgate_store::sql::audit::audit;
+use hookgate_store::sql::batch_events;
+use hookgate_store::sql::deliveries::{self, Locked, Stored};
+use hookgate_store::sql::record::NewJob;
+use hookgate_store::sql::registry::{self, SubscriptionRow};
+use hookgate_store::sql::replays::{self, ExistingJob};
+use hookgate_store::sql::session;
+use hookgate_telemetry as telemetry;
+
+pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Args>()] };
+
+/// Why a delivery could not be replayed.
+#[derive(Debug, thiserror::Error)]
+pub enum ReplayError {
+    #[error("there is no such delivery; its payload may be past its retention")]
+    NotFound,
+    #[error("the content of this delivery was erased at {0}")]
+    Erased(DateTime<Utc>),
+    #[error("no handler named {0:?} is subscribed to this delivery's source")]
+    UnknownHandler(String),
+    #[error("the database did not answer")]
+    Database(#[from] sqlx::Error),
+}
+
+const OTHER_TYPE: &str = "does not take this event type";
+
+/// The reason shown when a replay skips a handler whose condition filtered the event out. Such a handler runs only with
+/// `force`, or if the request names the handler.
+const FILTERED: &str = "filtered: its condition did not match; name the handler to run it anyway";
+
+/// The reason shown when a replay skips a handler because another handler already received the command. The skipped
+/// handler may be that same handler under a new name, so running it could execute the command twice.
+const TAKEN: &str = "another handler had this command; name this handler only if the command had no effect there";
+
+/// The reason shown when a replay skips a handler that may be the new name of a handler with an undecided call.
+const UNDECIDED: &str = "a call of a handler that no longer runs may have had its effect (see `hookgate held list`, and \
+                         the dead jobs); name this handler with --handler only if it can't repeat that effect";
+
+/// The reason shown when a replay skips a restored delivery whose guards have expired.
+const UNGUARDED: &str = "restored after its guards (receipt, cx.step, cx.once) expired, so a run may repeat effects; \
+                         --force runs it anyway";
+
+/// A handler's work on one event, or on several events of a delivery if they share a job.
+struct Part<'a> {
+    subscription: &'a SubscriptionRow,
+    existing: Option<&'a ExistingJob>,
+    job: NewJob,
+}
+
+/// Replays a delivery. Transaction: jobs, the replay's record and the audit record commit together.
+pub async fn replay_delivery(
+    pool: &PgPool,
+    keys: &DataKeys,
+    delivery: Uuid,
+    request: &ReplayRequest,
+    actor: &str,
+) -> Result<Replayed, ReplayError> {
+    let mut tx = begin(pool).await?;
+    let done = replay_in_transaction(&mut tx, keys, &[delivery], request, None, actor).await?;
+    let Replayed { run, queued, redriven, hastened, skipped, .. } = &done;
+    let skipped: Vec<_> = skipped.iter().map(|one| [&one.handler, &one.why]).collect();
+    let result = json!({"run": run, "queued": queued, "redriven": redriven, "hastened": hastened, "skipped": skipped});
+    let detail = json!({ "force": request.force, "result": result });
+    audit(&mut tx, actor, "delivery.replay", &delivery.to_string(), &detail).await?;
+    tx.commit().await?;
+    done.count();
+    Ok(done)
+}
+
+/// Replays deliveries within the caller's transaction, oldest first. In a bulk replay (`bulk` is set), requeued dead
+/// jobs run in the share of the handler's concurrency that is set aside for replays. A bulk replay also skips missing
+/// deliveries and handlers, instead of returning an error.
+pub(super) async fn replay_in_transaction(
+    tx: &mut PgConnection,
+    keys: &DataKeys,
+    ids: &[Uuid],
+    request: &ReplayRequest,
+    bulk: Option<Only>,
+    actor: &str,
+) -> Result<Replayed, ReplayError> {
+    // This lock makes a concurrent handler retirement wait, so that the retirement also cancels the jobs queued here.
+    registry::lock_shared(&mut *tx).await?;
+    session::plan_by_index(&mut *tx).await?;
+    // This lock serializes concurrent replays of a delivery, so the second replay sees the jobs that the first created.
+    let locked = deliveries::lock(&mut *tx, ids).await?;
+    if bulk.is_none()
+        && let Some(at) = locked.first().ok_or(ReplayError::NotFound)?.erased_at
+    {
+        return Err(ReplayError::Erased(at));
+    }
+    stored_keys::read_locked(&mut *tx, keys, ids).await?;
+    // A handler that has left the source, as after a rename of the source, still has the deliveries that it got. It gets
+    // another one only if the replay of that one delivery names it.
+    let is_named = bulk.is_none() && request.handlers.is_some();
+    let sources: Vec<i32> = locked.iter().map(|locked| locked.source).collect();
+    let subscriptions = registry::subscriptions_on(&mut *tx, &sources, &|s| s.active || is_named).await?;
+    let jobs = replays::existing_jobs(&mut *tx, ids).await?;
+
+    let mut done = Replayed::default();
+    let mut all = Vec::new();
+    for locked in locked.iter().filter(|locked| locked.erased_at.is_none()) {
+        let jobs: Vec<_> = jobs.iter().filter(|existing| existing.delivery == locked.id).collect();
+        let takes_part =
+            |s: &&SubscriptionRow| s.active || is_named || jobs.iter().any(|existing| existing.subscription == s.id);
+        let on_source: Vec<_> = subscriptions.iter().filter(|s| s.source == locked.source).filter(takes_part).collect();
+        let chosen = choose(&on_source, request, bulk.is_some())?;
+
+        // If a handler sets its own `ordering_key` or `version`, the values must be read from the stored request.
+        let looked_into = chosen.iter().any(|subscription| subscription.routing.placement().is_some());
+        let stored = if looked_into {
+            deliveries::load(&mut *tx, keys, locked.id, Some(&locked.retention)).await?
+        } else {
+            None
+        };
+
+        let mut parts = select_parts(locked, stored.as_ref(), &chosen, &jobs, request, &mut done);
+        if !request.runs_taken() && !jobs.is_empty() && parts.iter().any(|part| part.existing.is_none()) {
+            let why = if commands::come_from(&mut *tx, locked.source).await? {
+                Some(TAKEN)
+            } else {
+                replays::has_orphaned_call(&mut *tx, locked.id).await?.then_some(UNDECIDED)
+            };
+            if let Some(why) = why {
+                for part in parts.extract_if(.., |part| part.existing.is_none()) {
+                    done.skip(&part.subscription.handler, why);
+                }
+            }
+        }
+        if locked.is_unguarded && !request.force {
+            parts.drain(..).for_each(|part| done.skip(&part.subscription.handler, UNGUARDED));
+        }
+        all.extend(parts);
+    }
+    apply::apply(tx, &all, request, bulk, actor, &mut done).await?;
+    Ok(done)
+}
+
+impl Replayed {
+    /// Updates the metrics. Called after the commit.
+    pub(super) fn count(&self) {
+        for (how, handlers) in [("queued", &self.queued), ("redriven", &self.redriven), ("hastened", &self.hastened)] {
+            metrics::counter!(telemetry::REPLAYED, "how" => how).increment(handlers.len() as u64);
+        }
+    }
+}
+
+/// Builds a `Part` for each handler and each event of this delivery. Some handlers process a whole request in one job.
+/// Such a handler gets one `Part` for each of its existing jobs, and one more for all events that it never received.
+fn select_parts<'a>(
+    locked: &Locked,
+    stored: Option<&Stored>,
+    chosen: &[&'a SubscriptionRow],
+    jobs: &[&'a ExistingJob],
+    request: &ReplayRequest,
+    done: &mut Replayed,
+) -> Vec<Part<'a>> {
+    let by_place: HashMap<_, _> = jobs.iter().map(|s| ((s.event, s.subscription), *s)).collect();
+    let mut parts: Vec<Part<'a>> = Vec::new();
+    for event in 0..locked.events {
+        let is_own = locked.own.as_ref().is_none_or(|own| own.contains(&event));
+        let (event_type, ..) = facts(locked, event);
+        for &subscription in chosen {
+            if !is_own {
+                done.skip(&subscription.handler, "this event is a duplicate from an earlier delivery");
+                continue;
+            }
+            let is_given = event_type.is_none() && request.runs_untyped();
+            if !is_given && !wants(subscription, event_type.as_deref()) {
+                done.skip(&subscription.handler, OTHER_TYPE);
+                continue;
+            }
+            let existing = by_place.get(&(event, subscription.id)).copied();
+            // Use the filter result stored when the event arrived. A changed condition applies to new events only.
+            if existing.is_none() && !request.runs_filtered() && is_filtered(locked, event, subscription.id) {
+                done.skip(&subscription.handler, FILTERED);
+                continue;
+            }
+            // A job keeps its form, and so its downstream key, even if the handler now takes batches in another way.
+            let whole = existing.map_or(subscription.whole && locked.events > 1, |existing| existing.is_whole);
+            let named = existing.map(|existing| existing.job);
+            let is_mine = |part: &&mut Part<'_>| {
+                part.subscription.id == subscription.id && part.existing.map(|existing| existing.job) == named
+            };
+            if whole && let Some(part) = parts.iter_mut().find(is_mine) {
+                part.job.elements.get_or_insert_default().push(event);
+                continue;
+            }
+            let elements = whole.then(|| vec![event]);
+            let job = NewJob { event: named.unwrap_or(event), elements, ..job(stored, locked, event, subscription) };
+            parts.push(Part { subscription, existing, job });
+        }
+    }
+    parts
+}
+
+fn choose<'a>(
+    on_source: &[&'a SubscriptionRow],
+    request: &ReplayRequest,
+    is_bulk: bool,
+) -> Result<Vec<&'a SubscriptionRow>, ReplayError> {
+    let Some(names) = &request.handlers else {
+        return Ok(on_source.to_vec());
+    };
+    if !is_bulk && let Some(unknown) = names.iter().find(|name| !on_source.iter().any(|s| s.handler == **name)) {
+        return Err(ReplayError::UnknownHandler(unknown.clone()));
+    }
+    Ok(on_source.iter().copied().filter(|s| names.contains(&s.handler)).collect())
+}
+
+/// Returns the type, ordering key and version of one event in a delivery.
+pub(super) fn facts(locked: &Locked, event: i32) -> (Option<String>, Option<String>, Option<i64>) {
+    let Some(element) = batch_events::nth(locked.batch.as_ref(), event) else {
+        return (locked.event_type.clone(), locked.ordering_key.clone(), locked.version);
+    };
+    (element.event_type.clone(), element.key.clone(), element.version)
+}
+
+/// Builds the job that runs a subscription's handler on an event of a stored delivery. The ordering key and version are
+/// extracted in the same way as when the event first arrived.
+pub(super) fn job(stored: Option<&Stored>, locked: &Locked, event: i32, subscription: &SubscriptionRow) -> NewJob {
+    let (_, key, version) = facts(locked, event);
+    let placed = stored.zip(subscription.routing.placement()).map(|(stored, placement)| {
+        let element = batch_events::nth(locked.batch.as_ref(), event).and_then(|event| event.pointer.as_deref());
+        let received = RequestParts {
+            method: &stored.method,
+            target: &stored.target,
+            headers: &stored.headers,
+            body: &stored.body,
+        };
+        received.place_one(&stored.provider, element, &placement)
+    });
+    let placed = placed.unwrap_or_default();
+    let key = placed.ordering_key.map(|key| storable_key(&key)).or(key);
+    let place = (key.as_deref(), placed.version.or(version));
+    JobOptions::from(subscription).job((locked.id, event), locked.events > 1, &locked.retention, place)
+}
+
+/// Whether a condition filtered the event out for this subscription when it arrived.
+fn is_filtered(locked: &Locked, event: i32, subscription: i32) -> bool {
+    let Some(kept_from) = &locked.filtered else { return false };
+    match batch_events::nth(locked.batch.as_ref(), event) {
+        None => kept_from.contains(&subscription),
+        Some(element) => element.filtered.contains(&subscription),
+    }
+}
+
+pub(super) fn wants(subscription: &SubscriptionRow, event_type: Option<&str>) -> bool {
+    subscription
+        .patterns
+        .iter()
+        .filter_map(|pattern| pattern.parse::<Pattern>().ok())
+        .any(|pattern| pattern.matches(event_type.unwrap_or_default()))
+}

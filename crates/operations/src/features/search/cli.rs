@@ -1,0 +1,118 @@
+//! `search`: finds deliveries and refused requests by an id, a key, a tenant or any text.
+
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+
+use crate::features::deliveries::api::DeliverySummary;
+use crate::features::quarantine::api::RefusalSummary;
+use crate::features::{deliveries, quarantine};
+use crate::terminal::client::refuse_unknown_source;
+use crate::terminal::format::{ago, at_least_one, query};
+use crate::terminal::{Api, Client, Exit, Failure, Invocation, Run, archived_days};
+use hookgate_config::parse_duration;
+
+/// The time limit for reading bodies, unless `--all` is given.
+const TIME_LIMIT: Duration = Duration::from_secs(10);
+
+/// Find deliveries and refused requests by an id, a key, a tenant or any text
+#[derive(Debug, clap::Parser)]
+#[command(
+    name = "search",
+    after_help = "If no delivery has exactly this id, ordering key or tenant, event types and unencrypted bodies are \
+                  searched for the text, newest first."
+)]
+pub(super) struct Args {
+    /// hookgate's id, the provider's id of an event, an ordering key, a tenant, or text in a request
+    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    text: String,
+    /// Only this source or endpoint, or all endpoints of this template
+    #[arg(long)]
+    source: Option<String>,
+    /// Only this tenant
+    #[arg(long)]
+    tenant: Option<String>,
+    /// Only what was received within this period before now, such as 30m, 1h or 2d
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    since: Option<Duration>,
+    /// Search event types and bodies even if something matches exactly
+    #[arg(long)]
+    bodies: bool,
+    /// Go on reading bodies after 10 seconds
+    #[arg(long)]
+    all: bool,
+    /// How many deliveries, and how many refused requests, to show
+    #[arg(long, value_name = "N", default_value_t = 50, value_parser = at_least_one)]
+    limit: usize,
+    #[command(flatten)]
+    api: Api,
+}
+
+impl Args {
+    /// The query that passes the text in this parameter.
+    fn query(&self, parameter: &'static str) -> Vec<(&'static str, String)> {
+        query([
+            (parameter, Some(self.text.clone())),
+            ("source", self.source.clone()),
+            ("tenant", self.tenant.clone()),
+            ("after", self.since.and_then(ago)),
+        ])
+    }
+}
+
+impl Run for Args {
+    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
+        let client = Client::connect(invocation, &self.api)?;
+        let exact = self.query("exact");
+        let text = self.query("search");
+        let limit = self.limit;
+        let (refusals, more_refusals) = client.list::<RefusalSummary>("refusals/kept", &text, limit).await?;
+        let (mut found, next) = client.list::<DeliverySummary>("deliveries", &exact, limit).await?;
+        let mut more = next.is_some() || more_refusals.is_some();
+        let mut is_cut = false;
+        let reads_bodies = self.bodies || found.is_empty();
+        if reads_bodies {
+            let began = Instant::now();
+            let goes_on = || self.all || began.elapsed() < TIME_LIMIT;
+            let (others, next) = client.list_while::<DeliverySummary>("deliveries", &text, limit, goes_on).await?;
+            is_cut = next.is_some() && others.len() < limit;
+            found.extend(others);
+            found.sort_by_key(|delivery| std::cmp::Reverse(delivery.id));
+            found.dedup_by_key(|delivery| delivery.id);
+            more |= next.is_some() || found.len() > limit;
+            found.truncate(limit);
+        }
+        let screen = invocation.screen;
+        if found.is_empty() && refusals.is_empty() {
+            refuse_unknown_source(&client, self.source.as_deref()).await?;
+            screen.line("No delivery and no stored refused request matches.");
+        }
+        if !found.is_empty() {
+            screen.table(&deliveries::table(&found));
+        }
+        if !refusals.is_empty() {
+            screen.line(if found.is_empty() {
+                "No delivery matches, but these requests were refused:"
+            } else {
+                "\nRefused:"
+            });
+            screen.table(&quarantine::kept_table(&refusals));
+            screen.line("\n`hookgate refusals show ID` says why.");
+        }
+        if is_cut {
+            screen.line(format!(
+                "\nOnly the newest bodies were read in {} s. Narrow the search with --source or --since, or let --all read them all.",
+                TIME_LIMIT.as_secs()
+            ));
+        } else if more {
+            screen.line("\nThere may be more: --limit N shows them.");
+        }
+        if found.is_empty() {
+            screen.line("Deliveries' bodies are not searched if encrypted or above 64 kB: `deliveries list --pointer` reads those.");
+            archived_days::mention(&client, &exact).await;
+        }
+        screen
+            .value(&json!({"deliveries": found, "refusals": refusals, "searched_bodies": reads_bodies, "more": more}));
+        Ok(Exit::Done)
+    }
+}

@@ -1,0 +1,256 @@
+//! `sources`: lists the sources and their secrets, and pairs with providers that send the secret themselves.
+
+use std::time::Duration;
+
+use chrono::Utc;
+use serde_json::json;
+
+use super::api::{
+    ForgetRequest, PairRequest, PairingOpened, SecretForgotten, Signed, Source, SourceDetail, secret_name,
+};
+use crate::features::repair::words;
+use crate::terminal::format::text;
+use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, Run, Table};
+use hookgate_base::sealing::KeyAge;
+use hookgate_config::internal::*;
+use hookgate_config::{Name, parse_duration, show_duration};
+
+/// How often `sources pair --wait` polls the operator API.
+const ASK: Duration = Duration::from_millis(500);
+
+/// See the sources, and pair with providers that send the secret themselves
+#[derive(Debug, clap::Parser)]
+#[command(name = "sources")]
+pub(crate) enum Command {
+    /// List the sources
+    List(Api),
+    /// Show a source and its paired secrets, but never their values
+    Show {
+        /// The source's name
+        #[arg(value_parser = Name::of_source)]
+        name: Name,
+        #[command(flatten)]
+        api: Api,
+    },
+    /// Accept the secret that the provider sends when you create its webhook
+    Pair(Pair),
+    /// Stop accepting a paired secret, and wipe it
+    Forget {
+        /// The source's name
+        #[arg(value_parser = Name::of_source)]
+        name: Name,
+        /// The secret's number, as `show` prints it
+        #[arg(long, value_name = "NUMBER")]
+        secret: i16,
+        #[command(flatten)]
+        api: Api,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "The source accepts only the first secret that arrives, from any sender that can reach its URL. \
+                  So run this command just before you create the webhook."
+)]
+pub(crate) struct Pair {
+    /// The source's name
+    #[arg(value_parser = Name::of_source)]
+    name: Name,
+    /// How long the source accepts a secret
+    #[arg(long = "for", value_name = "DURATION", default_value = "10m", value_parser = parse_duration)]
+    length: Duration,
+    /// Wait until the secret arrives or the pairing window closes
+    #[arg(long)]
+    wait: bool,
+    #[command(flatten)]
+    api: Api,
+}
+
+impl Run for Command {
+    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
+        let screen = invocation.screen;
+        match self {
+            Command::List(api) => invocation.print_list(api, "sources", table).await?,
+            Command::Show { name, api } => {
+                let source =
+                    Client::connect(invocation, api)?.get::<SourceDetail>(&format!("sources/{name}"), &[]).await?;
+                details(&source).iter().for_each(|line| screen.line(line));
+                screen.value(&source);
+            }
+            Command::Pair(args) => return pair(invocation, args).await,
+            Command::Forget { name, secret, api } => {
+                let client = Client::connect(invocation, api)?;
+                let request = ForgetRequest { secret: *secret };
+                let done = client.post::<SecretForgotten>(&format!("sources/{name}/forget"), &request).await?;
+                screen.line(format!(
+                    "Secret {secret} of {name} is wiped. Every gateway stops accepting it within seconds."
+                ));
+                screen.value(&done);
+            }
+        }
+        Ok(Exit::Done)
+    }
+}
+
+async fn pair(invocation: &Invocation, args: &Pair) -> Result<Exit, Failure> {
+    let screen = invocation.screen;
+    let name = &args.name;
+    let client = Client::connect(invocation, &args.api)?;
+    let request = PairRequest { r#for: Some(show_duration(args.length)) };
+    let opened = client.post::<PairingOpened>(&format!("sources/{name}/pair"), &request).await?;
+    screen.line(format!(
+        "{name} takes one secret until {}. Create the webhook at the provider now.",
+        text(&opened.closes_at)
+    ));
+    if !args.wait {
+        screen.value(&opened);
+        return Ok(Exit::Done);
+    }
+    loop {
+        let source = client.get::<SourceDetail>(&format!("sources/{name}"), &[]).await?;
+        let window = source.window.as_ref();
+        if let Some(secret) = window.and_then(|window| window.secret) {
+            screen.line(format!("Paired: secret {secret} of {name} is live."));
+            screen.value(&window);
+            return Ok(Exit::Done);
+        }
+        if !window.is_some_and(|window| window.open) {
+            screen.value(&window);
+            return Err(Failure::no(format!("no secret came for {name} while the window was open"))
+                .advise("open it again, and look at the refusals: does the provider reach this URL?"));
+        }
+        tokio::time::sleep(ASK).await;
+    }
+}
+
+fn table(items: &[ApiResponse<Source>]) -> Table {
+    Columns::of(items)
+        .column("SOURCE", |source| text(&source.row.name))
+        .column("PROVIDER", |source| text(&source.row.provider))
+        .column("SECRETS", |source| match source.row.template {
+            true => "of each endpoint".to_owned(),
+            false => live(source).to_string(),
+        })
+        .column("PAIRED", |source| text(&source.row.paired_at))
+        .column("SIGNED", |source| signed(source))
+        .column("PAIRING", |source| pairing(source))
+        .column_if(items.iter().any(|source| source.repair.is_some()), "REPAIR", |source| {
+            source.repair.as_ref().map(|state| words::summary(state, Utc::now())).unwrap_or_default()
+        })
+        .column("SECRETS LAST USED", |source| last_uses(source))
+        .table()
+}
+
+/// Formats the time at which each of the source's secrets last verified a request, ordered by secret number.
+fn last_uses(source: &Source) -> String {
+    let each = source.secret_uses.iter().map(|one| match one.last_used_at {
+        Some(at) => format!("{}: {}", secret_name(one.secret_index), at.0.format("%Y-%m-%d %H:%MZ")),
+        None => format!("{}: never", secret_name(one.secret_index)),
+    });
+    each.collect::<Vec<_>>().join(", ")
+}
+
+/// Counts the source's active secrets: those in the configuration, plus those received from the provider by pairing.
+fn live(source: &Source) -> i64 {
+    source.configured_secrets.unwrap_or(0) as i64 + source.row.paired_secrets
+}
+
+fn signed(source: &Source) -> String {
+    let Some(Signed { body, id, event_type, time }) = source.signed else { return String::new() };
+    let parts = [(body, "body"), (id, "id"), (event_type, "type"), (time, "time")];
+    let signed: Vec<&str> = parts.into_iter().filter_map(|(is_signed, part)| is_signed.then_some(part)).collect();
+    if signed.is_empty() { "nothing".to_owned() } else { signed.join(" ") }
+}
+
+fn pairing(source: &Source) -> String {
+    match (source.row.pairing_until, source.offers_secrets && !source.row.template && live(source) == 0) {
+        (Some(until), _) => format!("open until {}", text(&until)),
+        (None, true) => "waits for `hookgate sources pair`".to_owned(),
+        (None, false) => String::new(),
+    }
+}
+
+fn details(SourceDetail { source, secrets, .. }: &SourceDetail) -> Vec<String> {
+    let mut lines = vec![
+        format!("source     {}", text(&source.row.name)),
+        format!("provider   {}", text(&source.row.provider)),
+        format!("signed     {}", signed(source)),
+        match source.row.template {
+            true => format!("template   see `hookgate endpoints list --template {}`", text(&source.row.name)),
+            false => {
+                format!(
+                    "secrets    {} configured, {} paired",
+                    json!(source.configured_secrets),
+                    source.row.paired_secrets
+                )
+            }
+        },
+    ];
+    let pairing = pairing(source);
+    if !pairing.is_empty() {
+        lines.push(format!("pairing    {pairing}"));
+    }
+    for secret in &source.secret_uses {
+        let last = match &secret.last_used_at {
+            None => "never verified a request".to_owned(),
+            Some(at) => format!("last verified a request {}", text(at)),
+        };
+        let name = secret.name.as_ref().map(|name| format!(" ({})", text(name))).unwrap_or_default();
+        lines.push(format!("secret     {}{name}  {last}", secret_name(secret.secret_index)));
+    }
+    for secret in secrets {
+        let state = match (&secret.row.forgotten_at, &secret.sealed_with) {
+            (Some(at), _) => format!("forgotten {}", text(at)),
+            (None, KeyAge::Current) => "live".to_owned(),
+            (None, KeyAge::Old) => "live, sealed with an old key".to_owned(),
+            (None, _) => "sealed with a key this gateway does not have".to_owned(),
+        };
+        let paired = format!("paired {} by {}", text(&secret.row.paired_at), text(&secret.row.opened_by));
+        lines.push(format!("secret     {}  {paired}: {state}", secret.row.number));
+    }
+    lines.extend(source.repair.iter().flat_map(|state| words::details(state, Utc::now())));
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::terminal::samples::{TIME, answer, cells};
+
+    fn asana() -> serde_json::Value {
+        json!({
+            "name": "asana", "provider": "asana", "retention": "standard", "on_conflict": "park", "release": 0,
+            "handlers": [], "paused": [], "configured_secrets": 0, "paired_secrets": 1, "offers_secrets": true,
+            "paired_at": TIME,
+            "secret_uses": [{"secret_index": 0, "name": "old", "last_used_at": null},
+                            {"secret_index": 101, "name": null, "last_used_at": "2026-11-30T22:05:06.000000Z"}],
+            "signed": {"body": true, "id": false, "event_type": true, "time": false},
+            "secrets": [
+                {"number": 101, "paired_at": TIME, "opened_by": "ops", "forgotten_at": null, "sealed_with": "unknown"},
+                {"number": 100, "paired_at": TIME, "opened_by": "ops", "forgotten_at": TIME, "sealed_with": "current"},
+            ],
+        })
+    }
+
+    #[test]
+    fn a_row_tells_what_is_signed_and_whether_it_is_paired() {
+        let waiting = json!({"name": "n", "provider": "notion", "paired_secrets": 0, "paired_at": null, "secret_uses": [],
+                             "signed": {"body": false, "id": false, "event_type": false, "time": false}});
+        assert_eq!(
+            cells(&table(&[answer(asana(), json!({})), answer(asana(), waiting)])),
+            [
+                "SOURCE|PROVIDER|SECRETS|PAIRED|SIGNED|PAIRING|SECRETS LAST USED",
+                "asana|asana|1|T|body type|-|1st: never, 101: 2026-11-30 22:05Z",
+                "n|notion|0|-|nothing|waits for `hookgate sources pair`|-",
+            ]
+        );
+    }
+
+    #[test]
+    fn each_paired_secret_is_shown_by_number_and_state() {
+        let lines = details(&answer(asana(), json!({}))).join("\n").replace(TIME, "T");
+        assert!(lines.contains("101  paired T by ops: sealed with a key this gateway does not have"), "{lines}");
+        assert!(lines.contains("secret     100  paired T by ops: forgotten T"), "{lines}");
+        assert!(lines.contains("secret     1st (old)  never verified a request"), "{lines}");
+    }
+}

@@ -1,0 +1,250 @@
+//! Serves the index page (`/`), the health probes (`/healthz`, `/readyz`) and `/metrics`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Extension;
+use axum::response::{IntoResponse, Response};
+use http::{StatusCode, header};
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::json;
+use sqlx::PgPool;
+
+use crate::api::Json;
+use crate::api::openapi::{Answers, Description, Reads};
+use crate::api::{Operator, OperatorState};
+use hookgate_base::startup::{Stage, Startup};
+use hookgate_deliver::stall;
+use hookgate_receive::intake::{LogStatus, Occupancy};
+use hookgate_receive::readiness::Recording;
+use hookgate_receive::release::Receiving;
+use hookgate_store::database::{self, Unreplicated};
+use hookgate_store::outage;
+use hookgate_store::sql::{partitions, session, workers};
+
+/// The total timeout for the database queries of a readiness check. If the database hangs, `/readyz` fails after this
+/// time.
+pub(crate) const TIME_LIMIT: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct Alive {
+    /// Always `ok`.
+    status: &'static str,
+}
+
+pub(crate) async fn alive() -> Json<Alive> {
+    Json(Alive { status: "ok" })
+}
+
+/// The metrics in Prometheus text format.
+#[derive(Debug)]
+pub(crate) struct Metrics(String);
+
+pub(crate) async fn metrics(operator: OperatorState) -> Metrics {
+    operator.metrics.run_upkeep();
+    Metrics(operator.metrics.render())
+}
+
+impl IntoResponse for Metrics {
+    fn into_response(self) -> Response {
+        ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], self.0).into_response()
+    }
+}
+
+impl Answers for Metrics {
+    fn describe(route: &mut Description<'_>) {
+        route.answers(StatusCode::OK, "Prometheus text", Some(("text/plain", json!({"type": "string"}))));
+    }
+}
+
+/// A check that readiness depends on.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
+struct Check {
+    name: &'static str,
+    ok: bool,
+    detail: String,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct Readiness {
+    pub(crate) ready: bool,
+    checks: Vec<Check>,
+}
+
+/// What the readiness of a process depends on.
+#[derive(Debug, Clone)]
+pub struct Vitals {
+    pub pool: PgPool,
+    pub recording: Arc<Recording>,
+    pub intake: Option<Arc<Occupancy>>,
+    pub receiving: Receiving,
+    /// How long a worker may go without a heartbeat. `None` if readiness does not depend on workers.
+    pub worker_lease: Option<Duration>,
+    pub startup: Startup,
+}
+
+impl Vitals {
+    fn of(operator: &Operator) -> Self {
+        Self {
+            pool: operator.pool.clone(),
+            recording: Arc::clone(&operator.recording),
+            intake: operator.intake.clone(),
+            receiving: operator.receiving.clone(),
+            worker_lease: operator.expects_worker.then_some(operator.lease),
+            startup: Startup::default(),
+        }
+    }
+
+    /// Whether there is an intake log that takes more requests, also those of endpoints.
+    pub(crate) fn can_buffer(&self) -> bool {
+        self.intake_check().is_some_and(|check| check.ok) && self.endpoints_check().is_none()
+    }
+
+    fn intake_check(&self) -> Option<Check> {
+        let log = self.intake.as_ref()?;
+        let bucket = self.receiving.logs.bucket.as_ref();
+        if bucket.is_some() && self.receiving.stores.bucket.as_ref().is_some_and(|store| store.is_foreign()) {
+            return Some(failed("intake", "its bucket belongs to another database; `hookgate status` says which"));
+        }
+        let is_away = log.append_fault().is_some() || bucket.is_some_and(|it| it.latest().fault.is_some());
+        Some(match (is_away, bucket) {
+            (true, Some(_)) => failed("intake", "its bucket can't be used; `hookgate intake` says why"),
+            (true, None) => failed("intake", "its disk can't be written; `hookgate intake` says why"),
+            (false, _) => spooling(&log.status()),
+        })
+    }
+
+    fn endpoints_check(&self) -> Option<Check> {
+        self.receiving.obstacle_to_endpoints().map(|why| failed("endpoints", why))
+    }
+
+    pub(crate) async fn readiness(&self) -> Readiness {
+        let mut checks = match self.startup.stage() {
+            Stage::Begun | Stage::Waiting(_) => vec![failed("database", "the start waits for it; the log says why")],
+            Stage::Failed(_) => vec![failed("start", "has failed; the log says why")],
+            Stage::Complete => {
+                let looked = database::with_timeout(TIME_LIMIT, run_checks(self)).await;
+                outage::noted("readiness", &looked);
+                looked.unwrap_or_else(|_| vec![failed("database", "did not answer within 1 s; the log says why")])
+            }
+        };
+        checks.extend(self.intake_check());
+        checks.extend(self.endpoints_check());
+        // Once readiness rests on the bucket, what is known of it must be recent.
+        if let Some(bucket) = self.receiving.logs.bucket.as_ref().filter(|_| checks.iter().any(|check| !check.ok)) {
+            bucket.look_again();
+        }
+        // If the database is unreachable but the intake log can still buffer requests, report the process as ready.
+        // Otherwise a load balancer would stop sending requests to this process, although the process can still accept
+        // them.
+        let is_spooled = |check: &Check| self.can_buffer() && ["database", "recording"].contains(&check.name);
+        // All gateways share the bucket. If its failure made them unready, none would be left for a working database.
+        // Nor does a failing disk keep requests from the database.
+        let is_dispensable = self.receiving.logs.bucket.is_some() || self.receiving.logs.fault().is_some();
+        let is_spared = |check: &Check| is_dispensable && check.name == "intake";
+        let ready = checks.iter().all(|check| check.ok || is_spooled(check) || is_spared(check));
+        Readiness { ready, checks }
+    }
+}
+
+impl Reads for Option<Extension<Startup>> {}
+
+pub(crate) async fn ready(operator: OperatorState, startup: Option<Extension<Startup>>) -> Readiness {
+    let startup = startup.map(|Extension(startup)| startup).unwrap_or_default();
+    Vitals { startup, ..Vitals::of(&operator) }.readiness().await
+}
+
+/// Returns the failed checks that keep this process from recording requests, each as its name and its detail.
+pub(crate) async fn obstacles_to_recording(operator: &Operator) -> sqlx::Result<Vec<(&'static str, String)>> {
+    let vitals = Vitals { worker_lease: None, ..Vitals::of(operator) };
+    let mut checks = database::with_timeout(5 * TIME_LIMIT, run_checks(&vitals)).await?;
+    checks.extend(vitals.intake.as_ref().map(|occupancy| spooling(&occupancy.status())));
+    checks.extend(vitals.endpoints_check());
+    Ok(checks.into_iter().filter(|check| !check.ok).map(|check| (check.name, check.detail)).collect())
+}
+
+impl Readiness {
+    /// The failed checks in one line.
+    pub(crate) fn failures(&self) -> String {
+        let failed = self.checks.iter().filter(|check| !check.ok);
+        failed.map(|check| format!("{}: {}", check.name, check.detail)).collect::<Vec<_>>().join("; ")
+    }
+}
+
+impl IntoResponse for Readiness {
+    fn into_response(self) -> Response {
+        let status = if self.ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+        (status, Json(self)).into_response()
+    }
+}
+
+impl Answers for Readiness {
+    fn describe(route: &mut Description<'_>) {
+        route.answers_json::<Self>(StatusCode::OK);
+        route.answers_json::<Self>(StatusCode::SERVICE_UNAVAILABLE);
+    }
+}
+
+/// Runs the checks in order. Stops early if the database is read-only or lacks migrations, because the later checks
+/// need a writable database with the current schema.
+async fn run_checks(vitals: &Vitals) -> sqlx::Result<Vec<Check>> {
+    let mut checks = Vec::new();
+    // This comes first, because commits that wait for a standby may hold all connections of the pool.
+    let replicated = vitals.recording.replication.require(&vitals.pool).await;
+    if let Some(fault) = replicated.as_ref().err().and_then(Unreplicated::of) {
+        return Ok(vec![failed("database", &fault.to_string())]);
+    }
+    // One transaction for all checks, which only read.
+    let mut conn = database::begin(&vitals.pool).await?;
+    if !session::may_write(&mut conn).await? {
+        return Ok(vec![failed("database", "takes no writes: it is a standby, or was made read-only")]);
+    }
+    replicated?;
+    let pending = database::pending_on(&mut conn).await?;
+    checks.push(passed("database", "answers"));
+    if pending > 0 {
+        checks.push(failed("migrations", &format!("{pending} missing; run `hookgate migrate`")));
+        return Ok(checks);
+    }
+    checks.push(passed("migrations", "current"));
+
+    let today = partitions::now(&mut conn).await?.date_naive();
+    checks.push(match partitions::missing(&mut conn, today, today).await?.is_empty() {
+        true => passed("partitions", "today's exist"),
+        false => failed("partitions", "today's are missing; maintenance makes them, see its log"),
+    });
+    checks.push(match vitals.recording.is_failing() {
+        false => passed("recording", "works"),
+        true => failed("recording", "requests can't be recorded and get 503; the log says why"),
+    });
+    if let Some(lease) = vitals.worker_lease {
+        checks.push(match workers::alive(&mut conn, lease).await? {
+            0 => failed("workers", "no worker sent a heartbeat within its lease; start one with the worker role"),
+            alive => passed("workers", &format!("{alive} alive")),
+        });
+        checks.push(match stall::why() {
+            None => passed("work", "not stalled"),
+            Some(why) => failed("work", &format!("jobs are due, but none finishes: {why}")),
+        });
+    }
+    Ok(checks)
+}
+
+/// Returns the intake log's readiness check, which passes if the log has room to buffer more requests.
+fn spooling(log: &LogStatus) -> Check {
+    let LogStatus { deliveries, set_aside, .. } = log;
+    let detail = format!("{deliveries} deliveries wait for the database, {set_aside} were set aside");
+    match log.bytes < log.limit {
+        true => passed("intake", &detail),
+        false => failed("intake", &format!("full: {detail}")),
+    }
+}
+
+fn passed(name: &'static str, detail: &str) -> Check {
+    Check { name, ok: true, detail: detail.to_owned() }
+}
+
+fn failed(name: &'static str, detail: &str) -> Check {
+    Check { name, ok: false, detail: detail.to_owned() }
+}

@@ -1,0 +1,99 @@
+//! The requests and responses of `/tenants` and `/tenant-tokens`.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use sqlx::FromRow;
+
+use crate::api::RequestBody;
+use crate::features::erasure::{Erasure, ErasurePlan};
+use hookgate_store::sql::search::Stamp;
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub(super) struct TenantDeletionRequest {
+    /// Also erase the content of the tenant's deliveries and refused requests, and cancel their waiting jobs. What is
+    /// under a legal hold stays.
+    pub(super) erase: bool,
+    pub(super) reason: Option<String>,
+    /// Only count, without changing anything.
+    pub(super) plan: bool,
+    /// The number of deliveries that you expect to erase, as for an erasure. Required if there are more than 1,000.
+    pub(super) count: Option<i64>,
+}
+
+impl RequestBody for TenantDeletionRequest {
+    const EXAMPLE: &'static str = r#"{"erase": true, "plan": true}"#;
+}
+
+/// What the deletion of a tenant did, or would do.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub(super) struct TenantDeletion {
+    /// Whether this is only a plan.
+    pub(super) plan: bool,
+    /// Endpoints that are deleted.
+    pub(super) endpoints: usize,
+    /// Tokens that are revoked.
+    pub(super) tokens: i64,
+    /// The tenant's sources in this process's file. They go on receiving until you remove them there.
+    pub(super) sources_in_file: Vec<String>,
+    /// The number of the tenant's tokens in this process's file. They stay valid until you remove them there.
+    pub(super) tokens_in_file: usize,
+    /// Whether the tenant is paused. The pause stays, so the jobs that are left wait until you end it.
+    #[serde(default)]
+    pub(super) paused: bool,
+    /// With `erase`: what the erasure was counted to cover, before anything was deleted.
+    pub(super) content: Option<ErasurePlan>,
+    /// With `erase` and without `plan`: the erasure, which goes on after this response.
+    pub(super) erasure: Option<Erasure>,
+}
+
+/// What a confined token may do.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema, clap::ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum TenantRole {
+    /// See the tenant's deliveries, with their payloads
+    #[default]
+    Read,
+    /// Also replay one of them
+    Operate,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct TenantTokenRequest {
+    /// The tenant that the token is confined to. It need not have an endpoint yet.
+    pub(super) tenant: String,
+    /// The audit trail names the holder `TENANT/NAME`. The default is `token`.
+    pub(super) name: Option<String>,
+    /// The default is `read`.
+    pub(super) role: Option<TenantRole>,
+    /// How long the token is valid, from `1s` to `366d`. The default is `24h`.
+    pub(super) expires_in: Option<String>,
+}
+
+impl RequestBody for TenantTokenRequest {
+    const EXAMPLE: &'static str = r#"{"tenant": "acme", "expires_in": "1h"}"#;
+}
+
+/// A token that is confined to a tenant, without its secret.
+#[derive(Debug, Serialize, Deserialize, FromRow, JsonSchema)]
+pub(super) struct TenantToken {
+    pub(super) id: i64,
+    pub(super) tenant: String,
+    pub(super) name: String,
+    /// `read` or `operate`.
+    pub(super) role: String,
+    pub(super) created_at: Stamp,
+    pub(super) created_by: String,
+    pub(super) expires_at: Stamp,
+    pub(super) revoked_at: Option<Stamp>,
+}
+
+/// A token that was just made.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub(super) struct NewTenantToken {
+    #[serde(flatten)]
+    pub(super) stored: TenantToken,
+    /// The token to send as `Authorization: Bearer …`. It is shown only now.
+    pub(super) token: String,
+}

@@ -1,0 +1,185 @@
+//! `tenants`: deletes a tenant, and makes, lists and revokes the tokens that are confined to one.
+
+use serde_json::json;
+
+use super::api::{NewTenantToken, TenantDeletion, TenantDeletionRequest, TenantRole, TenantToken, TenantTokenRequest};
+use crate::features::batch::BulkOperation;
+use crate::features::erasure::{self, ErasureRequest};
+use crate::features::numbered::Numbered;
+use crate::terminal::client::segment;
+use crate::terminal::format::{query, text, time};
+use crate::terminal::{Api, Client, Exit, Failure, Invocation, Run, Table};
+use hookgate_base::text::counted;
+
+/// Delete a tenant, or manage tokens that are confined to one
+#[derive(Debug, clap::Parser)]
+#[command(name = "tenants")]
+pub(super) enum Command {
+    /// Delete a tenant's endpoints and revoke its tokens; with --erase, also erase its content for good
+    Delete(Delete),
+    /// Make a token that sees only one tenant's deliveries
+    AddToken(AddToken),
+    /// List the tokens that were made with add-token, newest first
+    Tokens {
+        /// Only this tenant's
+        #[arg(long)]
+        tenant: Option<String>,
+        /// The most tokens to list
+        #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
+        limit: u32,
+        #[command(flatten)]
+        api: Api,
+    },
+    /// Revoke a token, and end its logins
+    RevokeToken {
+        /// The token's number
+        number: u64,
+        #[command(flatten)]
+        api: Api,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Delete {
+    /// The tenant's name
+    tenant: String,
+    /// Also erase its deliveries and refused requests, and cancel their waiting jobs; legal holds are respected
+    #[arg(long)]
+    erase: bool,
+    /// The reason, shown in the audit trail
+    #[arg(long, value_name = "TEXT")]
+    reason: Option<String>,
+    /// Only count what would be deleted and erased
+    #[arg(long)]
+    plan: bool,
+    /// The number of deliveries that you expect to erase; required if there are more than 1,000
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..), conflicts_with = "plan", requires = "erase")]
+    count: Option<i64>,
+    #[command(flatten)]
+    api: Api,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct AddToken {
+    /// The tenant that the token is confined to
+    tenant: String,
+    /// The audit trail names the holder TENANT/NAME
+    #[arg(long)]
+    name: Option<String>,
+    /// What the holder may do
+    #[arg(long, value_enum, default_value = "read")]
+    role: TenantRole,
+    /// How long the token is valid, at most 366d; 24h if left out
+    #[arg(long, value_name = "DURATION")]
+    expires_in: Option<String>,
+    #[command(flatten)]
+    api: Api,
+}
+
+impl Run for Command {
+    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
+        let screen = invocation.screen;
+        match self {
+            Self::Delete(delete) => return delete.run(invocation).await,
+            Self::AddToken(AddToken { tenant, name, role, expires_in, api }) => {
+                let tenant = tenant.clone();
+                let name = name.clone();
+                let expires_in = expires_in.clone();
+                let request = TenantTokenRequest { tenant, name, role: Some(*role), expires_in };
+                let made = Client::connect(invocation, api)?.post::<NewTenantToken>("tenant-tokens", &request).await?;
+                screen.line(format!("Token, shown only now: {}\n", text(&made.token)));
+                screen.table(&table([&made.stored]));
+                screen.value(&made);
+            }
+            Self::Tokens { tenant, limit, api } => {
+                let client = Client::connect(invocation, api)?;
+                let filters = query([("tenant", tenant.clone())]);
+                let (items, next) = client.list::<TenantToken>("tenant-tokens", &filters, *limit as usize).await?;
+                screen.table(&table(items.iter().map(|token| &**token)));
+                if next.is_some() {
+                    screen.line("There are more: raise --limit.");
+                }
+                screen.value(&json!({"items": items, "next": next}));
+            }
+            Self::RevokeToken { number, api } => {
+                let path = format!("tenant-tokens/{number}/revoke");
+                let token = Client::connect(invocation, api)?.post::<TenantToken>(&path, &()).await?;
+                screen.table(&table([&*token]));
+                screen.value(&token);
+            }
+        }
+        Ok(Exit::Done)
+    }
+}
+
+impl Delete {
+    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
+        let screen = invocation.screen;
+        let client = Client::connect(invocation, &self.api)?;
+        let request = TenantDeletionRequest {
+            erase: self.erase,
+            reason: self.reason.clone(),
+            plan: self.plan,
+            count: self.count,
+        };
+        let done =
+            client.post::<TenantDeletion>(&format!("tenants/{}/delete", segment(&self.tenant)), &request).await?;
+        screen.line(summary(&done));
+        match (&done.erasure, &done.content) {
+            (Some(erasure), _) => {
+                let running = client.get(&format!("erasures/{}", erasure.id()), &[]).await?;
+                let ended = erasure::watch(invocation, &client, running, true).await?;
+                // The response has the erasure as it began.
+                let mut shown = json!(done);
+                shown["erasure"] = json!(ended);
+                screen.value(&shown);
+                return Ok(ended.exit());
+            }
+            (None, Some(content)) => {
+                screen
+                    .line(erasure::summary(content, &ErasureRequest { unfinished: true, ..ErasureRequest::default() }));
+            }
+            (None, None) => screen.line("Its deliveries stay until they expire. --erase erases them."),
+        }
+        screen.value(&done);
+        Ok(Exit::Done)
+    }
+}
+
+fn summary(done: &TenantDeletion) -> String {
+    let endpoints = counted(done.endpoints, "endpoint", "endpoints");
+    let tokens = counted(done.tokens, "token", "tokens");
+    let mut said = match done.plan {
+        true => format!("This would delete {endpoints} and revoke {tokens}."),
+        false => format!("Deleted {endpoints} and revoked {tokens}."),
+    };
+    if !done.sources_in_file.is_empty() {
+        let names: Vec<String> = done.sources_in_file.iter().map(text).collect();
+        said += &format!(" These sources go on receiving until you remove them from the file: {}.", names.join(", "));
+    }
+    if done.tokens_in_file > 0 {
+        let stay = counted(done.tokens_in_file, "token stays", "tokens stay");
+        said += &format!(" {stay} valid until removed from `operator.tenant_token` in the file.");
+    }
+    if done.paused {
+        said += " Its pause stays until `hookgate resume --tenant` ends it. Jobs that are left wait for that, and keep \
+                 their days from expiring.";
+    }
+    said
+}
+
+fn table<'a>(tokens: impl IntoIterator<Item = &'a TenantToken>) -> Table {
+    let mut table = Table::new(["TOKEN", "TENANT", "NAME", "ROLE", "BY", "EXPIRES AT", "REVOKED AT"]);
+    for token in tokens {
+        table.row([
+            text(&token.id),
+            text(&token.tenant),
+            text(&token.name),
+            text(&token.role),
+            text(&token.created_by),
+            time(token.expires_at),
+            time(token.revoked_at),
+        ]);
+    }
+    table
+}

@@ -1,0 +1,151 @@
+//! Shows the lower limits that are announced, and puts them in force: when an operator confirms them, or when they are
+//! due. An announcement counts only while the file of a running process asks for it.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use sha2::{Digest, Sha256};
+use sqlx::{PgConnection, PgPool};
+
+use super::written::{class_of, shown};
+use hookgate_store::database::{begin, single};
+use hookgate_store::sql::audit::audit;
+use hookgate_store::sql::configuration::{self as store, Announced, Limits};
+use hookgate_store::sql::registry;
+use hookgate_store::sql::search::Stamp;
+
+/// The most changes that a sentence names.
+const NAMED: usize = 10;
+
+/// A shorter retention that a file asks for, and that is not in force yet.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Announcement {
+    /// Names exactly these changes. `POST /api/v1/configuration/confirm` takes it.
+    pub(crate) code: String,
+    pub(crate) changes: Vec<LowerLimit>,
+}
+
+/// A setting with which less would be kept.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct LowerLimit {
+    /// Its name in the file, such as `retention.standard`.
+    pub(crate) setting: String,
+    /// The value in force. Null if there is none yet, so that nothing is deleted.
+    pub(crate) from: Option<String>,
+    pub(crate) to: String,
+    /// When it takes effect by itself, unless an earlier release still receives webhooks. Null if it waits for an
+    /// operator.
+    pub(crate) due_at: Option<Stamp>,
+}
+
+impl Announcement {
+    fn of(announced: &[Announced], limits: &Limits) -> Option<Self> {
+        let change = |one: &Announced| LowerLimit {
+            setting: one.setting.clone(),
+            from: one.class.clone().or_else(|| limits.0.get(&one.setting).map(|value| shown(&one.setting, *value))),
+            to: shown(&one.setting, one.value),
+            due_at: one.due_at,
+        };
+        let changes: Vec<LowerLimit> = announced.iter().map(change).collect();
+        let all: Vec<String> = changes.iter().map(LowerLimit::phrase).collect();
+        let code = hex::encode(&Sha256::digest(all.join("\n").as_bytes())[..4]);
+        (!changes.is_empty()).then_some(Self { code, changes })
+    }
+
+    fn phrases(&self) -> String {
+        let mut phrases: Vec<String> = self.changes.iter().take(NAMED).map(LowerLimit::phrase).collect();
+        if self.changes.len() > NAMED {
+            phrases.push(format!("{} more, which `hookgate config show` lists", self.changes.len() - NAMED));
+        }
+        phrases.join(", ")
+    }
+
+    /// Says what would be deleted, and when.
+    pub(crate) fn sentence(&self) -> String {
+        let when = match self.changes.iter().filter_map(|change| change.due_at).min() {
+            Some(Stamp(due)) => format!("it begins to delete on {}", due.format("%Y-%m-%d at %H:%M UTC")),
+            None => "it deletes nothing until it is confirmed".to_owned(),
+        };
+        format!("a shorter retention is announced and not in force yet ({}); {when}", self.phrases())
+    }
+
+    pub(crate) fn step(&self) -> String {
+        format!(
+            "Put it in force now with `hookgate config confirm {}`; to keep the data, restore the values in the file and \
+             reload or restart",
+            self.code
+        )
+    }
+}
+
+impl LowerLimit {
+    fn phrase(&self) -> String {
+        format!("{} from {} to {}", self.setting, self.from.as_deref().unwrap_or("no limit"), self.to)
+    }
+}
+
+async fn wanted(conn: &mut PgConnection) -> sqlx::Result<Vec<Announced>> {
+    Ok(store::announced(conn).await?.into_iter().filter(|one| one.is_wanted).collect())
+}
+
+/// What is announced, if anything.
+pub(crate) async fn current(conn: &mut PgConnection) -> sqlx::Result<Option<Announcement>> {
+    Ok(Announcement::of(&wanted(conn).await?, &store::limits(conn).await?))
+}
+
+/// Puts the announcement in force, if it has this code. Otherwise returns what is announced instead, as an error.
+/// Transaction: the limits, the end of the announcement and the audit record commit together.
+pub(crate) async fn confirm(
+    pool: &PgPool,
+    code: &str,
+    actor: &str,
+) -> sqlx::Result<Result<Announcement, Option<Announcement>>> {
+    let mut tx = begin(pool).await?;
+    registry::lock(&mut tx).await?;
+    let wanted = wanted(&mut tx).await?;
+    match Announcement::of(&wanted, &store::limits(&mut tx).await?) {
+        Some(announcement) if announcement.code == code => {
+            apply(&mut tx, &wanted, &announcement, actor).await?;
+            tx.commit().await?;
+            log(&announcement, actor);
+            Ok(Ok(announcement))
+        }
+        other => Ok(Err(other)),
+    }
+}
+
+/// Puts the limits in force whose notice has run out. Transaction: as in [`confirm`].
+pub(super) async fn apply_due(pool: &PgPool) -> sqlx::Result<()> {
+    const ACTOR: &str = "maintenance";
+    // Look without the lock first, because the lock stops the recording of webhooks.
+    if !wanted(&mut *single(pool).await?).await?.iter().any(|one| one.is_due) {
+        return Ok(());
+    }
+    let mut tx = begin(pool).await?;
+    registry::lock(&mut tx).await?;
+    let due: Vec<Announced> = wanted(&mut tx).await?.into_iter().filter(|one| one.is_due).collect();
+    if let Some(announcement) = Announcement::of(&due, &store::limits(&mut tx).await?) {
+        apply(&mut tx, &due, &announcement, ACTOR).await?;
+        tx.commit().await?;
+        log(&announcement, ACTOR);
+    }
+    Ok(())
+}
+
+async fn apply(tx: &mut PgConnection, lower: &[Announced], shown: &Announcement, actor: &str) -> sqlx::Result<()> {
+    let (sources, classes): (Vec<&str>, Vec<&str>) =
+        lower.iter().filter_map(|one| class_of(&one.setting, one.value)).unzip();
+    store::set_classes(tx, &sources, &classes).await?;
+    let limits = lower.iter().filter(|one| class_of(&one.setting, one.value).is_none());
+    let limits: BTreeMap<String, i64> = limits.map(|one| (one.setting.clone(), one.value)).collect();
+    store::set_limits(tx, &Limits(limits)).await?;
+    store::withdraw(tx, &lower.iter().map(|one| one.setting.clone()).collect::<Vec<_>>()).await?;
+    registry::raise(tx).await?;
+    audit(tx, actor, "config.confirm", &shown.code, &json!({ "changes": shown.changes })).await
+}
+
+fn log(announcement: &Announcement, actor: &str) {
+    tracing::info!(by = actor, changes = announcement.phrases(), "retention.shortened");
+}

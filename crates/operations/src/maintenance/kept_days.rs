@@ -1,0 +1,80 @@
+//! Warns when unfinished jobs prevent expired daily partitions from being dropped. Logs one warning per handler a day.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use hookgate_store::sql::expired::Day;
+
+const DAILY: Duration = Duration::from_secs(24 * 3600);
+/// How often to look up which handlers' jobs still need expired partitions.
+const HOURLY: Duration = Duration::from_secs(3600);
+
+/// Limits how often warnings are logged. Remembers the last warning for each handler, and the time of the last check.
+#[derive(Debug, Default)]
+pub(super) struct KeptDays {
+    told: BTreeMap<String, Instant>,
+    asked: Option<Instant>,
+}
+
+/// A handler whose jobs still need expired daily partitions, with the number of those partitions and the oldest one.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Keeper {
+    pub(super) handler: String,
+    pub(super) days: usize,
+    pub(super) oldest: Day,
+}
+
+impl KeptDays {
+    /// Whether the hourly check for handlers that still need expired partitions is due.
+    pub(super) fn asks(&mut self, now: Instant) -> bool {
+        let is_due = self.asked.is_none_or(|asked| now.duration_since(asked) >= HOURLY);
+        if is_due {
+            self.asked = Some(now);
+        }
+        is_due
+    }
+
+    /// Returns the handlers to warn about, skipping those reported in the last 24 hours. `kept` lists each expired day
+    /// and the handlers that still need its payloads.
+    pub(super) fn news(&mut self, kept: Vec<(Day, Vec<String>)>, now: Instant) -> Vec<Keeper> {
+        let mut keepers: BTreeMap<String, Keeper> = BTreeMap::new();
+        for (day, handlers) in kept {
+            for handler in handlers {
+                let keeper =
+                    keepers.entry(handler.clone()).or_insert_with(|| Keeper { handler, days: 0, oldest: day.clone() });
+                keeper.days += 1;
+                if day.day < keeper.oldest.day {
+                    keeper.oldest = day.clone();
+                }
+            }
+        }
+        self.told.retain(|handler, told| keepers.contains_key(handler) && now.duration_since(*told) < DAILY);
+        let news: Vec<Keeper> =
+            keepers.into_values().filter(|keeper| !self.told.contains_key(&keeper.handler)).collect();
+        self.told.extend(news.iter().map(|keeper| (keeper.handler.clone(), now)));
+        news
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_handler_is_named_once_a_day_however_many_days_it_keeps() {
+        let day =
+            |of_month| Day { class: "short", day: chrono::NaiveDate::from_ymd_opt(2026, 1, of_month).expect("a day") };
+        let days = |handlers: &[&str]| -> Vec<(Day, Vec<String>)> {
+            (1..=3).rev().map(|n| (day(n), handlers.iter().map(|name| (*name).to_owned()).collect())).collect()
+        };
+        let (mut kept, now) = (KeptDays::default(), Instant::now());
+        let told = kept.news(days(&["gone"]), now);
+        assert_eq!(told, [Keeper { handler: "gone".to_owned(), days: 3, oldest: day(1) }]);
+        let later = |hours: u64| now + Duration::from_secs(hours * 3600);
+        assert_eq!(kept.news(days(&["gone"]), later(23)), []);
+        assert_eq!(kept.news(days(&["gone", "another"]), later(23)).len(), 1, "another one is news");
+        assert_eq!(kept.news(days(&["gone"]), later(24)).len(), 1);
+        assert_eq!(kept.news(Vec::new(), later(25)), []);
+        assert_eq!(kept.news(days(&["gone"]), later(26)).len(), 1, "it had ended meanwhile");
+    }
+}

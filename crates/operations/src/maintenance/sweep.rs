@@ -1,0 +1,160 @@
+//! Deletes the expired rows of one table in steps, faster than a busy gateway makes them.
+//!
+//! Time sets both measures. A step grows or shrinks so that it stays far below the statement timeout, on any disk. And
+//! a run earns its time with the rows that it deletes, so it is short while there is little to do.
+
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use futures_util::future::BoxFuture;
+use sqlx::{PgConnection, PgPool};
+
+use hookgate_base::sqlstate::ErrorClass;
+use hookgate_store::database::{query, single};
+use hookgate_store::sql::pages;
+
+/// How long a step should take. A request for a lane that a step has locked waits for as long.
+const STEP: Duration = Duration::from_millis(250);
+/// The fewest and the most rows that a step may delete.
+const ROWS: (i64, i64) = (100, 10_000);
+/// How long a run may search without finding anything.
+const SEARCH: Duration = Duration::from_secs(2);
+/// The time that each deleted row adds to a run.
+const EARNED: Duration = Duration::from_millis(1);
+/// The longest run, which leaves a margin to the time limit of a maintenance task.
+const LONGEST: Duration = Duration::from_secs(45);
+
+/// A running statement that deletes expired rows, and returns how many.
+type Purging<'c> = BoxFuture<'c, sqlx::Result<u64>>;
+
+/// What the sweep of a table remembers between its runs.
+#[derive(Debug)]
+pub(super) struct Sweep {
+    /// The most rows that the next step deletes.
+    rows: i64,
+    longest: Duration,
+    /// The page at which the next step begins, modulo the size of the table. It is random at first, so that gateways
+    /// work on different pages, and get to the end of a large table however often they restart.
+    page: i64,
+}
+
+impl Default for Sweep {
+    fn default() -> Self {
+        Self::one_of(1)
+    }
+}
+
+impl Sweep {
+    /// The sweep of one of the `tables` that share a maintenance task.
+    pub(super) fn one_of(tables: u32) -> Self {
+        Self { rows: 10 * ROWS.0, longest: LONGEST / tables, page: rand::random::<u32>().into() }
+    }
+
+    /// Sweeps a table in which an index finds the expired rows. `purge` deletes up to the given number, and returns how
+    /// many. Transaction: one for each step.
+    pub(super) async fn by_index(
+        &mut self,
+        pool: &PgPool,
+        purge: impl for<'c> Fn(&'c mut PgConnection, i64) -> Purging<'c>,
+    ) -> sqlx::Result<()> {
+        let mut run = Run::new(self.longest);
+        while run.has_time() && !self.step(pool, &mut run, &purge, self.rows).await? {}
+        Ok(())
+    }
+
+    /// Sweeps a table without such an index, which would slow down recording. A run goes on where the last one stopped,
+    /// and at most once around. `purge` also gets the pages to search. Transaction: one for each step.
+    pub(super) async fn by_pages(
+        &mut self,
+        pool: &PgPool,
+        table: &str,
+        purge: impl for<'c> Fn(&'c mut PgConnection, (Range<i64>, i64)) -> Purging<'c>,
+    ) -> sqlx::Result<()> {
+        let all = pages::count(&mut *single(pool).await?, table).await?;
+        let mut run = Run::new(self.longest);
+        let mut left = all;
+        while left > 0 && run.has_time() {
+            let first = self.page % all;
+            // The pages are limited too, because a step that finds no rows must not take too long either.
+            let end = all.min(first + left.min(self.rows / 2));
+            self.page = first;
+            if self.step(pool, &mut run, &purge, (first..end, self.rows)).await? {
+                (self.page, left) = (end, left - (end - first));
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs one step, and sizes the next. Returns whether it left nothing behind. A step that times out is repeated
+    /// smaller, unless it can't be.
+    async fn step<P>(
+        &mut self,
+        pool: &PgPool,
+        run: &mut Run,
+        purge: &impl for<'c> Fn(&'c mut PgConnection, P) -> Purging<'c>,
+        part: P,
+    ) -> sqlx::Result<bool> {
+        let limit = self.rows;
+        let began = Instant::now();
+        let purged = query(pool, async move |conn| purge(conn, part).await).await;
+        self.rows = resized(limit, began.elapsed());
+        match purged {
+            Ok(deleted) => {
+                let is_full = deleted >= limit.unsigned_abs();
+                run.deleted += deleted;
+                if is_full {
+                    run.busy += began.elapsed();
+                }
+                Ok(!is_full)
+            }
+            Err(error) if ErrorClass::of(&error) == Some(ErrorClass::Canceled) && self.rows < limit => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+/// The size of the step after one of `rows` that `took` this long. It at most doubles.
+fn resized(rows: i64, took: Duration) -> i64 {
+    ((rows as f64 * STEP.div_duration_f64(took).min(2.0)) as i64).clamp(ROWS.0, ROWS.1)
+}
+
+struct Run {
+    began: Instant,
+    longest: Duration,
+    deleted: u64,
+    /// The time of the steps that reached their limit. It is free, so that a slow database gets through its backlog too.
+    busy: Duration,
+}
+
+impl Run {
+    fn new(longest: Duration) -> Self {
+        Self { began: Instant::now(), longest, deleted: 0, busy: Duration::ZERO }
+    }
+
+    fn allowed(&self) -> Duration {
+        (SEARCH + self.busy + EARNED.mul_f64(self.deleted as f64)).min(self.longest)
+    }
+
+    fn has_time(&self) -> bool {
+        self.began.elapsed() < self.allowed()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_step_follows_the_time_that_the_last_one_took() {
+        let after = |rows, ms| resized(rows, Duration::from_millis(ms));
+        assert_eq!([after(1000, 0), after(1000, 200), after(1000, 500)], [2000, 1250, 500]);
+        assert_eq!([after(8000, 10), after(10_000, 5000), after(150, 5000)], [10_000, 500, 100]);
+    }
+
+    #[test]
+    fn a_run_earns_its_time_by_deleting() {
+        let seconds = |deleted| Run { deleted, ..Run::new(LONGEST) }.allowed().as_secs();
+        assert_eq!([seconds(0), seconds(10_500), seconds(1_000_000)], [2, 12, 45]);
+        assert_eq!(Run { busy: Duration::from_secs(30), ..Run::new(LONGEST) }.allowed().as_secs(), 32);
+    }
+}

@@ -1,0 +1,41 @@
+//! Warns that a command which selects deliveries leaves out the days that are in the archive.
+
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::client::Client;
+use super::table::sanitize;
+use hookgate_base::text::counted;
+
+/// The most days of sources that are counted.
+const MOST: usize = 1_000;
+
+/// The members of an archived day that are needed here.
+#[derive(Deserialize)]
+struct ArchivedDay {
+    source: String,
+    day: String,
+    deliveries: i64,
+    restored_until: Option<Value>,
+}
+
+/// Says on standard error which archived days the parameters `source`, `after` and `before` of `selection` cover.
+/// Restored days are in Postgres, so they don't count. An older gateway has no archive.
+pub(crate) async fn mention(client: &Client, selection: &[(&'static str, String)]) {
+    let mut range = selection.to_vec();
+    range.retain(|(name, _)| ["source", "after", "before"].contains(name));
+    let Ok((mut days, next)) = client.list::<ArchivedDay>("archive", &range, MOST).await else { return };
+    days.retain(|day| day.restored_until.is_none());
+    let (Some(newest), Some(oldest)) = (days.first(), days.last()) else { return };
+    let deliveries = counted(days.iter().map(|day| day.deliveries).sum::<i64>(), "delivery", "deliveries");
+    let at_least = if next.is_some() { "at least " } else { "" };
+    let when = match (&oldest.day, &newest.day) {
+        (first, last) if first == last => first.clone(),
+        (first, last) => format!("{first} to {last}"),
+    };
+    super::print_stderr(sanitize(&format!(
+        "This leaves out what is in the archive: {at_least}{deliveries} of {when}. `hookgate archive list` shows the \
+         days, and `hookgate archive restore --source {} --day {}` brings one back.",
+        newest.source, newest.day
+    )));
+}

@@ -1,0 +1,126 @@
+//! What every command of the command line uses: its output, its exit codes, and the client of the operator API.
+//!
+//! Standard output carries only the command's result; with `--json`, the result is one JSON value. Standard error
+//! carries one sentence about what went wrong and what to do. The exit code is one of [`exit::Exit`].
+
+pub(crate) mod archived_days;
+pub mod client;
+pub mod exit;
+pub mod format;
+pub(crate) mod id;
+mod job_count;
+#[cfg(test)]
+pub(crate) mod samples;
+pub mod screen;
+pub mod table;
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+
+use reqwest::Url;
+use serde::de::DeserializeOwned;
+
+use hookgate_config::internal::*;
+use hookgate_config::{ConfigError, LoadOptions, Mode, Rereader, Settings, env_file};
+
+pub(crate) use client::ApiResponse;
+pub use client::{Api, Client};
+pub(crate) use exit::{Exit, Failure};
+pub use id::Id;
+pub(crate) use job_count::JobCount;
+pub use screen::Screen;
+pub(crate) use table::{Columns, Table};
+
+/// A subcommand. Its name, its help and its arguments come from `#[derive(clap::Parser)]`.
+pub(crate) trait Run: clap::Parser {
+    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure>;
+}
+
+/// The context that every command gets: the configuration's location, the environment variables, and where to print
+/// output.
+pub struct Invocation {
+    /// Its `env` includes the variables of `--env-file`.
+    pub options: LoadOptions,
+    /// The file of `--env-file`, if it can be read again.
+    env_file: Option<PathBuf>,
+    pub screen: Screen,
+}
+
+impl Invocation {
+    pub fn new(config: Option<PathBuf>, json: bool) -> Self {
+        let options = LoadOptions::of_process(config, Mode::Serve);
+        let screen = Screen::new(json, options.env.get("COLUMNS").map(String::as_str));
+        Self { options, env_file: None, screen }
+    }
+
+    /// Adds the variables of the file named by `--env-file`.
+    pub fn read_env_file(&mut self, file: &Path) -> Result<(), ConfigError> {
+        self.options = self.options.clone().with_env_file(file)?;
+        // A pipe, as from `--env-file <(…)`, is empty the second time.
+        self.env_file = file.is_file().then(|| file.to_owned());
+        Ok(())
+    }
+
+    /// Returns a function that loads the configuration, and reads the env file anew each time.
+    pub fn reloader(&self, mode: Mode) -> impl Fn() -> Result<Settings, ConfigError> + Send + Sync + use<> {
+        let reader = Rereader::new(LoadOptions { mode, ..self.options.clone() }, self.env_file.clone());
+        move || reader.load()
+    }
+
+    pub fn config(&self, mode: Mode) -> Result<Settings, Failure> {
+        Ok(Settings::load(&LoadOptions { mode, ..self.options.clone() })?)
+    }
+
+    /// Fetches a list that has only one page, and prints it as a table or as JSON.
+    pub(crate) async fn print_list<T: DeserializeOwned>(
+        &self,
+        api: &Api,
+        path: &str,
+        table: fn(&[ApiResponse<T>]) -> Table,
+    ) -> Result<(), Failure> {
+        let items = Client::connect(self, api)?.all(path).await?;
+        self.screen.table(&table(&items));
+        self.screen.value(&serde_json::json!({ "items": items }));
+        Ok(())
+    }
+
+    pub fn variable(&self, name: &str) -> Option<&str> {
+        self.options.env.get(name).map(String::as_str)
+    }
+
+    /// Like [`Self::variable`], but fails if the env file has a line for it that can't be read.
+    pub fn needed_variable(&self, name: &str) -> Result<Option<&str>, Failure> {
+        env_file::variable(&self.options.env, name).map_err(Failure::no)
+    }
+
+    /// The value of the variable that an option such as `--token-env` names.
+    pub fn variable_named_by(&self, option: &str, name: &str) -> Result<&str, Failure> {
+        self.needed_variable(name)?.ok_or_else(|| {
+            let unset = Failure::usage(format!("{option} names {name}, which is not set"));
+            match env_file::advice(&self.options.env, &env_file::beside(None), name) {
+                Some(advice) => unset.advise(advice),
+                None => unset,
+            }
+        })
+    }
+}
+
+/// The URL at which this machine reaches a listener. A wildcard address (`0.0.0.0` or `::`) is replaced by loopback.
+pub fn local_url(listener: SocketAddr) -> Url {
+    let ip = match listener.ip() {
+        IpAddr::V4(ip) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
+        IpAddr::V6(ip) if ip.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
+        ip => ip,
+    };
+    let address = SocketAddr::new(ip, listener.port());
+    match Url::parse(&format!("http://{address}")) {
+        Ok(url) => url,
+        Err(error) => unreachable!("an address and a port make a URL: {error}"),
+    }
+}
+
+/// Writes a line to standard error. `eprintln!` would panic if the terminal is gone.
+pub fn print_stderr(line: impl std::fmt::Display) {
+    use std::io::Write as _;
+    let _ = writeln!(std::io::stderr(), "{line}");
+}

@@ -1,0 +1,141 @@
+//! Tells callers apart by their credentials. This module does no I/O.
+
+use std::sync::Arc;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use hookgate_idempotency::contract::Covers;
+use http::header::{CONTENT_TYPE, COOKIE};
+use http::request::Parts;
+use percent_encoding::percent_decode_str;
+use sha2::{Digest, Sha256};
+
+use hookgate_config::{ApiProxySettings, Credentials, only_names_a_caller};
+use hookgate_net::http::echoed_secrets::in_header as credential_forms;
+
+/// A credential: its place (`h`eader, `c`ookie or `q`uery), its name and its value.
+type Part<'a> = (u8, &'a [u8], &'a [u8]);
+
+/// Who sent a request. There is no `Debug`, because this holds credentials.
+pub(super) struct Caller {
+    /// The same for all requests with the same credentials.
+    pub(super) hash: String,
+    /// The credentials, in each form in which a response may quote them.
+    pub(super) forms: Arc<[Vec<u8>]>,
+    /// Those forms that are hidden from a person too, who must see amounts and accounts.
+    pub(super) secrets: Vec<Vec<u8>>,
+    /// The query's parameters that are credentials, as they were sent.
+    pub(super) parameters: Vec<String>,
+    /// The credentials' names, as `credentials` would list them.
+    pub(super) names: String,
+    /// The request has none of the listed `credentials`, so the default ones count. They may change between tries.
+    pub(super) is_guessed: bool,
+}
+
+impl Caller {
+    /// After a slip in `credentials`, or with another way to log in, all callers would count as one. So a request that
+    /// has none of the listed ones is read as if there were no list.
+    pub(super) fn of(proxy: &ApiProxySettings, parts: &Parts) -> Self {
+        let caller = Self::by(proxy.credentials(), parts);
+        if caller.forms.is_empty() && proxy.credentials.as_ref().is_some_and(|listed| !listed.is_empty()) {
+            return Self { is_guessed: true, ..Self::by(proxy.credentials().by_default(), parts) };
+        }
+        caller
+    }
+
+    fn by(credentials: Credentials<'_>, parts: &Parts) -> Self {
+        let mut found: Vec<Part<'_>> = Vec::new();
+        let (mut forms, mut accounts) = (Vec::new(), Vec::new());
+        for (name, value) in parts.headers.iter().filter(|(name, _)| credentials.has_header(name.as_str())) {
+            if name != COOKIE {
+                found.push((b'h', name.as_str().as_bytes(), value.as_bytes()));
+                let kind = if only_names_a_caller(name.as_str()) { &mut accounts } else { &mut forms };
+                kind.extend(credential_forms(value));
+                kind.extend(key_as_user(value.as_bytes()));
+                continue;
+            }
+            for cookie in value.as_bytes().split(|byte| *byte == b';').map(<[u8]>::trim_ascii) {
+                let mut halves = cookie.splitn(2, |byte| *byte == b'=');
+                let name = halves.next().unwrap_or_default().trim_ascii();
+                let value = halves.next().unwrap_or_default();
+                if credentials.has_cookie(name) {
+                    found.push((b'c', name, value));
+                    forms.push(value.to_vec());
+                }
+            }
+        }
+        let parameters: Vec<&str> = pairs(parts).filter(|pair| is_credential(credentials, pair)).collect();
+        for (name, value) in parameters.iter().copied().map(halves) {
+            found.push((b'q', name.as_bytes(), value.as_bytes()));
+            forms.extend([value.as_bytes().to_vec(), percent_decode_str(value).collect()]);
+        }
+        // Repeated names keep their order, because servers take the first or the last.
+        found.sort_by_key(|(place, name, _)| (*place, *name));
+        let secrets = forms.iter().filter(|form| !may_be_an_amount(form)).cloned().collect();
+        forms.append(&mut accounts);
+        forms.sort();
+        forms.dedup();
+        let names = found.iter().map(listed_as).collect::<Vec<_>>().join(", ");
+        let mut hasher = Sha256::new();
+        for (place, name, value) in found {
+            hasher.update([place]);
+            for part in [name, value] {
+                hasher.update((part.len() as u64).to_be_bytes());
+                hasher.update(part);
+            }
+        }
+        let parameters = parameters.into_iter().map(str::to_owned).collect();
+        Self {
+            hash: hex::encode(hasher.finalize()),
+            forms: forms.into(),
+            secrets,
+            parameters,
+            names,
+            is_guessed: false,
+        }
+    }
+}
+
+/// A cookie or a parameter without a value may be all secret, so its name is left out.
+fn listed_as((place, name, value): &Part<'_>) -> String {
+    let place = match place {
+        b'h' => "header",
+        b'c' => "cookie",
+        _ => "query",
+    };
+    format!("{place}:{}", if value.is_empty() { "?".into() } else { String::from_utf8_lossy(name) })
+}
+
+/// What a request asks for, whoever sends it. So it stays the same when a token in its query is renewed.
+pub(super) fn fingerprint(proxy: &ApiProxySettings, parts: &Parts, body: &[u8]) -> [u8; 16] {
+    let query: Vec<&str> = pairs(parts).filter(|pair| !is_credential(proxy.credentials(), pair)).collect();
+    let (mut bare, ()) = http::Request::new(()).into_parts();
+    bare.method = super::message::meant_method(parts);
+    // Flask and FastAPI redirect to add or remove a last slash. The client follows under the same key, on each try.
+    let path = parts.uri.path().strip_suffix('/').filter(|path| !path.is_empty()).unwrap_or(parts.uri.path());
+    bare.uri = format!("{path}?{}", query.join("&")).parse().unwrap_or_else(|_| parts.uri.clone());
+    bare.headers.extend(parts.headers.get(CONTENT_TYPE).map(|kind| (CONTENT_TYPE, kind.clone())));
+    Covers::default().of(&bare, body)
+}
+
+fn may_be_an_amount(value: &[u8]) -> bool {
+    value.len() < 16 && value.iter().all(|byte| byte.is_ascii_digit() || b".,-".contains(byte))
+}
+
+fn pairs(parts: &Parts) -> impl Iterator<Item = &str> {
+    parts.uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty())
+}
+
+fn halves(pair: &str) -> (&str, &str) {
+    pair.split_once('=').unwrap_or((pair, ""))
+}
+
+fn is_credential(credentials: Credentials<'_>, pair: &str) -> bool {
+    credentials.has_parameter(&percent_decode_str(halves(pair).0).decode_utf8_lossy())
+}
+
+/// Stripe and others take the API key as the user's name in `Basic`: <https://docs.stripe.com/api/authentication>
+fn key_as_user(value: &[u8]) -> Option<Vec<u8>> {
+    let (scheme, token) = value.split_at_checked(6)?;
+    let pair = BASE64_STANDARD.decode(token.trim_ascii()).ok().filter(|_| scheme.eq_ignore_ascii_case(b"basic "))?;
+    pair.split(|byte| *byte == b':').next().map(<[u8]>::to_vec)
+}

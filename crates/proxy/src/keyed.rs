@@ -1,0 +1,188 @@
+//! A changing request with a key: reads it, finds its key, and claims that.
+
+use std::borrow::Cow;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::response::IntoResponse;
+use bytes::Bytes;
+use hookgate_idempotency::Problem;
+use hookgate_idempotency::contract::{named_key, preferred_wait};
+use http::request::Parts;
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use sha2::{Digest, Sha256};
+
+use super::attempt::Attempt;
+use super::caller::{self, Caller};
+use super::{Answer, AskApproval, DerivedKey, Matched, Outcome, Proxy, Shared, message, outcome};
+use crate::keys::{Found, Request, Resend};
+use hookgate_base::fields;
+use hookgate_base::unpack::{Packed, polled_aside};
+use hookgate_config::{KeyField, RouteSettings};
+use hookgate_providers::fields::Fields;
+use hookgate_receive::body::BodyError;
+
+/// How much longer a lease is than the calls to the API, so that their result can be stored.
+const TO_STORE: Duration = Duration::from_secs(10);
+/// A longer derived key is replaced with its hash.
+const LONGEST_KEY: usize = 255;
+/// What is escaped in the values of a derived key, so that they don't run into each other.
+const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
+
+/// Goes on in a task of its own once the request is read, so that a caller who leaves finds the response later.
+pub(super) async fn answer(
+    proxy: &Arc<Proxy>,
+    shared: &Arc<Shared>,
+    matched: Option<Matched>,
+    parts: Parts,
+    body: Body,
+) -> Answer {
+    let (body, memory) = match shared.limits.read(&parts, body, proxy.max_body).await {
+        Ok(read) => read,
+        Err(why) => return outcome::unread(why, proxy.max_body),
+    };
+    let proxy = Arc::clone(proxy);
+    let in_task = Arc::clone(shared);
+    let running = shared.keyed.spawn(async move {
+        let _memory = memory;
+        let route = proxy.route(matched.as_ref());
+        let values = matched.map(|(_, values)| values).unwrap_or_default();
+        let preparing = || prepare(&proxy, route, &values, &parts, body.clone());
+        let (prepared, unpacked) = match Packed::of_map(&parts.headers, &body) {
+            None => (preparing(), None),
+            Some(packed) => match in_task.limits.unpacking(packed, &proxy.unpacking, preparing).await {
+                Ok((prepared, memory)) => (prepared, Some(memory)),
+                Err(_) => return outcome::unread(BodyError::NoMemory, proxy.max_body),
+            },
+        };
+        match prepared {
+            Ok((request, attempt)) => polled_aside(unpacked.is_some(), pin!(claim(&in_task, &request, attempt))).await,
+            Err(refused) => *refused,
+        }
+    });
+    running.await.unwrap_or_else(|_| (Outcome::Uncertain, Problem::Uncertain.into_response()))
+}
+
+async fn claim(shared: &Shared, request: &Request, attempt: Attempt<'_>) -> Answer {
+    let (outcome, problem) = match shared.keys.claim(request, &shared.stop).await {
+        Found::Send(claimed) => {
+            let is_in_doubt = claimed.is_uncertain();
+            return attempt.send(claimed, is_in_doubt).await;
+        }
+        Found::Doubt(claimed, ago) => return attempt.look_up(claimed, ago).await,
+        Found::Replay(response) => return (Outcome::Replayed, response),
+        Found::Held(hold) => (Outcome::Held(hold), Problem::Held { hold }),
+        Found::Rejected => (Outcome::Rejected, Problem::Rejected),
+        Found::OtherCaller => {
+            if attempt.proxy.other_caller.take_turn() {
+                tracing::warn!(
+                    proxy = request.proxy,
+                    counted = hookgate_store::sql::storable(&request.credential_names, 500),
+                    "proxy.other_caller: a request came again under its key with other credentials, and got 409. If one \
+                     of those that counted changes between tries, list the others in `credentials`"
+                );
+            }
+            (Outcome::OtherCaller, Problem::OtherCaller)
+        }
+        Found::Running => (Outcome::Running, Problem::Running),
+        Found::Uncertain => (Outcome::Uncertain, Problem::Uncertain),
+        Found::Reused => (Outcome::Reused, Problem::KeyReused),
+        Found::Gone { location } => (Outcome::Gone, Problem::AnswerGone { location }),
+        Found::Unavailable => (Outcome::Unavailable, Problem::Unavailable),
+    };
+    (outcome, problem.into_response())
+}
+
+/// Does all that can refuse a request before anything is claimed.
+fn prepare<'a>(
+    proxy: &'a Proxy,
+    route: Option<&'a RouteSettings>,
+    values: &[String],
+    parts: &'a Parts,
+    body: Bytes,
+) -> Result<(Request, Attempt<'a>), Box<Answer>> {
+    let settings = &proxy.settings;
+    let applied = proxy.settings.applied(route);
+    let named: Vec<(String, String)> = (route.into_iter().flat_map(|route| route.path.names()).zip(values))
+        .map(|(name, value)| (format!("path:{name}"), value.clone()))
+        .collect();
+    let is_read = |route: &&RouteSettings| route.key.is_some() || route.hold_when.is_some();
+    let content = message::content(&parts.headers, &body);
+    let (derived, is_held) = match route.filter(is_read) {
+        Some(route) => {
+            let fields = fields::of(&parts.headers, parts.uri.query(), &body);
+            let key = route.key.as_deref().map(|key| derived_key(route, key, &named, parts, &fields)).transpose();
+            let is_held = route.hold_when.as_ref().is_some_and(|when| when.applies(Some(route.name.as_str()), &fields));
+            (key.map_err(|why| Box::new(outcome::key_missing(&format!("the key can't be made: {why}"))))?, is_held)
+        }
+        None => (None, false),
+    };
+    let is_derived = derived.is_some() || parts.extensions.get::<DerivedKey>().is_some();
+    let key = match derived {
+        Some(key) => key,
+        None => named_key(&parts.headers, settings.key_header.0.as_str())
+            .and_then(|key| key.ok_or(Problem::KeyMissing))
+            .map_err(|problem| Box::new((Outcome::Invalid, problem.into_response())))?,
+    };
+    let asked = parts.extensions.get::<AskApproval>();
+    let Caller { hash, forms, secrets, parameters, names, is_guessed } = Caller::of(settings, parts);
+    let (has_lookup, has_put) = route.map_or((false, false), |route| (route.lookup.is_some(), route.put.is_some()));
+    let preferred = preferred_wait(&parts.headers).min(applied.timeout);
+    let names_wait = |value: &http::HeaderValue| value.as_bytes().windows(4).any(|it| it.eq_ignore_ascii_case(b"wait"));
+    let request = Request {
+        proxy: proxy.name.to_string(),
+        route: route.map(|route| route.name.to_string()),
+        caller: hash,
+        key: key.clone(),
+        is_derived,
+        fingerprint: caller::fingerprint(settings, parts, &content),
+        method: message::meant_method(parts),
+        target: parts.uri.path_and_query().map_or("/", |target| target.as_str()).to_owned(),
+        credentials: forms,
+        secrets,
+        credential_names: names,
+        passes_key: applied.pass_key.is_some()
+            || route.and_then(|it| it.put.as_ref()).is_some_and(|it| it.contains("{key}")),
+        lease: applied.timeout.saturating_mul(if has_lookup { 2 } else { 1 }).saturating_add(TO_STORE),
+        wait: if parts.headers.get_all("prefer").iter().any(names_wait) { preferred } else { applied.timeout },
+        wait_for_approval: preferred,
+        hold: (is_held || asked.is_some()).then(|| content.clone()),
+        hold_for: asked.and_then(|asked| asked.hold_for).or(route.and_then(|route| route.hold_for)),
+        resend: if has_put { Resend::Always } else { applied.key_ttl.map_or(Resend::Never, Resend::Within) },
+        has_lookup,
+        guard_twins: settings.credentials_rotate || is_guessed,
+    };
+    let own_key = (applied.pass_key.is_none() && !has_put).then_some(key);
+    let attempt = Attempt { proxy, route, applied, parts, body, named, parameters, own_key };
+    attempt.check().map_err(|why| Box::new(outcome::invalid(&why)))?;
+    Ok((request, attempt))
+}
+
+/// The key from a route's fields, such as `POST /orders/{}/refunds 17 shoes`. It lacks the route's name, so that a
+/// rename frees no key.
+fn derived_key(
+    route: &RouteSettings,
+    key: &[KeyField],
+    named: &[(String, String)],
+    parts: &Parts,
+    fields: &Fields<'_>,
+) -> Result<String, String> {
+    let mut text = format!("{} {}", parts.method, route.path.shape());
+    if route.path.is_open() {
+        text = format!("{} {}", parts.method, hookgate_config::plain_path(parts.uri.path()));
+    }
+    for field in key {
+        let value = match field {
+            KeyField::Other(field) => fields::text(fields, field)?,
+            KeyField::Path(name) => {
+                let found = named.iter().find(|(known, _)| known.strip_prefix("path:") == Some(name.as_str()));
+                Cow::Borrowed(found.ok_or("the path lacks a part of it")?.1.as_str())
+            }
+        };
+        text.push(' ');
+        text.extend(utf8_percent_encode(&value, ESCAPED));
+    }
+    Ok(if text.len() > LONGEST_KEY { hex::encode(Sha256::digest(text.as_bytes())) } else { text })
+}

@@ -1,0 +1,163 @@
+//! The keys of proxied requests: claims one before its request is sent, and stores the response for repeats.
+//!
+//! These are the keys of `hookgate-idempotency`'s `Effect`, in the gateway's schema. A claim also begins its attempt, so
+//! a write takes two commits, which it shares with the requests that arrive at the same time (`writers.rs`).
+
+mod claimed;
+mod request;
+pub mod stored;
+mod writers;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::response::Response;
+use hookgate_idempotency::contract::{Patience, replayed};
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
+
+use crate::sql::proxy_keys::{Claim, Outcome};
+use claimed::Before;
+pub(crate) use claimed::Claimed;
+use hookgate_base::sealing::DataKeys;
+use hookgate_base::startup::Startup;
+use hookgate_store::database::{Pools, polled, query};
+use hookgate_store::sql::data_keys;
+pub(crate) use request::{Request, Resend};
+use writers::Writers;
+
+/// How many requests may wait for a rival or an approval at once. Further ones get their answer without waiting.
+const WAITERS: usize = 4096;
+
+/// The keys of all proxies of a process.
+#[derive(Debug, Clone)]
+pub struct ProxyKeys(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    writers: Writers,
+    data_keys: Arc<DataKeys>,
+    startup: Startup,
+    waiters: Semaphore,
+}
+
+/// What a claim found.
+#[derive(Debug)]
+pub enum Found {
+    /// The request may be sent: it is new, or approved, or safe to repeat by [`Request::resend`].
+    Send(Claimed),
+    /// An earlier attempt may have taken effect, and ended this long ago. Ask the lookup, and then finish the key with
+    /// its answer, send the request, or release the key.
+    Doubt(Claimed, Duration),
+    /// The stored response, with `Idempotent-Replayed: true`.
+    Replay(Response),
+    /// The request was never sent, and waits for approval under this number of `hookgate held`.
+    Held(i64),
+    /// The request was never sent, and a person or `hold_for` rejected it.
+    Rejected,
+    Running,
+    /// An earlier attempt may have taken effect, and only a person can settle that. It stays so after a rejection.
+    Uncertain,
+    /// The key belongs to a request with other content.
+    Reused,
+    /// The request was carried out, and its response is not stored.
+    Gone {
+        location: Option<String>,
+    },
+    /// The same request was sent under the same key with other credentials.
+    OtherCaller,
+    /// The key can't be checked now. The cause is logged, and nothing may be sent.
+    Unavailable,
+}
+
+impl ProxyKeys {
+    /// Starts the tasks that write. They connect at the first claim, and end with the last clone.
+    pub fn start(pools: &Pools, data_keys: Arc<DataKeys>, startup: Startup) -> Self {
+        Self(Arc::new(Shared { writers: Writers::start(pools), data_keys, startup, waiters: Semaphore::new(WAITERS) }))
+    }
+
+    /// Claims the request's key, or says why the request must not be sent. Waits for a rival, and for an approval, as
+    /// long as the request says. After `stop`, it does not wait for an approval.
+    ///
+    /// Dropping this future while it waits is safe. Use a [`Claimed`] in a task that outlives the caller's connection,
+    /// because one that is dropped leaves its key uncertain.
+    pub async fn claim(&self, request: &Request, stop: &CancellationToken) -> Found {
+        if !self.0.startup.is_complete() {
+            return Found::Unavailable;
+        }
+        let Ok(claim) = request.claim(&self.0.data_keys).map(Arc::new) else { return Found::Unavailable };
+        let mut for_rival = Patience::new(request.wait, &self.0.waiters);
+        let mut for_approval = Patience::new(request.wait_for_approval, &self.0.waiters);
+        loop {
+            let Some(outcome) = self.0.writers.claim(claim.clone()).await else { return Found::Unavailable };
+            let found = self.found(request, &claim, outcome).await;
+            let waits = match found {
+                Found::Running => for_rival.pause().await,
+                Found::Held(_) => for_approval.pause().await && !stop.is_cancelled(),
+                _ => false,
+            };
+            if !waits {
+                return found;
+            }
+        }
+    }
+
+    async fn found(&self, request: &Request, claim: &Claim, outcome: Outcome) -> Found {
+        let Outcome { state, status, answer, location, downstream, hold, was_owner, was_until, ago } = outcome;
+        let claimed = |before| Claimed {
+            keys: self.clone(),
+            attempt: claim.attempt,
+            downstream: downstream.unwrap_or(claim.downstream),
+            before,
+            credentials: request.credentials.clone(),
+        };
+        match (state.as_str(), was_owner.zip(was_until)) {
+            ("claimed", _) => Found::Send(claimed(Before::Free)),
+            ("approved", Some((held, until))) => Found::Send(claimed(Before::Approved { held, until })),
+            ("again", Some((earlier, ended))) => Found::Send(claimed(Before::Uncertain { earlier, ended })),
+            ("doubt", Some((earlier, ended))) => {
+                let ago = ago.and_then(|ago| Duration::try_from_secs_f64(ago).ok()).unwrap_or_default();
+                Found::Doubt(claimed(Before::Uncertain { earlier, ended }), ago)
+            }
+            ("finished", _) => self.replay(request, claim, status.unwrap_or(0), &answer.unwrap_or_default()).await,
+            ("gone", _) => self.gone(request, claim, location).await,
+            ("held", _) => hold.map_or(Found::Uncertain, Found::Held),
+            ("rejected", _) => Found::Rejected,
+            ("running", _) => Found::Running,
+            ("reused", _) => Found::Reused,
+            ("other_caller", _) => Found::OtherCaller,
+            // A newer release may add states. Nothing is sent for them.
+            _ => Found::Uncertain,
+        }
+    }
+
+    async fn replay(&self, request: &Request, claim: &Claim, status: i16, answer: &[u8]) -> Found {
+        let id = claim.attempt.key;
+        let keys = &*self.0.data_keys;
+        let opened = match stored::open_known(keys, id, answer) {
+            Some(opened) => opened,
+            None => polled(query(self.0.writers.pool(), async |conn| stored::open(conn, keys, id, answer).await)).await,
+        };
+        match opened {
+            Ok(answer) => replayed(status, &stored::with_credentials(answer, id, &request.credentials))
+                .map_or(Found::Gone { location: None }, Found::Replay),
+            // Its data key was deleted.
+            Err(sqlx::Error::Decode(_)) => Found::Gone { location: None },
+            Err(error) => {
+                hookgate_store::outage::noted::<()>(writers::STEP, &Err(error));
+                Found::Unavailable
+            }
+        }
+    }
+
+    async fn gone(&self, request: &Request, claim: &Claim, mut location: Option<String>) -> Found {
+        let id = claim.attempt.key;
+        let keys = &*self.0.data_keys;
+        if let Some((number, sealed)) = location.as_deref().and_then(hookgate_base::sealing::sealed_text) {
+            let cipher = query(self.0.writers.pool(), async |conn| data_keys::cipher(conn, keys, number).await);
+            location = polled(cipher).await.ok().and_then(|cipher| cipher.open_text(id, &sealed).ok());
+        }
+        let restored = |text: String| stored::with_credentials(text.into_bytes(), id, &request.credentials);
+        Found::Gone { location: location.and_then(|text| String::from_utf8(restored(text)).ok()) }
+    }
+}

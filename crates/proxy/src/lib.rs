@@ -1,0 +1,276 @@
+//! A proxy in front of an API: passes requests and responses on unchanged, and sends a request with a key only once.
+//!
+//! Promises:
+//!
+//! - Reads, and requests without a key, are streamed and need no database.
+//! - A request with a key is claimed before it is sent, and goes on to its end if its caller leaves.
+//! - A request that may have taken effect is sent again only if the API drops repeats, or on proof, or a person's word.
+//! - A stored response goes only to the credentials that got it first.
+
+#![allow(missing_docs, reason = "most items are public only to the other crates")]
+
+#[macro_use(module_path)]
+extern crate hookgate_base;
+
+mod attempt;
+mod caller;
+mod keyed;
+pub mod keys;
+#[cfg(feature = "mcp")]
+pub mod mcp;
+mod message;
+mod outcome;
+pub mod sql;
+mod stream;
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::fmt;
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::{Duration, Instant};
+
+use arc_swap::ArcSwap;
+use axum::Router;
+use axum::body::Body;
+use axum::extract::Request;
+use axum::response::Response;
+use http::request::Parts;
+use hyper::body::Incoming;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::keys::ProxyKeys;
+use hookgate_base::hops;
+use hookgate_base::lock::locked;
+use hookgate_base::unpack::Turns;
+use hookgate_config::{ApiProxySettings, Name, RouteSettings, Settings, climbs};
+use hookgate_net::dialer::Dialer;
+use hookgate_net::http::service::NoAnswer;
+use hookgate_net::http::upstream::Upstream;
+use hookgate_receive::body::BodyLimits;
+use hookgate_receive::serve::Line;
+use hookgate_telemetry as telemetry;
+pub(crate) use outcome::Outcome;
+
+/// The least time between two log lines of one kind about one proxy.
+const BETWEEN_WARNINGS: Duration = Duration::from_secs(60);
+
+/// A request's extension: it waits for approval, whatever its route says.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct AskApproval {
+    pub(crate) hold_for: Option<Duration>,
+}
+
+/// A request's extension: the key in its header was derived from its content, and its caller can't choose another.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct DerivedKey;
+
+/// One proxy, as one configuration has it. A request keeps it through a reload.
+pub struct Proxy {
+    name: Name,
+    settings: ApiProxySettings,
+    max_body: usize,
+    upstream: Upstream,
+    unpacking: Turns,
+    no_answer: Warning,
+    other_caller: Warning,
+    /// The counter of the most frequent outcome, so that a read need not look it up.
+    passed: OnceLock<metrics::Counter>,
+}
+
+/// When a kind of log line was last written.
+#[derive(Default)]
+struct Warning(Mutex<Option<Instant>>);
+
+impl Warning {
+    /// Whether to write the line now.
+    fn take_turn(&self) -> bool {
+        let mut last = locked(&self.0);
+        let is_due = last.is_none_or(|at| at.elapsed() >= BETWEEN_WARNINGS);
+        if is_due {
+            *last = Some(Instant::now());
+        }
+        is_due
+    }
+}
+
+impl fmt::Debug for Proxy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Proxy").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
+/// The proxies of a configuration. Opens no connection.
+pub fn configured(config: &Settings, dialer: &Dialer) -> Result<BTreeMap<Name, Arc<Proxy>>, String> {
+    let each = config.proxies.iter().map(|(name, settings)| {
+        let upstream = Upstream::new(settings, dialer).map_err(|why| format!("`proxy.{name}`: {why}"))?;
+        let settings = settings.clone();
+        let max_body = config.server.max_body;
+        let (no_answer, other_caller, passed) = Default::default();
+        Ok((
+            name.clone(),
+            Arc::new(Proxy {
+                name: name.clone(),
+                settings,
+                max_body,
+                upstream,
+                unpacking: Turns::single(),
+                no_answer,
+                other_caller,
+                passed,
+            }),
+        ))
+    });
+    each.collect()
+}
+
+/// What the proxies of a process share.
+#[derive(Debug)]
+pub struct Shared {
+    pub keys: ProxyKeys,
+    pub limits: BodyLimits,
+    /// The requests with a key, which a stopping process waits for.
+    pub keyed: TaskTracker,
+    pub stop: CancellationToken,
+}
+
+/// Takes every request. Each response has its [`Outcome`] as an extension.
+pub fn router(current: Arc<ArcSwap<Proxy>>, shared: Arc<Shared>) -> Router {
+    Router::new().fallback_service(tower::service_fn(move |request: Request| {
+        let proxy = current.load_full();
+        let shared = Arc::clone(&shared);
+        async move {
+            let line = request.extensions().get::<Line>().cloned().unwrap_or_default();
+            let origin = outcome::admitted_origin(request.headers(), &proxy.settings.key_header.0);
+            let method = request.method().clone();
+            let (outcome, mut response) = proxy.answer(&shared, request).await;
+            if let Some(origin) = origin {
+                outcome::show_error_to(origin, &mut response);
+            }
+            proxy.count(outcome);
+            response.extensions_mut().insert(outcome);
+            if !method.is_safe() {
+                let status = response.status().as_u16();
+                let outcome = outcome.as_str();
+                tracing::debug!(proxy = proxy.name.as_str(), %method, status, outcome, "proxy.answered");
+            }
+            // A read can be made again. The events that answer a change come only once, so they get the grace.
+            Ok::<_, Infallible>(stream::watched(response, line, method.is_safe().then_some(&shared.stop)))
+        }
+    }))
+}
+
+type Answer = (Outcome, Response);
+
+/// A request's route: its place in the proxy's list, and the values of the names in its path.
+type Matched = (usize, Vec<String>);
+
+impl Proxy {
+    async fn answer(self: &Arc<Self>, shared: &Arc<Shared>, request: Request) -> Answer {
+        let (mut parts, body) = request.into_parts();
+        let path = parts.uri.path();
+        if !path.starts_with('/') || parts.method == http::Method::CONNECT {
+            return outcome::invalid("the request has no path: use the proxy's address as the API's base URL");
+        }
+        if self.settings.to.path() != "/" && climbs(path) {
+            return outcome::invalid("the path has `..` in it, which could lead out of the API: remove that");
+        }
+        if message::prepare(&mut parts, self.settings.pass_host) >= hops::MOST {
+            return outcome::circle();
+        }
+        let matched = self.matched(&parts);
+        let route = self.route(matched.as_ref());
+        let changes = message::methods(&parts).any(|method| !method.is_safe());
+        if changes {
+            match self.has_key(&parts, route) {
+                Ok(true) => return Box::pin(keyed::answer(self, shared, matched, parts, body)).await,
+                Ok(false) => {}
+                Err(refused) => return *refused,
+            }
+        }
+        let timeout = self.settings.applied(route).timeout;
+        let Some(request) = message::outgoing(parts.method, &self.url(&parts.uri), parts.headers, body) else {
+            return outcome::too_long();
+        };
+        match self.send(request, timeout).await {
+            Ok(response) => (Outcome::Passed, response.map(Body::new)),
+            Err(Silence::Unreachable) => outcome::unreachable(),
+            Err(_) if changes => outcome::no_answer(Outcome::Unanswered, false),
+            Err(_) => outcome::read_unanswered(),
+        }
+    }
+
+    fn count(&self, outcome: Outcome) {
+        let counter = || {
+            let name = self.name.to_string();
+            metrics::counter!(telemetry::PROXY_REQUESTS, "proxy" => name, "outcome" => outcome.as_str())
+        };
+        match outcome {
+            Outcome::Passed => self.passed.get_or_init(counter).increment(1),
+            _ => counter().increment(1),
+        }
+    }
+
+    /// An API may follow a header that overrides the method, or ignore it. So of their routes, one that holds counts.
+    fn matched(&self, parts: &Parts) -> Option<Matched> {
+        let of_method = |method: http::Method| {
+            let takes_it = |route: &RouteSettings| route.method.as_ref().is_none_or(|own| own.0 == method);
+            let mut routes = self.settings.route.iter().enumerate().filter(|(_, route)| takes_it(route));
+            routes.find_map(|(place, route)| Some((place, route.path.matches(parts.uri.path())?)))
+        };
+        let holds = |matched: &Matched| self.route(Some(matched)).is_some_and(|route| route.hold_when.is_some());
+        message::methods(parts).filter_map(of_method).max_by_key(holds)
+    }
+
+    fn route(&self, matched: Option<&Matched>) -> Option<&RouteSettings> {
+        self.settings.route.get(matched?.0)
+    }
+
+    /// Whether a changing request brings a key, or gets one from its route. Refuses it if it needs one and has none.
+    fn has_key(&self, parts: &Parts, route: Option<&RouteSettings>) -> Result<bool, Box<Answer>> {
+        let header = &self.settings.key_header.0;
+        let has_key = route.is_some_and(|route| route.key.is_some()) || parts.headers.contains_key(header);
+        if !has_key && (self.settings.applied(route).require_key || parts.extensions.get::<AskApproval>().is_some()) {
+            return Err(Box::new(outcome::key_missing(&format!("the request needs a key in the header {header}"))));
+        }
+        Ok(has_key)
+    }
+
+    fn url(&self, asked: &http::Uri) -> String {
+        let target = asked.path_and_query().map_or("/", |target| target.as_str());
+        [self.settings.to.as_str().trim_end_matches('/'), target].concat()
+    }
+
+    /// Sends a request at most once, and waits for the head of its response, which it returns as the caller gets it.
+    async fn send(&self, request: Request, timeout: Duration) -> Result<http::Response<Incoming>, Silence> {
+        let (silence, why) = match self.upstream.send(request, timeout).await {
+            Some(Ok(response)) => return Ok(message::relayed(response, &self.settings.to)),
+            Some(Err(NoAnswer { why, was_sent: false })) => (Silence::Unreachable, why),
+            Some(Err(NoAnswer { why, was_sent: true })) => (Silence::Broken, why),
+            None => (Silence::TimedOut, "the API did not answer within `timeout`".to_owned()),
+        };
+        if self.no_answer.take_turn() {
+            tracing::warn!(proxy = self.name.as_str(), why, "proxy.no_answer: this is logged at most once a minute");
+        }
+        Err(silence)
+    }
+}
+
+/// Why the API gave no response.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Silence {
+    /// Nothing was sent.
+    Unreachable,
+    Broken,
+    TimedOut,
+}
+
+impl Silence {
+    fn why(self) -> &'static str {
+        match self {
+            Self::Unreachable => "the API can't be reached",
+            Self::Broken => "the connection to the API broke before its response was complete",
+            Self::TimedOut => "the API did not answer within `timeout`",
+        }
+    }
+}

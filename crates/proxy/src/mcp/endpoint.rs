@@ -1,0 +1,112 @@
+//! `/mcp/NAME`: admits a caller, reads its message, and hands that to the SDK.
+//! <https://modelcontextprotocol.io/specification/2026-07-28/basic/transports>
+
+use std::sync::{Arc, Weak};
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::response::{IntoResponse, Response};
+use axum::routing::any;
+use http::header::{HOST, ORIGIN, WWW_AUTHENTICATE};
+use http::request::Parts;
+use http::{HeaderValue, StatusCode};
+use http_body_util::Full;
+use rmcp::transport::streamable_http_server::session::never::NeverSessionManager;
+use rmcp::transport::streamable_http_server::{StreamableHttpServerConfig, StreamableHttpService};
+use tower::ServiceExt;
+
+use super::Tools;
+use super::caller::Caller;
+use super::command::Source;
+use super::route::Proxy;
+use super::server::{Server, Target};
+use hookgate_config::declared_name;
+use hookgate_receive::body::BodyLimits;
+use hookgate_receive::{Ingest, reply};
+
+#[derive(Clone)]
+struct Sources {
+    router: Router,
+    tools: Arc<Tools>,
+    limits: BodyLimits,
+}
+
+/// Adds `/mcp/SOURCE` to the router of `/in/SOURCE`.
+pub fn beside_sources(router: Router, tools: Arc<Tools>, limits: BodyLimits) -> Router {
+    let sources = Sources { router: router.clone(), tools, limits };
+    router.route("/mcp/{*address}", any(of_source).with_state(sources))
+}
+
+async fn of_source(State(sources): State<Sources>, request: Request) -> Response {
+    let (parts, body) = request.into_parts();
+    // The source's name, and its URL key if it has one.
+    let address = parts.uri.path().strip_prefix("/mcp/").unwrap_or_default().trim_end_matches('/');
+    let name = address.split('/').next().unwrap_or_default();
+    let tools = sources.tools.0.load().by_source.get(declared_name(name)).cloned();
+    let Some(tools) = tools else { return reply::unknown_source() };
+    let source = Source::new(sources.router, address, &parts);
+    match source.admit().await {
+        Ok(max_body) => {
+            serve(Server { tools, target: Target::Source(source) }, (parts, body), &sources.limits, max_body).await
+        }
+        Err(mut refusal) => {
+            if refusal.status() == StatusCode::UNAUTHORIZED {
+                refusal.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+            }
+            *refusal
+        }
+    }
+}
+
+/// Answers `/mcp/NAME` before the router of the proxy `name` does, as long as that has tools.
+///
+/// They are not served beside the sources, whose port is open to the internet. An API that trusts its network would
+/// then be open too.
+pub fn beside_proxy(name: &str, router: Router, tools: Arc<Tools>, limits: BodyLimits, ingest: Weak<Ingest>) -> Router {
+    let proxied = Arc::new(Proxied { name: name.to_owned(), router: router.clone(), tools, limits, ingest });
+    let answer = any(of_proxy).with_state(proxied);
+    router.route(&format!("/mcp/{name}"), answer.clone()).route(&format!("/mcp/{name}/"), answer)
+}
+
+struct Proxied {
+    name: String,
+    router: Router,
+    tools: Arc<Tools>,
+    limits: BodyLimits,
+    ingest: Weak<Ingest>,
+}
+
+async fn of_proxy(State(proxied): State<Arc<Proxied>>, request: Request) -> Response {
+    let offered = proxied.tools.0.load_full();
+    let router = proxied.router.clone();
+    let Some(tools) = offered.by_proxy.get(&proxied.name).cloned() else {
+        let Ok(response) = router.oneshot(request).await;
+        return response;
+    };
+    let (parts, body) = request.into_parts();
+    let proxy =
+        Proxy { name: proxied.name.clone(), router, caller: Caller::of(&parts), ingest: proxied.ingest.clone() };
+    serve(Server { tools, target: Target::Proxy(proxy) }, (parts, body), &proxied.limits, offered.max_body).await
+}
+
+async fn serve(server: Server, (mut parts, body): (Parts, Body), limits: &BodyLimits, max_body: usize) -> Response {
+    // The specification demands this against DNS rebinding. No web page is a client, so no origin is valid.
+    if parts.headers.contains_key(ORIGIN) {
+        let why = "web pages can't call these tools: send the request without the header Origin";
+        return (StatusCode::FORBIDDEN, why).into_response();
+    }
+    let (body, _memory) = match limits.read(&parts, body, max_body).await {
+        Ok(read) => read,
+        Err(why) => return reply::body_error(why),
+    };
+    parts.headers.entry(HOST).or_insert(HeaderValue::from_static("localhost"));
+    let config = StreamableHttpServerConfig::default()
+        .with_legacy_session_mode(false)
+        .with_json_response(true)
+        .disable_allowed_hosts()
+        .with_max_request_body_bytes(max_body);
+    let service =
+        StreamableHttpService::new(move || Ok(server.clone()), Arc::new(NeverSessionManager::default()), config);
+    service.handle(http::Request::from_parts(parts, Full::new(body))).await.map(Body::new)
+}

@@ -1,0 +1,193 @@
+//! Sends a call through a proxy's route, and tells from the proxy's outcome what became of it.
+
+use std::sync::Weak;
+
+use axum::Router;
+use axum::body::to_bytes;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use bytes::Bytes;
+use http::header::CONTENT_TYPE;
+use http::{HeaderName, HeaderValue, Method, StatusCode};
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+use tower::ServiceExt;
+
+use super::caller::Caller;
+use super::key::{self, Place};
+use super::outcome::{IN_BASE64, NOT_KEPT, Outcome, State};
+use super::server::Call;
+use super::{Tool, encoding};
+use crate::{AskApproval, DerivedKey, Outcome as Proxied};
+use hookgate_config::{ApiProxySettings, RouteSettings};
+use hookgate_receive::Ingest;
+use hookgate_receive::command::ProxiedCall;
+
+/// The largest response that a model is given.
+const LARGEST: usize = 1 << 20;
+
+/// What a tool needs to know of its route.
+#[derive(Debug, Clone)]
+pub(super) struct Route {
+    pub(super) settings: RouteSettings,
+    key_header: HeaderName,
+}
+
+impl Route {
+    pub(super) fn of(proxy: &ApiProxySettings, settings: &RouteSettings) -> Self {
+        Self { settings: settings.clone(), key_header: proxy.key_header.0.clone() }
+    }
+
+    fn method(&self) -> Method {
+        self.settings.method.as_ref().map_or(Method::POST, |method| method.0.clone())
+    }
+
+    pub(super) fn only_reads(&self) -> bool {
+        self.method().is_safe()
+    }
+}
+
+/// What `hookgate runs` shows of a call.
+pub(super) struct Logged {
+    key: Option<String>,
+    outcome: &'static str,
+    status: Option<StatusCode>,
+    hold: Option<i64>,
+}
+
+impl Logged {
+    pub(super) fn refused(why: &'static str) -> Self {
+        Self { key: None, outcome: why, status: None, hold: None }
+    }
+}
+
+/// A proxy, as one caller reaches it.
+#[derive(Clone)]
+pub(super) struct Proxy {
+    pub(super) name: String,
+    pub(super) router: Router,
+    pub(super) caller: Caller,
+    /// Keeps the log of calls.
+    pub(super) ingest: Weak<Ingest>,
+}
+
+impl Proxy {
+    pub(super) async fn send(&self, call: &Call<'_>, route: &Route) -> Outcome {
+        // All routes of a proxy share their keys, and to charge an order is not to refund it.
+        let scoped = |key: &String| key::hashed(&json!([route.method().as_str(), route.settings.path.shape(), key]));
+        let key = call.key.as_ref().map(scoped);
+        let request = match self.request(call, route, key.as_deref()) {
+            Ok(request) => request,
+            Err(why) => {
+                self.log(call.tool, call.place, Logged::refused("arguments_invalid")).await;
+                return Outcome::new(State::Invalid).because(why);
+            }
+        };
+        let Ok(response) = self.router.clone().oneshot(request).await;
+        let (parts, body) = response.into_parts();
+        let proxied = parts.extensions.get().copied().unwrap_or(Proxied::Uncertain);
+        let outcome = read(proxied, parts.status, to_bytes(body, LARGEST).await.ok());
+        let is_of_api = matches!(proxied, Proxied::Passed | Proxied::Sent | Proxied::Declined | Proxied::Replayed);
+        let hold = if let Proxied::Held(hold) = proxied { Some(hold) } else { None };
+        let logged = Logged { key, outcome: proxied.as_str(), status: is_of_api.then_some(parts.status), hold };
+        self.log(call.tool, call.place, logged).await;
+        outcome
+    }
+
+    fn request(&self, call: &Call<'_>, route: &Route, key: Option<&str>) -> Result<axum::extract::Request, String> {
+        let method = route.method();
+        let (path, rest) = encoding::path(route.settings.path.as_str(), &call.arguments)?;
+        let has_body = !method.is_safe() && method != Method::DELETE;
+        let query = if has_body { String::new() } else { encoding::form(&rest) };
+        let target = if query.is_empty() { path } else { format!("{path}?{query}") };
+        let mut request =
+            self.caller.request(method, &target, &Place::default()).ok_or("the arguments are too long")?;
+        let headers = request.headers_mut();
+        headers.remove(&route.key_header);
+        if let Some(key) = key.and_then(|key| HeaderValue::from_str(key).ok()) {
+            headers.insert(route.key_header.clone(), key);
+        }
+        if has_body {
+            let (kind, body) = match call.tool.form {
+                true => ("application/x-www-form-urlencoded", encoding::form(&rest)),
+                false => ("application/json", Value::Object(rest).to_string()),
+            };
+            headers.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+            *request.body_mut() = body.into();
+        }
+        request.extensions_mut().insert(DerivedKey);
+        if call.needs_approval(&self.caller) {
+            request.extensions_mut().insert(AskApproval { hold_for: call.tool.hold_for });
+        }
+        Ok(request)
+    }
+
+    pub(super) async fn log(&self, tool: &Tool, place: &Place, Logged { key, outcome, status, hold }: Logged) {
+        let Some(ingest) = self.ingest.upgrade() else { return };
+        let (task, step) = (place.task.as_deref(), place.step.as_deref());
+        let proxy = self.name.as_str();
+        let route = tool.operation();
+        let tool = tool.name.as_str();
+        ProxiedCall { proxy, route, tool, task, step, key, outcome, status, hold }.keep(&ingest).await;
+    }
+}
+
+/// `body` is `None` if it was too large, or broke off.
+fn read(proxied: Proxied, status: StatusCode, body: Option<Bytes>) -> Outcome {
+    let answered = |state| {
+        let detail = match (&body, state) {
+            (None, _) => Some(format!("the API answered {status}, and {NOT_KEPT}")),
+            (Some(body), _) if str::from_utf8(body).is_err() => {
+                Some(format!("the API answered {status}, and {IN_BASE64}"))
+            }
+            (_, State::Completed) => None,
+            _ => Some(format!("the API answered {status}")),
+        };
+        Outcome { detail, result: body.as_deref().and_then(as_json), ..Outcome::new(state) }
+    };
+    let is_refused_login = matches!(status.as_u16(), 401 | 403 | 407);
+    match proxied {
+        Proxied::Passed if status.is_success() => answered(State::Completed),
+        Proxied::Passed | Proxied::Declined if is_refused_login => answered(State::Refused),
+        Proxied::Passed if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS => {
+            answered(State::Unavailable)
+        }
+        Proxied::Passed => answered(State::Failed),
+        Proxied::Declined => answered(State::Unavailable),
+        Proxied::Sent | Proxied::Replayed | Proxied::Found => {
+            let state = match status.as_u16() {
+                // A redirect after a POST often leads to what it has made.
+                200..=299 | 302 | 303 => State::Completed,
+                // As for a command, these can mean that it was done before.
+                408..=410 | 500.. => State::Uncertain,
+                _ => State::Failed,
+            };
+            Outcome { is_repeated: proxied != Proxied::Sent, ..answered(state) }
+        }
+        Proxied::Held(hold) => Outcome { id: Some(hold.to_string()), ..Outcome::new(State::Held) }
+            .because("it is carried out only when this call is repeated after the approval"),
+        Proxied::Rejected => Outcome::new(State::Rejected),
+        Proxied::Running => Outcome { is_repeated: true, ..Outcome::new(State::Pending) },
+        Proxied::Uncertain => Outcome::new(State::Uncertain),
+        Proxied::OtherCaller => Outcome::new(State::Refused).because(
+            "an earlier call with other credentials had the same key, and may have taken effect. Only those get its result",
+        ),
+        Proxied::Reused => Outcome::new(State::KeyReused),
+        Proxied::Gone => Outcome { is_repeated: true, ..Outcome::new(State::Gone) },
+        Proxied::Unavailable | Proxied::Unreachable | Proxied::Unanswered => Outcome::new(State::Unavailable),
+        Proxied::Invalid => {
+            let problem: Value = body.and_then(|body| serde_json::from_slice(&body).ok()).unwrap_or_default();
+            Outcome::new(State::Invalid).because(problem["detail"].as_str().unwrap_or("the request is invalid"))
+        }
+    }
+}
+
+/// JSON as it is, and anything else as a string.
+fn as_json(body: &[u8]) -> Option<String> {
+    match serde_json::from_slice::<&RawValue>(body) {
+        Ok(json) => Some(json.get().to_owned()),
+        Err(_) if body.is_empty() => None,
+        Err(_) => Some(
+            Value::from(str::from_utf8(body).map_or_else(|_| BASE64_STANDARD.encode(body), str::to_owned)).to_string(),
+        ),
+    }
+}

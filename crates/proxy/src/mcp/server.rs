@@ -1,0 +1,172 @@
+//! Lists the tools, and takes a call from its arguments to its outcome. A [`Server`] serves one HTTP request.
+
+use std::sync::Arc;
+
+use http::HeaderValue;
+use http::header::CONTENT_TYPE;
+use http::request::Parts;
+use rmcp::model::{
+    CallToolRequestParams, CallToolResponse, CallToolResult, ContentBlock, Implementation, ListToolsResult,
+    PaginatedRequestParams, ServerCapabilities, ServerConfig, ToolAnnotations,
+};
+use rmcp::service::RequestContext;
+use rmcp::{ErrorData, RoleServer, ServerHandler};
+use serde_json::{Map, Value};
+
+use super::Tool;
+use super::arguments::Arguments;
+use super::caller::Caller;
+use super::command::Source;
+use super::key::{self, Place};
+use super::outcome::{Outcome, State};
+use super::route::{Logged, Proxy};
+use hookgate_base::fields;
+
+const INSTRUCTIONS: &str = "Each of these tools that changes something takes effect once, however often a call is \
+    repeated. After an error, a timeout or a restart, call it again with exactly the same arguments: that is safe, and \
+    returns the first result. Never change the arguments to get past a call that is pending, held, rejected or uncertain.";
+
+#[derive(Clone)]
+pub(super) struct Server {
+    pub(super) tools: Arc<Vec<Tool>>,
+    pub(super) target: Target,
+}
+
+/// Where the calls go.
+#[derive(Clone)]
+pub(super) enum Target {
+    Source(Source),
+    Proxy(Proxy),
+}
+
+/// What makes the key of a tool's calls.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Keyed {
+    ByArguments,
+    ByStep,
+    ByRoute,
+    /// The tool only reads.
+    Not,
+}
+
+impl Keyed {
+    fn of(tool: &Tool) -> Self {
+        match &tool.route {
+            Some(route) if route.only_reads() => Self::Not,
+            Some(route) if route.settings.key.is_some() => Self::ByRoute,
+            _ if tool.key.is_empty() => Self::ByStep,
+            _ => Self::ByArguments,
+        }
+    }
+}
+
+/// A call that can be sent.
+pub(super) struct Call<'a> {
+    pub(super) tool: &'a Tool,
+    pub(super) place: &'a Place,
+    pub(super) arguments: Arguments,
+    /// `None` if the route makes the key, or needs none.
+    pub(super) key: Option<String>,
+}
+
+/// Why a call is not sent: the word for `hookgate runs`, the state, and what the caller is told.
+type Refusal = (&'static str, State, String);
+
+impl<'a> Call<'a> {
+    fn of(tool: &'a Tool, place: &'a Place, given: Map<String, Value>) -> Result<Self, Refusal> {
+        const NO_STEP: &str = "this tool needs a task and a step, which the agent's program must send as hookgate/task \
+            and hookgate/step in the call's _meta, or in the headers Hookgate-Task and Hookgate-Step";
+        let invalid = |faults: String| ("arguments_invalid", State::Invalid, faults);
+        let arguments = Arguments::of(given, &tool.input_schema.rules).map_err(invalid)?;
+        let key = match Keyed::of(tool) {
+            Keyed::ByArguments => Some(key::of_arguments(&tool.key, &arguments).map_err(invalid)?),
+            Keyed::ByStep => Some(place.key().ok_or_else(|| ("key_missing", State::Refused, NO_STEP.to_owned()))?),
+            Keyed::ByRoute | Keyed::Not => None,
+        };
+        Ok(Self { tool, place, arguments, key })
+    }
+
+    /// Whether the tool's own condition makes this call wait for a person.
+    pub(super) fn needs_approval(&self, caller: &Caller) -> bool {
+        self.tool.hold_when.as_ref().is_some_and(|when| {
+            let mut headers = caller.headers.clone();
+            let body = self.arguments.to_json();
+            headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+            when.applies(Some(self.tool.operation()), &fields::of(&headers, None, body.as_bytes()))
+        })
+    }
+}
+
+impl Server {
+    async fn call(&self, tool: &Tool, given: Map<String, Value>, place: Result<Place, String>) -> Outcome {
+        let place = match place {
+            Ok(place) => place,
+            Err(why) => return self.refuse(tool, &Place::default(), ("key_invalid", State::Refused, why)).await,
+        };
+        match (Call::of(tool, &place, given), &self.target, &tool.route) {
+            (Err(refusal), ..) => self.refuse(tool, &place, refusal).await,
+            (Ok(call), Target::Source(source), _) => source.send(&call).await,
+            (Ok(call), Target::Proxy(proxy), Some(route)) => proxy.send(&call, route).await,
+            (Ok(_), Target::Proxy(_), None) => Outcome::new(State::Refused).because("the tool has no route"),
+        }
+    }
+
+    async fn refuse(&self, tool: &Tool, place: &Place, (word, state, why): Refusal) -> Outcome {
+        match &self.target {
+            Target::Source(source) => source.log_refusal(tool, place, word).await,
+            Target::Proxy(proxy) => proxy.log(tool, place, Logged::refused(word)).await,
+        }
+        Outcome::new(state).because(why)
+    }
+}
+
+impl ServerHandler for Server {
+    fn get_info(&self) -> ServerConfig {
+        ServerConfig::new(ServerCapabilities::builder().enable_tools().build())
+            .with_server_info(Implementation::new("hookgate", env!("CARGO_PKG_VERSION")))
+            .with_instructions(INSTRUCTIONS)
+    }
+
+    async fn list_tools(
+        &self,
+        _: Option<PaginatedRequestParams>,
+        _: RequestContext<RoleServer>,
+    ) -> Result<ListToolsResult, ErrorData> {
+        let listed = |tool: &Tool| {
+            let keyed = Keyed::of(tool);
+            let schema = Arc::new(tool.input_schema.json.clone());
+            // Under another step, the same arguments take effect again.
+            let hints = ToolAnnotations::new().read_only(keyed == Keyed::Not).idempotent(keyed != Keyed::ByStep);
+            rmcp::model::Tool::new(tool.name.to_string(), tool.description.clone(), schema).with_annotations(hints)
+        };
+        Ok(ListToolsResult::with_all_items(self.tools.iter().map(listed).collect()))
+    }
+
+    async fn call_tool(
+        &self,
+        request: CallToolRequestParams,
+        context: RequestContext<RoleServer>,
+    ) -> Result<CallToolResponse, ErrorData> {
+        let Some(tool) = self.tools.iter().find(|tool| tool.name.as_str() == &*request.name) else {
+            let names: Vec<&str> = self.tools.iter().map(|tool| tool.name.as_str()).collect();
+            return Err(ErrorData::invalid_params(format!("there is no such tool: use {}", names.join(" or ")), None));
+        };
+        let headers = context.extensions.get::<Parts>().map(|parts| parts.headers.clone()).unwrap_or_default();
+        let place = Place::of(&context.meta.0.0, &headers);
+        let outcome = self.call(tool, request.arguments.unwrap_or_default(), place).await;
+        let same = match Keyed::of(tool) {
+            Keyed::ByArguments => format!("`{}`", tool.key.join("` and `")),
+            Keyed::ByStep => "task and step".to_owned(),
+            Keyed::ByRoute | Keyed::Not => "identifying arguments".to_owned(),
+        };
+        let content = vec![ContentBlock::text(outcome.text(&same))];
+        // A program that reads only `isError` must not take a call that still waits for a success.
+        let mut result = if outcome.state == State::Completed {
+            CallToolResult::success(content)
+        } else {
+            CallToolResult::error(content)
+        };
+        result.structured_content = Some(outcome.structured(&same));
+        Ok(result.into())
+    }
+}

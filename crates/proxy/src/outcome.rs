@@ -1,0 +1,139 @@
+//! What became of a proxied request, and the errors with which a proxy answers in the API's place.
+
+use std::time::Duration;
+
+use axum::response::{IntoResponse, Response};
+use hookgate_idempotency::contract::{Refusal, Retry};
+use http::header::{ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_ORIGIN, CONTENT_TYPE, ORIGIN, RETRY_AFTER};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+
+use super::Answer;
+use hookgate_receive::body::BodyError;
+
+/// What became of a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    /// A read, or a request without a key. The response is the API's.
+    Passed,
+    /// The response is the API's, and is stored.
+    Sent,
+    /// The API refused the request for now, as with 429. Its key is still usable.
+    Declined,
+    Replayed,
+    /// The lookup has shown that an earlier attempt took effect, and the response is the lookup's.
+    Found,
+    /// It waits for approval, under this number of `hookgate held`.
+    Held(i64),
+    Rejected,
+    Running,
+    /// This attempt or an earlier one may have taken effect. The response may be the API's.
+    Uncertain,
+    Reused,
+    Gone,
+    OtherCaller,
+    Unavailable,
+    Unreachable,
+    /// A read or a request without a key was sent, and no response came.
+    Unanswered,
+    Invalid,
+}
+
+impl Outcome {
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::Passed => "passed",
+            Self::Sent => "sent",
+            Self::Declined => "declined",
+            Self::Replayed => "replayed",
+            Self::Found => "found",
+            Self::Held(_) => "held",
+            Self::Rejected => "rejected",
+            Self::Running => "running",
+            Self::Uncertain => "uncertain",
+            Self::Reused => "reused",
+            Self::Gone => "gone",
+            Self::OtherCaller => "other_caller",
+            Self::Unavailable => "unavailable",
+            Self::Unreachable => "unreachable",
+            Self::Unanswered => "unanswered",
+            Self::Invalid => "invalid",
+        }
+    }
+}
+
+pub(super) fn invalid(why: &str) -> Answer {
+    (Outcome::Invalid, refusal(StatusCode::BAD_REQUEST, "request-invalid", "The request is invalid", why, false))
+}
+
+pub(super) fn too_long() -> Answer {
+    invalid("the path and the query are too long")
+}
+
+pub(super) fn key_missing(why: &str) -> Answer {
+    (Outcome::Invalid, refusal(StatusCode::BAD_REQUEST, "key-missing", "The key is missing", why, false))
+}
+
+pub(super) fn unread(why: BodyError, limit: usize) -> Answer {
+    let (outcome, status, why) = match why {
+        BodyError::TooLarge => {
+            let why = format!("the body is longer than {limit} bytes: send a shorter one, or raise `server.max_body`");
+            let status = StatusCode::PAYLOAD_TOO_LARGE;
+            return (Outcome::Invalid, refusal(status, "body-too-large", "The body is too large", &why, false));
+        }
+        BodyError::TooSlow => (Outcome::Invalid, StatusCode::REQUEST_TIMEOUT, "the body came too slowly"),
+        BodyError::Broken => (Outcome::Invalid, StatusCode::BAD_REQUEST, "the body is incomplete"),
+        BodyError::NoMemory => (Outcome::Unavailable, StatusCode::SERVICE_UNAVAILABLE, "the proxy is busy"),
+    };
+    let why = format!("{why}, and nothing was sent: send the same request again");
+    (outcome, refusal(status, "body-unread", "The body was not read", &why, true))
+}
+
+pub(super) fn circle() -> Answer {
+    let why = "the request has passed too many gateways: check that the proxy's `to` does not lead back to it";
+    (Outcome::Invalid, refusal(StatusCode::LOOP_DETECTED, "circle", "The request runs in a circle", why, false))
+}
+
+pub(super) fn unreachable() -> Answer {
+    (Outcome::Unreachable, Refusal::unreachable().into_response())
+}
+
+/// `can_settle` says whether a repeat is safe, and finds out what happened.
+pub(super) fn no_answer(outcome: Outcome, can_settle: bool) -> Answer {
+    (outcome, Refusal::no_answer(can_settle).into_response())
+}
+
+pub(super) fn read_unanswered() -> Answer {
+    let detail = Some("the API did not answer: send the request again".to_owned());
+    (Outcome::Unanswered, Refusal { detail, ..Refusal::no_answer(true) }.into_response())
+}
+
+/// For a repeat that could not find out what happened, although a later one may.
+pub(super) fn unsettled(why: &str, wait: Option<Duration>) -> Answer {
+    let why = format!("an earlier attempt may have taken effect ({why}): send the same request again later");
+    let mut response = refusal(StatusCode::CONFLICT, "uncertain", "The outcome is uncertain", &why, true);
+    if let Some(wait) = wait {
+        response.headers_mut().insert(RETRY_AFTER, HeaderValue::from(wait.as_secs().saturating_add(1)));
+    }
+    (Outcome::Uncertain, response)
+}
+
+/// The origin of a page's request, if the API has admitted that in a preflight. A browser makes one before it sends a key
+/// or JSON: <https://fetch.spec.whatwg.org/#cors-safelisted-request-header>
+pub(super) fn admitted_origin(headers: &HeaderMap, key_header: &HeaderName) -> Option<HeaderValue> {
+    let origin = headers.get(ORIGIN)?;
+    let is_json = headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
+    (is_json || headers.contains_key(key_header)).then(|| origin.clone())
+}
+
+/// Lets a page read an error of the proxy's own, which it would otherwise take for a failure of the network.
+pub(super) fn show_error_to(origin: HeaderValue, response: &mut Response) {
+    if response.extensions().get::<Refusal>().is_some() {
+        let headers = response.headers_mut();
+        headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+        headers.insert(ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
+    }
+}
+
+fn refusal(status: StatusCode, name: &'static str, title: &'static str, why: &str, retry: bool) -> Response {
+    Refusal::new(status, name, title, why, if retry { Retry::Soon } else { Retry::No }).into_response()
+}

@@ -1,0 +1,4 @@
+//! The statements for the keys of proxied requests. They follow the rules of `hookgate_store::sql`.
+
+pub mod proxy_holds;
+pub mod proxy_keys;

@@ -1,0 +1,110 @@
+//! Queries for the table `proxy_holds`, which stores the proxied requests that wait for a person, and the decisions on
+//! them. Lock a request's key before its hold.
+
+use chrono::{DateTime, Utc};
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
+use uuid::Uuid;
+
+use super::proxy_keys::{Attempt, seconds};
+use hookgate_config::Retention;
+use hookgate_store::sql::statement::sql;
+
+/// Opens a hold for each uncertain key that has none, or only for the key `only`. `why` is stored in the clear.
+pub async fn open_uncertain(conn: &mut PgConnection, only: Option<Uuid>, why: &str) -> sqlx::Result<()> {
+    macro_rules! opening {
+        ($keys:literal) => {
+            concat!(
+                "insert into hookgate.proxy_holds (id, key, attempt, proxy, route, request, downstream, why, expires_at)
+                 select nextval('hookgate.holds_id_seq'), k.id, k.owner, k.tenant, k.operation, k.key, k.downstream, $2,
+                        clock_timestamp() + k.hold_for
+                   from hookgate.proxy_keys k
+                  where k.began_at is not null and k.status is null and k.lease_until <= clock_timestamp()
+                    and not exists (select from hookgate.proxy_holds h where h.attempt = k.owner) and ",
+                $keys,
+                " on conflict (attempt) do nothing"
+            )
+        };
+    }
+    let query = if only.is_some() { opening!("k.id = $1") } else { opening!("$1::uuid is null") };
+    sql!(query, only, why).run(conn).await
+}
+
+/// A hold, as a decision needs it.
+#[derive(Debug, FromRow)]
+pub struct Hold {
+    #[sqlx(flatten)]
+    pub attempt: Attempt,
+    pub proxy: String,
+    pub route: Option<String>,
+    /// Whether the request was sent, and may have taken effect.
+    pub is_uncertain: bool,
+    pub decision: Option<String>,
+    pub decided_by: Option<String>,
+}
+
+pub async fn find(conn: &mut PgConnection, id: i64) -> sqlx::Result<Option<Hold>> {
+    let query = "\
+         select key, attempt, proxy, route, why is not null as is_uncertain, decision, decided_by
+           from hookgate.proxy_holds where id = $1";
+    sql!(query, id).optional(conn).await
+}
+
+/// Locks the hold's key, stores the decision and returns its time. Returns `None` if the hold has a decision, or its
+/// attempt does not own the key any more.
+pub async fn decide(
+    conn: &mut PgConnection,
+    attempt: Attempt,
+    (decision, by, reason): (&str, &str, &str),
+) -> sqlx::Result<Option<DateTime<Utc>>> {
+    let query = "select 1 from hookgate.proxy_keys where id = $1 and owner = $2 and status is null for update";
+    if sql!(query, attempt.key, attempt.owner).optional_value::<i32>(conn).await?.is_none() {
+        return Ok(None);
+    }
+    let query = "\
+         update hookgate.proxy_holds set decision = $2, decided_at = clock_timestamp(), decided_by = $3, reason = $4
+          where attempt = $1 and decision is null returning decided_at";
+    sql!(query, attempt.owner, decision, by, reason).optional_value(conn).await
+}
+
+/// The condition that the hold `h` waits for a person.
+pub const WAITS: &str = "\
+     (h.decision is null
+      and exists (select from hookgate.proxy_keys k where k.id = h.key and k.owner = h.attempt and k.status is null))";
+
+/// Returns the ids of waiting holds that have expired, earliest deadline first.
+pub async fn expired(conn: &mut PgConnection, limit: i64) -> sqlx::Result<Vec<i64>> {
+    let query = format!(
+        "select id from hookgate.proxy_holds h where {WAITS} and h.expires_at <= now() order by h.expires_at limit $1"
+    );
+    sql!(AssertSqlSafe(query), limit).values(conn).await
+}
+
+/// For each proxy that has any: its name, the requests that wait for approval, and the uncertain ones.
+pub async fn waiting(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, i64, i64)>> {
+    let query = format!(
+        "select proxy, count(*) - count(why), count(why) from hookgate.proxy_holds h where {WAITS} group by 1 order by 1"
+    );
+    sql!(AssertSqlSafe(query)).all(conn).await
+}
+
+/// Deletes the holds that a repeat has settled. Of decided ones, clears the request after `retention.short`, and
+/// deletes the row after `retention.receipts`, unless its key is still parked.
+pub async fn purge(conn: &mut PgConnection, retention: &Retention) -> sqlx::Result<()> {
+    // A running attempt may give the key back to the hold.
+    let query = "\
+         delete from hookgate.proxy_holds h
+          where decision is null and not exists (
+                select from hookgate.proxy_keys k
+                 where k.id = h.key and k.status is null
+                   and (k.owner = h.attempt or (k.began_at is not null and k.lease_until > now())))";
+    sql!(query).run(conn).await?;
+    let query = "\
+         update hookgate.proxy_holds set request = null, body = null
+          where decision is not null and decided_at < now() - make_interval(secs => $1) and request is not null";
+    sql!(query, seconds(retention.short)).run(conn).await?;
+    let query = "\
+         delete from hookgate.proxy_holds h
+          where decision is not null and decided_at < now() - make_interval(secs => $1)
+            and not exists (select from hookgate.proxy_keys k where k.id = h.key and k.status is null)";
+    sql!(query, seconds(retention.receipts)).run(conn).await
+}

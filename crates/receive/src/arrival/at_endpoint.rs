@@ -1,0 +1,55 @@
+//! What is different about a request to an endpoint: its template's settings and subscriptions decide what happens, and
+//! its rows get the endpoint's own ids. So receipts and lanes never cross endpoints.
+//!
+//! In memory, an arrival names subscriptions as the routing table does. Ids are exchanged where rows are built.
+
+use std::sync::Arc;
+
+use super::Arrival;
+use super::event::describe;
+use hookgate_config::is_endpoint;
+use hookgate_store::registry::{RoutedSource, RoutingTable};
+use hookgate_store::sql::sources::OwnIds;
+
+impl Arrival {
+    pub(crate) fn is_at_endpoint(&self) -> bool {
+        is_endpoint(&self.source)
+    }
+
+    /// Sets the ids of the request's endpoint.
+    pub(crate) fn identify(&mut self, ids: Option<Arc<OwnIds>>) {
+        self.endpoint = ids;
+        if self.is_filtered() {
+            self.describe_batch();
+        }
+    }
+
+    /// The settings by which the request is recorded. `None` if the database lacks its source, or its endpoint's ids are
+    /// not known.
+    pub(crate) fn routed_by<'t>(&self, table: &'t RoutingTable) -> Option<&'t RoutedSource> {
+        table.declared(&self.source).filter(|_| self.endpoint.is_some() || !self.is_at_endpoint())
+    }
+
+    /// The source's id in the request's rows. `source` must come from [`Self::routed_by`].
+    pub fn source_id(&self, source: &RoutedSource) -> i32 {
+        self.endpoint.as_ref().map_or(source.id, |ids| ids.source)
+    }
+
+    /// The id that a subscription of the routing table has in the request's rows. `None` for one that the table has got
+    /// since the endpoint was identified.
+    pub(super) fn subscription_id(&self, routed: i32) -> Option<i32> {
+        match &self.endpoint {
+            Some(ids) => ids.subscription(routed),
+            None => (!self.is_at_endpoint()).then_some(routed),
+        }
+    }
+
+    /// Describes the events anew, after what is filtered out has changed.
+    pub(super) fn describe_batch(&mut self) {
+        let mut batch = describe(&self.events);
+        for event in batch.iter_mut().flat_map(|batch| &mut batch.0) {
+            event.filtered = event.filtered.iter().filter_map(|routed| self.subscription_id(*routed)).collect();
+        }
+        self.batch = batch;
+    }
+}

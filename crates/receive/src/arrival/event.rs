@@ -1,0 +1,142 @@
+//! Computes the values that the recording transaction writes for each event of a request.
+
+use hookgate_providers::{Event, IdNames, Provider};
+use serde::{Deserialize, Serialize};
+use sqlx::types::Json;
+use uuid::Uuid;
+
+use super::Arrival;
+use hookgate_base::headers;
+use hookgate_store::hashes::{READABLE, first_16, object_key, receipt_key, short_hash};
+use hookgate_store::sql::batch_events::{BatchEvent, BatchEvents};
+use hookgate_store::sql::receipts::of_objects::ObjectReceipt;
+use hookgate_store::sql::repeats::Guard;
+use hookgate_store::sql::storable;
+
+/// An event whose id, type and ordering key are truncated and sanitized for storage.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(super) struct ArrivedEvent {
+    pub(super) key: [u8; 16],
+    /// The receipt key in the format used before migration 0012, which leaves out the body's fingerprint. Set only if
+    /// the provider's ids identify an object rather than an event, because only then does `key` include the
+    /// fingerprint.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) former_key: Option<[u8; 16]>,
+    /// Set instead of `former_key` if a header is part of the event's id.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) occasion: Option<Occasion>,
+    pub(super) fingerprint: [u8; 16],
+    /// Whether the id comes from the source's own `delivery_id`, and so may name an object.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_own_id: bool,
+    pub(super) index: i32,
+    pub(super) pointer: Option<String>,
+    pub(super) no_dedup: bool,
+    pub(super) version: Option<i64>,
+    pub(super) readable_id: Option<String>,
+    pub(super) readable_type: Option<String>,
+    pub(super) readable_key: Option<String>,
+    /// How to treat this event if its signed content was already received under another id.
+    #[serde(default)]
+    pub(super) guard: Guard,
+    /// Whether the unsigned event type contradicts the signed body.
+    #[serde(default)]
+    pub(super) mistyped: bool,
+    /// Subscriptions that take this event type but whose condition filters the event out.
+    #[serde(skip)]
+    pub(super) filtered: Vec<i32>,
+}
+
+impl ArrivedEvent {
+    pub(super) fn new(delivery: Uuid, event: &Event, id_names: IdNames) -> Self {
+        let readable = |text: &Option<String>| text.as_deref().map(|text| storable(text, READABLE));
+        let index = i32::try_from(event.index).unwrap_or(i32::MAX);
+        Self {
+            // If the provider sends no event id, derive the deduplication key from the delivery id. A resent event gets
+            // a new delivery id, so it is not detected as a duplicate. But if hookgate retries its own write, the key
+            // is the same, so the event is not stored twice.
+            key: match (&event.dedup_key, id_names) {
+                (Some(key), IdNames::Event(_)) => receipt_key(key),
+                (Some(key), IdNames::Object) => object_key(key, &event.fingerprint),
+                (None, _) => short_hash(&[b"none", delivery.as_bytes(), &index.to_be_bytes()]),
+            },
+            former_key: event
+                .dedup_key
+                .as_deref()
+                .filter(|_| matches!(id_names, IdNames::Object) && event.former_key.is_none())
+                .map(receipt_key),
+            occasion: Occasion::of(event),
+            fingerprint: first_16(&event.fingerprint),
+            has_own_id: id_names == IdNames::Event("") && event.dedup_key.is_some(),
+            index,
+            pointer: event.pointer.clone(),
+            no_dedup: event.dedup_key.is_none(),
+            version: event.version,
+            readable_id: readable(&event.delivery_id),
+            readable_type: readable(&event.event_type),
+            readable_key: readable(&event.ordering_key),
+            guard: Guard::Off,
+            mistyped: event.type_contradicted,
+            filtered: Vec::new(),
+        }
+    }
+
+    fn describe(&self) -> BatchEvent {
+        BatchEvent {
+            id: self.readable_id.clone(),
+            event_type: self.readable_type.clone(),
+            key: self.readable_key.clone(),
+            version: self.version,
+            pointer: self.pointer.clone(),
+            filtered: self.filtered.clone(),
+        }
+    }
+}
+
+/// An event's id, type, key and version as they are stored.
+pub fn described(event: &Event, provider: &Provider) -> BatchEvent {
+    ArrivedEvent::new(Uuid::nil(), event, provider.id_names).describe()
+}
+
+/// Describes each event of a batch. Returns `None` if the request is not a batch. An array with one element
+/// still counts as a batch, because the handler gets the element and not the array.
+pub(super) fn describe(events: &[ArrivedEvent]) -> Option<BatchEvents> {
+    let is_batch = events.iter().any(|event| event.pointer.is_some());
+    is_batch.then(|| Json(events.iter().map(ArrivedEvent::describe).collect()))
+}
+
+/// One of several events that may have the same object and the same body. Older gateways knew such an event
+/// only by these two.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Occasion {
+    /// The receipt keys of the object: without the body, as before migration 0012, and with it.
+    former_keys: [[u8; 16]; 2],
+    /// The header that tells these events apart, as it is stored.
+    header: Vec<u8>,
+}
+
+impl Occasion {
+    fn of(event: &Event) -> Option<Self> {
+        let former = event.former_key.as_ref()?;
+        Some(Self {
+            former_keys: [receipt_key(&former.dedup_key), object_key(&former.dedup_key, &event.fingerprint)],
+            header: headers::encode(&[(former.header, former.value.as_str())].into_iter().collect()),
+        })
+    }
+}
+
+impl Arrival {
+    /// The receipts that older gateways may have stored for this request's events at `source`.
+    pub(crate) fn object_receipts(&self, source: i32) -> impl Iterator<Item = ObjectReceipt<'_>> {
+        let occasions = self.events.iter().filter_map(|event| Some((event, event.occasion.as_ref()?)));
+        occasions.flat_map(move |(event, occasion)| {
+            occasion.former_keys.map(|former_key| ObjectReceipt {
+                source,
+                key: event.key,
+                former_key,
+                fingerprint: event.fingerprint,
+                header: &occasion.header,
+            })
+        })
+    }
+}

@@ -1,0 +1,39 @@
+//! Converts a message that a handler published into an arrival.
+
+use std::sync::Arc;
+
+use chrono::{DateTime, Utc};
+use hookgate_providers::{Headers, Provider};
+use sha2::{Digest, Sha256};
+use uuid::Uuid;
+
+use super::event::ArrivedEvent;
+use super::{Arrival, RawRequest};
+use hookgate_base::{headers, hops};
+use hookgate_store::hashes::{first_16, receipt_key, storable_key};
+use hookgate_store::sql::outbox::Message;
+
+impl Arrival {
+    /// Builds an arrival from a published message. No verification is needed, because only handlers, and roles that may
+    /// call `hookgate.publish`, write messages to the outbox table.
+    pub(crate) fn published(stamp: (Uuid, DateTime<Utc>), source: Arc<str>, message: Message) -> Self {
+        let name = message.id.to_string();
+        let mut stored = Headers::new();
+        stored.push("content-type", "application/json");
+        stored.push(headers::OPERATION, message.operation.as_str());
+        if message.hops > 0 {
+            stored.push(hops::HEADER, message.hops.to_string());
+        }
+        stored.push(hops::MESSAGES, message.depth.to_string());
+        let event = ArrivedEvent {
+            key: receipt_key(&name),
+            fingerprint: first_16(&Sha256::digest(&message.payload).into()),
+            readable_id: Some(name),
+            readable_type: Some(message.topic),
+            readable_key: message.ordering_key.as_deref().map(storable_key),
+            ..ArrivedEvent::default()
+        };
+        let wire = RawRequest::new("POST", "/", &stored, message.payload.into());
+        Self::of_events(stamp, source, wire, Provider::DEFAULT, vec![event])
+    }
+}

@@ -1,0 +1,84 @@
+//! What is different about an event that repair has found missing, whether it is then fetched or comes as a webhook.
+//!
+//! Its bytes may differ from those of the webhook that was missed, so it is known by its id alone. It gets a new
+//! delivery id, and the [`Place`] of the time when it happened.
+
+use std::sync::Arc;
+
+use chrono::{DateTime, Utc};
+use hookgate_providers::{Event, Provider};
+use sqlx::{PgConnection, PgPool};
+use uuid::Uuid;
+
+use super::{Arrival, RawRequest};
+use hookgate_store::database::single_on;
+use hookgate_store::registry::{RoutedSource, RoutingTable};
+use hookgate_store::sql::missing;
+use hookgate_store::sql::place::Place;
+
+impl Arrival {
+    /// Builds the arrival of an event that came from the provider's API. That vouches for its id, so its content is not
+    /// checked for a replay.
+    pub(crate) fn fetched(
+        stamp: (Uuid, DateTime<Utc>),
+        source: Arc<str>,
+        wire: RawRequest,
+        (provider, event, secret): (&Provider, Event, i16),
+        happened_at: DateTime<Utc>,
+    ) -> Self {
+        let mut arrival = Self::of_request(stamp, source, wire, provider, &[event], secret);
+        arrival.sender.get_or_insert_default().fetched = true;
+        arrival.mark_missed(happened_at);
+        arrival
+    }
+
+    pub(crate) fn is_fetched(&self) -> bool {
+        self.sender.as_ref().is_some_and(|sender| sender.fetched)
+    }
+
+    fn mark_missed(&mut self, happened_at: DateTime<Utc>) {
+        // The provider's clock may be ahead.
+        let at = happened_at.min(self.received_at);
+        self.happened_at = Some(happened_at);
+        self.place = Some(Place { received_at: at, answered_at: at, is_unsure: false });
+    }
+
+    /// Whether the event's origin follows from its id alone, so that it is the same if a restored backup loses the
+    /// event and repair brings other bytes. An event from before the source had `repair` may have run under the origin
+    /// of its content, and keeps that.
+    pub(super) fn has_origin_of_id(&self, source: &RoutedSource) -> bool {
+        let at = self.happened_at.unwrap_or(self.received_at);
+        source.repaired_since.is_some_and(|since| since <= at)
+            && matches!(&self.events[..], [event] if !event.has_own_id)
+    }
+
+    /// The source's id and the receipt key under which repair may await this webhook.
+    fn awaited_as(&self, table: &RoutingTable) -> Option<(i32, [u8; 16])> {
+        let source = self.routed_by(table).filter(|source| source.repaired_since.is_some())?;
+        match &self.events[..] {
+            [event] if self.happened_at.is_none() => Some((self.source_id(source), event.key)),
+            _ => None,
+        }
+    }
+}
+
+/// Marks the webhooks whose events repair has found missing. Asks only if a request's source has or had `repair`.
+pub(crate) async fn find_missed(
+    pool: &PgPool,
+    conn: &mut PgConnection,
+    arrivals: &mut [&mut Arrival],
+    table: &RoutingTable,
+) -> sqlx::Result<()> {
+    let keys: Vec<_> = arrivals.iter().filter_map(|arrival| arrival.awaited_as(table)).collect();
+    if keys.is_empty() {
+        return Ok(());
+    }
+    let mut single = single_on(pool, conn).await?;
+    let times = missing::times(&mut single, &keys).await?;
+    for arrival in arrivals {
+        if let Some(happened_at) = arrival.awaited_as(table).and_then(|key| times.get(&key)) {
+            arrival.mark_missed(*happened_at);
+        }
+    }
+    single.done().await
+}

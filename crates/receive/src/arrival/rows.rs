@@ -1,0 +1,111 @@
+//! Builds an arrival's rows for the recording transaction: its delivery, its receipts and its jobs.
+
+use super::Arrival;
+use super::event::ArrivedEvent;
+use crate::stored_keys;
+use hookgate_config::OUTBOX;
+use hookgate_store::hashes::storable_key;
+use hookgate_store::new_job::JobOptions;
+use hookgate_store::registry::{RoutedSource, RoutingTable};
+use hookgate_store::sql::receipts::origins;
+use hookgate_store::sql::record::{Batch, NewDelivery, NewJob, NewReceipt};
+
+impl Arrival {
+    /// The events' origins, one after another. A message's id stands for its content, which may differ between runs.
+    /// With `by_id`, so does any event's.
+    pub(crate) fn origins(&self, by_id: bool) -> Vec<u8> {
+        let origin = |event: &ArrivedEvent| {
+            let fingerprint = self.form.unwrap_or(event.fingerprint);
+            let content: &[u8] = if by_id || &*self.source == OUTBOX { &[] } else { &fingerprint };
+            origins::of_event(&self.source, &event.key, content)
+        };
+        self.events.iter().flat_map(origin).collect()
+    }
+
+    /// The keys that `find_custom_keys` found, for the column `handler_keys`.
+    pub(super) fn handler_keys(&self) -> Option<serde_json::Value> {
+        let keyed = self.placed.iter().filter(|(placement, _)| !placement.ordering_key.is_empty());
+        let members: serde_json::Map<_, _> =
+            keyed.map(|(placement, placed)| stored_keys::member(&placement.written, placed, storable_key)).collect();
+        (!members.is_empty()).then_some(members.into())
+    }
+
+    pub fn receipts(&self, source: &RoutedSource) -> impl Iterator<Item = NewReceipt> {
+        let id = self.id;
+        self.events.iter().map(move |event| NewReceipt {
+            source: self.source_id(source),
+            key: event.key,
+            former_key: event.former_key,
+            delivery: id,
+            event: event.index,
+            fingerprint: event.fingerprint,
+            may_recur: event.has_own_id && !source.parks_conflicts,
+            by_id: self.happened_at.is_some(),
+            turn: None,
+            guard: event.guard,
+            mistyped: event.mistyped,
+        })
+    }
+
+    pub fn row<'a>(&'a self, source: &'a RoutedSource) -> NewDelivery<'a> {
+        let first = self.events.first();
+        let (target, headers, body) = match &self.sealed {
+            // For an encrypted request, only the path is stored in plain text. The query string is cut off, because it
+            // may hold secrets.
+            Some(sealed) => (self.target.split('?').next().unwrap_or_default(), &*sealed.head, &*sealed.body),
+            None => (&*self.target, &*self.headers, &*self.body),
+        };
+        NewDelivery {
+            retention: &source.retention,
+            id: self.id,
+            source: self.source_id(source),
+            received_at: self.received_at,
+            method: &self.method,
+            target,
+            headers,
+            body,
+            content_type: self.content_type.as_deref(),
+            secret: self.secret,
+            provider_id: first.and_then(|e| e.readable_id.as_deref()),
+            event_type: first.and_then(|e| e.readable_type.as_deref()),
+            ordering_key: first.and_then(|e| e.readable_key.as_deref()),
+            version: first.and_then(|e| e.version),
+            events: self.events.len() as i32,
+            batch: self.batch.as_ref(),
+            no_dedup: first.is_some_and(|e| e.no_dedup),
+            filtered: self.is_filtered().then(|| {
+                let mut kept: Vec<i32> =
+                    self.kept_from(|_| true).filter_map(|routed| self.subscription_id(routed)).collect();
+                kept.sort_unstable();
+                kept.dedup();
+                kept
+            }),
+            data_key: self.sealed.as_ref().map(|sealed| sealed.data_key),
+            sender: self.sender.as_ref(),
+            origins: self.origins(self.has_origin_of_id(source)),
+            handler_keys: self.handler_keys(),
+            place: self.place,
+        }
+    }
+
+    /// Adds this request's rows to the write batch, assuming that none of its events is a duplicate.
+    pub fn push_into<'a>(&'a self, batch: &mut Batch<'a>, source: &'a RoutedSource, table: &RoutingTable) {
+        batch.endpoints.extend(self.endpoint.as_deref().map(|ids| (&*self.source, ids)));
+        batch.deliveries.push(self.row(source));
+        batch.receipts.extend(self.receipts(source));
+        batch.jobs.extend(self.jobs(source, table));
+    }
+
+    /// Builds one job for each pair of an event and a matching subscription. If a subscription handles whole batches,
+    /// its jobs are merged into one when they are written.
+    pub fn jobs<'a>(&'a self, source: &'a RoutedSource, table: &'a RoutingTable) -> impl Iterator<Item = NewJob> + 'a {
+        self.fan_out(source, table).filter_map(move |(n, subscription)| {
+            let index = self.events[n].index;
+            let (key, version) = self.key_and_version(n, subscription);
+            let place = (key.as_deref(), version);
+            let options = JobOptions::from(&**subscription).under(self.subscription_id(subscription.id)?);
+            let job = options.job((self.id, index), self.events.len() > 1, &source.retention, place);
+            Some(NewJob { wait_ms: subscription.routing.reorder_ms, ..job })
+        })
+    }
+}

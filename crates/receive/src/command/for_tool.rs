@@ -1,0 +1,103 @@
+//! What the server of tools (`mcp/`) asks of a source, by a request that never leaves the process. Such a request passes
+//! the same lookup, limits and authentication as any other.
+
+use axum::Extension;
+use axum::response::{IntoResponse, Response};
+use http::StatusCode;
+use http::request::Parts;
+
+use super::{LONGEST_NAME, behind};
+use crate::sql::calls::Called;
+use crate::{Ingest, SourceRequest, reply};
+use hookgate_store::sql::storable;
+
+/// An extension of a request. Only code in this process can set it.
+#[derive(Debug, Clone)]
+pub enum ForTool {
+    /// A GET of the source's URL, which asks only whether the caller may use it. The answer then has [`Admitted`].
+    Admit,
+    /// A call of the tool with this name.
+    Call(String),
+    /// A GET of an operation's URL, which logs that a call of this tool was refused, and why.
+    Refused(String, &'static str),
+}
+
+/// An extension of a response: the caller may send commands.
+#[derive(Debug, Clone, Copy)]
+pub struct Admitted {
+    pub max_body: usize,
+}
+
+/// An extension of a 202: why it is not known that the command is pending.
+#[derive(Debug, Clone, Copy)]
+pub enum NoState {
+    /// Its payload has expired.
+    Gone,
+    Unread,
+}
+
+/// A call of a tool that went to a proxy. It is logged with those that went to sources.
+#[derive(Debug)]
+pub struct ProxiedCall<'a> {
+    pub proxy: &'a str,
+    pub route: &'a str,
+    pub tool: &'a str,
+    pub task: Option<&'a str>,
+    pub step: Option<&'a str>,
+    pub key: Option<String>,
+    pub outcome: &'static str,
+    pub status: Option<StatusCode>,
+    pub hold: Option<i64>,
+}
+
+impl ProxiedCall<'_> {
+    pub async fn keep(self, ingest: &Ingest) {
+        if !ingest.writer.startup.is_complete() {
+            return;
+        }
+        let (id, at) = ingest.clock.stamp();
+        let called = Called {
+            id,
+            at,
+            task: storable(self.task.unwrap_or_default(), LONGEST_NAME),
+            step: self.step.map(|step| storable(step, LONGEST_NAME)),
+            source: None,
+            proxy: Some(self.proxy.to_owned()),
+            tool: Some(self.tool.to_owned()),
+            // A proxy knows its callers only by their credentials, which are never stored.
+            tenant: String::new(),
+            operation: self.route.to_owned(),
+            key: self.key,
+            outcome: self.outcome,
+            delivery: None,
+            status: self.status.and_then(|status| i16::try_from(status.as_u16()).ok()),
+            hold: self.hold,
+        };
+        ingest.commands.calls.keep(called).await;
+    }
+}
+
+impl ForTool {
+    /// The tool whose call this request is. Its caller was admitted just before.
+    pub(crate) fn called(parts: &Parts) -> Option<&str> {
+        match parts.extensions.get::<Self>()? {
+            Self::Admit => None,
+            Self::Call(tool) | Self::Refused(tool, _) => Some(tool.as_str()),
+        }
+    }
+
+    /// Answers a GET whose caller is `tenant`, unless it asks for a state.
+    pub(super) async fn answer(&self, ingest: &Ingest, call: &SourceRequest<'_>, tenant: &str) -> Option<Response> {
+        Some(match self {
+            Self::Admit if behind(call.source, &call.kept_target).is_empty() => {
+                (Extension(Admitted { max_body: call.source.max_body }), StatusCode::NO_CONTENT).into_response()
+            }
+            Self::Refused(_, why) => {
+                ingest.commands.keep(call, ingest.clock.stamp(), tenant, None, (*why, None)).await;
+                StatusCode::NO_CONTENT.into_response()
+            }
+            Self::Admit => reply::unknown_source(),
+            Self::Call(_) => return None,
+        })
+    }
+}

@@ -1,0 +1,191 @@
+//! Computes the state of a command, and formats it as JSON for the caller.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use http::header::CONTENT_TYPE;
+use serde::Serialize;
+use serde_json::value::RawValue;
+use uuid::Uuid;
+
+use super::pointer::Pointer;
+use crate::sql::commands::HandlerProgress;
+use hookgate_base::answers::Answer;
+use hookgate_store::sql::search::Stamp;
+
+/// The result of looking up a command.
+#[derive(Debug)]
+pub(super) enum Lookup {
+    /// The command was never received, or its deduplication record has expired.
+    Unknown,
+    /// The command has finished and its stored request was deleted. Only its deduplication record remains.
+    Gone,
+    Known(CommandStatus),
+}
+
+/// A command, with the state and result of each of its handlers.
+#[derive(Debug)]
+pub(super) struct CommandStatus {
+    pub(super) delivery: Uuid,
+    pub(super) received_at: Stamp,
+    pub(super) works: Vec<HandlerProgress>,
+}
+
+impl CommandStatus {
+    /// Returns the command's overall state: the first entry of `states` that applies to any of its handlers. A command
+    /// without a handler is reported as `held`, because it needs an operator's attention.
+    ///
+    /// A command has failed only if all its handlers have. Otherwise it had a part of its effect, which a caller who
+    /// sends it again as a new command would repeat. A handler whose script skipped the command counts only if all did:
+    /// the command then had no effect, and has failed.
+    pub(super) fn state(&self) -> &'static str {
+        let states = ["pending", "held", "uncertain", "failed", "completed"];
+        let is_in = |state: &&str| self.works.iter().any(|work| work.state == *state);
+        match states.into_iter().find(is_in) {
+            Some("failed") if is_in(&"completed") => "uncertain",
+            None if is_in(&"skipped") => "failed",
+            state => state.unwrap_or("held"),
+        }
+    }
+
+    /// Whether every handler has either finished or is waiting for an operator.
+    pub(super) fn is_settled(&self) -> bool {
+        self.state() != "pending"
+    }
+
+    /// Builds the JSON body of the status response.
+    pub(super) fn shown(&self, Pointer { operation, key, .. }: &Pointer) -> String {
+        let results = self.works.iter().map(HandlerResult::of).collect();
+        let state = self.state();
+        let command = Command { id: self.delivery, operation, key, state, received_at: self.received_at, results };
+        // Serialization can't fail, because the value contains only text and numbers.
+        serde_json::to_string(&command).unwrap_or_default()
+    }
+}
+
+#[derive(Serialize)]
+struct Command<'a> {
+    id: Uuid,
+    operation: &'a str,
+    key: &'a str,
+    state: &'static str,
+    received_at: Stamp,
+    results: Vec<HandlerResult<'a>>,
+}
+
+/// A handler's result.
+#[derive(Serialize)]
+struct HandlerResult<'a> {
+    handler: &'a str,
+    state: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    decision: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    status: Option<u16>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    content_type: Option<&'a str>,
+    /// How to read `body`: `json`, `utf-8` or `base64`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    encoding: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    body: Option<ResultBody<'a>>,
+}
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum ResultBody<'a> {
+    Json(&'a RawValue),
+    Text(&'a str),
+    Base64(String),
+}
+
+impl<'a> HandlerResult<'a> {
+    fn of(work: &'a HandlerProgress) -> Self {
+        let result = work.result.as_ref();
+        let content_type = result.and_then(|answer| answer.headers.get(CONTENT_TYPE)?.to_str().ok());
+        let (encoding, body) = result.map(|answer| body(answer, content_type)).unzip();
+        Self {
+            handler: &work.handler,
+            state: &work.state,
+            reason: work.reason.as_deref(),
+            decision: work.decision.as_deref(),
+            error: work.error.as_deref(),
+            status: result.map(|answer| answer.status.as_u16()).or(work.status.map(i16::unsigned_abs)),
+            content_type,
+            encoding,
+            body,
+        }
+    }
+}
+
+fn body<'a>(answer: &'a Answer, content_type: Option<&str>) -> (&'static str, ResultBody<'a>) {
+    let essence = content_type.unwrap_or_default().split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
+    let is_json = essence == "application/json" || essence.ends_with("+json");
+    let json = is_json.then(|| serde_json::from_slice(&answer.body).ok()).flatten();
+    match (json, std::str::from_utf8(&answer.body)) {
+        (Some(json), _) => ("json", ResultBody::Json(json)),
+        (None, Ok(text)) => ("utf-8", ResultBody::Text(text)),
+        (None, Err(_)) => ("base64", ResultBody::Base64(STANDARD.encode(&answer.body))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use chrono::DateTime;
+    use http::{HeaderValue, StatusCode};
+
+    use super::*;
+
+    fn status(works: Vec<HandlerProgress>) -> CommandStatus {
+        CommandStatus { delivery: Uuid::nil(), received_at: Stamp(DateTime::UNIX_EPOCH), works }
+    }
+
+    fn work(state: &str, result: Option<(&'static str, &'static [u8])>) -> HandlerProgress {
+        let result = result.map(|(content_type, body)| Answer {
+            status: StatusCode::CREATED,
+            headers: [(CONTENT_TYPE, HeaderValue::from_static(content_type))].into_iter().collect(),
+            body: Bytes::from_static(body),
+        });
+        HandlerProgress {
+            handler: "h".into(),
+            state: state.into(),
+            reason: None,
+            decision: None,
+            error: None,
+            status: None,
+            result,
+        }
+    }
+
+    #[test]
+    fn a_command_is_settled_when_none_of_its_handlers_goes_on() {
+        let state = |states: &[&str]| status(states.iter().map(|state| work(state, None)).collect()).state();
+        assert_eq!(state(&["completed", "completed"]), "completed");
+        assert_eq!(state(&["completed", "pending", "failed"]), "pending");
+        assert_eq!(state(&["failed", "uncertain"]), "uncertain");
+        assert_eq!(state(&["failed", "completed"]), "uncertain");
+        assert_eq!(state(&["failed", "failed"]), "failed");
+        assert_eq!(state(&["uncertain", "held"]), "held");
+        assert_eq!([state(&["skipped", "completed"]), state(&["skipped"])], ["completed", "failed"]);
+        assert_eq!(state(&[]), "held", "no handler took it");
+    }
+
+    #[test]
+    fn a_result_is_shown_as_what_it_is() {
+        let shown = |content_type, body| {
+            let pointer = Pointer { tenant: "a".into(), operation: "charge".into(), key: "k".into() };
+            let text = status(vec![work("completed", Some((content_type, body)))]).shown(&pointer);
+            let json: serde_json::Value = serde_json::from_str(&text).unwrap();
+            (json["results"][0]["encoding"].as_str().unwrap().to_owned(), json["results"][0]["body"].to_string(), text)
+        };
+        let (encoding, _, text) = shown("application/json; charset=utf-8", b"{\"cents\": 1.00}");
+        assert!(encoding == "json" && text.contains("{\"cents\": 1.00}"), "{text}");
+        assert_eq!(shown("application/json", b"{").0, "utf-8");
+        assert_eq!(shown("text/plain", b"\"hi\"").1, r#""\"hi\"""#);
+        assert_eq!(shown("image/png", b"\xff").0, "base64");
+    }
+}

@@ -1,0 +1,120 @@
+//! Appends entries to a local log. Entries that arrive during one write are batched into the next write.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+
+use super::counts::Counts;
+use super::log::{Entry, Log};
+use crate::body::Memory;
+use hookgate_base::batcher::{self, Awaited, Batcher};
+
+/// The maximum number of entries in one append. Their senders all wait until the whole append is durable.
+const BATCH: usize = 256;
+
+/// The queue of entries waiting to be appended.
+#[derive(Debug)]
+pub(super) struct Appender {
+    // The memory budget for request bodies limits how many entries can be queued.
+    queue: Batcher<Awaited<QueuedEntry, bool>>,
+}
+
+#[derive(Debug)]
+struct QueuedEntry {
+    entry: Entry,
+    // Keeps the request's share of the memory budget reserved, even if the sender disconnects. Otherwise entries could
+    // queue up without limit while the disk hangs.
+    _memory: Memory,
+}
+
+impl Appender {
+    /// Starts the background task that writes to the log. Once the appender is dropped, the task writes the queued
+    /// entries and exits.
+    pub(super) fn start(
+        log: Arc<dyn Log>,
+        counts: Arc<Counts>,
+        appended: Arc<Notify>,
+        tasks: &mut JoinSet<()>,
+    ) -> Self {
+        let (queue, mut batches) = batcher::queue::<Awaited<QueuedEntry, bool>>(batcher::UNLIMITED, BATCH);
+        tasks.spawn(async move {
+            while let Some(batch) = batches.next().await {
+                let entries = batch.iter().map(|(waiting, _)| &waiting.entry);
+                let outcome = log.append(entries.clone().cloned().collect()).await;
+                match &outcome {
+                    Ok(()) => appended.notify_one(),
+                    Err(error) => {
+                        tracing::error!(%error, deliveries = batch.len(), "intake.append_failed: the requests get 503");
+                        counts.failed(entries);
+                    }
+                }
+                for (_waiting, durable) in batch {
+                    // Sending the result fails if the client has disconnected. Its entry stays in the log anyway.
+                    let _ = durable.send(outcome.is_ok());
+                }
+            }
+        });
+        Self { queue }
+    }
+
+    /// Appends an entry to the intake log, and returns whether the entry became durable before the timeout. The caller
+    /// must have reserved space for the entry.
+    pub(super) async fn append(&self, entry: Entry, memory: Memory, within: Duration) -> bool {
+        let Ok(durable) = self.queue.submit(QueuedEntry { entry, _memory: memory }) else { return false };
+        matches!(tokio::time::timeout(within, durable).await, Ok(Ok(true)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use chrono::DateTime;
+    use futures_util::future::{BoxFuture, pending};
+    use tokio::sync::Semaphore;
+
+    use super::*;
+    use crate::intake::log::{Contents, LogError, Position, SetAside, StoredEntry};
+
+    /// A log on a disk that never responds.
+    #[derive(Debug)]
+    struct Hanging;
+
+    impl Log for Hanging {
+        fn probe(&self) -> BoxFuture<'_, Result<(), LogError>> {
+            Box::pin(pending())
+        }
+
+        fn scrub(&self) -> BoxFuture<'_, Result<bool, LogError>> {
+            Box::pin(pending())
+        }
+
+        fn contents(&self) -> BoxFuture<'_, Result<Contents, LogError>> {
+            Box::pin(pending())
+        }
+
+        fn append(&self, _: Vec<Entry>) -> BoxFuture<'_, Result<(), LogError>> {
+            Box::pin(pending())
+        }
+
+        fn read(&self, _: Option<Position>, _: (usize, usize)) -> BoxFuture<'_, Result<Vec<StoredEntry>, LogError>> {
+            Box::pin(pending())
+        }
+
+        fn forget(&self, _: Position, _: Vec<SetAside>) -> BoxFuture<'_, Result<(), LogError>> {
+            Box::pin(pending())
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn what_waits_for_a_disk_takes_memory_when_its_sender_has_given_up_too() {
+        let (all, mut tasks) = (Arc::new(Semaphore::new(1)), JoinSet::new());
+        let counts = Arc::new(Counts::new(100, Contents::default()));
+        let appender = Appender::start(Arc::new(Hanging), counts, Arc::default(), &mut tasks);
+        let entry = Entry { source: "github".into(), received_at: DateTime::default(), bytes: Bytes::from("{}") };
+        let memory = Arc::new(Arc::clone(&all).try_acquire_owned().unwrap());
+        assert!(!appender.append(entry, memory, Duration::from_secs(1)).await);
+        assert_eq!(all.available_permits(), 0);
+    }
+}

@@ -1,0 +1,33 @@
+//! Tries the bucket regularly. While the database is well nothing else writes there, so a changed policy or a full store
+//! would show only in the next outage.
+
+use std::sync::Arc;
+
+use tokio::time::timeout;
+
+use super::state::BucketLog;
+use super::store::Fault;
+use hookgate_net::bucket::Probe;
+
+/// Runs until the future is dropped. The bucket `is_examined` unless it was away when the gateway started.
+pub(super) async fn run(log: Arc<BucketLog>, mut is_examined: bool) {
+    let mut probe = Probe::new(log.store.bucket.clone());
+    loop {
+        // A failed append ends the pause. It would otherwise keep the gateway unready after the bucket has recovered.
+        let _ = timeout(probe.pause(), log.wake_examiner.notified()).await;
+        let checked = probe.check(!is_examined).await;
+        is_examined |= checked.is_ok();
+        let before =
+            log.learn(|known| std::mem::replace(&mut known.unfit, checked.as_ref().err().map(ToString::to_string)));
+        match (&checked, before) {
+            (Err(error), None) => {
+                tracing::error!(%error, "intake.unfit: the log may fail in an outage of the database")
+            }
+            (Ok(()), Some(_)) => tracing::info!("intake.fit_again"),
+            _ => {}
+        }
+        // A bucket that only refuses to read or delete still keeps requests safe.
+        let written = if checked.is_ok() { Ok(()) } else { probe.write().await };
+        log.note_fault(written.err().map(Fault::from).as_ref());
+    }
+}

@@ -1,0 +1,228 @@
+//! Keeps the intake log in a bucket that all gateways share. This file chooses between the database and the bucket.
+//!
+//! The log has no owner, so a gateway counts nothing itself: listings tell what waits (`lister.rs`), and `order.rs`
+//! draws the conclusions. `append.rs` writes objects, `drain.rs` records them, `sweeper.rs` deletes them, `examiner.rs`
+//! tries the bucket, and `keeper.rs` does the rest.
+//!
+//! A write that is given up may still take effect, in the database or in the bucket. So a request can end up in both,
+//! which is harmless because recording is idempotent.
+
+mod append;
+mod aside;
+mod drain;
+mod examiner;
+mod fetches;
+mod inspector;
+mod keeper;
+mod lister;
+pub mod name;
+pub(crate) mod object;
+mod order;
+mod settle;
+#[cfg(test)]
+mod simulation;
+mod state;
+mod store;
+mod sweeper;
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, Either, select};
+use sqlx::PgPool;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use super::counts::SpoolReason;
+use super::transfer::Transfer;
+use super::{LogError, Needs, Settings, spooled};
+use crate::arrival::Arrival;
+use crate::body::Memory;
+use crate::recorder::{NotDurable, Recorded, Recorder};
+use crate::write::Writer;
+use append::Appender;
+pub use aside::{Content, Resealed, SetAside, reseal};
+use drain::Drain;
+use hookgate_net::bucket::Bucket;
+pub use inspector::{Inspector, Survey};
+use keeper::Keeper;
+use order::Way;
+use settle::Settler;
+pub(super) use state::BucketLog;
+pub use store::Fault;
+use store::Store;
+
+/// How long the database has to confirm a request before the request goes to the bucket too.
+const CONFIRMATION: Duration = Duration::from_secs(1);
+/// The same, from the request's beginning, for one that first waited for its turn. The append and the wait after it
+/// must still fit into three seconds.
+const LATEST_CONFIRMATION: Duration = Duration::from_millis(1500);
+/// What the database gets in any case. With less, a request that waited long would add an object to the log after all.
+const SHORTEST_CONFIRMATION: Duration = Duration::from_millis(500);
+/// If the bucket is still silent this long after a request began, the database is tried too.
+const LATEST_APPEND: Duration = Duration::from_secs(2);
+/// How long a start waits for the bucket.
+const EXAMINATION: Duration = Duration::from_secs(5);
+
+type Outcome = Result<Recorded, NotDurable>;
+
+/// The requests' end of the bucket log.
+#[derive(Debug)]
+pub(super) struct BucketSpool {
+    pub(super) log: Arc<BucketLog>,
+    appender: Appender,
+    writer: Arc<Writer>,
+    settings: Settings,
+    /// Stops the background tasks when the intake is dropped, after the last request.
+    _end: DropGuard,
+}
+
+/// A request on its way.
+struct Request {
+    /// A copy for the log.
+    arrival: Box<Arrival>,
+    memory: Memory,
+    began: Instant,
+    is_ordered: bool,
+    is_large: bool,
+}
+
+/// How far a request's direct write has come.
+#[derive(Debug, Clone, Copy)]
+enum Direct {
+    NotBegun,
+    Unconfirmed,
+    Failed,
+}
+
+impl BucketSpool {
+    /// Examines the bucket and starts the log's tasks. Fails if the bucket has a lasting fault, but not if it is away.
+    pub(super) async fn start(
+        bucket: Bucket,
+        transfer: Transfer,
+        locks: PgPool,
+        settings: Settings,
+        tasks: &mut JoinSet<()>,
+    ) -> Result<Self, LogError> {
+        let writer = Arc::clone(&transfer.writer);
+        let store = Store { bucket, keys: Arc::clone(&writer.data_keys) };
+        let fault = match store.examine(EXAMINATION).await {
+            Err(fault) if !fault.is_outage() => return Err(LogError(fault.into())),
+            examined => examined.err(),
+        };
+        let log = Arc::new(BucketLog::new(store, settings.size));
+        log.note_fault(fault.as_ref());
+        let appender = Appender::start(Arc::clone(&log), Arc::clone(&writer.clock), settings.timeout, tasks);
+        let settler = || Settler::new(Arc::clone(&log), transfer.clone(), settings.batch);
+        let end = CancellationToken::new();
+        let mut spawn = |task: BoxFuture<'static, ()>| {
+            let task = end.clone().run_until_cancelled_owned(task);
+            tasks.spawn(async move { task.await.unwrap_or_default() });
+        };
+        spawn(Box::pin(lister::run(Arc::clone(&log), Arc::clone(&writer.clock))));
+        spawn(Box::pin(sweeper::run(Arc::clone(&log))));
+        spawn(Box::pin(examiner::run(Arc::clone(&log), fault.is_none())));
+        spawn(Box::pin(writer.startup.then(Drain::new(Arc::clone(&log), settler(), locks).run())));
+        spawn(Box::pin(Keeper::new(Arc::clone(&log), settler()).run()));
+        Ok(Self { log, appender, writer, settings, _end: end.drop_guard() })
+    }
+
+    /// Records a request, or appends it to the log if the database does not confirm it soon or earlier requests wait.
+    pub(super) async fn record_or_spool(
+        &self,
+        recorder: &Recorder,
+        mut arrival: Box<Arrival>,
+        memory: Memory,
+    ) -> Outcome {
+        let began = Instant::now();
+        arrival.answered_within(self.settings.timeout);
+        let Needs { answer, order } = Needs::of(&mut arrival, &self.writer);
+        // The request may have waited for the start already, and must not also wait for a turn that can't come.
+        if !self.writer.startup.is_complete() {
+            self.log.set_database_away(true);
+        }
+        let way = match order {
+            _ if self.log.is_database_away() && !answer => Way::Bucket,
+            true => self.log.way(began).await,
+            false => Way::Direct,
+        };
+        // If a handler must produce the response, the request can't wait in the log.
+        if answer && way == Way::Bucket {
+            return Err(NotDurable::Busy);
+        }
+        let is_large = recorder.is_large(&arrival);
+        let now = Instant::now();
+        let due = now + CONFIRMATION;
+        let latest = (began + LATEST_CONFIRMATION).max(now + SHORTEST_CONFIRMATION);
+        // If the direct write is given up, the bucket answers. Should it still commit, it needs the place of that copy.
+        if way != Way::Bucket && !answer && !is_large {
+            arrival.answered_within(self.settings.timeout.min(due.min(latest) - began + order::MARGIN));
+        }
+        let kept = (!answer).then(|| (arrival.clone(), Arc::clone(&memory)));
+        let mut direct = pin!(async {
+            // Counted beforehand, because the write may commit even if nobody waits for its outcome.
+            if order && way != Way::Direct {
+                self.log.count_unchecked(self.writer.clock.now());
+            }
+            recorder.record(arrival, memory).await
+        });
+        let Some((arrival, memory)) = kept else { return direct.await };
+        let request = Request { arrival, memory, began, is_ordered: order, is_large };
+        if way == Way::Bucket {
+            return Box::pin(self.keep(request, direct, Direct::NotBegun)).await;
+        }
+        let confirmed = match is_large {
+            true => Ok((&mut direct).await),
+            false => timeout_at(due.min(latest), &mut direct).await,
+        };
+        let (why, state) = match confirmed {
+            Ok(outcome) => match self.settings.reason_to_spool(&outcome, is_large) {
+                Some(why) => (why, Direct::Failed),
+                None => return outcome,
+            },
+            // The database had less than its time. Taking it for away would refill the log just as it runs empty.
+            Err(_) if latest < due => (SpoolReason::Order, Direct::Unconfirmed),
+            Err(_) => (SpoolReason::Away, Direct::Unconfirmed),
+        };
+        if why == SpoolReason::Away {
+            self.log.set_database_away(true);
+        }
+        Box::pin(self.keep(request, direct, state)).await
+    }
+
+    /// Appends a request to the log. The direct write remains as a second chance, so that a request is refused only if
+    /// neither store takes it.
+    async fn keep(&self, request: Request, direct: impl Future<Output = Outcome> + Unpin, state: Direct) -> Outcome {
+        let Request { mut arrival, memory, began, is_ordered, is_large } = request;
+        arrival.answered_at(self.writer.clock.reserve(arrival.events()) + order::MARGIN);
+        let mut append = pin!(self.appender.append(arrival.to_plain_entry(), memory));
+        let alone = match state {
+            Direct::NotBegun if !is_large => match timeout_at(began + LATEST_APPEND, &mut append).await {
+                // A bucket that is merely slow is no reason to pass the requests in it.
+                Err(_) if is_ordered && !self.log.was_mute_throughout(began) => Some((&mut append).await),
+                in_time => in_time.ok(),
+            },
+            Direct::NotBegun | Direct::Failed => Some((&mut append).await),
+            Direct::Unconfirmed => None,
+        };
+        let stored = match (alone, state) {
+            (Some(Ok(stored)), _) => stored,
+            (Some(Err(why)), Direct::Failed) => return Err(why),
+            // The log is full, so a direct write would certainly pass earlier requests.
+            (Some(Err(NotDurable::Busy)), _) if is_ordered => return Err(NotDurable::Busy),
+            (Some(Err(_)), _) => return direct.await,
+            (None, _) => match select(append, direct).await {
+                Either::Left((Ok(stored), _)) => stored,
+                Either::Left((Err(_), direct)) => return direct.await,
+                Either::Right((Ok(recorded), _)) => return Ok(recorded),
+                Either::Right((Err(_), append)) => append.await?,
+            },
+        };
+        if is_ordered {
+            sleep_until(order::acknowledge_at(stored)).await;
+        }
+        Ok(spooled(&arrival))
+    }
+}

@@ -1,0 +1,105 @@
+//! Settles the entries of opened objects: each is recorded, or set aside in an object of its own.
+
+use std::sync::Arc;
+
+use super::name::{Name, Reason};
+use super::state::BucketLog;
+use super::store::{CALL, Fault};
+use crate::intake::log::{Entry, StoredEntry};
+use crate::intake::transfer::{BatchLimit, EntryOutcome, Transfer, fitting};
+
+/// Why work on the log stopped before its end.
+#[derive(Debug)]
+pub(super) enum Halt {
+    Database,
+    Bucket(Fault),
+    /// The next object is left to a gateway that can read it.
+    LeftToOthers,
+}
+
+impl From<Fault> for Halt {
+    fn from(fault: Fault) -> Self {
+        Self::Bucket(fault)
+    }
+}
+
+/// How far [`Settler::settle`] came.
+#[derive(Debug)]
+pub(super) struct Settled {
+    /// The objects that may be deleted now.
+    pub(super) objects: Vec<Name>,
+    /// The objects that were written for refused entries.
+    pub(super) set_aside: Vec<Name>,
+    pub(super) end: Result<(), Halt>,
+}
+
+#[derive(Debug)]
+pub(super) struct Settler {
+    log: Arc<BucketLog>,
+    pub(super) transfer: Transfer,
+    limit: BatchLimit,
+    /// The object at which the last call halted, and the number of its entries that are settled. Without this, a slow
+    /// database might never get to the end of a large object.
+    halted_at: Option<(Name, u64)>,
+}
+
+impl Settler {
+    pub(super) fn new(log: Arc<BucketLog>, transfer: Transfer, batch: (usize, usize)) -> Self {
+        Self { log, transfer, limit: BatchLimit::new(batch), halted_at: None }
+    }
+
+    /// Settles the objects' entries in order, until one can't be settled now.
+    pub(super) async fn settle(&mut self, objects: Vec<(Name, Vec<StoredEntry>)>) -> Settled {
+        let mut settled = Settled { objects: Vec::new(), set_aside: Vec::new(), end: Ok(()) };
+        let (mut homes, mut entries) = (Vec::new(), Vec::new());
+        for (name, mut of_object) in objects {
+            let first = self.halted_at.filter(|(at, _)| *at == name).map_or(0, |(_, first)| first);
+            of_object.retain(|kept| kept.position.0 >= first);
+            settled.objects.push(name);
+            homes.resize(homes.len() + of_object.len(), name);
+            entries.extend(of_object);
+        }
+        let mut done = 0;
+        while done < entries.len() && settled.end.is_ok() {
+            let count = fitting(entries[done..].iter().map(StoredEntry::entry), self.limit.now());
+            let before = done;
+            for outcome in self.transfer.write(&entries[done..done + count]).await {
+                settled.end = match outcome {
+                    EntryOutcome::Recorded => {
+                        self.log.set_database_away(false);
+                        Ok(())
+                    }
+                    EntryOutcome::Never(why) => {
+                        let name = self.set_aside(homes[done], &entries[done], &why).await;
+                        name.map(|name| settled.set_aside.push(name)).map_err(Halt::Bucket)
+                    }
+                    EntryOutcome::NotNow => Err(Halt::Database),
+                };
+                if settled.end.is_err() {
+                    break;
+                }
+                done += 1;
+            }
+            self.limit.adapt(count, done - before);
+        }
+        self.halted_at = entries.get(done).map(|kept| (homes[done], kept.position.0));
+        if let Some((halted_at, _)) = self.halted_at {
+            settled.objects.retain(|name| *name < halted_at);
+        }
+        settled
+    }
+
+    async fn set_aside(&self, home: Name, kept: &StoredEntry, why: &str) -> Result<Name, Fault> {
+        let name = home.of_entry(kept.position.0 as u16);
+        let store = &self.log.store;
+        let object = Reason::Refused.place(name);
+        store.put(&object, store.seal(name, vec![kept.entry.clone()]).await?, CALL).await?;
+        let Entry { source, received_at, .. } = &kept.entry;
+        tracing::error!(
+            %source, %received_at, why, object,
+            "intake.set_aside: an entry can't be recorded; it is retried at the next start"
+        );
+        self.log.wake_keeper.notify_one();
+        Ok(name)
+    }
+}

@@ -1,0 +1,261 @@
+//! Holds what a gateway's requests and tasks share of the bucket log. While all is well, a request takes no lock here.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use chrono::{DateTime, Utc};
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use super::order::{Sight, View, Way};
+use super::store::{Fault, Store};
+use super::sweeper::Leftovers;
+use crate::intake::LogStatus;
+use hookgate_base::lock::locked;
+use hookgate_net::bucket::Listed;
+use hookgate_store::sql::search::Stamp;
+use hookgate_telemetry as telemetry;
+
+/// One gateway's side of the bucket log.
+#[derive(Debug)]
+pub(in crate::intake) struct BucketLog {
+    pub(super) store: Store,
+    /// `intake.size`.
+    pub(super) limit: u64,
+    known: Mutex<Known>,
+    /// A copy of the sight's view.
+    view: ArcSwap<View>,
+    view_changed: Notify,
+    database_away: AtomicBool,
+    /// Whether a request needed a listing since the last one began.
+    listing_wanted: AtomicBool,
+    pub(super) wake_lister: Notify,
+    pub(super) wake_drain: Notify,
+    pub(super) wake_keeper: Notify,
+    pub(super) wake_sweeper: Notify,
+    pub(super) wake_examiner: Notify,
+}
+
+#[derive(Debug)]
+pub(super) struct Known {
+    pub(super) sight: Sight,
+    pub(super) leftovers: Leftovers,
+    /// What the last listing showed that is no object of the log.
+    pub(super) foreign: Vec<Listed>,
+    /// The number of requests that are set aside. What can't be read counts as one.
+    pub(super) set_aside: u64,
+    /// The size of the objects in `sight`.
+    bytes: u64,
+    /// The size of the entries on their way to the bucket.
+    reserved: u64,
+    /// When the log last became non-empty.
+    since: Option<Instant>,
+    /// When the database was last found to be back.
+    database_back: Option<Instant>,
+    append_fault: Option<String>,
+    /// Why the last examination failed.
+    pub(super) unfit: Option<String>,
+    /// The lasting faults that the drain and the sweeper have met. A policy may treat a probe differently.
+    pub(super) read_fault: Option<String>,
+    pub(super) delete_fault: Option<String>,
+    unchecked: (u64, Option<DateTime<Utc>>),
+}
+
+/// Room in the log for an entry that is being appended. Dropping it frees the room.
+#[derive(Debug)]
+pub(super) struct Reservation(Arc<BucketLog>, u64);
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        locked(&self.0.known).reserved -= self.1;
+    }
+}
+
+impl BucketLog {
+    pub(super) fn new(store: Store, limit: u64) -> Self {
+        let sight = Sight::new(Instant::now());
+        let view = ArcSwap::from_pointee(sight.view());
+        let known = Known {
+            sight,
+            leftovers: Leftovers::default(),
+            foreign: Vec::new(),
+            set_aside: 0,
+            bytes: 0,
+            reserved: 0,
+            since: None,
+            database_back: None,
+            append_fault: None,
+            unfit: None,
+            read_fault: None,
+            delete_fault: None,
+            unchecked: (0, None),
+        };
+        // A counter that starts with its first increment has no rate for it.
+        metrics::counter!(telemetry::ORDER_UNCHECKED).increment(0);
+        Self {
+            store,
+            limit,
+            known: Mutex::new(known),
+            view,
+            view_changed: Notify::new(),
+            database_away: AtomicBool::new(false),
+            listing_wanted: AtomicBool::new(false),
+            wake_lister: Notify::new(),
+            wake_drain: Notify::new(),
+            wake_keeper: Notify::new(),
+            wake_sweeper: Notify::new(),
+            wake_examiner: Notify::new(),
+        }
+    }
+
+    pub(super) fn look<T>(&self, look: impl FnOnce(&Known) -> T) -> T {
+        look(&locked(&self.known))
+    }
+
+    /// Changes what is known, and tells the requests that wait for it.
+    pub(super) fn learn<T>(&self, change: impl FnOnce(&mut Known) -> T) -> T {
+        let mut known = locked(&self.known);
+        let result = change(&mut known);
+        known.bytes = known.sight.waiting().map(|(_, size)| size).sum();
+        match (known.since, known.sight.count()) {
+            (None, 1..) => {
+                known.since = Some(Instant::now());
+                tracing::warn!("intake.began: the intake log in the bucket holds requests that wait for the database");
+            }
+            (Some(since), 0) => {
+                known.since = None;
+                tracing::info!(seconds = since.elapsed().as_secs(), "intake.empty: the intake log is empty again");
+            }
+            _ => {}
+        }
+        if **self.view.load() != known.sight.view() {
+            self.view.store(Arc::new(known.sight.view()));
+            self.view_changed.notify_waiters();
+        }
+        result
+    }
+
+    /// The way of a request that began at `began`, of a source with ordered handlers.
+    pub(super) async fn way(&self, began: Instant) -> Way {
+        // Writing only once keeps the flag in every core's cache.
+        if !self.listing_wanted.load(Ordering::Relaxed) {
+            self.listing_wanted.store(true, Ordering::Relaxed);
+            self.wake_lister.notify_one();
+        }
+        let at_once = self.view.load().way(began, began);
+        match at_once {
+            Ok(way) => way,
+            Err(_) => Box::pin(self.wait_for_way(began)).await,
+        }
+    }
+
+    async fn wait_for_way(&self, began: Instant) -> Way {
+        loop {
+            let changed = self.view_changed.notified();
+            let way = self.view.load().way(began, Instant::now());
+            match way {
+                Ok(way) => return way,
+                Err(again) => drop(tokio::time::timeout_at(again, changed).await),
+            }
+        }
+    }
+
+    /// See [`View::was_mute_throughout`].
+    pub(super) fn was_mute_throughout(&self, began: Instant) -> bool {
+        self.view.load().was_mute_throughout(began)
+    }
+
+    pub(super) fn is_listing_wanted(&self) -> bool {
+        self.listing_wanted.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn forget_listing_wanted(&self) {
+        self.listing_wanted.store(false, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_database_away(&self) -> bool {
+        self.database_away.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_database_away(&self, is_away: bool) {
+        if self.database_away.swap(is_away, Ordering::Relaxed) != is_away {
+            locked(&self.known).database_back = (!is_away).then(Instant::now);
+            self.wake_lister.notify_one();
+            self.wake_drain.notify_one();
+        }
+    }
+
+    /// Returns `None` if the log is full. Other gateways' objects count once they are listed, so together the gateways
+    /// can exceed the limit by what they append in a few seconds.
+    pub(super) fn reserve(self: &Arc<Self>, size: u64) -> Option<Reservation> {
+        let mut known = locked(&self.known);
+        if known.bytes + known.reserved + size > self.limit {
+            return None;
+        }
+        known.reserved += size;
+        Some(Reservation(Arc::clone(self), size))
+    }
+
+    /// Notes whether the bucket takes objects, and logs a change.
+    pub(super) fn note_fault(&self, fault: Option<&Fault>) {
+        let before = self.learn(|known| {
+            known.sight.set_refuses_objects(fault.is_some());
+            std::mem::replace(&mut known.append_fault, fault.map(Fault::to_string))
+        });
+        match (before, fault) {
+            (None, Some(error)) => {
+                tracing::error!(%error, "intake.append_failed: requests that the database can't store get 503");
+                self.wake_examiner.notify_one();
+            }
+            (Some(_), None) => tracing::info!("intake.appends_again: the bucket takes requests again"),
+            _ => {}
+        }
+    }
+
+    /// Counts a request that goes to the database although earlier ones may wait in the bucket.
+    pub(super) fn count_unchecked(&self, now: DateTime<Utc>) {
+        metrics::counter!(telemetry::ORDER_UNCHECKED).increment(1);
+        let mut known = locked(&self.known);
+        known.unchecked = (known.unchecked.0 + 1, Some(now));
+    }
+
+    /// How many requests were recorded unchecked, and when the last one was.
+    pub(in crate::intake) fn unchecked(&self) -> (u64, Option<DateTime<Utc>>) {
+        self.look(|known| known.unchecked)
+    }
+
+    /// Why the bucket takes no objects, if that is known.
+    pub(in crate::intake) fn append_fault(&self) -> Option<String> {
+        self.look(|known| known.append_fault.clone())
+    }
+
+    /// Why the bucket fails in any way, if that is known.
+    pub(in crate::intake) fn fault(&self) -> Option<String> {
+        self.look(|known| {
+            [&known.append_fault, &known.unfit, &known.read_fault, &known.delete_fault]
+                .into_iter()
+                .find_map(Clone::clone)
+        })
+    }
+
+    /// For how long the log has not run empty, although the database was there.
+    pub(in crate::intake) fn behind_for(&self) -> Option<Duration> {
+        let since = self.look(|known| known.since.and(known.since.max(known.database_back)))?;
+        (!self.is_database_away()).then(|| since.elapsed())
+    }
+
+    /// The log's state as of the last listing. Names do not tell sources.
+    pub(in crate::intake) fn status(&self) -> LogStatus {
+        self.look(|known| LogStatus {
+            database_away: self.is_database_away(),
+            deliveries: known.sight.waiting().map(|(name, _)| u64::from(name.entries)).sum(),
+            bytes: known.bytes,
+            limit: self.limit,
+            oldest: known.sight.waiting().map(|(name, _)| name.time).min().map(Stamp),
+            set_aside: known.set_aside,
+            sources: std::collections::BTreeMap::new(),
+        })
+    }
+}

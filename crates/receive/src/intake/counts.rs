@@ -1,0 +1,236 @@
+//! Tracks the number of entries per source in a local log, and whether the database is unreachable. Together, these
+//! decide whether a request goes through the log.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use chrono::{DateTime, Utc};
+use tokio::sync::watch;
+
+use super::LogStatus;
+use super::log::{Contents, Entry, Part};
+use hookgate_base::lock::locked;
+use hookgate_config::declared_name;
+use hookgate_store::sql::search::Stamp;
+use hookgate_telemetry as telemetry;
+
+/// How long new entries are refused after a failed append. A full disk rarely recovers within seconds. Also, after each
+/// failure the log's file must be reopened, which may scan the whole file.
+const REST: Duration = Duration::from_secs(5);
+
+/// Counts the entries in the intake log. An entry is counted from just before it is appended until it is in the
+/// database. While a source's count is above zero, its new requests go through the log too, so they can't overtake the
+/// entry.
+#[derive(Debug)]
+pub(super) struct Counts {
+    state: Mutex<Totals>,
+    /// Whether the database is known to be unreachable. Always false while the log is empty. hookgate notices that the
+    /// database is back only by recording the log's entries, so with an empty log nothing would reset this flag.
+    away: watch::Sender<bool>,
+    limit: u64,
+}
+
+#[derive(Debug, Default)]
+struct Totals {
+    sources: BTreeMap<Arc<str>, Part>,
+    /// The same, with the endpoints of a template as one.
+    declared: BTreeMap<String, Part>,
+    bytes: u64,
+    oldest: Option<DateTime<Utc>>,
+    apart: u64,
+    /// When the log last became non-empty, and how many entries were added since then.
+    since: Option<(Instant, u64)>,
+    /// When an append last failed.
+    failed: Option<Instant>,
+    /// Why the last try of the disk failed.
+    fault: Option<String>,
+}
+
+/// Why a request goes through the log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum SpoolReason {
+    /// The database could not be reached or did not record the request.
+    Away,
+    /// The database may be healthy, but the request goes through the log for one of three reasons. Its source has
+    /// earlier entries in the log, the write queue is full, or the request timed out in the queue for large requests.
+    Order,
+}
+
+impl Counts {
+    /// Creates the counts from the log's existing contents. `limit` is the log's maximum size in bytes.
+    pub(super) fn new(limit: u64, Contents { sources, oldest }: Contents) -> Self {
+        let deliveries: u64 = sources.values().map(|part| part.deliveries).sum();
+        if deliveries > 0 {
+            tracing::info!(
+                deliveries,
+                "intake.resumed: the intake log holds deliveries of an earlier run; they are recorded first"
+            );
+        }
+        let bytes: u64 = sources.values().map(|part| part.bytes).sum();
+        let mut declared: BTreeMap<String, Part> = BTreeMap::new();
+        for (source, part) in &sources {
+            let sum = declared.entry(declared_name(source).to_owned()).or_default();
+            (sum.deliveries, sum.bytes) = (sum.deliveries + part.deliveries, sum.bytes + part.bytes);
+        }
+        declared.iter().for_each(|(source, part)| update_gauges(source, *part, bytes));
+        let since = (deliveries > 0).then(|| (Instant::now(), deliveries));
+        let state = Mutex::new(Totals { sources, declared, bytes, oldest, since, ..Totals::default() });
+        Self { state, away: watch::Sender::new(false), limit }
+    }
+
+    /// Whether new requests for this source must be written to the intake log instead of the database.
+    pub(super) fn diverts(&self, source: &str) -> bool {
+        // Release the borrow of `away` before locking `state`. Other methods lock `state` first and then write
+        // `away`, so holding both here could deadlock.
+        let away = *self.away.borrow();
+        away || locked(&self.state).sources.contains_key(source)
+    }
+
+    /// Completes when the database is known to be unreachable.
+    pub(super) async fn wait_until_unreachable(&self) {
+        // `self` owns the channel's sender, so the wait can't fail.
+        let _ = self.away.subscribe().wait_for(|away| *away).await;
+    }
+
+    /// Reserves space for an entry before it is appended. Returns `false` if the log is full, or if an append failed
+    /// recently.
+    pub(super) fn reserve(&self, entry: &Entry, why: SpoolReason) -> bool {
+        let mut state = locked(&self.state);
+        let is_resting = state.failed.is_some_and(|failed| failed.elapsed() < REST);
+        if is_resting || state.bytes + entry.bytes.len() as u64 > self.limit {
+            return false;
+        }
+        if state.since.is_none() {
+            tracing::warn!("intake.began: the database can't store requests; they are stored in the intake log");
+        }
+        state.add(entry);
+        if why == SpoolReason::Away {
+            self.set_unreachable(true);
+        }
+        true
+    }
+
+    /// Stops counting entries that could not be appended.
+    pub(super) fn failed<'e>(&self, entries: impl IntoIterator<Item = &'e Entry>) {
+        locked(&self.state).failed = Some(Instant::now());
+        self.release(entries);
+    }
+
+    /// Releases the space reserved for entries that were recorded, permanently refused or never appended.
+    pub(super) fn release<'e>(&self, entries: impl IntoIterator<Item = &'e Entry>) {
+        let mut state = locked(&self.state);
+        for entry in entries {
+            state.remove(entry);
+        }
+        if state.sources.is_empty() {
+            self.set_unreachable(false);
+            state.oldest = None;
+            metrics::gauge!(telemetry::INTAKE_OLDEST_SECONDS).set(0.0);
+            if let Some((since, deliveries)) = state.since.take() {
+                let seconds = since.elapsed().as_secs();
+                tracing::info!(deliveries, seconds, "intake.empty: the intake log is empty again");
+            }
+        }
+    }
+
+    /// Marks the database as unreachable, unless the log is empty.
+    pub(super) fn database_is_away(&self) {
+        let state = locked(&self.state);
+        if !state.sources.is_empty() {
+            self.set_unreachable(true);
+        }
+    }
+
+    /// Marks the database as reachable again.
+    pub(super) fn database_is_back(&self) {
+        self.set_unreachable(false);
+    }
+
+    /// Why the disk takes no entries, if that is known.
+    pub(super) fn fault(&self) -> Option<String> {
+        locked(&self.state).fault.clone()
+    }
+
+    pub(super) fn replace_fault(&self, fault: Option<String>) -> Option<String> {
+        std::mem::replace(&mut locked(&self.state).fault, fault)
+    }
+
+    pub(super) fn set_aside(&self, more: u64) {
+        let mut state = locked(&self.state);
+        state.apart += more;
+        metrics::gauge!(telemetry::INTAKE_SET_ASIDE).set(state.apart as f64);
+    }
+
+    /// Stores the arrival time of the oldest entry in the log.
+    pub(super) fn set_oldest(&self, received_at: DateTime<Utc>) {
+        locked(&self.state).oldest = Some(received_at);
+    }
+
+    /// Updates the metric for the age of the oldest entry in the log.
+    pub(super) fn show_age(&self, now: DateTime<Utc>) {
+        let age = locked(&self.state).oldest.and_then(|oldest| (now - oldest).to_std().ok()).unwrap_or_default();
+        metrics::gauge!(telemetry::INTAKE_OLDEST_SECONDS).set(age.as_secs_f64());
+    }
+
+    /// Returns a snapshot of the intake log's state for operators.
+    pub(super) fn status(&self) -> LogStatus {
+        let database_away = *self.away.borrow();
+        let state = locked(&self.state);
+        LogStatus {
+            database_away,
+            deliveries: state.declared.values().map(|part| part.deliveries).sum(),
+            bytes: state.bytes,
+            limit: self.limit,
+            oldest: state.oldest.map(Stamp),
+            set_aside: state.apart,
+            sources: state.declared.iter().map(|(source, part)| (source.clone(), *part)).collect(),
+        }
+    }
+
+    fn set_unreachable(&self, is_away: bool) {
+        self.away.send_if_modified(|known| std::mem::replace(known, is_away) != is_away);
+    }
+}
+
+impl Totals {
+    fn add(&mut self, entry: &Entry) {
+        let size = entry.bytes.len() as u64;
+        let declared = declared_name(&entry.source);
+        let own = self.sources.entry(Arc::clone(&entry.source)).or_default();
+        let sum = self.declared.entry(declared.to_owned()).or_default();
+        for part in [own, &mut *sum] {
+            part.deliveries += 1;
+            part.bytes += size;
+        }
+        self.bytes += size;
+        self.oldest = self.oldest.or(Some(entry.received_at));
+        self.since.get_or_insert((Instant::now(), 0)).1 += 1;
+        update_gauges(declared, *sum, self.bytes);
+    }
+
+    fn remove(&mut self, entry: &Entry) {
+        let size = entry.bytes.len() as u64;
+        let declared = declared_name(&entry.source);
+        let (Some(own), Some(sum)) = (self.sources.get_mut(&entry.source), self.declared.get_mut(declared)) else {
+            return;
+        };
+        for part in [&mut *own, &mut *sum] {
+            part.deliveries = part.deliveries.saturating_sub(1);
+            part.bytes = part.bytes.saturating_sub(size);
+        }
+        self.bytes = self.bytes.saturating_sub(size);
+        update_gauges(declared, *sum, self.bytes);
+        if own.deliveries == 0 {
+            self.sources.remove(&entry.source);
+        }
+        if sum.deliveries == 0 {
+            self.declared.remove(declared);
+        }
+    }
+}
+
+fn update_gauges(source: &str, part: Part, bytes: u64) {
+    metrics::gauge!(telemetry::INTAKE_DELIVERIES, "source" => source.to_owned()).set(part.deliveries as f64);
+    metrics::gauge!(telemetry::INTAKE_BYTES).set(bytes as f64);
+}

@@ -1,0 +1,112 @@
+//! Empties the folder of a local log that `intake.log` no longer names. Its requests were acknowledged, and may exist
+//! nowhere else.
+
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use tokio_util::task::TaskTracker;
+use tokio_util::task::task_tracker::TaskTrackerToken;
+
+use super::LogStatus;
+use super::counts::Counts;
+use super::drain::{Drain, Folder};
+use super::local::{Local, Unopened};
+use super::log::Log;
+use super::transfer::Transfer;
+use crate::sources::Sources;
+use crate::write::Writer;
+
+/// How often to look whether the log is empty.
+const POLL: Duration = Duration::from_millis(20);
+
+/// A log that this process has opened, or why it can't.
+type Opened = Result<(Arc<dyn Log>, Arc<Counts>), String>;
+
+/// A local log that takes no new requests.
+#[derive(Debug)]
+pub struct Leftover {
+    pub folder: PathBuf,
+    /// Not set while another process uses the log.
+    counts: OnceLock<Result<Arc<Counts>, String>>,
+    open_logs: TaskTracker,
+}
+
+impl Leftover {
+    /// Looks into `folder`. Returns `None` unless it has a log. The future records the log's requests, and then closes
+    /// it. A log that another process uses is left alone, unless this one is its `successor` and so waits for it.
+    pub async fn find(
+        folder: Folder,
+        open_logs: TaskTracker,
+        (writer, sources): (&Arc<Writer>, &Arc<Sources>),
+        batch: (usize, usize),
+        successor: bool,
+    ) -> Option<(Arc<Self>, impl Future<Output = ()> + use<>)> {
+        let path = Some(folder.path.clone()).filter(|path| Local::is_in(path))?;
+        let leftover = Arc::new(Self { folder: path, counts: OnceLock::new(), open_logs });
+        let mut opened = leftover.take().await;
+        if opened.is_none() && !successor {
+            return None;
+        }
+        let transfer = Transfer { writer: Arc::clone(writer), sources: Arc::clone(sources) };
+        let watched = Arc::clone(&leftover);
+        let emptying = async move {
+            while opened.is_none() && Local::is_in(&watched.folder) {
+                // During an outage the folder stays free, in case its gateway is only restarting.
+                transfer.wait_for_database(|| ()).await;
+                opened = watched.take().await;
+            }
+            let Some(Ok((log, counts))) = opened else { return };
+            let drain = Drain {
+                log: Arc::clone(&log),
+                counts: Arc::clone(&counts),
+                transfer,
+                appended: Arc::default(),
+                batch,
+                folder,
+            };
+            tokio::select! {
+                () = drain.run() => {}
+                () = emptied(&counts) => {}
+            }
+            if let Err(error) = log.scrub().await {
+                tracing::warn!(%error, "intake.scrub_failed: recorded requests stay readable in the intake log's file for now");
+            }
+        };
+        Some((leftover, emptying))
+    }
+
+    /// Opens the log, and notes the result. Returns `None` if the log is another running gateway's.
+    async fn take(&self) -> Option<Opened> {
+        let opened = open(self.folder.clone(), self.open_logs.token()).await.transpose()?;
+        if let Err(why) = &opened {
+            tracing::error!(folder = %self.folder.display(), why, "intake.stranded: an earlier intake log can't be read");
+        }
+        let _ = self.counts.set(opened.as_ref().map(|(_, counts)| Arc::clone(counts)).map_err(String::clone));
+        Some(opened)
+    }
+
+    /// What the log still holds, or why it can't be read. Returns `None` while another process uses it.
+    pub fn status(&self) -> Option<Result<LogStatus, &str>> {
+        Some(self.counts.get()?.as_ref().map(|counts| counts.status()).map_err(String::as_str))
+    }
+}
+
+/// Returns `None` if the log is another running gateway's.
+async fn open(folder: PathBuf, token: TaskTrackerToken) -> Result<Option<(Arc<dyn Log>, Arc<Counts>)>, String> {
+    let opening = tokio::task::spawn_blocking(move || Local::open(&folder, token));
+    let log = match opening.await.map_err(|error| error.to_string())? {
+        Ok(log) => log,
+        Err(Unopened::InUse) => return Ok(None),
+        Err(why) => return Err(why.to_string()),
+    };
+    let contents = log.contents().await.map_err(|error| error.to_string())?;
+    let log: Arc<dyn Log> = Arc::new(log);
+    Ok(Some((log, Arc::new(Counts::new(u64::MAX, contents)))))
+}
+
+async fn emptied(counts: &Counts) {
+    while counts.status().deliveries > 0 {
+        tokio::time::sleep(POLL).await;
+    }
+}

@@ -1,0 +1,252 @@
+//! Implements the **intake log**: a durable queue for requests that arrive while the database is unavailable.
+//!
+//! A response with the status `spooled` guarantees that the request is durable in the log. When the database is back,
+//! the request is recorded under the delivery id from that response. Some providers never retry, so without the log a
+//! 503 would lose their events.
+//!
+//! Order: if request A was answered before request B began, A is recorded first. So while a local log has entries of a
+//! source, all new requests for that source go through the log too. `bucket/` keeps that promise across gateways.
+//!
+//! Recording is idempotent: a receipt with the entry's delivery id shows that the entry is already recorded. So it is
+//! harmless if a commit's confirmation is lost, or if the process crashes before deleting a recorded entry.
+
+mod append;
+pub mod bucket;
+mod counts;
+mod drain;
+mod examiner;
+mod leftover;
+mod local;
+mod log;
+mod occupancy;
+mod report;
+mod transfer;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use sqlx::PgPool;
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use super::arrival::Arrival;
+use super::body::Memory;
+use super::recorder::{NotDurable, Recorded, Recorder};
+use super::reply::Status;
+use super::sources::Sources;
+use super::write::Writer;
+use append::Appender;
+use bucket::BucketSpool;
+use counts::{Counts, SpoolReason};
+use drain::Drain;
+use hookgate_net::bucket::Bucket;
+use occupancy::Kind;
+use transfer::Transfer;
+
+pub use drain::Folder;
+pub use leftover::Leftover;
+pub use local::Local;
+pub(crate) use log::{Entry, Log, LogError, StoredEntry};
+pub use occupancy::LogStatus;
+pub use occupancy::Occupancy;
+pub use report::{BucketReport, Logs, Report};
+
+/// Stores verified requests durably, in the database or in the intake log. Used for every request, even if no log is
+/// configured.
+#[derive(Debug)]
+pub struct Intake {
+    recorder: Recorder,
+    spool: Option<Spool>,
+}
+
+#[derive(Debug)]
+enum Spool {
+    Local(LocalSpool),
+    Bucket(BucketSpool),
+}
+
+/// The state needed to append to a local log and to track its size.
+#[derive(Debug)]
+struct LocalSpool {
+    appender: Appender,
+    counts: Arc<Counts>,
+    writer: Arc<Writer>,
+    settings: Settings,
+    /// Stops the task that drains the log when the intake is dropped, after the last request. Remaining entries are
+    /// read at the next startup.
+    _end: DropGuard,
+}
+
+/// The limits of the log.
+#[derive(Debug, Clone, Copy)]
+pub struct Settings {
+    /// The maximum size of the log, in bytes.
+    pub size: u64,
+    /// Whether requests also go to the log when the recorder's queue is full.
+    pub overload: bool,
+    /// How long a request waits for an append.
+    pub timeout: Duration,
+    /// The maximum number of entries, and of bytes, that are recorded in one batch.
+    pub batch: (usize, usize),
+}
+
+impl Settings {
+    /// Why a request with this outcome of its direct write goes to the log, if it does.
+    fn reason_to_spool(&self, outcome: &Result<Recorded, NotDurable>, is_large: bool) -> Option<SpoolReason> {
+        match outcome {
+            Err(NotDurable::TooSlow) if is_large => Some(SpoolReason::Order),
+            Err(NotDurable::Failed | NotDurable::TooSlow) => Some(SpoolReason::Away),
+            Err(NotDurable::Busy) if self.overload => Some(SpoolReason::Order),
+            Ok(_) | Err(NotDurable::Busy | NotDurable::Unstorable) => None,
+        }
+    }
+}
+
+/// What a request's handlers need.
+#[derive(Debug, Clone, Copy)]
+struct Needs {
+    /// A handler must produce the response, so the request can't wait in a log.
+    answer: bool,
+    /// The source has ordered handlers, or its handlers are not known yet.
+    order: bool,
+}
+
+impl Needs {
+    fn of(arrival: &mut Arrival, writer: &Writer) -> Self {
+        let table = writer.routing_table();
+        arrival.apply_conditions(&table);
+        let source = table.declared(&arrival.source);
+        Self {
+            answer: source.is_some_and(|source| arrival.routed_responder(source, &table).is_some()),
+            order: source.is_none_or(|source| table.on(source.id).iter().any(|subscription| subscription.ordered)),
+        }
+    }
+}
+
+impl Intake {
+    /// Creates an intake without a log. Requests that the database can't record are refused.
+    pub fn without_log(recorder: Recorder) -> Self {
+        Self { recorder, spool: None }
+    }
+
+    /// Creates an intake that falls back to `log`. When the intake is dropped, the tasks spawned in `tasks` exit and
+    /// close the log.
+    pub async fn with_log(
+        recorder: Recorder,
+        writer: Arc<Writer>,
+        (log, folder): (Arc<dyn Log>, Folder),
+        sources: Arc<Sources>,
+        settings: Settings,
+        tasks: &mut JoinSet<()>,
+    ) -> Result<Self, LogError> {
+        let counts = Arc::new(Counts::new(settings.size, log.contents().await?));
+        let appended = Arc::new(Notify::new());
+        let appender = Appender::start(Arc::clone(&log), Arc::clone(&counts), Arc::clone(&appended), tasks);
+        let transfer = Transfer { writer: Arc::clone(&writer), sources };
+        let drain = Drain {
+            log: Arc::clone(&log),
+            counts: Arc::clone(&counts),
+            transfer,
+            appended,
+            batch: settings.batch,
+            folder,
+        };
+        let end = CancellationToken::new();
+        let _end = end.clone().drop_guard();
+        let examined = Arc::clone(&counts);
+        tasks.spawn(async move {
+            end.run_until_cancelled(async { tokio::join!(drain.run(), examiner::run(&*log, &examined)) }).await;
+        });
+        Ok(Self { recorder, spool: Some(Spool::Local(LocalSpool { appender, counts, writer, settings, _end })) })
+    }
+
+    /// Creates an intake that falls back to the log in `bucket`. Gateways take turns to empty it by a lock on a
+    /// connection of `locks`. When the intake is dropped, the tasks spawned in `tasks` exit.
+    pub async fn with_bucket(
+        recorder: Recorder,
+        writer: Arc<Writer>,
+        (bucket, locks): (Bucket, PgPool),
+        sources: Arc<Sources>,
+        settings: Settings,
+        tasks: &mut JoinSet<()>,
+    ) -> Result<Self, LogError> {
+        let spool = BucketSpool::start(bucket, Transfer { writer, sources }, locks, settings, tasks).await?;
+        Ok(Self { recorder, spool: Some(Spool::Bucket(spool)) })
+    }
+
+    /// Returns what is known of the intake log's contents, or `None` if no log is configured.
+    pub fn occupancy(&self) -> Option<Arc<Occupancy>> {
+        let kind = match self.spool.as_ref()? {
+            Spool::Local(spool) => Kind::Local(Arc::clone(&spool.counts)),
+            Spool::Bucket(spool) => Kind::Bucket(Arc::clone(&spool.log)),
+        };
+        Some(Arc::new(Occupancy(kind)))
+    }
+
+    /// Records a request in the database, without falling back to the intake log. Used for commands. Their sender must
+    /// learn at once whether its idempotency key was used before, and only the database knows that.
+    pub(crate) async fn record_or_refuse(&self, arrival: Box<Arrival>, memory: Memory) -> Result<Recorded, NotDurable> {
+        self.recorder.record(arrival, memory).await
+    }
+
+    /// Records a request, or appends it to the log if the database does not record it.
+    pub(crate) async fn record_or_spool(&self, arrival: Box<Arrival>, memory: Memory) -> Result<Recorded, NotDurable> {
+        match &self.spool {
+            None => self.recorder.record(arrival, memory).await,
+            Some(Spool::Local(spool)) => spool.record_or_spool(&self.recorder, arrival, memory).await,
+            Some(Spool::Bucket(spool)) => spool.record_or_spool(&self.recorder, arrival, memory).await,
+        }
+    }
+}
+
+impl LocalSpool {
+    async fn record_or_spool(
+        &self,
+        recorder: &Recorder,
+        mut arrival: Box<Arrival>,
+        memory: Memory,
+    ) -> Result<Recorded, NotDurable> {
+        arrival.answered_within(self.settings.timeout);
+        // If a handler must produce the response, the request can't wait in the log. The sender gets a 503 instead.
+        let asks = Needs::of(&mut arrival, &self.writer).answer;
+        if self.counts.diverts(&arrival.source) {
+            return if asks { Err(NotDurable::Busy) } else { self.keep(arrival, memory, SpoolReason::Order).await };
+        }
+        if asks {
+            return recorder.record(arrival, memory).await;
+        }
+        // Keep a copy for the intake log, in case the database write fails or times out. If that write commits after
+        // all, the copy is later recognised as already recorded.
+        let kept = arrival.clone();
+        let its_memory = Arc::clone(&memory);
+        let why = tokio::select! {
+            outcome = recorder.record(arrival, memory) => {
+                match self.settings.reason_to_spool(&outcome, recorder.is_large(&kept)) {
+                    Some(why) => why,
+                    None => return outcome,
+                }
+            }
+            // Another request has already found the database unreachable, so don't wait for this write to time out.
+            () = self.counts.wait_until_unreachable() => SpoolReason::Away,
+        };
+        self.keep(kept, its_memory, why).await
+    }
+
+    async fn keep(&self, mut arrival: Box<Arrival>, memory: Memory, why: SpoolReason) -> Result<Recorded, NotDurable> {
+        arrival.answered_at(self.writer.clock.reserve(arrival.events()));
+        let entry = arrival.to_entry(&self.writer.data_keys);
+        if !self.counts.reserve(&entry, why) {
+            return Err(NotDurable::Busy);
+        }
+        if !self.appender.append(entry, memory, self.settings.timeout).await {
+            return Err(NotDurable::Failed);
+        }
+        Ok(spooled(&arrival))
+    }
+}
+
+/// The outcome of a request that is durable in a log.
+fn spooled(arrival: &Arrival) -> Recorded {
+    Recorded { delivery: arrival.id, event: 0, status: Status::Spooled, responder: None }
+}

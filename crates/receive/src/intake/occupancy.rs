@@ -1,0 +1,83 @@
+//! Tells operators what an intake log of either kind holds.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chrono::{DateTime, Utc};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::bucket::BucketLog;
+use super::counts::Counts;
+use super::log::Part;
+use hookgate_store::sql::search::Stamp;
+
+/// What a gateway knows of its intake log's contents.
+#[derive(Debug)]
+pub struct Occupancy(pub(super) Kind);
+
+#[derive(Debug)]
+pub(super) enum Kind {
+    Local(Arc<Counts>),
+    Bucket(Arc<BucketLog>),
+}
+
+/// The log's state as operators see it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct LogStatus {
+    /// Whether the database is known to be unreachable.
+    pub database_away: bool,
+    pub deliveries: u64,
+    pub bytes: u64,
+    pub limit: u64,
+    /// When the oldest waiting delivery was received; in a bucket, when it was written.
+    pub oldest: Option<Stamp>,
+    /// The number of requests that can't be recorded. An object in a bucket that is not hookgate's counts as one.
+    pub set_aside: u64,
+    /// Empty for the bucket log, whose listing does not tell sources.
+    pub sources: BTreeMap<String, Part>,
+}
+
+impl Occupancy {
+    /// Returns a snapshot of the intake log's state for operators.
+    pub fn status(&self) -> LogStatus {
+        match &self.0 {
+            Kind::Local(counts) => counts.status(),
+            Kind::Bucket(log) => log.status(),
+        }
+    }
+
+    /// How many requests this process recorded without knowing whether earlier ones wait in the bucket, and when it
+    /// last did.
+    pub(crate) fn unchecked(&self) -> (u64, Option<DateTime<Utc>>) {
+        match &self.0 {
+            Kind::Local(_) => (0, None),
+            Kind::Bucket(log) => log.unchecked(),
+        }
+    }
+
+    /// Why the log fails in any way, if that is known.
+    pub fn fault(&self) -> Option<String> {
+        match &self.0 {
+            Kind::Local(counts) => counts.fault(),
+            Kind::Bucket(log) => log.fault(),
+        }
+    }
+
+    /// For how long the bucket log has not run empty, although the database was there.
+    pub fn behind_for(&self) -> Option<Duration> {
+        match &self.0 {
+            Kind::Local(_) => None,
+            Kind::Bucket(log) => log.behind_for(),
+        }
+    }
+
+    /// Why the log takes no requests, if that is known.
+    pub fn append_fault(&self) -> Option<String> {
+        match &self.0 {
+            Kind::Local(counts) => counts.fault(),
+            Kind::Bucket(log) => log.append_fault(),
+        }
+    }
+}

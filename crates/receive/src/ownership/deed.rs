@@ -1,0 +1,182 @@
+//! The *deed* of a store names the database that it belongs to. This file decides what follows from one. It does no I/O.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use hookgate_store::sql::marks::Place;
+
+const MOST_ADDRESSES: usize = 32;
+
+/// Format 1. A reader ignores members that it does not know.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Deed {
+    /// Grows whenever the store passes to another place, so that a late write of the former owner is known as one.
+    pub(super) term: u64,
+    pub(super) database: Database,
+    /// A process of that database, and its mark there.
+    pub(super) process: Uuid,
+    pub(super) mark: i64,
+    /// Differs in every write, so that a reader sees that the owner's gateways run, also while their database is away.
+    pub(super) beat: Uuid,
+    /// Whether its writer has stopped. Any other gateway of the owner takes that back within a round.
+    pub(super) has_left: bool,
+}
+
+/// What a database is known by.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Database {
+    pub(super) place: Place,
+    pub(super) cluster: Option<String>,
+    pub(super) timeline: Option<u32>,
+    /// Each `HOST:PORT/NAME` at which a gateway looks for it.
+    pub(super) addresses: Vec<String>,
+}
+
+impl Database {
+    fn is_of_cluster(&self, other: &Self) -> bool {
+        self.cluster.is_some() && self.cluster == other.cluster
+    }
+
+    pub(super) fn is_at(&self, addresses: &[String]) -> bool {
+        self.addresses.iter().any(|address| addresses.contains(address))
+    }
+
+    /// Adds where another gateway has found the database, as through a pooler. Returns whether any address was new.
+    pub(super) fn add_addresses(&mut self, addresses: &[String]) -> bool {
+        let before = self.addresses.len();
+        for address in addresses {
+            if !self.addresses.contains(address) && self.addresses.len() < MOST_ADDRESSES {
+                self.addresses.push(address.clone());
+            }
+        }
+        self.addresses.len() > before
+    }
+
+    pub(super) fn was_promoted_from(&self, other: &Self) -> bool {
+        self.is_of_cluster(other) && self.timeline.zip(other.timeline).is_some_and(|(now, then)| now > then)
+    }
+
+    /// Whether this is `other`, or stands in its stead after a restart or a failover.
+    pub(super) fn continues(&self, other: &Self) -> bool {
+        self.place == other.place || self.is_of_cluster(other) && self.is_at(&other.addresses)
+    }
+}
+
+/// What a process has found out, apart from the deed.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Evidence<'a> {
+    /// The deed under which this process last owned the store.
+    pub(super) held: Option<&'a Deed>,
+    /// Whether this database lacks the deed's mark.
+    pub(super) is_behind: bool,
+    /// How much longer the deed must stay as it is, before its gateways count as gone.
+    pub(super) silence_left: Duration,
+    /// Whether the deed's database was seen to take writes that this one does not get.
+    pub(super) lives_beside: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// The deed names this database.
+    Keep,
+    /// This database has taken the place of the one that the deed names.
+    Succeed,
+    /// It may have. That depends on whether gateways go on renewing the deed.
+    Wait,
+    /// It may be a copy, and only a person can tell.
+    Ask,
+}
+
+pub(super) fn judge(deed: &Deed, here: &Database, evidence: Evidence<'_>) -> Verdict {
+    let owner = &deed.database;
+    let Evidence { held, is_behind, silence_left, lives_beside } = evidence;
+    if owner.place == here.place {
+        return Verdict::Keep;
+    }
+    // The process has followed its database through a restart, a failover or a restore.
+    if held.is_some_and(|held| deed.term < held.term || held.database.place == owner.place) {
+        return Verdict::Succeed;
+    }
+    if lives_beside {
+        return Verdict::Ask;
+    }
+    let lacks_nothing = here.is_of_cluster(owner) && !is_behind;
+    let is_at_address = here.is_at(&owner.addresses);
+    // A copy in another network has the same address, and a standby may be promoted for a drill.
+    let may_be_successor = is_at_address || lacks_nothing && here.was_promoted_from(owner);
+    match may_be_successor {
+        true if is_at_address && lacks_nothing && deed.has_left || silence_left.is_zero() => Verdict::Succeed,
+        true => Verdict::Wait,
+        false => Verdict::Ask,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Verdict::*;
+    use super::*;
+
+    fn database(started: i64, cluster: &str, address: &str) -> Database {
+        let place = Place { started, database: "hookgate".into() };
+        Database { place, cluster: Some(cluster.into()), timeline: Some(1), addresses: vec![address.into()] }
+    }
+
+    fn deed(term: u64, database: Database) -> Deed {
+        Deed { term, database, process: Uuid::nil(), mark: 1, beat: Uuid::nil(), has_left: false }
+    }
+
+    #[test]
+    fn a_new_process_takes_a_store_only_for_the_owner_or_its_successor() {
+        let owners = deed(3, database(1, "one", "db"));
+        for (what, here, is_behind, while_renewed, once_silent) in [
+            ("the same, through a pooler", database(1, "one", "pooler"), false, Keep, Keep),
+            ("a restart, or a snapshot in another network", database(2, "one", "db"), false, Wait, Succeed),
+            (
+                "a promoted standby",
+                Database { timeline: Some(2), ..database(2, "one", "standby") },
+                false,
+                Wait,
+                Succeed,
+            ),
+            ("a snapshot of the disk elsewhere", database(2, "one", "scratch"), false, Ask, Ask),
+            ("a base backup in place, or in another network", database(2, "one", "db"), true, Wait, Succeed),
+            ("a dump in place, or in another network", database(2, "two", "db"), true, Wait, Succeed),
+            ("a base backup elsewhere", database(2, "one", "scratch"), true, Ask, Ask),
+            ("a dump elsewhere, however fresh", database(2, "two", "scratch"), false, Ask, Ask),
+        ] {
+            let verdict = |seconds, lives_beside| {
+                let silence_left = Duration::from_secs(seconds);
+                judge(&owners, &here, Evidence { held: None, is_behind, silence_left, lives_beside })
+            };
+            assert_eq!((verdict(5, false), verdict(0, false)), (while_renewed, once_silent), "{what}");
+            assert_eq!(verdict(0, true), if once_silent == Keep { Keep } else { Ask }, "{what}, beside the owner");
+        }
+    }
+
+    #[test]
+    fn a_running_owner_follows_its_database_but_yields_to_a_later_term() {
+        let (former, elsewhere) = (database(1, "one", "db"), database(2, "two", "scratch"));
+        let held = deed(3, former.clone());
+        let evidence = Evidence { held: Some(&held), is_behind: true, ..Evidence::default() };
+        assert_eq!(judge(&held, &elsewhere, evidence), Succeed);
+        assert_eq!(judge(&deed(2, elsewhere.clone()), &former, evidence), Succeed, "a late write");
+        assert_eq!(judge(&deed(3, elsewhere.clone()), &former, evidence), Ask, "two took a new store at once");
+        assert_eq!(judge(&deed(4, elsewhere), &former, evidence), Ask, "a person gave it to another");
+    }
+
+    #[test]
+    fn only_a_restart_need_not_wait_after_the_last_gateway_has_stopped() {
+        let left = Deed { has_left: true, ..deed(1, database(1, "one", "db")) };
+        let evidence = Evidence { silence_left: Duration::MAX, ..Evidence::default() };
+        assert_eq!(["one", "two"].map(|cluster| judge(&left, &database(2, cluster, "db"), evidence)), [Succeed, Wait]);
+    }
+
+    #[test]
+    fn clusters_that_can_not_be_read_are_not_the_same() {
+        let unread = |started| Database { cluster: None, ..database(started, "", "db") };
+        let evidence = Evidence { silence_left: Duration::MAX, ..Evidence::default() };
+        assert_eq!(judge(&Deed { has_left: true, ..deed(1, unread(1)) }, &unread(2), evidence), Wait);
+    }
+}

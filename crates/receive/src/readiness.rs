@@ -1,0 +1,40 @@
+//! Tracks whether recording has failed recently, for the readiness check. The recording itself is in `recorder.rs` and
+//! `write.rs`.
+
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use hookgate_base::lock::locked;
+use hookgate_store::database::Replication;
+
+/// How long a failure keeps the gateway unready. Without this limit, the gateway could stay unready forever: only a
+/// recorded request clears the failure, and load balancers send no requests to an unready gateway.
+const DOUBTFUL: Duration = Duration::from_secs(5);
+
+/// The time of the last failure to record a request because of a database problem. The next success clears it. A health
+/// check query would miss some problems: reads still work if the disk is full, a table is locked, or no standby
+/// confirms commits.
+#[derive(Debug, Default)]
+pub struct Recording {
+    failed_at: Mutex<Option<Instant>>,
+    /// Tells whether recording would fail for want of a standby.
+    pub replication: Replication,
+}
+
+impl Recording {
+    pub fn new(replication: Replication) -> Self {
+        Self { failed_at: Mutex::default(), replication }
+    }
+
+    pub(crate) fn worked(&self) {
+        *locked(&self.failed_at) = None;
+    }
+
+    pub(crate) fn failed(&self) {
+        *locked(&self.failed_at) = Some(Instant::now());
+    }
+
+    pub fn is_failing(&self) -> bool {
+        locked(&self.failed_at).is_some_and(|at| at.elapsed() < DOUBTFUL)
+    }
+}

@@ -1,0 +1,204 @@
+//! Handles one connection, from its first byte to its end.
+
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::ConnectInfo;
+use axum::response::{IntoResponse, Response};
+use http::{HeaderValue, Request, StatusCode, Version, header};
+use http_body_util::BodyExt;
+use hyper::body::{Body as _, Incoming};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::server::conn::auto;
+use tokio::net::TcpStream;
+use tokio::time::sleep;
+use tokio_rustls::TlsAcceptor;
+use tokio_util::either::Either;
+use tokio_util::sync::CancellationToken;
+use tower::ServiceExt;
+
+use super::connection_limits::ConnectionSlot;
+use super::cut_off;
+use super::framing::Framing;
+use super::hang_up::{Line, Socket};
+use super::progress::{Begun, Phase, Progress};
+use super::tls::Certificates;
+use super::wire::TimedStream;
+use hookgate_config as config;
+
+/// The maximum number of headers in a request. Providers and proxies send a few dozen.
+const MOST_HEADERS: usize = 256;
+/// The maximum number of concurrent requests on one HTTP/2 connection.
+const MOST_STREAMS: u32 = 100;
+
+/// The settings that all connections of a listener share.
+pub(super) struct Connections {
+    http: auto::Builder<TokioExecutor>,
+    tls: Option<TlsAcceptor>,
+    router: Router,
+    settings: config::Server,
+    stop: CancellationToken,
+}
+
+impl Connections {
+    pub(super) fn new(
+        router: Router,
+        settings: &config::Server,
+        certificates: Option<Arc<Certificates>>,
+        stop: CancellationToken,
+    ) -> Self {
+        let mut http = auto::Builder::new(TokioExecutor::new());
+        // Disable hyper's timeout for reading headers, because it would also close idle connections.
+        // `timeout_or_eviction` enforces separate timeouts for the two cases instead.
+        http.http1().timer(TokioTimer::new()).header_read_timeout(None);
+        http.http1().max_headers(MOST_HEADERS).max_buf_size(settings.max_head);
+        // Allow half-closed connections. Some senders close their sending side after the request, and still wait for
+        // the response.
+        http.http1().half_close(true);
+        http.http2()
+            .timer(TokioTimer::new())
+            .max_header_list_size(u32::try_from(settings.max_head).unwrap_or(u32::MAX))
+            .max_concurrent_streams(MOST_STREAMS)
+            // Send pings, and close the connection if no reply comes. This catches clients that have disconnected, and
+            // clients that never finish sending their headers. Neither kind replies to a ping.
+            .keep_alive_interval(settings.header_timeout)
+            .keep_alive_timeout(settings.header_timeout);
+        let tls = certificates.map(|certificates| certificates.acceptor());
+        Self { http, tls, router, settings: settings.clone(), stop }
+    }
+
+    /// Serves requests on one connection until either side closes the connection or the gateway stops.
+    pub(super) async fn converse(self: Arc<Self>, stream: TcpStream, peer: SocketAddr, slot: ConnectionSlot) {
+        let progress = Arc::new(Progress::default());
+        let close = self.stop.child_token();
+        tokio::select! {
+            // Polled in this order, so that an answer that is ready is sent before the connection is closed, and so
+            // that each change of the phase is seen.
+            biased;
+            () = self.answer(stream, peer, &progress, &close) => {}
+            reason = self.timeout_or_eviction(&progress, &slot, &close) => cut_off(reason),
+        }
+    }
+
+    async fn answer(&self, stream: TcpStream, peer: SocketAddr, progress: &Arc<Progress>, close: &CancellationToken) {
+        let (stream, line) = Socket::new(stream);
+        let io = match &self.tls {
+            None => Either::Left(stream),
+            Some(tls) => match tls.accept(stream).await {
+                Ok(stream) => Either::Right(stream),
+                Err(error) => {
+                    tracing::debug!(%error, "connection.no_tls");
+                    return cut_off("no_tls");
+                }
+            },
+        };
+        let wire = TimedStream::new(io, Arc::clone(progress), self.settings.stall_timeout);
+        let service =
+            hyper::service::service_fn(|request| self.respond(peer, &line, progress.begin(&request), request));
+        let connection = self.http.serve_connection(TokioIo::new(wire), service);
+        tokio::pin!(connection);
+        let ended = tokio::select! {
+            ended = connection.as_mut() => ended,
+            () = close.cancelled() => {
+                connection.as_mut().graceful_shutdown();
+                connection.await
+            }
+        };
+        // Log at debug level, because senders often drop their connections.
+        if let Err(error) = ended {
+            tracing::debug!(error, "connection.ended");
+        }
+    }
+
+    /// Completes when the client has been inactive for too long, or the connection is evicted to make room for another.
+    /// Returns the reason as a metric label. On an idle timeout, a graceful shutdown is tried first.
+    async fn timeout_or_eviction(
+        &self,
+        progress: &Progress,
+        slot: &ConnectionSlot,
+        close: &CancellationToken,
+    ) -> &'static str {
+        loop {
+            let (phase, changed) = progress.follow();
+            let (time_limit, reason) = match phase {
+                Phase::Head => (self.settings.header_timeout, "slow_head"),
+                Phase::Idle => (self.settings.keep_alive, "idle"),
+                Phase::Busy(_) => {
+                    changed.await;
+                    continue;
+                }
+            };
+            let _in_line = slot.wait();
+            tokio::select! {
+                biased;
+                () = changed => {}
+                () = slot.evicted() => return "crowded_out",
+                () = sleep(time_limit) => {
+                    if phase == Phase::Head || close.is_cancelled() {
+                        return reason;
+                    }
+                    close.cancel();
+                }
+            }
+        }
+    }
+
+    /// Passes a request to the router, unless `refuse` rejects its headers.
+    fn respond(
+        &self,
+        peer: SocketAddr,
+        line: &Line,
+        begun: Begun,
+        request: Request<Incoming>,
+    ) -> impl Future<Output = Result<Response, Infallible>> + Send + use<> {
+        let version = request.version();
+        let refused = self.refuse(&begun.head, &request);
+        let mut request = request.map(|body| Body::new(begun.follow(body)));
+        request.extensions_mut().insert(ConnectInfo(peer));
+        request.extensions_mut().insert(line.clone());
+        let answered = self.router.clone().oneshot(request);
+        async move {
+            let mut response = match refused {
+                Some(status) => status.into_response(),
+                None => answered.await?,
+            };
+            // If part of an HTTP/1 request's body is unread, close the connection. Otherwise that part would be read as
+            // the next request.
+            if version < Version::HTTP_2 && begun.leaves_unread() {
+                response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+            }
+            if response.body().size_hint().exact().is_some() {
+                return Ok(response);
+            }
+            // The request counts as running until `begun` is dropped. Move `begun` into the streamed body, so that it
+            // lives as long as the body.
+            Ok(response.map(|body| {
+                Body::new(body.map_frame(move |frame| {
+                    let _ = &begun;
+                    frame
+                }))
+            }))
+        }
+    }
+
+    /// Returns an error status if the request's headers are too large, or if a proxy in front of hookgate could have
+    /// parsed the request differently (request smuggling).
+    fn refuse(&self, head: &Framing, request: &Request<Incoming>) -> Option<StatusCode> {
+        let headers = request.headers();
+        let mut codings = headers.get_all(header::TRANSFER_ENCODING).iter();
+        let chunked = codings.next();
+        let is_coded = codings.next().is_some()
+            || chunked.is_some_and(|coding| !coding.as_bytes().eq_ignore_ascii_case(b"chunked"));
+        let has_hosts = headers.get_all(header::HOST).iter().nth(1).is_some();
+        if is_coded || has_hosts || head.is_in_doubt(request.method().as_str(), chunked.is_some()) {
+            cut_off("ambiguous");
+            return Some(StatusCode::BAD_REQUEST);
+        }
+        // Enforce the header size limit again. hyper checks it only between reads, so it misses oversized headers that
+        // arrive in a single read.
+        (head.size() > self.settings.max_head).then_some(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE)
+    }
+}

@@ -1,0 +1,76 @@
+//! Lets a request that waits for a long time find out that its client has gone.
+//!
+//! hyper does not read from an HTTP/1 connection while it answers a request if half-closed connections are allowed, so
+//! it does not notice when the client closes. <https://docs.rs/hyper/1/hyper/server/conn/http1/struct.Builder.html#method.half_close>
+
+use std::io;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, Weak};
+use std::task::{Context, Poll};
+
+use futures_util::FutureExt;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+
+use hookgate_base::lock::locked;
+
+/// A connection's socket, which the connection's requests can inspect through a [`Line`].
+#[derive(Debug)]
+pub(super) struct Socket(Arc<Mutex<TcpStream>>);
+
+/// A request's view of its connection. The default is for a request that another server received: such a server drops
+/// the request when the client closes.
+#[derive(Debug, Clone, Default)]
+pub struct Line(Weak<Mutex<TcpStream>>);
+
+impl Socket {
+    pub(super) fn new(stream: TcpStream) -> (Self, Line) {
+        let shared = Arc::new(Mutex::new(stream));
+        let line = Line(Arc::downgrade(&shared));
+        (Self(shared), line)
+    }
+}
+
+impl Line {
+    /// Whether the client has closed or reset the connection. Never waits, and consumes no data.
+    pub fn has_hung_up(&self) -> bool {
+        let Some(shared) = self.0.upgrade() else { return false };
+        let stream = locked(&shared);
+        let mut byte = [0];
+        // Without `unconstrained`, tokio may postpone the call to let other tasks run.
+        let peeked = tokio::task::unconstrained(stream.peek(&mut byte)).now_or_never();
+        matches!(peeked, Some(Ok(0) | Err(_)))
+    }
+}
+
+impl AsyncRead for Socket {
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut *locked(&self.0)).poll_read(cx, buffer)
+    }
+}
+
+impl AsyncWrite for Socket {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut *locked(&self.0)).poll_write(cx, bytes)
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut *locked(&self.0)).poll_write_vectored(cx, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        locked(&self.0).is_write_vectored()
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut *locked(&self.0)).poll_flush(cx)
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut *locked(&self.0)).poll_shutdown(cx)
+    }
+}

@@ -1,0 +1,86 @@
+//! Serves a router on a listener that anybody may reach: HTTP/1.1 and HTTP/2, with or without TLS.
+//!
+//! Promise: inactive clients are disconnected, and a client with many connections does not block others. When the
+//! gateway stops, requests in flight are still answered.
+
+mod connection;
+mod connection_limits;
+mod frames;
+mod framing;
+mod hang_up;
+mod peer;
+mod progress;
+mod tls;
+mod wire;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use axum::Router;
+use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use connection::Connections;
+use connection_limits::ConnectionSlots;
+pub use hang_up::Line;
+use hookgate_config as config;
+use hookgate_telemetry as telemetry;
+pub(crate) use peer::Peer;
+pub use tls::Certificates;
+
+/// The pause after `accept` fails. Most causes, such as running out of file descriptors, persist for a while.
+const BREATHER: Duration = Duration::from_millis(100);
+/// The minimum interval between log lines about `accept` errors.
+const SUMMARY: Duration = Duration::from_secs(60);
+
+/// Serves until `stop` is cancelled, then waits at most `server.shutdown_grace` for the requests in flight.
+pub async fn serve(
+    listener: TcpListener,
+    router: Router,
+    settings: &config::Server,
+    certificates: Option<Arc<Certificates>>,
+    stop: CancellationToken,
+) {
+    let most = connection_limits::enough_for(settings.connections);
+    let slots = Arc::new(ConnectionSlots::new(most, settings.connections_per_peer, settings.trusted_proxies.clone()));
+    let connections = Arc::new(Connections::new(router, settings, certificates, stop.clone()));
+    let served = TaskTracker::new();
+    let mut told: Option<Instant> = None;
+    loop {
+        let (stream, peer) = tokio::select! {
+            () = stop.cancelled() => break,
+            accepted = listener.accept() => match accepted {
+                Ok(accepted) => accepted,
+                Err(error) => {
+                    if told.is_none_or(|told| told.elapsed() >= SUMMARY) {
+                        tracing::warn!(%error, "listener.accept_failed: can't accept connections; retrying");
+                        told = Some(Instant::now());
+                    }
+                    tokio::time::sleep(BREATHER).await;
+                    continue;
+                }
+            },
+        };
+        match slots.take(peer.ip()) {
+            Ok(slot) => {
+                // Turn off Nagle's algorithm, which would delay small responses.
+                if let Err(error) = stream.set_nodelay(true) {
+                    tracing::debug!(%error, "listener.nodelay_failed");
+                }
+                served.spawn(Arc::clone(&connections).converse(stream, peer, slot));
+            }
+            Err(reason) => cut_off(reason),
+        }
+    }
+    drop(listener);
+    served.close();
+    if tokio::time::timeout(settings.shutdown_grace, served.wait()).await.is_err() {
+        tracing::warn!("listener.grace_over: requests were still running after `server.shutdown_grace`");
+    }
+}
+
+/// Counts a connection that the gateway closed or refused.
+fn cut_off(reason: &'static str) {
+    metrics::counter!(telemetry::CONNECTIONS_CUT, "reason" => reason).increment(1);
+}

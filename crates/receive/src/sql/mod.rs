@@ -1,0 +1,9 @@
+//! The statements that only receiving needs. They follow the rules of `hookgate_store::sql`.
+
+pub mod calls;
+pub mod commands;
+pub(crate) mod copies;
+pub(crate) mod intake;
+pub mod misdirected;
+pub mod pairing;
+pub mod secret_uses;

@@ -1,0 +1,83 @@
+//! Keeps requests within a rate. This module does no I/O.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use hookgate_config::Rate;
+
+/// Remembers the times of the latest requests. A token bucket would allow twice the rate in its first period, which
+/// providers refuse.
+#[derive(Debug, Default)]
+pub(crate) struct Pace {
+    pub(super) rate: Option<Rate>,
+    turns: VecDeque<Instant>,
+    /// Until when the provider has asked to be left alone.
+    paused_until: Option<Instant>,
+}
+
+impl Pace {
+    pub(crate) fn of(rate: Option<Rate>) -> Self {
+        Self { rate, ..Self::default() }
+    }
+
+    /// Counts a request that is made at this time.
+    pub(crate) fn count(&mut self, at: Instant) {
+        self.turns.extend(self.rate.map(|_| at));
+    }
+
+    /// How long it takes until the next turn.
+    pub(crate) fn wait(&mut self, now: Instant) -> Duration {
+        let Some(rate) = self.rate else { return Duration::ZERO };
+        // The provider counts by the time of arrival, which varies.
+        let period = rate.per + rate.per / 50;
+        while self.turns.front().is_some_and(|turn| *turn + period <= now) {
+            self.turns.pop_front();
+        }
+        let blocking = self.turns.len().checked_sub(rate.jobs.max(1) as usize).and_then(|at| self.turns.get(at));
+        blocking.map_or(Duration::ZERO, |turn| (*turn + period).saturating_duration_since(now))
+    }
+
+    /// Takes the next turn, and returns how long to wait for it. If that is longer than `longest`, the turn stays free
+    /// and the wait is the error.
+    pub(super) fn take(&mut self, now: Instant, longest: Duration) -> Result<Duration, Duration> {
+        let wait = self.wait(now);
+        if wait > longest {
+            return Err(wait);
+        }
+        self.count(now + wait);
+        Ok(wait)
+    }
+
+    pub(super) fn pause(&mut self, now: Instant, wait: Duration) {
+        self.paused_until = self.paused_until.max(now.checked_add(wait));
+    }
+
+    /// What is left of a pause.
+    pub(super) fn paused(&self, now: Instant) -> Duration {
+        self.paused_until.map_or(Duration::ZERO, |until| until.saturating_duration_since(now))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_period_holds_more_requests_than_the_rate() {
+        let (mut pace, now) = (Pace::of(Rate::parse("2/s").ok()), Instant::now());
+        let mut take = |at| pace.take(now + Duration::from_millis(at), Duration::from_secs(2));
+        let waits = [0, 500, 500, 500, 500, 500, 9000].map(|at| take(at).map(|wait| wait.as_millis()));
+        assert_eq!(waits, [Ok(0), Ok(0), Ok(520), Ok(1020), Ok(1540), Err(Duration::from_millis(2040)), Ok(0)]);
+    }
+
+    #[test]
+    fn the_longest_pause_counts() {
+        let (mut pace, now) = (Pace::default(), Instant::now());
+        pace.pause(now, Duration::from_secs(60));
+        pace.pause(now, Duration::from_secs(1));
+        assert_eq!(pace.paused(now + Duration::from_secs(10)), Duration::from_secs(50));
+        assert_eq!(pace.paused(now + Duration::from_secs(61)), Duration::ZERO);
+    }
+}

@@ -1,0 +1,33 @@
+//! Gets back the events that never arrived: compares a provider's list of events with the receipts, and has the
+//! missing ones sent again, or fetches them.
+//!
+//! Each step calls the next: `scheduler` → `turn` → `compare` and `recover`, which learn the endpoints from `survey`. Their
+//! decisions are in `window`, `ties`, `ways` and `endpoint`.
+
+#![allow(missing_docs, reason = "most items are public only to the other crates")]
+
+#[macro_use(module_path)]
+extern crate hookgate_base;
+
+pub mod api;
+pub mod client;
+mod compare;
+pub mod endpoint;
+mod open;
+pub mod providers;
+mod recover;
+mod relist;
+pub mod report;
+pub mod scheduler;
+mod sql;
+pub mod state;
+mod survey;
+mod target;
+mod ties;
+mod timestamp;
+mod turn;
+mod unlisted;
+mod ways;
+mod window;
+
+pub use open::{check, open};

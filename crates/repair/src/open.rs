@@ -1,0 +1,137 @@
+//! Makes the client for a source's provider, within the provider's rate limits.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use chrono::{DateTime, Utc};
+use reqwest::Url;
+
+use super::api::{
+    Abilities, Answer, Endpoint, Kind, Listed, Listing, Outcome, Page, Pause, ProviderApi, Registered, Remark, Wanted,
+    Webhook,
+};
+use super::client::Client;
+use super::providers::KINDS;
+use hookgate_base::outbound::{Controller, Resolver, judge};
+use hookgate_config::{RepairMethod, Settings, SourceSettings};
+use hookgate_net::dialer::Dialer;
+
+impl Kind {
+    /// The kind of the provider with this name in the catalogue.
+    pub fn of(provider: &str) -> Option<&'static Self> {
+        KINDS.iter().copied().find(|kind| kind.rules.provider == provider)
+    }
+}
+
+/// Refuses what [`open`] refuses. Of a template only the connection is checked, because its endpoints bring the rest.
+pub fn check(source: &SourceSettings, settings: &Settings, resolver: Resolver) -> Result<(), String> {
+    let Some(repair) = source.repair.as_ref().filter(|_| source.template) else {
+        return open(source, settings, resolver).map(drop);
+    };
+    let url = repair.api_url.as_ref().map_or("https://unknown.invalid", |url| url.as_str());
+    Client::new(Url::parse(url).map_err(|why| why.to_string())?, repair.connection(), &Dialer::new(resolver)).map(drop)
+}
+
+/// Makes no request, and needs no database. The result keeps to the provider's rates, or to `repair.rate`, and holds
+/// the provider's pauses and temporary tokens: keep it for as long as the settings stay the same.
+pub fn open(source: &SourceSettings, settings: &Settings, resolver: Resolver) -> Result<Box<dyn ProviderApi>, String> {
+    let repair =
+        source.repair.as_ref().ok_or("the source has no `repair`: add the credentials for its provider's API")?;
+    let provider = &source.provider.name;
+    let kind = Kind::of(provider).ok_or_else(|| format!("the events of `{provider}` can't be repaired"))?;
+    let usual = (kind.rules.check)(repair)?;
+    let url = match &repair.api_url {
+        Some(url) => Url::clone(url),
+        None => usual.parse().map_err(|_| format!("{usual} is not a URL: set `repair.api_url`"))?,
+    };
+    // Names are judged when they are resolved.
+    if let Ok(address) = url.host_str().unwrap_or_default().trim_matches(['[', ']']).parse() {
+        judge(Controller::Operator, address, &settings.outbound.allow)
+            .map_err(|unexpected| format!("`repair.api_url` {unexpected}"))?;
+    }
+    let client = Client::new(url, repair.connection(), &Dialer::new(resolver))?;
+    let api = (kind.open)(repair, client.clone());
+    let mut abilities = api.abilities();
+    let lacks = match repair.method {
+        RepairMethod::Resend if abilities.resends.is_none() => Some("send an event again"),
+        RepairMethod::Fetch if !abilities.fetches => Some("give an event as it was sent"),
+        _ => None,
+    };
+    if let Some(lacks) = lacks {
+        return Err(format!("the API of `{provider}` does not {lacks}: remove `repair.method`"));
+    }
+    if let Some(rate) = repair.rate {
+        abilities.reads = rate;
+        abilities.resends = abilities.resends.map(|_| rate);
+    }
+    client.keep_to(abilities.reads, abilities.resends);
+    Ok(Box::new(Paced { api, client, abilities }))
+}
+
+/// The client can't tell a resend from another request, so their rate is kept here.
+struct Paced {
+    api: Box<dyn ProviderApi>,
+    client: Client,
+    abilities: Abilities,
+}
+
+impl ProviderApi for Paced {
+    fn abilities(&self) -> Abilities {
+        self.abilities
+    }
+
+    fn endpoints(&self) -> Answer<'_, Vec<Endpoint>> {
+        self.api.endpoints()
+    }
+
+    fn described(&self) -> Option<Endpoint> {
+        self.api.described()
+    }
+
+    fn lists<'a>(&'a self, endpoint: &'a Endpoint) -> Answer<'a, Vec<String>> {
+        self.api.lists(endpoint)
+    }
+
+    fn page<'a>(&'a self, listing: Listing<'a>) -> Answer<'a, Page> {
+        self.api.page(listing)
+    }
+
+    fn pauses<'a>(&'a self, listing: Listing<'a>) -> Answer<'a, Vec<Pause>> {
+        self.api.pauses(listing)
+    }
+
+    fn clock(&self) -> Option<Range<DateTime<Utc>>> {
+        self.client.clock()
+    }
+
+    fn resend_wait(&self) -> Duration {
+        self.client.resend_wait().max(self.api.resend_wait())
+    }
+
+    fn resend<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Outcome<()>> {
+        Box::pin(async move {
+            self.client.turn_to_resend().await?;
+            self.api.resend(endpoint, event).await
+        })
+    }
+
+    fn fetch<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Outcome<Webhook>> {
+        self.api.fetch(endpoint, event)
+    }
+
+    fn register<'a>(&'a self, wanted: &'a Wanted, existing: Option<&'a Endpoint>) -> Option<Answer<'a, Registered>> {
+        self.api.register(wanted, existing)
+    }
+
+    fn remove<'a>(&'a self, endpoint: &'a Endpoint) -> Option<Answer<'a, ()>> {
+        self.api.remove(endpoint)
+    }
+
+    fn lists_oldest_first(&self) -> bool {
+        self.api.lists_oldest_first()
+    }
+
+    fn remarks(&self) -> Vec<Remark> {
+        self.api.remarks()
+    }
+}

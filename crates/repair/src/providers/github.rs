@@ -1,0 +1,385 @@
+//! GitHub lists each attempt to deliver to a hook of a repository, an organization or an App. It can redeliver one, and
+//! shows its headers and payload. <https://docs.github.com/rest/repos/webhooks>,
+//! <https://docs.github.com/rest/orgs/webhooks>, <https://docs.github.com/rest/apps/webhooks>
+//!
+//! - The list has no filter by time. That it begins with the newest attempt is second-hand.
+//! - The attempts of an event share a `guid`. Only the first one is listed here, so that a redelivery does not make an
+//!   old event look new.
+//! - The payload comes back as JSON, even if the hook sends forms. Its bytes may differ from the webhook's.
+
+mod register;
+
+use std::sync::atomic::{AtomicI64, AtomicU32, Ordering::Relaxed};
+use std::time::Duration;
+
+use chrono::{DateTime, TimeDelta, Utc};
+use secrecy::{ExposeSecret, SecretString};
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use serde_json::{Map, Value, json};
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+use crate::api::{
+    Abilities, Answer, Endpoint, Kind, Listed, Listing, Outcome, Page, ProviderApi, Registered, Wanted, Webhook,
+};
+use crate::client::{ApiError, Client, ErrorKind, Pace, Request, Response, encoded, query_of};
+use crate::timestamp::Timestamp;
+use hookgate_base::jwt::Key;
+use hookgate_base::lock::locked;
+use hookgate_config::{Rate, RepairMethod, RepairSettings, Secret};
+
+pub(super) const KIND: Kind = Kind { rules: hookgate_config::repair::providers::GITHUB, open };
+
+const MINUTE: Duration = Duration::from_secs(60);
+/// An hour allows 500 requests that create content. GitHub does not say whether a redelivery is one, and a refusal would
+/// also hold up fetching.
+const HOURLY_RESENDS: Rate = Rate { jobs: 450, per: Duration::from_secs(3600) };
+
+/// An App gets these without subscribing, and other hooks can't: <https://docs.github.com/webhooks/webhook-events-and-payloads>.
+const OF_EVERY_APP: &str = "github_app_authorization installation installation_repositories installation_target \
+                            marketplace_purchase security_advisory";
+
+fn open(repair: &RepairSettings, client: Client) -> Box<dyn ProviderApi> {
+    let repository = repair.repository.as_ref().map(|name| format!("/repos/{name}"));
+    let may_fetch = repair.method == RepairMethod::Auto && repair.rate.is_none();
+    Box::new(GitHub {
+        client,
+        owner: repository.or_else(|| repair.organization.as_ref().map(|name| format!("/orgs/{name}"))),
+        token: repair.token.clone(),
+        app: repair.app_id.as_deref().map(str::to_owned).zip(repair.private_key.clone()),
+        is_server: repair.api_url.as_ref().is_some_and(|url| url.path().trim_end_matches('/').ends_with("/api/v3")),
+        temporary: Mutex::default(),
+        clock_ahead: AtomicI64::default(),
+        limits_in_a_row: AtomicU32::default(),
+        hourly_resends: Pace::of(may_fetch.then_some(HOURLY_RESENDS)).into(),
+    })
+}
+
+struct GitHub {
+    client: Client,
+    /// The path of the repository or organization. `None` for an App's own hook.
+    owner: Option<String>,
+    token: Option<Secret>,
+    /// The App's id and private key.
+    app: Option<(String, Secret)>,
+    /// Whether it is an Enterprise Server.
+    is_server: bool,
+    /// The App's latest token, and when to renew it.
+    temporary: Mutex<Option<(SecretString, DateTime<Utc>)>>,
+    /// By how many seconds GitHub's clock is ahead.
+    clock_ahead: AtomicI64,
+    limits_in_a_row: AtomicU32,
+    hourly_resends: std::sync::Mutex<Pace>,
+}
+
+#[derive(Deserialize, Default)]
+struct Hook {
+    id: u64,
+    active: Option<bool>,
+    events: Option<Vec<String>>,
+    config: Option<HookConfig>,
+    created_at: Option<Timestamp>,
+}
+
+#[derive(Deserialize, Default)]
+struct HookConfig {
+    url: Option<String>,
+    content_type: Option<String>,
+    /// Asterisks, if there is one.
+    secret: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Attempt {
+    /// Its digits are kept, however many there are.
+    id: Box<RawValue>,
+    guid: String,
+    delivered_at: Timestamp,
+    redelivery: Option<bool>,
+    event: String,
+    action: Option<String>,
+}
+
+impl Attempt {
+    fn listed(self) -> Listed {
+        let event_type = match self.action.filter(|action| !action.is_empty()) {
+            Some(action) => format!("{}.{action}", self.event),
+            None => self.event,
+        };
+        let key = self.guid;
+        let at = self.delivered_at.0;
+        let handle = self.id.get().trim_matches('"').to_owned();
+        Listed { key, event_type: Some(event_type), at, handle, webhook: None }
+    }
+}
+
+#[derive(Deserialize)]
+struct Delivery {
+    request: Sent,
+}
+
+#[derive(Deserialize)]
+struct Sent {
+    headers: Option<Map<String, Value>>,
+    payload: Option<Box<RawValue>>,
+}
+
+impl ProviderApi for GitHub {
+    /// A minute allows 900 points, of which a POST takes 5, and 80 requests that create content:
+    /// <https://docs.github.com/rest/using-the-rest-api/rate-limits-for-the-rest-api#about-secondary-rate-limits>. The
+    /// hourly limit is shared with other programs, so the client goes by each answer's headers.
+    fn abilities(&self) -> Abilities {
+        Abilities {
+            // <https://docs.github.com/webhooks/testing-and-troubleshooting-webhooks/redelivering-webhooks>
+            keeps: MINUTE * 60 * 24 * if self.is_server { 7 } else { 3 },
+            resends: Some(Rate { jobs: 80, per: MINUTE }),
+            fetches: true,
+            reads: Rate { jobs: 900 - 80 * 4, per: MINUTE },
+        }
+    }
+
+    fn endpoints(&self) -> Answer<'_, Vec<Endpoint>> {
+        Box::pin(async move {
+            let Some(owner) = &self.owner else { return Ok(self.hook_of_app().await?.into_iter().collect()) };
+            let mut all = Vec::new();
+            let mut page = 1;
+            loop {
+                let response = self.get(&format!("{owner}/hooks?per_page=100&page={page}")).await?;
+                let hooks: Vec<Hook> = response.json()?;
+                let is_last = hooks.is_empty() || response.next_link().is_none();
+                all.extend(hooks.into_iter().map(|hook| self.endpoint(hook)));
+                if is_last {
+                    return Ok(all);
+                }
+                page += 1;
+                if page > 100 {
+                    return Err(ApiError::unreadable("GitHub's list of hooks does not end"));
+                }
+            }
+        })
+    }
+
+    fn page<'a>(&'a self, listing: Listing<'a>) -> Answer<'a, Page> {
+        Box::pin(async move {
+            let query = listing.page.unwrap_or("per_page=100");
+            let response = self.get(&format!("{}/deliveries?{query}", self.path(listing.endpoint))).await?;
+            let attempts: Vec<Attempt> = response.json()?;
+            // Attempts are only roughly in the order of their times, so it takes a whole page of older ones to end.
+            let latest = attempts.iter().map(|attempt| attempt.delivered_at.0.timestamp()).max();
+            let link = response.next_link().filter(|_| latest.is_none_or(|at| at >= listing.since.timestamp()));
+            let next = link.and_then(query_of).filter(|next| *next != query).map(str::to_owned);
+            if link.is_some() && next.is_none() {
+                return Err(ApiError::unreadable("GitHub's link to the next page has no new cursor"));
+            }
+            let events =
+                attempts.into_iter().filter(|attempt| attempt.redelivery != Some(true) && attempt.event != "ping");
+            Ok(Page { events: events.map(Attempt::listed).collect(), next })
+        })
+    }
+
+    fn resend_wait(&self) -> Duration {
+        locked(&self.hourly_resends).wait(Instant::now())
+    }
+
+    fn resend<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Outcome<()>> {
+        Box::pin(async move {
+            let path = format!("{}/deliveries/{}", self.path(endpoint), encoded(&event.handle));
+            locked(&self.hourly_resends).count(Instant::now());
+            // A second redelivery is only a duplicate.
+            match self.send(self.client.post(format!("{path}/attempts")).repeatable()).await {
+                Ok(_) => Ok(Outcome::Done(())),
+                // A classic token without the scope gets 404 instead of 403.
+                Err(error) if error.kind() == ErrorKind::NotFound => match self.get(&path).await {
+                    Ok(_) => Err(ApiError::new(ErrorKind::Forbidden, error.to_string())),
+                    Err(error) => self.outcome(endpoint, error).await,
+                },
+                Err(error) => self.outcome(endpoint, error).await,
+            }
+        })
+    }
+
+    fn fetch<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Outcome<Webhook>> {
+        Box::pin(async move {
+            match self.get(&format!("{}/deliveries/{}", self.path(endpoint), encoded(&event.handle))).await {
+                Ok(response) => Ok(webhook(response.json::<Delivery>()?.request, endpoint, event)),
+                Err(error) => self.outcome(endpoint, error).await,
+            }
+        })
+    }
+
+    fn register<'a>(&'a self, wanted: &'a Wanted, existing: Option<&'a Endpoint>) -> Option<Answer<'a, Registered>> {
+        Some(Box::pin(self.bring_in_line(wanted, existing)))
+    }
+}
+
+/// Hooks.
+impl GitHub {
+    fn path(&self, hook: &Endpoint) -> String {
+        self.owner
+            .as_ref()
+            .map_or_else(|| "/app/hook".to_owned(), |owner| format!("{owner}/hooks/{}", encoded(&hook.id)))
+    }
+
+    fn endpoint(&self, hook: Hook) -> Endpoint {
+        let unasked = if self.owner.is_some() { "ping".to_owned() } else { format!("{OF_EVERY_APP} meta ping") };
+        let patterns = |names: &Vec<String>| {
+            let names = names.iter().map(String::as_str).chain(unasked.split_whitespace());
+            names.flat_map(|name| [name.to_owned(), format!("{name}.*")]).filter(|it| it != "*.*").collect()
+        };
+        let config = hook.config.unwrap_or_default();
+        Endpoint {
+            id: hook.id.to_string(),
+            url: config.url.unwrap_or_default(),
+            disabled: (hook.active == Some(false)).then(|| "the hook is not active".to_owned()),
+            events: hook.events.as_ref().map(patterns),
+            has_own_list: true,
+            created_at: hook.created_at.map(|at| at.0),
+            details: json!({
+                "events": hook.events,
+                "sends_forms": config.content_type.as_deref() == Some("form"),
+                "has_secret": config.secret.is_some_and(|secret| !secret.is_empty()),
+            }),
+        }
+    }
+
+    /// It has the App's id. The API does not say whether it is active.
+    async fn hook_of_app(&self) -> Result<Option<Endpoint>, ApiError> {
+        let app = match self.get("/app").await {
+            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+            app => app,
+        };
+        match self.get("/app/hook/config").await {
+            Ok(config) => {
+                // Repair works without the App's description, only it can't tell which events are lacking.
+                let id = self.app.as_ref().and_then(|(id, _)| id.parse().ok()).unwrap_or_default();
+                let app = app.and_then(|app| app.json()).unwrap_or(Hook { id, ..Hook::default() });
+                Ok(Some(self.endpoint(Hook { config: config.json()?, ..app })))
+            }
+            Err(error) if error.kind() == ErrorKind::NotFound => app.map(|_| None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Tells a refusal of one delivery from a fault that concerns all.
+    async fn outcome<T>(&self, hook: &Endpoint, error: ApiError) -> Result<Outcome<T>, ApiError> {
+        match error.status() {
+            Some(404 | 410) => {
+                // GitHub also answers 404 once the credentials have lost access.
+                self.get(&format!("{}/deliveries?per_page=1", self.path(hook))).await?;
+                Ok(Outcome::Never(error.advise("").to_string()))
+            }
+            Some(400) => Ok(Outcome::Never(error.to_string())),
+            // It may mean that the API "has been spammed".
+            Some(422) => Ok(Outcome::Later(error.to_string())),
+            _ => Err(error),
+        }
+    }
+}
+
+/// Requests and their credentials.
+impl GitHub {
+    async fn get(&self, path: &str) -> Result<Response, ApiError> {
+        self.send(self.client.get(path)).await
+    }
+
+    async fn send_once(&self, request: Request<'_>) -> Result<Response, ApiError> {
+        let token = self.bearer().await?;
+        described(request, token.expose_secret()).send().await
+    }
+
+    async fn send(&self, request: Request<'_>) -> Result<Response, ApiError> {
+        let mut result = self.send_once(request.clone()).await;
+        // An App's token may have been revoked, or signed by a wrong clock.
+        let refusal =
+            result.as_ref().err().filter(|error| self.app.is_some() && error.kind() == ErrorKind::Credentials);
+        if let Some(now) = refusal.and_then(ApiError::response).map(Response::date) {
+            self.clock_ahead.store((now - Utc::now()).num_seconds(), Relaxed);
+            *self.temporary.lock().await = None;
+            result = self.send_once(request).await;
+        }
+        result.inspect(|_| self.limits_in_a_row.store(0, Relaxed)).map_err(|error| self.explained(error))
+    }
+
+    fn explained(&self, error: ApiError) -> ApiError {
+        match (error.kind(), &self.owner) {
+            // Wait a minute, and longer each time:
+            // <https://docs.github.com/rest/using-the-rest-api/rate-limits-for-the-rest-api#exceeding-the-rate-limit>.
+            (ErrorKind::Limited, _) if error.retry_after().is_none() => {
+                let wait = MINUTE * (1u32 << self.limits_in_a_row.fetch_add(1, Relaxed).min(5));
+                self.client.pause(wait);
+                error.limited_for(wait)
+            }
+            (ErrorKind::Credentials, _) if self.app.is_some() => {
+                error.advise("check that `repair.private_key` is a current key of the App `repair.app_id`")
+            }
+            (ErrorKind::Credentials, _) => error.advise("`repair.token` is wrong, revoked or expired: make a new one"),
+            (ErrorKind::Forbidden | ErrorKind::NotFound, Some(_)) => error.advise(
+                "check the name in `repair`, and that its token or installed App has the permission Webhooks (read and \
+                 write) there; for Enterprise Server, `repair.api_url` ends in /api/v3",
+            ),
+            _ => error,
+        }
+    }
+
+    /// An App signs in as itself for its own hook, and as its installation for other hooks.
+    async fn bearer(&self) -> Result<SecretString, ApiError> {
+        let Some((id, key)) = &self.app else { return Ok(self.token.as_ref().map_or("", Secret::expose).into()) };
+        let mut temporary = self.temporary.lock().await;
+        if let Some((token, _)) = temporary.as_ref().filter(|(_, until)| Utc::now() < *until) {
+            return Ok(token.clone());
+        }
+        // <https://docs.github.com/apps/creating-github-apps/authenticating-with-a-github-app/generating-a-json-web-token-jwt-for-a-github-app>
+        let now = Utc::now().timestamp() + self.clock_ahead.load(Relaxed);
+        let number_or_client_id = id.parse::<u64>().map_or_else(|_| json!(id), |number| json!(number));
+        let claims = json!({ "iat": now - 60, "exp": now + 480, "iss": number_or_client_id });
+        let jwt = Key::parse(key.expose()).and_then(|key| key.sign(&claims)).map_err(ApiError::refused)?;
+        let (token, minutes) = match &self.owner {
+            None => (jwt, 5),
+            // It lasts an hour: <https://docs.github.com/rest/apps/apps#create-an-installation-access-token-for-an-app>.
+            Some(owner) => {
+                #[derive(Deserialize)]
+                struct Installation {
+                    id: u64,
+                }
+                #[derive(Deserialize)]
+                struct Granted {
+                    token: String,
+                }
+                let found = described(self.client.get(format!("{owner}/installation")), &jwt).send().await?;
+                let path = format!("/app/installations/{}/access_tokens", found.json::<Installation>()?.id);
+                (described(self.client.post(path).repeatable(), &jwt).send().await?.json::<Granted>()?.token, 50)
+            }
+        };
+        Ok(temporary.insert((token.into(), Utc::now() + TimeDelta::minutes(minutes))).0.clone())
+    }
+}
+
+fn described<'a>(request: Request<'a>, token: &str) -> Request<'a> {
+    request.bearer(token).header("accept", "application/vnd.github+json").header("x-github-api-version", "2022-11-28")
+}
+
+/// Keeps the headers that describe the event. The old signatures do not fit the new bytes.
+fn webhook(sent: Sent, hook: &Endpoint, event: &Listed) -> Outcome<Webhook> {
+    let Some(payload) = sent.payload.filter(|payload| payload.get().starts_with('{')) else {
+        return Outcome::Never("GitHub has not kept the payload".to_owned());
+    };
+    let mut headers: Vec<(String, String)> = (sent.headers.iter().flatten())
+        .filter_map(|(name, value)| Some((name.to_ascii_lowercase(), value.as_str()?.to_owned())))
+        .filter(|(name, _)| {
+            name.starts_with("x-github-") || ["accept", "content-type", "user-agent"].contains(&name.as_str())
+        })
+        .collect();
+    const FORM: &str = "application/x-www-form-urlencoded";
+    let name = event.event_type.as_deref().and_then(|it| it.split('.').next()).unwrap_or_default();
+    let content_type = if hook.details["sends_forms"] == true { FORM } else { "application/json" };
+    for (name, value) in [("x-github-delivery", &*event.key), ("x-github-event", name), ("content-type", content_type)]
+    {
+        if !headers.iter().any(|(has, _)| has == name) {
+            headers.push((name.to_owned(), value.to_owned()));
+        }
+    }
+    let is_form = headers.iter().any(|(name, value)| name == "content-type" && value.starts_with(FORM));
+    let body = if is_form { format!("payload={}", encoded(payload.get())) } else { payload.get().to_owned() };
+    Outcome::Done(Webhook { headers, body: body.into() })
+}

@@ -1,0 +1,137 @@
+//! Reads how complete each source is, for the API, the findings and the metrics.
+
+use chrono::{DateTime, Utc};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
+
+use super::state::{COMPLETE_UP_TO, EndpointProblem};
+use hookgate_base::text::counted;
+use hookgate_store::sql::processes::RUNNING;
+use hookgate_store::sql::search::Stamp;
+use hookgate_store::sql::statement::sql;
+
+/// The most sources that are read for each cause of a finding.
+const REMARKABLE: usize = 5_000;
+
+/// How far a source is known to have all of its provider's events.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, FromRow, JsonSchema)]
+pub struct Completeness {
+    pub source: String,
+    /// Every event that the provider lists up to this time has arrived, except for those in `gaps`. Null until the first
+    /// comparison has ended.
+    pub complete_up_to: Option<Stamp>,
+    /// The number of events that repair has brought back, in all.
+    pub recovered: i64,
+    /// When the last of them came.
+    pub recovered_at: Option<Stamp>,
+    /// The number of events that have not arrived, and that repair is trying to get.
+    pub missing: i64,
+    /// When the first of them was noticed.
+    pub missing_since: Option<Stamp>,
+    /// Why one of them is still missing. Null while all are under way.
+    pub missing_because: Option<String>,
+    /// When a comparison last ended well.
+    pub compared_at: Option<Stamp>,
+    /// When the next comparison is due, unless somebody asks for one.
+    pub next_at: Option<Stamp>,
+    /// Since when work has been due that no gateway has taken.
+    pub due_since: Option<Stamp>,
+    /// The provider has asked for no requests before this time.
+    pub quiet_until: Option<Stamp>,
+    /// Why repair fails. Null once it works again.
+    pub failure: Option<String>,
+    pub failing_since: Option<Stamp>,
+    /// How often it has failed in a row.
+    pub failures: i32,
+    /// The provider's ids of the source's endpoints.
+    pub endpoints: Vec<String>,
+    /// What is wrong with the endpoints at the provider.
+    #[sqlx(json)]
+    pub problems: Vec<EndpointProblem>,
+    /// The gaps that nobody has dismissed, oldest first.
+    #[sqlx(json)]
+    pub gaps: Vec<Gap>,
+    /// The database's time.
+    #[serde(skip)]
+    pub now: DateTime<Utc>,
+}
+
+/// A time whose events repair can no longer get back.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct Gap {
+    pub id: i64,
+    pub since: Stamp,
+    pub until: Stamp,
+    pub reason: String,
+    /// The number of events that are lost. Null if the time could not be compared, so that nobody knows.
+    pub events: Option<i64>,
+    pub found_at: Stamp,
+}
+
+impl Gap {
+    /// The gap's time and cause, as a phrase.
+    pub fn text(&self) -> String {
+        let [since, until] = [self.since, self.until].map(|time| time.0.format("%Y-%m-%d %H:%M:%S"));
+        let what = self.events.map_or("events may be".to_owned(), |events| counted(events, "event is", "events are"));
+        format!("{what} lost from {since} to {until} UTC ({})", self.reason)
+    }
+}
+
+/// Which of the sources with repair to read.
+#[derive(Debug, Clone, Copy)]
+pub enum Which<'a> {
+    /// Those of the file, and no endpoints.
+    All,
+    Named(&'a str),
+    /// At most this many, from the one after this name on.
+    After(&'a str, i64),
+    /// Leaves out those that can cause no finding.
+    Remarkable,
+}
+
+/// Lists the sources that have repair, by name. A source that the receiving processes no longer have is left out.
+pub async fn read(conn: &mut PgConnection, which: Which<'_>) -> sqlx::Result<Vec<Completeness>> {
+    let due = "greatest(r.due_at, r.start_at, r.quiet_until, r.leased_until)";
+    // Each arm has an index, so that the cost does not grow with the number of endpoints.
+    let remarkable = format!(
+        "r.source = any(array(
+             (select source from hookgate.repair_sources
+               where (failure is not null or problems <> '[]') and is_on limit {REMARKABLE})
+             union (select source from hookgate.repair_sources where recovered_at > now() - interval '1 hour' limit {REMARKABLE})
+             union (select source from hookgate.repair_sources r
+                     where r.due_at < now() - interval '1 minute' and {due} < now() - interval '1 minute' and r.is_on
+                     limit {REMARKABLE})
+             union select source from hookgate.missing_events where gap is null
+             union select source from hookgate.repair_gaps where dismissed_at is null))"
+    );
+    let (condition, name, limit) = match which {
+        Which::All => ("s.name > $1 and s.template is null".to_owned(), "", None),
+        Which::Named(name) => ("s.name = $1".to_owned(), name, None),
+        Which::After(name, limit) => ("s.name > $1".to_owned(), name, Some(limit)),
+        Which::Remarkable => (format!("s.name > $1 and {remarkable}"), "", None),
+    };
+    let query = format!(
+        "with receiving as (select sources from hookgate.processes where {RUNNING} and 'ingest' = any(roles))
+         select s.name as source, {COMPLETE_UP_TO} as complete_up_to, r.recovered, r.recovered_at,
+                lacks.missing, lacks.missing_since, lacks.missing_because, r.compared_at,
+                least(r.compare_at, case when r.is_started then r.start_at end) as next_at,
+                case when {due} < now() then {due} end as due_since,
+                case when r.quiet_until > now() then r.quiet_until end as quiet_until,
+                r.failure, r.failing_since, r.failures, r.problems, now() as now,
+                array(select one ->> 'id' from jsonb_array_elements(r.endpoints) one) as endpoints,
+                (select coalesce(jsonb_agg(g order by g.since, g.id), '[]') from hookgate.repair_gaps g
+                  where g.source = r.source and g.dismissed_at is null) as gaps
+           from hookgate.repair_sources r join hookgate.sources s on s.id = r.source
+          cross join lateral (
+                select count(*) as missing, min(found_at) as missing_since, min(problem) as missing_because
+                  from hookgate.missing_events where source = r.source and gap is null) lacks
+          where r.is_on and not s.is_template and {condition}
+            and (s.template is null
+                 or exists (select from hookgate.repair_sources t where t.source = s.template and t.is_on))
+            and (split_part(s.name, '.', 1) in (select unnest(sources) from receiving)
+                 or not exists (select from receiving))
+          order by s.name limit $2"
+    );
+    sql!(AssertSqlSafe(query), name, limit).all(conn).await
+}

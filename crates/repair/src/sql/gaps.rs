@@ -1,0 +1,71 @@
+//! Queries for the table `repair_gaps`, which reports what can no longer be repaired.
+
+use chrono::{DateTime, Utc};
+use sqlx::PgConnection;
+
+use hookgate_store::sql::statement::sql;
+
+/// Reports a time whose events nobody knows. It joins an open gap that it touches and that has the same reason. What was
+/// reported before is left out, so a dismissed gap does not return. Returns whether there is a new gap.
+pub(crate) async fn add_range(
+    conn: &mut PgConnection,
+    source: i32,
+    (since, until): (DateTime<Utc>, DateTime<Utc>),
+    reason: &str,
+) -> sqlx::Result<bool> {
+    let query = "\
+         with touched as (
+             select * from hookgate.repair_gaps
+              where source = $1 and reason = $4 and events is null and since <= $3 and until >= $2
+         ), joined as (
+             update hookgate.repair_gaps set until = greatest(until, $3)
+              where id = (select max(id) from touched where dismissed_at is null)
+         )
+         insert into hookgate.repair_gaps (source, since, until, reason)
+         select $1, greatest($2, (select max(until) from touched)), $3, $4
+          where not exists (select from touched where dismissed_at is null or until >= $3)";
+    Ok(sql!(query, source, since, until, reason).affected(conn).await? == 1)
+}
+
+/// Gives missing events up. They join the open gap with this reason. Call [`recount`] afterwards.
+pub(crate) async fn add_events(
+    conn: &mut PgConnection,
+    source: i32,
+    keys: &[[u8; 16]],
+    reason: &str,
+) -> sqlx::Result<()> {
+    let query = "\
+         with known as (
+             select id from hookgate.repair_gaps
+              where source = $1 and reason = $3 and events is not null and dismissed_at is null limit 1
+         ), added as (
+             insert into hookgate.repair_gaps (source, since, until, reason, events)
+             select $1, now(), now(), $3, 0 where not exists (select from known)
+             returning id
+         )
+         update hookgate.missing_events set gap = (select id from known union all select id from added), problem = $3
+          where source = $1 and key = any($2)";
+    sql!(query, source, keys, reason).run(conn).await
+}
+
+/// Fits the gaps of known events to the events that they have now, and deletes those that have none.
+pub(crate) async fn recount(conn: &mut PgConnection, source: i32) -> sqlx::Result<()> {
+    let query = "\
+         with counted as (
+             select g.id, m.* from hookgate.repair_gaps g,
+                    lateral (select count(*) as events, min(listed_at) as since, max(listed_at) as until
+                               from hookgate.missing_events where gap = g.id) m
+              where g.source = $1 and g.events is not null
+         ), closed as (
+             delete from hookgate.repair_gaps where id in (select id from counted where events = 0)
+         )
+         update hookgate.repair_gaps g set events = c.events, since = c.since, until = c.until
+           from counted c where g.id = c.id and c.events > 0";
+    sql!(query, source).run(conn).await
+}
+
+/// Deletes the gaps that were dismissed so long ago that no provider lists their events any more, with those events.
+pub(crate) async fn purge(conn: &mut PgConnection, source: i32) -> sqlx::Result<()> {
+    let query = "delete from hookgate.repair_gaps where source = $1 and dismissed_at < now() - interval '100 days'";
+    sql!(query, source).run(conn).await
+}

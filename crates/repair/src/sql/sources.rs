@@ -1,0 +1,294 @@
+//! Queries for the table `repair_sources`: when a source is due, who works on it, and what is known of its endpoints.
+
+use std::time::Duration;
+
+use chrono::{DateTime, TimeDelta, Utc};
+use sqlx::types::Json;
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
+use uuid::Uuid;
+
+use crate::endpoint::Remembered;
+use crate::state::EndpointProblem;
+use crate::window::before;
+use hookgate_store::sql::configuration;
+use hookgate_store::sql::partitions::{self, stamped_at};
+use hookgate_store::sql::processes::RUNNING;
+use hookgate_store::sql::statement::sql;
+
+/// The wait of a row that needs no turn.
+const NEVER: TimeDelta = TimeDelta::days(36_500);
+
+/// Turns repair on for these sources, and asks for a comparison of each.
+///
+/// After 20 starts in close succession that recovered nothing, further ones share a comparison a minute, so that a crash
+/// loop does not use up the provider's allowance. New settings are tried at once.
+pub(crate) async fn enrol(conn: &mut PgConnection, names: &[&str], is_reload: bool) -> sqlx::Result<()> {
+    let query = "\
+         insert into hookgate.repair_sources as r (source)
+         select id from hookgate.sources where name = any($1) order by id
+             on conflict (source) do update
+            set (is_on, is_started, is_poked, starts, start_at, due_at) = (
+                select true, true, true, starts, start_at, least(r.due_at, start_at)
+                  from (select case when $2 or r.start_at < now() - interval '10 minutes' then 0
+                                    else least(r.starts + 1, 20) end as starts) counted,
+                       lateral (select case when starts < 20 then now()
+                                            when r.start_at > now() then r.start_at
+                                            else greatest(now(), r.start_at + interval '1 minute') end as start_at) timed)";
+    sql!(query, names, is_reload).run(conn).await
+}
+
+/// Turns repair off. The sources become due, so that a gateway whose file still has their `repair` turns it on again.
+pub(crate) async fn withdraw(conn: &mut PgConnection, names: &[&str]) -> sqlx::Result<()> {
+    let query = "\
+         update hookgate.repair_sources r set is_on = false, is_poked = true, due_at = least(r.due_at, now())
+           from hookgate.sources s where s.id = r.source and s.name = any($1) and r.is_on";
+    sql!(query, names).run(conn).await
+}
+
+/// Turns repair on or off for these endpoints, as their rows say, and asks for a comparison of those that have it. A turn
+/// that is under way ends, because it has the former credentials.
+pub async fn enrol_endpoints(conn: &mut PgConnection, sources: &[i32]) -> sqlx::Result<()> {
+    let query = "\
+         insert into hookgate.repair_sources as r (source, is_on, due_at)
+         select e.source, w.is_on, case when w.is_on then now() else now() + $2 end
+           from hookgate.endpoints e, lateral (select e.has_repair and e.state = 'enabled' as is_on) w
+          where e.source = any($1) and (w.is_on or exists (select from hookgate.repair_sources k where k.source = e.source))
+          order by e.source
+             on conflict (source) do update
+            set is_on = excluded.is_on, due_at = excluded.due_at, is_started = true, start_at = now(), failures = 0,
+                holder = null, leased_until = null";
+    sql!(query, sources, NEVER).run(conn).await
+}
+
+/// Ends the turn of a template. Its row only says whether its endpoints have repair.
+pub(crate) async fn set_aside(conn: &mut PgConnection, claim: &Claim) -> sqlx::Result<()> {
+    let query = "\
+         update hookgate.repair_sources
+            set holder = null, leased_until = null, due_at = case when is_poked then now() else now() + $3 end
+          where source = $1 and turn = $2";
+    sql!(query, claim.source, claim.turn, NEVER).run(conn).await
+}
+
+/// The right to work on a source.
+#[derive(Debug, Clone, FromRow)]
+pub(crate) struct Claim {
+    pub(crate) source: i32,
+    pub(crate) name: String,
+    turn: i64,
+}
+
+/// Leases up to `limit` of these sources, or of their endpoints, that are due. A source stays due during its turn, so that
+/// another gateway takes over when the lease ends.
+///
+/// Gateways look for a source's late events only once `repaired_since` is set.
+pub(crate) async fn claim(
+    conn: &mut PgConnection,
+    names: &[String],
+    (holder, lease): (Uuid, Duration),
+    limit: i64,
+) -> sqlx::Result<Vec<Claim>> {
+    let query = "\
+         with due as materialized (
+             select r.source, s.name from hookgate.repair_sources r
+              cross join lateral (
+                    select s.name from hookgate.sources s join hookgate.sources f on f.id = coalesce(s.template, s.id)
+                     where s.id = r.source and f.name = any($1) and f.repaired_since is not null
+                       and (s.template is null or r.is_on) offset 0) s
+              where r.due_at <= now() and coalesce(greatest(r.leased_until, r.quiet_until) <= now(), true)
+              order by r.due_at limit $4 for no key update of r skip locked
+         )
+         update hookgate.repair_sources r
+            set turn = r.turn + 1, holder = $2, leased_until = now() + make_interval(secs => $3), is_on = true,
+                is_poked = false, quiet_until = null
+           from due where r.source = due.source
+         returning r.source, due.name, r.turn";
+    sql!(query, names, holder, lease.as_secs_f64(), limit).all(conn).await
+}
+
+/// Of the `limit` rows that have been due longest, makes those wait whose template has lost its `repair` or is in no file.
+/// Otherwise each [`claim`] would pass over all of its endpoints, and their last failures would crowd out current ones.
+/// `names` are the sources that the caller repairs. Returns how many rows changed.
+pub(crate) async fn postpone_orphans(conn: &mut PgConnection, names: &[String], limit: i64) -> sqlx::Result<u64> {
+    let query = format!(
+        "with orphan as materialized (
+             select r.source
+               from (select source from hookgate.repair_sources where due_at < now() - interval '1 minute'
+                      order by due_at limit $2) r
+              cross join lateral (select id, name from hookgate.sources
+                                   where id = (select template from hookgate.sources where id = r.source) offset 0) t
+              where t.name <> all($1)
+                and ((select is_on from hookgate.repair_sources where source = t.id) is not true
+                     or t.name not in (select unnest(sources) from hookgate.processes where {RUNNING}))
+         )
+         update hookgate.repair_sources
+            set due_at = now() + interval '10 minutes', failure = null, failing_since = null, failures = 0, problems = '[]'
+          where source = any(array(select source from hookgate.repair_sources
+                                    where source = any(array(select source from orphan)) for no key update skip locked))"
+    );
+    sql!(AssertSqlSafe(query), names, limit).affected(conn).await
+}
+
+/// Returns `false` if another turn has begun.
+pub(crate) async fn renew(conn: &mut PgConnection, claim: &Claim, lease: Duration) -> sqlx::Result<bool> {
+    let query = "\
+         update hookgate.repair_sources set leased_until = clock_timestamp() + make_interval(secs => $3)
+          where source = $1 and turn = $2 and holder is not null";
+    Ok(sql!(query, claim.source, claim.turn, lease.as_secs_f64()).affected(conn).await? == 1)
+}
+
+/// A source's row, as its turn needs it.
+#[derive(Debug, Clone, Copy, FromRow)]
+pub(crate) struct Standing {
+    pub(crate) now: DateTime<Utc>,
+    pub(crate) enrolled_at: DateTime<Utc>,
+    pub(crate) compared_to: Option<DateTime<Utc>>,
+    pub(crate) failures: i32,
+    pub(crate) is_comparison_due: bool,
+    pub(crate) is_start_due: bool,
+}
+
+/// Locks the source's row, unless another turn has begun. Nobody can begin one until the transaction ends.
+pub(crate) async fn lock(conn: &mut PgConnection, claim: &Claim) -> sqlx::Result<Option<Standing>> {
+    let query = "\
+         select now(), enrolled_at, compared_to, failures, compare_at <= now() as is_comparison_due,
+                is_started and start_at <= now() as is_start_due
+           from hookgate.repair_sources where source = $1 and turn = $2 and holder is not null for no key update";
+    sql!(query, claim.source, claim.turn).optional(conn).await
+}
+
+/// Ends a turn that went well. The next is due with the next comparison, or after `wait`.
+pub(crate) async fn rest(conn: &mut PgConnection, claim: &Claim, wait: Option<Duration>) -> sqlx::Result<bool> {
+    let query = "\
+         update hookgate.repair_sources r
+            set holder = null, leased_until = null, failure = null, failing_since = null, failures = 0,
+                due_at = least(r.compare_at, case when r.is_started then r.start_at end,
+                               case when r.is_poked then now() end, now() + make_interval(secs => $3))
+           from hookgate.repair_sources was where was.source = r.source and r.source = $1 and r.turn = $2
+         returning was.failure is not null";
+    let wait = wait.map(|wait| wait.as_secs_f64());
+    Ok(sql!(query, claim.source, claim.turn, wait).optional_value(conn).await?.unwrap_or(false))
+}
+
+/// Ends a turn that failed. The next is due after `wait`. Not even a command or a start gets one within `quiet`.
+pub(crate) async fn fail(
+    conn: &mut PgConnection,
+    claim: &Claim,
+    failure: &str,
+    wait: Duration,
+    quiet: Option<Duration>,
+) -> sqlx::Result<()> {
+    let query = "\
+         update hookgate.repair_sources
+            set holder = null, leased_until = null, failure = $3, failing_since = coalesce(failing_since, now()),
+                failures = least(failures + 1, 1000), quiet_until = now() + make_interval(secs => $5),
+                due_at = least(case when is_started and start_at > now() then start_at end,
+                               case when is_poked then now() end, now() + make_interval(secs => $4))
+          where source = $1 and turn = $2";
+    let quiet = quiet.map(|quiet| quiet.as_secs_f64());
+    sql!(query, claim.source, claim.turn, failure, wait.as_secs_f64(), quiet).run(conn).await
+}
+
+/// Ends a turn that was interrupted, so that the source is free and due.
+pub(crate) async fn release(conn: &mut PgConnection, claim: &Claim) -> sqlx::Result<()> {
+    let query = "update hookgate.repair_sources set holder = null, leased_until = null where source = $1 and turn = $2";
+    sql!(query, claim.source, claim.turn).run(conn).await
+}
+
+/// Ends all turns of a gateway that stops.
+pub(crate) async fn leave(conn: &mut PgConnection, holder: Uuid) -> sqlx::Result<()> {
+    sql!("update hookgate.repair_sources set holder = null, leased_until = null where holder = $1", holder)
+        .run(conn)
+        .await
+}
+
+/// Notes that the work has got past the place at which it failed. With `is_over`, the failure is no longer reported.
+pub(crate) async fn got_on(conn: &mut PgConnection, source: i32, is_over: bool) -> sqlx::Result<()> {
+    let query = "\
+         update hookgate.repair_sources
+            set failures = 0, failure = case when not $2 then failure end,
+                failing_since = case when not $2 then failing_since end
+          where source = $1 and failure is not null";
+    sql!(query, source, is_over).run(conn).await
+}
+
+/// Sets the time of the next regular comparison. `serves_start` says that this one is what a start asked for.
+pub(crate) async fn schedule(
+    conn: &mut PgConnection,
+    source: i32,
+    after: Duration,
+    serves_start: bool,
+) -> sqlx::Result<()> {
+    let query = "\
+         update hookgate.repair_sources
+            set compare_at = now() + make_interval(secs => $2), is_started = is_started and not $3
+          where source = $1";
+    sql!(query, source, after.as_secs_f64(), serves_start).run(conn).await
+}
+
+/// Notes that a comparison has read all lists. The time that it `took` does not count towards the next one's interval.
+pub(crate) async fn compared(conn: &mut PgConnection, source: i32, took: Duration) -> sqlx::Result<()> {
+    let query = "\
+         update hookgate.repair_sources set compared_at = now(), compare_at = compare_at + make_interval(secs => $2)
+          where source = $1";
+    sql!(query, source, took.as_secs_f64()).run(conn).await
+}
+
+pub(crate) async fn count_recovered(conn: &mut PgConnection, source: i32, events: i64) -> sqlx::Result<()> {
+    let query = "\
+         update hookgate.repair_sources set recovered = recovered + $2, recovered_at = now(), starts = 0
+          where source = $1";
+    sql!(query, source, events).run(conn).await
+}
+
+/// The source's endpoints and their problems, as they were last seen.
+pub(crate) async fn endpoints(
+    conn: &mut PgConnection,
+    source: i32,
+) -> sqlx::Result<(Vec<Remembered>, Vec<EndpointProblem>)> {
+    let query = "select endpoints, problems from hookgate.repair_sources where source = $1";
+    let (Json(endpoints), Json(problems)) = sql!(query, source).one(conn).await?;
+    Ok((endpoints, problems))
+}
+
+pub(crate) async fn set_endpoints(
+    conn: &mut PgConnection,
+    source: i32,
+    endpoints: &[Remembered],
+    problems: &[EndpointProblem],
+) -> sqlx::Result<()> {
+    let query = "update hookgate.repair_sources set endpoints = $2, problems = $3 where source = $1";
+    sql!(query, source, Json(endpoints), Json(problems)).run(conn).await
+}
+
+/// The event patterns of the source's handlers.
+pub(crate) async fn handled(conn: &mut PgConnection, source: i32) -> sqlx::Result<Vec<String>> {
+    let query = "\
+         select distinct unnest(u.patterns) from hookgate.subscriptions u join hookgate.handlers h on h.id = u.handler
+          where u.source = (select coalesce(template, id) from hookgate.sources where id = $1)
+            and u.active and h.retired_at is null order by 1";
+    sql!(query, source).values(conn).await
+}
+
+/// When the source was created. For one that is older than the column, the oldest of its receipts stands in. Their keys are
+/// hashes, so the first of them are a fair sample.
+pub(crate) async fn created_at(conn: &mut PgConnection, source: i32) -> sqlx::Result<DateTime<Utc>> {
+    if let Some(known) = sql!("select created_at from hookgate.sources where id = $1", source).value(conn).await? {
+        return Ok(known);
+    }
+    let query = "\
+         select delivery from (select delivery from hookgate.receipts where source = $1 order by key limit 20000) sample
+          order by delivery limit 1";
+    let oldest: Option<Uuid> = sql!(query, source).optional_value(conn).await?;
+    let query = "\
+         update hookgate.sources s set created_at = least($2, r.enrolled_at)
+           from hookgate.repair_sources r where r.source = s.id and s.id = $1
+         returning s.created_at";
+    sql!(query, source, oldest.and_then(stamped_at)).value(conn).await
+}
+
+/// Since when all receipts are kept. The retention in force does not tell alone, because it may have been shorter.
+pub(crate) async fn receipts_from(conn: &mut PgConnection) -> sqlx::Result<DateTime<Utc>> {
+    let retention = configuration::limits(conn).await?.retention().receipts;
+    let purged: Uuid = sql!("select kept_from from hookgate.guard_horizon").value(conn).await?;
+    Ok(before(partitions::now(conn).await?, retention).max(stamped_at(purged).unwrap_or_default()))
+}

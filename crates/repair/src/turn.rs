@@ -1,0 +1,205 @@
+//! Does a source's due work under a lease: comparisons (`compare.rs`) and the recovery of events (`recover.rs`).
+//!
+//! Promise: a turn may end at any moment, and the next one goes on from its rows. The time of the lease only decides when
+//! another gateway may take over. Each transaction checks the turn's number, so a frozen turn changes nothing when it wakes.
+
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use sqlx::{Postgres, Transaction};
+
+use super::api::ProviderApi;
+use super::client::{ApiError, ErrorKind};
+use super::recover::Recovery;
+use super::scheduler::Tools;
+use super::sql::passes;
+use super::sql::sources::{self, Claim, Standing};
+use super::survey::Survey;
+use super::target::Target;
+use super::ways::{PATIENCE, backoff};
+use hookgate_base::lock::locked;
+use hookgate_store::database::{begin, query, with_timeout, without_rows};
+use hookgate_store::outage;
+use hookgate_store::sql::storable;
+
+/// How often a turn looks whether resent webhooks have arrived.
+const TICK: Duration = Duration::from_millis(200);
+/// While events are missing, a source gets a turn this often, to notice those that have arrived.
+const LOOK_AGAIN: Duration = Duration::from_secs(30);
+/// After this long, a turn makes room for other sources.
+const LONGEST_TURN: Duration = Duration::from_secs(600);
+/// A turn that has begun no transaction for this long waits on a dead connection.
+const STUCK: Duration = Duration::from_secs(900);
+const FIRST_WAIT: Duration = Duration::from_secs(1);
+/// Providers disable an endpoint to which they fail again and again.
+const FIRST_WAIT_UNREACHED: Duration = Duration::from_secs(60);
+/// The most bytes of a provider's text that are stored.
+pub(super) const TEXT: usize = 2000;
+
+/// Why a turn can't go on.
+#[derive(Debug)]
+pub(super) enum Trouble {
+    Api(ApiError),
+    /// The provider tried to send an event again, and failed.
+    Unreached(ApiError),
+    /// Only an operator can mend it.
+    SetUp(String),
+    NotRecorded,
+    Database(sqlx::Error),
+    /// Another turn has begun, or may have.
+    Fenced,
+}
+
+impl From<ApiError> for Trouble {
+    fn from(error: ApiError) -> Self {
+        Self::Api(error)
+    }
+}
+
+impl From<sqlx::Error> for Trouble {
+    fn from(error: sqlx::Error) -> Self {
+        Self::Database(error)
+    }
+}
+
+impl Trouble {
+    pub(super) fn text(&self) -> String {
+        let text = match self {
+            Self::Api(error) | Self::Unreached(error) => error.to_string(),
+            Self::SetUp(text) => text.clone(),
+            Self::NotRecorded => "a fetched event could not be recorded: see `hookgate status`".to_owned(),
+            Self::Database(error) => format!("the database failed: {}", without_rows(error)),
+            Self::Fenced => "another gateway has taken over".to_owned(),
+        };
+        storable(&text, TEXT)
+    }
+
+    /// Whether a comparison gives up after this many earlier failures. A command does so sooner, because somebody waits.
+    pub(super) fn is_final(&self, failures: i32, is_command: bool) -> bool {
+        match self {
+            Self::Fenced => false,
+            Self::Api(error) if error.kind() == ErrorKind::Limited => false,
+            Self::Api(error) if error.kind() == ErrorKind::Credentials && is_command => true,
+            Self::SetUp(_) | Self::Unreached(_) => true,
+            _ => failures >= if is_command { 2 } else { 4 },
+        }
+    }
+}
+
+/// One gateway's work on one source.
+pub(super) struct Turn<'a> {
+    pub(super) tools: &'a Tools,
+    pub(super) target: &'a Target,
+    pub(super) claim: &'a Claim,
+    /// How many turns before have failed without getting on.
+    pub(super) failures: i32,
+    /// Whether the comparison has got further in a list, so that it is worth going on after a failure.
+    pub(super) has_turned_page: bool,
+    pub(super) survey: Option<Arc<Survey>>,
+    pub(super) recovery: Recovery,
+    stepped: &'a Mutex<Instant>,
+}
+
+/// Works on the source, and then frees it.
+pub(super) async fn run(tools: &Tools, target: &Target, claim: &Claim) {
+    let stepped = Mutex::new(Instant::now());
+    let mut turn = Turn {
+        tools,
+        target,
+        claim,
+        failures: 0,
+        has_turned_page: false,
+        survey: None,
+        recovery: Recovery::default(),
+        stepped: &stepped,
+    };
+    let worked = tokio::select! {
+        worked = turn.work() => worked,
+        () = keep_lease(tools, claim, &stepped) => Err(Trouble::Fenced),
+        () = target.replaced.cancelled() => Err(Trouble::Fenced),
+    };
+    if let Err(error) = with_timeout(tools.lease, turn.end(worked)).await {
+        outage::failed("repair", &error);
+    }
+}
+
+/// Renews the lease. Returns when it is lost, or the turn is stuck.
+async fn keep_lease(tools: &Tools, claim: &Claim, stepped: &Mutex<Instant>) {
+    let mut renewed = Instant::now();
+    while renewed.elapsed() < tools.lease && locked(stepped).elapsed() < STUCK {
+        tokio::time::sleep(tools.lease / 4).await;
+        let renewal = query(&tools.pool, async |conn| sources::renew(conn, claim, tools.lease).await);
+        match with_timeout(tools.lease, renewal).await {
+            Ok(true) => renewed = Instant::now(),
+            Ok(false) => return,
+            Err(error) => outage::failed("repair", &error),
+        }
+    }
+}
+
+impl<'a> Turn<'a> {
+    pub(super) fn api(&self) -> Result<&'a dyn ProviderApi, Trouble> {
+        self.target.api().map_err(Trouble::SetUp)
+    }
+
+    /// Begins a transaction that has locked the source's row, and in which the turn is still this one.
+    pub(super) async fn begin(&self) -> Result<(Transaction<'static, Postgres>, Standing), Trouble> {
+        *locked(self.stepped) = Instant::now();
+        let mut tx = begin(&self.tools.pool).await?;
+        let standing = sources::lock(&mut tx, self.claim).await?.ok_or(Trouble::Fenced)?;
+        Ok((tx, standing))
+    }
+
+    /// Returns when nothing is due soon, with the time until the source needs a turn for its missing events.
+    async fn work(&mut self) -> Result<Option<Duration>, Trouble> {
+        let began = Instant::now();
+        self.review().await?;
+        loop {
+            let has_compared = self.compare().await?;
+            let wait = self.recover().await?;
+            // Another comparison may be waiting, so only a round without one ends the turn.
+            if has_compared {
+                continue;
+            }
+            match wait {
+                Some(wait) if wait <= PATIENCE && began.elapsed() < LONGEST_TURN => {
+                    tokio::time::sleep(wait.min(TICK)).await;
+                }
+                wait => return Ok(wait.map(|wait| wait.min(LOOK_AGAIN))),
+            }
+        }
+    }
+
+    /// Stores how the turn went. Transaction: a failure commits together with the commands that it ends.
+    async fn end(&self, worked: Result<Option<Duration>, Trouble>) -> sqlx::Result<()> {
+        let claim = self.claim;
+        let source = self.claim.name.as_str();
+        let mut tx = begin(&self.tools.pool).await?;
+        let Some(standing) = sources::lock(&mut tx, claim).await? else { return Ok(()) };
+        match worked {
+            Ok(wait) => {
+                if sources::rest(&mut tx, claim, wait).await? {
+                    tracing::info!(source, "repair.works_again");
+                }
+            }
+            Err(Trouble::Fenced) => sources::release(&mut tx, claim).await?,
+            Err(trouble) => {
+                let error = trouble.text();
+                let failures = standing.failures;
+                let (first, quiet) = match &trouble {
+                    Trouble::Api(error) => (FIRST_WAIT, error.retry_after()),
+                    Trouble::Unreached(error) => (FIRST_WAIT_UNREACHED, error.retry_after()),
+                    _ => (FIRST_WAIT, None),
+                };
+                let wait = backoff(first, failures, self.target.repair.every);
+                if trouble.is_final(failures, true) {
+                    passes::end_recovering(&mut tx, claim.source, Some(&error)).await?;
+                }
+                sources::fail(&mut tx, claim, &error, wait, quiet).await?;
+                let retry_in_seconds = wait.max(quiet.unwrap_or_default()).as_secs();
+                tracing::warn!(source, error, retry_in_seconds, "repair.failed");
+            }
+        }
+        tx.commit().await
+    }
+}

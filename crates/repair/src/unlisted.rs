@@ -1,0 +1,22 @@
+//! Takes `repair.endpoint` and `repair.events` at their word, where the credentials may not list the endpoints.
+
+use super::api::Endpoint;
+use super::client::{ApiError, ErrorKind};
+use hookgate_config::RepairSettings;
+
+/// The endpoint that the options describe. A list of what was sent to the endpoint needs no `events`.
+pub(super) fn described(repair: &RepairSettings, has_own_list: bool) -> Option<Endpoint> {
+    let events = (!repair.events.is_empty()).then(|| repair.events.iter().map(ToString::to_string).collect());
+    let id = repair.endpoint.as_deref().filter(|_| has_own_list || events.is_some())?;
+    Some(Endpoint { id: id.to_owned(), events, has_own_list, ..Endpoint::default() })
+}
+
+/// Adds the way out to the refusal of a list of endpoints.
+pub(super) fn or_set(error: ApiError, options: &str) -> ApiError {
+    match error.kind() {
+        kind @ (ErrorKind::Forbidden | ErrorKind::NotFound) => {
+            ApiError::new(kind, format!("{error}, or set {options}"))
+        }
+        _ => error,
+    }
+}

@@ -1,0 +1,96 @@
+//! Decides how a missing event is recovered, and how long to wait after a failure. This module does no I/O.
+
+use std::time::Duration;
+
+use super::api::Abilities;
+use hookgate_config::RepairMethod;
+
+/// How long a resent webhook may take to arrive.
+pub(super) const PATIENCE: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Way {
+    Resend,
+    Fetch,
+}
+
+/// What is known when an event's turn has come.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Situation {
+    pub(super) method: RepairMethod,
+    pub(super) abilities: Abilities,
+    /// Whether the endpoint is enabled and has the source's URL.
+    pub(super) is_reachable: bool,
+    /// Whether resends have not arrived, were refused, or have used up their rate.
+    pub(super) are_resends_poor: bool,
+}
+
+impl Situation {
+    fn resends(&self) -> bool {
+        self.abilities.resends.is_some() && self.method != RepairMethod::Fetch
+    }
+
+    pub(super) fn fetches(&self) -> bool {
+        self.abilities.fetches && self.method != RepairMethod::Resend
+    }
+
+    /// The ways to try, in this order. A resend is the better one, because it has the provider's own bytes and signature.
+    pub(super) fn ways(&self) -> &'static [Way] {
+        match (self.resends() && self.is_reachable, self.fetches()) {
+            (true, true) if self.are_resends_poor => &[Way::Fetch, Way::Resend],
+            (true, true) => &[Way::Resend, Way::Fetch],
+            (true, false) => &[Way::Resend],
+            (false, true) => &[Way::Fetch],
+            (false, false) => &[],
+        }
+    }
+
+    /// What keeps a way closed that an operator can open. While there is one, the event is not given up.
+    pub(super) fn obstacle(&self) -> Option<&'static str> {
+        (self.resends() && !self.is_reachable)
+            .then_some("it can't be sent again while the endpoint is disabled or points elsewhere: mend the endpoint")
+    }
+}
+
+/// The wait after this many earlier failures. It doubles, up to the time between two comparisons.
+pub(super) fn backoff(first: Duration, failures: i32, every: Duration) -> Duration {
+    first.saturating_mul(1 << failures.clamp(0, 20)).min(every.max(first))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Way::{Fetch, Resend};
+    use super::*;
+    use hookgate_config::Rate;
+
+    fn situation(resends: bool, fetches: bool) -> Situation {
+        let reads = Rate::parse("1/s").unwrap();
+        let abilities = Abilities { keeps: Duration::MAX, resends: resends.then_some(reads), fetches, reads };
+        Situation { method: RepairMethod::Auto, abilities, is_reachable: true, are_resends_poor: false }
+    }
+
+    #[test]
+    fn a_resend_comes_first_while_resends_work() {
+        let both = situation(true, true);
+        assert_eq!(both.ways(), [Resend, Fetch]);
+        assert_eq!(Situation { are_resends_poor: true, ..both }.ways(), [Fetch, Resend]);
+        assert_eq!(Situation { method: RepairMethod::Fetch, ..both }.ways(), [Fetch]);
+        assert_eq!(Situation { method: RepairMethod::Resend, are_resends_poor: true, ..both }.ways(), [Resend]);
+        assert_eq!((situation(false, true).ways(), both.obstacle()), (&[Fetch][..], None));
+    }
+
+    #[test]
+    fn nothing_is_sent_to_an_endpoint_that_leads_elsewhere() {
+        assert_eq!(Situation { is_reachable: false, ..situation(true, true) }.ways(), [Fetch]);
+        let stuck = Situation { is_reachable: false, ..situation(true, false) };
+        assert!(stuck.ways().is_empty() && stuck.obstacle().is_some());
+    }
+
+    #[test]
+    fn a_wait_doubles_up_to_the_regular_interval() {
+        let seconds = Duration::from_secs;
+        let waits = [0, 1, 6, 7, i32::MAX].map(|failures| backoff(PATIENCE, failures, seconds(900)).as_secs());
+        assert_eq!(waits, [10, 20, 640, 900, 900]);
+        assert_eq!(backoff(PATIENCE, 3, seconds(1)), PATIENCE);
+    }
+}

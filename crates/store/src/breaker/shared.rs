@@ -1,0 +1,386 @@
+//! Caches the circuit breakers' database rows in this process, and updates those rows.
+//!
+//! A closed breaker's row is read at most once a second. The row is written when a call fails, and at the next success.
+//! If the database can't be reached, jobs proceed according to the cached state.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use arc_swap::ArcSwap;
+use chrono::{DateTime, Utc};
+use sqlx::PgPool;
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
+
+use super::endpoints::{EndpointKey, Endpoints};
+use super::{Breaker, HealthReport, Policy, State, later};
+use crate::database::{begin, single, with_timeout};
+use crate::outage;
+use crate::sql::Token;
+use crate::sql::breakers::{self as store, Named};
+use crate::wake::Wake;
+use hookgate_base::lock::locked;
+
+/// How long cached breaker rows are used before they are read again. A change by another gateway takes up to this long
+/// to be noticed.
+const STALE: Duration = Duration::from_secs(1);
+
+/// How long a read or write of a breaker's row may take.
+const TIME_LIMIT: Duration = Duration::from_secs(2);
+
+/// Whether a destination or dependency may be called.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Availability {
+    /// Calls are allowed.
+    Closed,
+    /// No calls are allowed for this long.
+    Open(Duration),
+    /// The open period is over: one claim may make a trial call (the probe).
+    Due,
+}
+
+/// Who made a call.
+#[derive(Debug, Clone, Copy)]
+pub struct Caller {
+    pub token: Token,
+    /// The endpoint that received the event, if it was one.
+    pub endpoint: Option<EndpointKey>,
+    pub is_probe: bool,
+}
+
+/// The breakers of this process's destinations and dependencies.
+#[derive(Debug)]
+pub struct Breakers {
+    /// The operator API's connection pool. Breakers use this pool so that their rows can be read even when handlers
+    /// hold all connections of the worker's pool.
+    pool: PgPool,
+    /// The rules for opening breakers. A configuration reload replaces them.
+    policy: ArcSwap<Policy>,
+    wake: Arc<Wake>,
+    /// Cancelled when this worker aborts its remaining handlers at shutdown. Calls dropped after that do not count as
+    /// failures of their destination.
+    cut: CancellationToken,
+    turn: Semaphore,
+    cache: Mutex<Cache>,
+}
+
+#[derive(Debug, Default)]
+struct Cache {
+    read_at: Option<Instant>,
+    names: BTreeSet<String>,
+    known: HashMap<String, CachedRow>,
+    /// The end of each breaker's latest pause after an HTTP 429 response. Pauses are not shared between processes.
+    pauses: HashMap<String, Instant>,
+    /// The time until which each destination is unavailable, according to `Retry-After` in its latest 503 response.
+    unavailable_until: HashMap<String, Instant>,
+    endpoints: HashMap<String, Endpoints>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct CachedRow {
+    breaker: Breaker,
+    /// The database's time when the row was read.
+    now: DateTime<Utc>,
+    at: Instant,
+}
+
+impl CachedRow {
+    fn of(named: &Named) -> Self {
+        Self { breaker: named.breaker, now: named.now, at: Instant::now() }
+    }
+
+    /// Estimates the database's current time by adding the time elapsed since the row was read.
+    fn now(&self) -> DateTime<Utc> {
+        later(self.now, self.at.elapsed())
+    }
+}
+
+impl Breakers {
+    pub fn new(pool: PgPool, policy: Policy, wake: Arc<Wake>, cut: CancellationToken) -> Self {
+        Self {
+            pool,
+            policy: ArcSwap::from_pointee(policy),
+            wake,
+            cut,
+            turn: Semaphore::new(1),
+            cache: Mutex::default(),
+        }
+    }
+
+    /// Replaces the policy that decides when breakers open and close.
+    pub fn follow(&self, policy: Policy) {
+        self.policy.store(Arc::new(policy));
+    }
+
+    /// Adds a breaker to the set that `refresh` reads from the database.
+    pub fn watch(&self, name: &str) {
+        let mut cache = locked(&self.cache);
+        if !cache.names.contains(name) {
+            cache.names.insert(name.to_owned());
+            cache.read_at = None;
+        }
+    }
+
+    /// Reads the rows of the watched breakers, unless they were read within [`STALE`].
+    pub async fn refresh(&self) {
+        let names: Vec<String> = {
+            let mut cache = locked(&self.cache);
+            if cache.names.is_empty() || cache.read_at.is_some_and(|at| at.elapsed() < STALE) {
+                return;
+            }
+            // Set `read_at` before the query, so that concurrent callers see a fresh cache and don't query too.
+            cache.read_at = Some(Instant::now());
+            cache.names.iter().cloned().collect()
+        };
+        let began = Instant::now();
+        let read = async { store::read(&mut *single(&self.pool).await?, &names).await };
+        let rows = with_timeout(TIME_LIMIT, read).await;
+        if began.elapsed() >= STALE {
+            // The read took so long that the cache already counts as stale again, so reset `read_at`. Otherwise, while
+            // the pool is busy, every search for jobs would wait for another slow read.
+            locked(&self.cache).read_at = Some(Instant::now());
+        }
+        match rows {
+            Ok(rows) => {
+                let mut cache = locked(&self.cache);
+                // Keep cache entries that this process updated during the query, because they may be newer than the
+                // rows that the query returned.
+                cache.known.retain(|_, known| known.at >= began);
+                for named in &rows {
+                    cache.known.entry(named.name.clone()).or_insert_with(|| CachedRow::of(named));
+                }
+            }
+            Err(error) => tracing::debug!(%error, "breaker.unread"),
+        }
+    }
+
+    /// Marks the cache as stale, so that the next [`refresh`](Self::refresh) queries the database.
+    pub fn expire(&self) {
+        locked(&self.cache).read_at = None;
+    }
+
+    fn known(&self, name: &str) -> Option<CachedRow> {
+        locked(&self.cache).known.get(name).copied()
+    }
+
+    /// Returns the end of the latest pause caused by an HTTP 429. That time may be in the past.
+    fn pause(&self, name: &str) -> Option<Instant> {
+        locked(&self.cache).pauses.get(name).copied()
+    }
+
+    /// The endpoints that a 429 has paused on their own, each with the time that is left.
+    pub fn paused_endpoints(&self, name: &str) -> HashMap<EndpointKey, Duration> {
+        let cache = locked(&self.cache);
+        cache.endpoints.get(name).map(|endpoints| endpoints.paused(Instant::now()).collect()).unwrap_or_default()
+    }
+
+    /// Returns the end of the latest pause of this endpoint alone. That time may be in the past.
+    pub fn pause_of(&self, name: &str, endpoint: Option<EndpointKey>) -> Option<Instant> {
+        let endpoint = endpoint?;
+        locked(&self.cache).endpoints.get(name)?.pause(endpoint)
+    }
+
+    pub fn availability(&self, name: &str) -> Availability {
+        let paused = self.pause(name).map(|until| until.saturating_duration_since(Instant::now()));
+        match (self.availability_by_row(name), paused.filter(|paused| !paused.is_zero())) {
+            (availability, None) => availability,
+            (Availability::Open(left), Some(paused)) => Availability::Open(left.max(paused)),
+            (Availability::Closed | Availability::Due, Some(paused)) => Availability::Open(paused),
+        }
+    }
+
+    fn availability_by_row(&self, name: &str) -> Availability {
+        let Some(known) = self.known(name).filter(|known| known.breaker.state != State::Closed) else {
+            return Availability::Closed;
+        };
+        let now = known.now();
+        let left = |until: Option<DateTime<Utc>>| until.and_then(|until| (until - now).to_std().ok());
+        match (left(known.breaker.open_until), left(known.breaker.probe.map(|probe| probe.until))) {
+            (Some(left), _) if !left.is_zero() => Availability::Open(left),
+            // A trial call is running and may finish long before its deadline, so check the breaker again soon.
+            (_, Some(left)) if !left.is_zero() => Availability::Open(left.min(STALE)),
+            _ => Availability::Due,
+        }
+    }
+
+    /// Returns how often to retest a destination whose last call failed, but whose breaker is still closed. A retest
+    /// runs one waiting retry early. This matters if events are rare: too few calls fail to open the breaker, and only
+    /// an opened breaker makes a trial call to detect recovery. A job could then wait an hour for its retry although
+    /// the destination has recovered. Returns `None` until the `Retry-After` time of the destination's last 503 has
+    /// passed.
+    pub fn retest_interval(&self, name: &str) -> Option<Duration> {
+        if locked(&self.cache).unavailable_until.get(name).is_some_and(|until| *until > Instant::now()) {
+            return None;
+        }
+        let breaker = self.known(name)?.breaker;
+        (breaker.state == State::Closed && breaker.failures > 0).then(|| self.policy.load().longest.saturating_mul(2))
+    }
+
+    /// How long the destination has been available: the time since its breaker closed or its last 429 pause ended,
+    /// whichever is shorter. Zero while the breaker is open or a pause lasts. `None` if this process knows of no
+    /// opening and no pause. Only this time counts towards `block_for`, the limit on how long a failing job blocks its
+    /// lane.
+    pub fn closed_for(&self, name: &str, endpoint: Option<EndpointKey>) -> Option<Duration> {
+        let pause = self
+            .pause(name)
+            .max(self.pause_of(name, endpoint))
+            .map(|until| Instant::now().saturating_duration_since(until));
+        pause.into_iter().chain(self.row_closed_for(name)).min()
+    }
+
+    fn row_closed_for(&self, name: &str) -> Option<Duration> {
+        let known = self.known(name)?;
+        if known.breaker.state != State::Closed {
+            return Some(Duration::ZERO);
+        }
+        known.breaker.closed_at.map(|at| (known.now() - at).to_std().unwrap_or_default())
+    }
+
+    /// Checks whether the claim with the token `by` may make a call now. Returns `Ok(true)` for a probe, `Ok(false)`
+    /// for a normal call, and `Err` with the time to wait if no call is allowed.
+    pub async fn enter(&self, name: &str, by: Token, lasting: Duration) -> Result<bool, Duration> {
+        self.watch(name);
+        self.refresh().await;
+        match self.availability(name) {
+            Availability::Closed => Ok(false),
+            Availability::Open(left) => Err(left),
+            Availability::Due => match with_timeout(TIME_LIMIT, self.claim_probe(name, by, lasting)).await {
+                Ok(Some(is_probe)) => Ok(is_probe),
+                Ok(None) => Err(STALE),
+                Err(error) => {
+                    outage::failed("breaker", &error);
+                    Err(STALE)
+                }
+            },
+        }
+    }
+
+    /// Tries to reserve the breaker's trial call (the probe) for the claim `by`. Returns `Some(true)` on success,
+    /// `Some(false)` if the breaker has closed meanwhile, and `None` if no call is allowed. Transaction: if several
+    /// claims compete for the probe after the open period, the first to commit gets it.
+    async fn claim_probe(&self, name: &str, by: Token, lasting: Duration) -> sqlx::Result<Option<bool>> {
+        let mut tx = begin(&self.pool).await?;
+        let Some(mut named) = store::lock_known(&mut tx, name).await? else {
+            return Ok(Some(false));
+        };
+        let tried = named.breaker.probed(by, later(named.now, lasting), named.now);
+        if let Some(tried) = tried {
+            store::write(&mut tx, name, &tried).await?;
+            tx.commit().await?;
+            named.breaker = tried;
+        }
+        self.learn(&named);
+        Ok(match (tried, named.breaker.state) {
+            (Some(_), _) => Some(true),
+            (None, State::Closed) => Some(false),
+            (None, _) => None,
+        })
+    }
+
+    /// Records the outcome of a call. Skips the database write if the outcome can't change the breaker's state.
+    pub async fn report(&self, name: &str, by: Caller, report: HealthReport) {
+        let Caller { token: by, endpoint, is_probe } = by;
+        if let HealthReport::Failed { unavailable_for: Some(delay) } = report
+            && let Some(until) = Instant::now().checked_add(delay)
+        {
+            locked(&self.cache).unavailable_until.insert(name.to_owned(), until);
+        }
+        let report = self.weigh(name, endpoint.filter(|_| !is_probe), report);
+        if let HealthReport::Limited { pause } = report
+            && let Some(until) = Instant::now().checked_add(pause)
+        {
+            let mut cache = locked(&self.cache);
+            let known = cache.pauses.entry(name.to_owned()).or_insert(until);
+            *known = until.max(*known);
+        }
+        if !self.may_change_state(name, report, is_probe) {
+            return;
+        }
+        let written = with_timeout(TIME_LIMIT, async {
+            // Write one report at a time. Otherwise a burst of failures could take all connections of the pool, which
+            // this worker's heartbeat also needs.
+            let _turn = self.turn.acquire().await.map_err(|_| sqlx::Error::PoolClosed)?;
+            if self.may_change_state(name, report, is_probe) { self.write(name, by, report).await } else { Ok(()) }
+        });
+        if let Err(error) = written.await {
+            outage::failed("breaker", &error);
+        }
+    }
+
+    fn weigh(&self, name: &str, endpoint: Option<EndpointKey>, report: HealthReport) -> HealthReport {
+        let mut cache = locked(&self.cache);
+        if endpoint.is_some() && report != HealthReport::Succeeded {
+            cache.endpoints.entry(name.to_owned()).or_default();
+        }
+        let endpoints = cache.endpoints.get_mut(name);
+        endpoints.map_or(report, |endpoints| endpoints.weigh(endpoint, report, Instant::now(), &self.policy.load()))
+    }
+
+    fn may_change_state(&self, name: &str, report: HealthReport, is_probe: bool) -> bool {
+        let known = self.known(name).map(|known| known.breaker).unwrap_or_default();
+        match report {
+            _ if is_probe => true,
+            HealthReport::Failed { .. } => known.state == State::Closed,
+            HealthReport::FailedAlone => {
+                let counting = self.known(name).and_then(|row| known.counting(row.now(), &self.policy.load()));
+                known.state == State::Closed && counting.is_none()
+            }
+            HealthReport::Succeeded | HealthReport::Limited { .. } => {
+                known.state == State::Closed && known.failures > 0
+            }
+            HealthReport::Unclear => false,
+        }
+    }
+
+    /// Transaction: the row stays locked from reading the breaker until its new state is committed.
+    async fn write(&self, name: &str, by: Token, report: HealthReport) -> sqlx::Result<()> {
+        let mut tx = begin(&self.pool).await?;
+        let mut named = store::lock(&mut tx, name).await?;
+        let after = named.breaker.after(report, by, named.now, &self.policy.load());
+        if after != named.breaker {
+            store::write(&mut tx, name, &after).await?;
+        }
+        tx.commit().await?;
+        let before = std::mem::replace(&mut named.breaker, after);
+        self.learn(&named);
+        self.announce_state_change(name, before.state, &after);
+        Ok(())
+    }
+
+    fn announce_state_change(&self, name: &str, before: State, after: &Breaker) {
+        match (before, after.state) {
+            (State::Closed | State::HalfOpen, State::Open) => {
+                let until = after.open_until.map(|until| until.to_rfc3339());
+                tracing::warn!(
+                    breaker = name,
+                    until,
+                    openings = after.openings,
+                    "breaker.opened: calls are suspended until the given time"
+                );
+            }
+            (State::Open | State::HalfOpen, State::Closed) => {
+                tracing::info!(breaker = name, "breaker.closed: the destination is responding again");
+            }
+            _ => return,
+        }
+        self.wake.notify_local();
+    }
+
+    /// Caches a breaker's row. The caller must have just read or written the row while holding its lock.
+    pub fn learn(&self, named: &Named) {
+        locked(&self.cache).known.insert(named.name.clone(), CachedRow::of(named));
+    }
+
+    /// Reports a cancelled call. The call counts as a failure if the handler timed out, but not if this worker
+    /// cancelled it while shutting down.
+    pub fn report_dropped(self: Arc<Self>, name: String, by: Caller) {
+        let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
+        let report = if self.cut.is_cancelled() {
+            HealthReport::Unclear
+        } else {
+            HealthReport::Failed { unavailable_for: None }
+        };
+        runtime.spawn(async move { self.report(&name, by, report).await });
+    }
+}

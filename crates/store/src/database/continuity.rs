@@ -1,0 +1,263 @@
+//! Notices that the database was replaced or has gone back in time, and keeps the process from using it until
+//! `gateway/completion.rs` has put back what the process relies on.
+//!
+//! A process counts up a *mark* in the database: every few seconds, and whenever it begins to rely on something new.
+//! Nobody else writes that mark, so a database that has it has all that came before it. A restart or a clean failover
+//! keeps the mark. A restore, a failover that loses commits, and another database at the same address do not.
+//!
+//! Every new connection looks for the mark before it is used. An open one may come to lead elsewhere, by a restore in
+//! place or behind a pooler. The pools' checks notice that by the [`Incarnation`], which is also part of the registry's
+//! generation. So no request is recorded and no job is claimed in between.
+
+use std::io;
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use sqlx::postgres::PgRow;
+use sqlx::{PgConnection, PgPool, Row as _};
+use tokio::sync::watch;
+use uuid::Uuid;
+
+use super::{acquire, query};
+use crate::sql::marks::{self, Incarnation, Place};
+use crate::sql::session;
+use crate::sql::statement::Statement;
+use hookgate_base::lock::locked;
+use hookgate_base::sqlstate::ErrorClass;
+
+/// The pause before a new connection looks again, if Postgres has refused the look.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// What one process knows of its database. The default has joined none, and checks nothing.
+#[derive(Debug)]
+pub struct Continuity {
+    process: Uuid,
+    state: watch::Sender<State>,
+    known: Mutex<Known>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum State {
+    /// The start is not complete, or the process is a command that keeps nothing in memory.
+    Unjoined,
+    Joined(Incarnation),
+    /// The database is no longer the one that had this incarnation.
+    Broken(Incarnation),
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+struct Known {
+    /// The highest mark whose commit was confirmed.
+    mark: i64,
+    /// The last delivery that was recorded, and the mark at that time. It tells of a loss since the last mark.
+    recorded: Option<(Uuid, i64)>,
+    joined_at: Option<Instant>,
+}
+
+/// What a database lacks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Loss {
+    /// Commits are missing, but no delivery is known to be among them.
+    Commits,
+    Deliveries,
+}
+
+impl Default for Continuity {
+    fn default() -> Self {
+        Self { process: Uuid::new_v4(), state: watch::Sender::new(State::Unjoined), known: Mutex::default() }
+    }
+}
+
+impl Continuity {
+    pub fn is_broken(&self) -> bool {
+        matches!(*self.state.borrow(), State::Broken(_))
+    }
+
+    /// Waits until the database turns out to be another.
+    pub async fn broken(&self) {
+        self.until(|state| matches!(state, State::Broken(_))).await;
+    }
+
+    async fn until(&self, is_meant: impl FnMut(&State) -> bool) {
+        // `self` owns the channel's sender, so the wait can't fail.
+        let _ = self.state.subscribe().wait_for(is_meant).await;
+    }
+
+    /// Where the database was when it last answered. `None` while the process may not use it.
+    pub fn place(&self) -> Option<Place> {
+        match &*self.state.borrow() {
+            State::Joined(known) => Some(known.place.clone()),
+            State::Unjoined | State::Broken(_) => None,
+        }
+    }
+
+    /// Waits until [`Self::place`] is no longer `known`.
+    pub async fn moved(&self, known: Option<&Place>) {
+        let has_moved = |state: &State| match state {
+            State::Joined(now) => known != Some(&now.place),
+            State::Unjoined | State::Broken(_) => known.is_some(),
+        };
+        self.until(has_moved).await;
+    }
+
+    /// This process and its mark. A database that has them has all that this one had a few seconds ago.
+    pub fn mark(&self) -> (Uuid, i64) {
+        (self.process, locked(&self.known).mark)
+    }
+
+    /// When the process last joined the database. What it wrote before then may be gone.
+    pub fn joined_at(&self) -> Option<Instant> {
+        locked(&self.known).joined_at
+    }
+
+    /// Notes a delivery whose commit was confirmed.
+    pub fn note_recorded(&self, delivery: Uuid) {
+        let mut known = locked(&self.known);
+        known.recorded = Some((delivery, known.mark));
+    }
+
+    /// Returns once a new connection may be used. The pool's own time limit ends the wait.
+    pub(super) async fn admit(&self, conn: &mut PgConnection) {
+        loop {
+            self.until(|state| !matches!(state, State::Broken(_))).await;
+            if *self.state.borrow() == State::Unjoined {
+                return;
+            }
+            match self.examine(conn, true).await {
+                Ok(_) if self.is_broken() => {}
+                Err(sqlx::Error::Database(_)) => tokio::time::sleep(PAUSE).await,
+                // A standby takes no writes, and nor does a dead connection. Their user gets the error.
+                Ok(_) | Err(_) => return,
+            }
+        }
+    }
+
+    /// Whether a pool may hand out this connection again. See [`session::is_usable`].
+    pub(super) async fn serves(&self, conn: &mut PgConnection) -> sqlx::Result<bool> {
+        self.examine(conn, false).await
+    }
+
+    /// Fails unless the database is still the one that the process relies on.
+    pub async fn require(&self, pool: &PgPool) -> sqlx::Result<()> {
+        if *self.state.borrow() != State::Unjoined {
+            self.examine(&mut *acquire(pool).await?, true).await?;
+        }
+        self.unless_broken()
+    }
+
+    fn unless_broken(&self) -> sqlx::Result<()> {
+        match self.is_broken() {
+            true => Err(io::Error::other("the database was replaced, or has gone back in time").into()),
+            false => Ok(()),
+        }
+    }
+
+    /// Returns whether the connection is usable. Looks for the mark if the incarnation has changed, or if `is_thorough`.
+    async fn examine(&self, conn: &mut PgConnection, is_thorough: bool) -> sqlx::Result<bool> {
+        let state = self.state.borrow().clone();
+        let known = match state {
+            State::Unjoined => return session::is_usable(conn).await,
+            State::Broken(_) => return Ok(false),
+            State::Joined(known) => known,
+        };
+        let examined = async {
+            let (is_usable, found) = marks::look(conn).await?;
+            let is_same = found == known;
+            if !is_usable || is_same && !is_thorough {
+                return Ok(is_usable);
+            }
+            // New tables may be half filled, and lack the last seconds even if they have the mark.
+            let goes_on = found.file == known.file && self.loss(conn, !is_same).await?.is_none();
+            self.replace(&known, if goes_on { State::Joined(found) } else { State::Broken(known.clone()) });
+            Ok(goes_on)
+        };
+        match examined.await {
+            Err(error) if ErrorClass::of(&error) == Some(ErrorClass::NoTable) => {
+                self.replace(&known, State::Broken(known.clone()));
+                Ok(false)
+            }
+            // Every other statement fails too, and the findings need a connection to say which privilege is missing.
+            Err(error) if ErrorClass::of(&error) == Some(ErrorClass::NoRight) => session::is_usable(conn).await,
+            examined => examined,
+        }
+    }
+
+    /// Enters a state, unless another task has left that of `known` meanwhile.
+    fn replace(&self, known: &Incarnation, next: State) {
+        self.state.send_if_modified(|state| {
+            let is_due = matches!(state, State::Joined(current) if current == known) && *state != next;
+            if is_due {
+                *state = next;
+            }
+            is_due
+        });
+    }
+
+    async fn loss(&self, conn: &mut PgConnection, of_deliveries: bool) -> sqlx::Result<Option<Loss>> {
+        let Known { mark, recorded, .. } = *locked(&self.known);
+        let stored = marks::mark(conn, self.process).await?;
+        // The next mark may have been on its way when the delivery was recorded. Any later one vouches for it, also
+        // once it has expired.
+        if let Some((delivery, _)) = recorded.filter(|(_, then)| of_deliveries && stored <= then + 1)
+            && !marks::has_delivery(conn, delivery).await?
+        {
+            return Ok(Some(Loss::Deliveries));
+        }
+        Ok((stored < mark).then_some(Loss::Commits))
+    }
+
+    /// Raises the mark, so that the loss of anything that was committed so far is noticed.
+    pub async fn raise(&self, pool: &PgPool) -> sqlx::Result<()> {
+        if *self.state.borrow() == State::Unjoined {
+            return Ok(());
+        }
+        self.raised(&query(pool, async |conn| self.raising().rows(conn).await).await?)
+    }
+
+    /// The statement of [`Self::raise`]. Pass its rows to [`Self::raised`] after the commit.
+    pub fn raising(&self) -> Statement {
+        marks::raising(self.process, locked(&self.known).mark)
+    }
+
+    pub fn raised(&self, rows: &[PgRow]) -> sqlx::Result<()> {
+        let state = self.state.borrow().clone();
+        match (rows.first(), state) {
+            (Some(row), _) => {
+                let mark = row.try_get(0)?;
+                let mut known = locked(&self.known);
+                known.mark = known.mark.max(mark);
+            }
+            (None, State::Joined(known)) => self.replace(&known, State::Broken(known.clone())),
+            (None, State::Unjoined | State::Broken(_)) => {}
+        }
+        self.unless_broken()
+    }
+
+    /// Begins to join the database. Returns its incarnation, or `None` while it is being restored.
+    pub async fn approach(&self, pool: &PgPool) -> sqlx::Result<Option<Incarnation>> {
+        let mut conn = acquire(pool).await?;
+        let (_, found) = marks::look(&mut conn).await?;
+        let are_new = matches!(&*self.state.borrow(), State::Broken(former) if former.file != found.file);
+        Ok((!marks::is_being_restored(&mut conn, are_new).await?).then_some(found))
+    }
+
+    /// Lets the process use the database, which now has all that it relies on. Fails, as in an outage, if the database
+    /// is no longer the one that [`Self::approach`] found. Returns what it has lost.
+    pub async fn join(&self, pool: &PgPool, approached: Incarnation) -> sqlx::Result<Option<Loss>> {
+        let joining = query(pool, async |conn| {
+            if marks::look(conn).await?.1 != approached {
+                return Err(io::Error::other("the database has changed meanwhile").into());
+            }
+            let loss = self.loss(conn, true).await?;
+            let (process, last) = self.mark();
+            Ok((marks::set(conn, process, last, loss.map(|loss| loss == Loss::Deliveries)).await?, loss))
+        });
+        let (mark, loss) = joining.await?;
+        // The last delivery stays known, in case the restore is repeated.
+        let mut known = locked(&self.known);
+        (known.mark, known.joined_at) = (mark, Some(Instant::now()));
+        drop(known);
+        self.state.send_replace(State::Joined(approached));
+        Ok(loss)
+    }
+}

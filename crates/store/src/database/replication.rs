@@ -1,0 +1,195 @@
+//! Makes sure, under `database.replicated`, that a synchronous standby has what a sender is told.
+//!
+//! A commit that returns does not prove this. Postgres also ends its wait for the standby if the statement is cancelled
+//! or `synchronous_standby_names` is emptied, and then reports success. A commit that was waiting becomes visible when
+//! the primary restarts. And a transaction that only finds such a row does not wait at all.
+//! <https://github.com/postgres/postgres/blob/master/src/backend/replication/syncrep.c>
+//!
+//! So the proof is the standbys' own position in the write-ahead log. Once they have passed the point that the primary
+//! had reached after a transaction, they have all that this transaction wrote or read.
+
+mod fault;
+mod quorum;
+
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use chrono::{DateTime, Utc};
+use sqlx::{Connection, PgConnection, PgPool};
+
+use super::{polled, single, single_on, with_timeout};
+use crate::sql::replication::standing;
+pub use fault::Unreplicated;
+use hookgate_base::lock::locked;
+
+/// Standbys that need longer than this to get a commit count as gone. Postgres goes on listing a frozen standby until
+/// `wal_sender_timeout`, and each commit meanwhile would leave a session waiting.
+const LAG: Duration = Duration::from_secs(2);
+/// How long [`Replication::require`] relies on an earlier look.
+const FRESH: Duration = Duration::from_secs(3);
+/// The first and the longest pause while the standbys catch up.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(50));
+/// How often [`Replication::until_commits_wait`] reads the last verdict.
+const HEEDED: Duration = Duration::from_millis(200);
+/// How long [`Replication::watch`] waits for a connection, and for an answer on it.
+const WATCHED: Duration = Duration::from_secs(3);
+
+/// What a process knows of the standbys. The default is for a database that need not be replicated: it asks nothing,
+/// and all of its checks pass.
+#[derive(Debug, Clone, Default)]
+pub struct Replication(Option<Arc<Mutex<Known>>>);
+
+/// The server on which a transaction ran.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[must_use = "pass it to `Replication::confirm` after the commit"]
+pub struct Examined(Option<DateTime<Utc>>);
+
+#[derive(Debug, Default)]
+struct Known {
+    /// When the last look ended, and what was wrong.
+    verdict: Option<(Instant, Option<Unreplicated>)>,
+    /// The oldest look whose `primary` position the standbys were not seen to reach, and when it ended.
+    awaited: Option<(Positions, Instant)>,
+}
+
+/// How much of the write-ahead log is on the disk of the primary, and on those of enough standbys.
+#[derive(Debug, Clone, Copy)]
+struct Positions {
+    server: DateTime<Utc>,
+    primary: i64,
+    standbys: i64,
+}
+
+impl Replication {
+    pub(super) fn new(is_required: bool) -> Self {
+        Self(is_required.then(Arc::default))
+    }
+
+    pub fn is_required(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Fails if a commit of this session would not reach a standby. Call this before a write, and behind a pooler in
+    /// its transaction, because the next one may get a session with other settings.
+    pub async fn examine(&self, conn: &mut PgConnection) -> sqlx::Result<Examined> {
+        let Some(known) = &self.0 else { return Ok(Examined(None)) };
+        Ok(Examined(Some(look(known, conn).await?.server)))
+    }
+
+    /// Waits until the standbys have all that is committed now. `conn` is the connection of `pool` that was examined,
+    /// after its commit. The caller sets the time limit.
+    pub async fn confirm(&self, pool: &PgPool, conn: &mut PgConnection, examined: Examined) -> sqlx::Result<()> {
+        let Some(known) = &self.0 else { return Ok(()) };
+        let mut session = single_on(pool, conn).await?;
+        let mut wanted = None;
+        let mut pause = PAUSES.0;
+        loop {
+            let Positions { server, primary, standbys } = look(known, &mut session).await?;
+            // A pooler keeps our connection open through a failover.
+            if Examined(Some(server)) != examined {
+                return Err(std::io::Error::other("the primary changed before a standby confirmed the commit").into());
+            }
+            if standbys >= *wanted.get_or_insert(primary) {
+                return session.done().await;
+            }
+            tokio::time::sleep(pause).await;
+            pause = (pause * 2).min(PAUSES.1);
+        }
+    }
+
+    /// Fails while the database counts as unavailable for want of a standby. Asks it only if no recent look tells.
+    pub async fn require(&self, pool: &PgPool) -> sqlx::Result<()> {
+        let Some(known) = &self.0 else { return Ok(()) };
+        let verdict = locked(known).verdict.clone();
+        match verdict.filter(|(at, _)| at.elapsed() < FRESH) {
+            Some((_, fault)) => fault.map_or(Ok(()), |fault| Err(fault.into())),
+            None => polled(async { look(known, &mut *single(pool).await?).await.map(drop) }).await,
+        }
+    }
+
+    /// Whether the last look found a fault.
+    pub fn is_failing(&self) -> bool {
+        self.0.as_ref().is_some_and(|known| matches!(locked(known).verdict, Some((_, Some(_)))))
+    }
+
+    /// Why commits wait for a standby, if a recent look has found that they do.
+    pub fn why_commits_wait(&self) -> Option<Unreplicated> {
+        let (at, fault) = locked(self.0.as_ref()?).verdict.clone()?;
+        fault.filter(|fault| fault.holds_commits && at.elapsed() < FRESH)
+    }
+
+    /// Completes once commits wait for a standby. Something else must look meanwhile, as [`Self::watch`] does.
+    pub async fn until_commits_wait(&self) -> Unreplicated {
+        loop {
+            tokio::time::sleep(HEEDED).await;
+            if let Some(fault) = self.why_commits_wait() {
+                return fault;
+            }
+        }
+    }
+
+    /// Looks once on `own`, a connection outside of `pool`. Commits that wait for a standby may fill any pool.
+    ///
+    /// After any failure, the connection is opened anew. The new one gets the settings that the role has by then, and
+    /// finds the primary of that moment.
+    pub async fn watch(&self, pool: &PgPool, own: &mut Option<PgConnection>) -> sqlx::Result<()> {
+        let mut conn = match own.take().filter(|_| !self.is_failing()) {
+            Some(conn) => conn,
+            None => with_timeout(WATCHED, PgConnection::connect_with(&pool.connect_options())).await?,
+        };
+        let looked = async {
+            let mut session = single_on(pool, &mut conn).await?;
+            let examined = self.examine(&mut session).await;
+            session.done().await.and(examined.map(drop))
+        };
+        with_timeout(WATCHED, looked).await?;
+        *own = Some(conn);
+        Ok(())
+    }
+}
+
+/// Reads the positions, and notes the verdict.
+async fn look(known: &Mutex<Known>, conn: &mut PgConnection) -> sqlx::Result<Positions> {
+    let began = Instant::now();
+    let standing = standing(conn).await?;
+    let primary = standing.flushed.ok_or_else(|| std::io::Error::other("the server is a standby"))?;
+    let mut known = locked(known);
+    let now = Instant::now();
+    let found = quorum::reached(&standing).and_then(|standbys| {
+        let positions = Positions { server: standing.server, primary, standbys };
+        if known.keeps_up(positions, began, now) { Ok(positions) } else { Err(Unreplicated::behind(LAG)) }
+    });
+    known.verdict = Some((now, found.as_ref().err().cloned()));
+    Ok(found?)
+}
+
+impl Known {
+    /// Whether the standbys have all that the primary had [`LAG`] before this look began.
+    fn keeps_up(&mut self, seen: Positions, began: Instant, ended: Instant) -> bool {
+        match self.awaited {
+            Some((earlier, at)) if earlier.server == seen.server && seen.standbys < earlier.primary => began < at + LAG,
+            _ => {
+                self.awaited = (seen.standbys < seen.primary).then_some((seen, ended));
+                true
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn standbys_are_behind_when_they_miss_an_old_position_and_not_when_they_trail_a_busy_primary() {
+        let (mut known, start) = (Known::default(), Instant::now());
+        let mut keeps_up = |second, server, primary, standbys| {
+            let (at, server) = (start + Duration::from_secs(second), DateTime::from_timestamp(server, 0).unwrap());
+            known.keeps_up(Positions { server, primary, standbys }, at, at)
+        };
+        assert!(keeps_up(0, 1, 100, 90) && keeps_up(10, 1, 200, 190) && keeps_up(11, 1, 300, 190));
+        assert!(!keeps_up(12, 1, 400, 199) && !keeps_up(20, 1, 400, 199));
+        assert!(keeps_up(21, 1, 500, 200));
+        assert!(keeps_up(30, 2, 300, 250), "another server's positions say nothing");
+    }
+}

@@ -1,0 +1,203 @@
+//! Shakes hands with a server. The files of the connection string are read each time, so they can be renewed.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
+
+use rustls::client::{ResolvesClientCert, WebPkiServerVerifier};
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName};
+use rustls::sign::CertifiedKey;
+use rustls::{CertificateError, ClientConfig, RootCertStore, SignatureScheme};
+use secrecy::ExposeSecret;
+use tokio_rustls::TlsConnector;
+
+use super::certificate::{Trust, Verifier};
+use super::failure::Failure;
+use super::wire::Stream;
+use hookgate_config::protection::{Pem, Protection, Roots, SslMode};
+use hookgate_config::target::{Host, Target};
+
+/// The authorities of the operating system, or those in `SSL_CERT_FILE` and `SSL_CERT_DIR`.
+static SYSTEM: LazyLock<RootCertStore> = LazyLock::new(|| {
+    let mut store = RootCertStore::empty();
+    store.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    store
+});
+
+/// What the login needs to know of the handshake.
+pub(super) struct Secured {
+    pub(super) certificate: CertificateDer<'static>,
+    /// Whether the server asked for the client's certificate, and got it.
+    pub(super) has_identified: bool,
+}
+
+pub(super) async fn handshake(
+    target: &Arc<Target>,
+    host: &Host,
+    stream: Box<dyn Stream>,
+) -> Result<(Box<dyn Stream>, Secured), Failure> {
+    let name = match ServerName::try_from(host.name.clone()) {
+        Ok(name) => name,
+        // An address is not sent to the server, and nothing is compared with it.
+        Err(_) if target.protection.mode < SslMode::VerifyFull => std::net::IpAddr::from([0, 0, 0, 0]).into(),
+        Err(_) => {
+            return Err(Failure::lasting(
+                "no certificate can have this name: put it into `hostaddr`, and name a `host`",
+            ));
+        }
+    };
+    let target = Arc::clone(target);
+    let loading = tokio::task::spawn_blocking(move || configuration(&target.protection));
+    let (config, identity) = loading.await.map_err(Failure::lasting)?.map_err(Failure::lasting)?;
+    let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await.map_err(explain)?;
+    let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first().cloned());
+    let certificate = certificate.ok_or_else(|| Failure::lasting("the server sent no certificate"))?;
+    Ok((Box::new(stream), Secured { certificate, has_identified: identity.is_sent.load(Ordering::Relaxed) }))
+}
+
+pub(super) fn check_files(protection: &Protection) -> Result<(), String> {
+    if protection.mode == SslMode::Disable { Ok(()) } else { configuration(protection).map(drop) }
+}
+
+fn configuration(protection: &Protection) -> Result<(ClientConfig, Arc<Identity>), String> {
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let verifier = Verifier {
+        trust: protection.roots.as_ref().map(|roots| trust(roots, &protection.revocations, &provider)).transpose()?,
+        checks_name: protection.mode == SslMode::VerifyFull,
+        algorithms: provider.signature_verification_algorithms,
+    };
+    let key = protection.identity.as_ref().map(|(chain, key)| certified_key(chain, key, &provider)).transpose()?;
+    let identity = Arc::new(Identity { key: key.map(Arc::new), is_sent: AtomicBool::new(false) });
+    let versions = [(2, &rustls::version::TLS12), (3, &rustls::version::TLS13)].into_iter();
+    let versions: Vec<_> =
+        versions.filter(|(minor, _)| protection.minor_versions.contains(minor)).map(|(_, it)| it).collect();
+    let mut config = ClientConfig::builder_with_provider(provider)
+        .with_protocol_versions(&versions)
+        .map_err(|error| error.to_string())?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(verifier))
+        .with_client_cert_resolver(Arc::<Identity>::clone(&identity));
+    config.enable_sni = protection.sends_name;
+    if protection.is_direct {
+        config.alpn_protocols = vec![b"postgresql".to_vec()];
+    }
+    Ok((config, identity))
+}
+
+fn trust(roots: &Roots, revocations: &[PathBuf], provider: &Arc<CryptoProvider>) -> Result<Trust, String> {
+    let mut store = RootCertStore::empty();
+    let mut own = Vec::new();
+    if let Roots::Own(pem) = roots {
+        own = certificates("sslrootcert", pem)?;
+        store.add_parsable_certificates(own.iter().cloned());
+    } else {
+        store.clone_from(&SYSTEM);
+        // A small container image has no authorities of its own.
+        if store.is_empty() || matches!(roots, Roots::Public) {
+            store.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
+        }
+    }
+    let mut lists = Vec::new();
+    for path in revocations {
+        lists.extend(revocation_lists(path)?);
+    }
+    let standard = WebPkiServerVerifier::builder_with_provider(Arc::new(store), Arc::clone(provider));
+    let standard = standard.with_crls(lists).enforce_revocation_expiration().build().map_err(|error| {
+        format!(
+            "`sslrootcert` needs an authority's certificate, and `sslcrl` lists of version 2 with a number: {error}"
+        )
+    })?;
+    Ok(Trust { standard, own, has_revocations: !revocations.is_empty() })
+}
+
+fn revocation_lists(path: &Path) -> Result<Vec<CertificateRevocationListDer<'static>>, String> {
+    let files = match std::fs::read_dir(path) {
+        Ok(entries) => entries.flatten().map(|entry| entry.path()).filter(|file| file.is_file()).collect(),
+        Err(_) => vec![path.to_owned()],
+    };
+    let mut lists = Vec::new();
+    for file in files {
+        lists.extend(CertificateRevocationListDer::pem_slice_iter(&read("sslcrl", &Pem::File(file))?).flatten());
+    }
+    if lists.is_empty() {
+        return Err(format!("{} holds no revocation list: save it as PEM", path.display()));
+    }
+    Ok(lists)
+}
+
+fn read(parameter: &str, pem: &Pem) -> Result<Vec<u8>, String> {
+    let bytes = match pem {
+        Pem::Text(text) => text.expose_secret().trim().into(),
+        Pem::File(path) => std::fs::read(path)
+            .map_err(|error| format!("the file of `{parameter}`, {}, can't be read: {error}", path.display()))?,
+    };
+    Ok(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).to_vec())
+}
+
+fn certificates(parameter: &str, pem: &Pem) -> Result<Vec<CertificateDer<'static>>, String> {
+    let all = CertificateDer::pem_slice_iter(&read(parameter, pem)?).collect::<Result<Vec<_>, _>>();
+    all.ok().filter(|all| !all.is_empty()).ok_or_else(|| {
+        format!(
+            "`{parameter}` holds no certificate, or a damaged one: it needs PEM, from -----BEGIN CERTIFICATE----- on"
+        )
+    })
+}
+
+fn certified_key(chain: &Pem, key: &Pem, provider: &CryptoProvider) -> Result<CertifiedKey, String> {
+    let bytes = read("sslkey", key)?;
+    let key = PrivateKeyDer::from_pem_slice(&bytes).ok().or_else(|| PrivateKeyDer::try_from(bytes).ok());
+    let key = key.and_then(|key| provider.key_provider.load_private_key(key).ok()).ok_or(
+        "`sslkey` is encrypted, or is no RSA key of 2048 bits or more, P-256, P-384 or Ed25519 key: `openssl pkey -in KEY \
+         -out PLAIN` decrypts one",
+    )?;
+    let certified = CertifiedKey::new(certificates("sslcert", chain)?, key);
+    // Other errors only mean that rustls can't read the certificate, as with version 1. The server judges it.
+    match certified.keys_match() {
+        Err(rustls::Error::InconsistentKeys(rustls::InconsistentKeys::KeyMismatch)) => {
+            Err("`sslkey` is not the key of `sslcert`".into())
+        }
+        _ => Ok(certified),
+    }
+}
+
+/// The client's certificate, if it has one.
+#[derive(Debug)]
+struct Identity {
+    key: Option<Arc<CertifiedKey>>,
+    is_sent: AtomicBool,
+}
+
+impl ResolvesClientCert for Identity {
+    fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        self.is_sent.store(self.key.is_some(), Ordering::Relaxed);
+        self.key.clone()
+    }
+
+    fn has_certs(&self) -> bool {
+        self.key.is_some()
+    }
+}
+
+fn explain(error: io::Error) -> Failure {
+    use CertificateError::{BadSignature, UnknownIssuer};
+    // A connection that merely broke has no error of rustls inside.
+    let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
+    let text = match inner {
+        Some(rustls::Error::InvalidCertificate(UnknownIssuer | BadSignature)) => {
+            "the server's certificate is not from a trusted authority: put that authority's certificate into `sslrootcert`"
+                .to_owned()
+        }
+        Some(rustls::Error::General(why)) => why.clone(),
+        Some(rustls::Error::InvalidCertificate(why)) => {
+            format!("the server's certificate is refused ({why}): renew it, or check `sslrootcert` and `sslcrl`")
+        }
+        _ => format!(
+            "TLS failed ({error}): the server needs TLS 1.2 or 1.3, an RSA key of 2048 bits or more, P-256, P-384 or \
+             Ed25519, and for `sslnegotiation=direct` Postgres 17"
+        ),
+    };
+    if inner.is_some() { Failure::lasting(text) } else { Failure::no_way(text) }
+}

@@ -1,0 +1,200 @@
+//! What handlers learn about a request besides its headers and body: the method, the subpath, the query, the caller,
+//! the tenant, an endpoint's metadata, and whether it was fetched. This module alone decides which parts of a URL are
+//! credentials, and so are never passed on.
+
+use hookgate_providers::{Provider, Scheme, find};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::sql::deliveries::{Sender, Stored};
+use hookgate_base::headers::{URL_KEY_REMOVED, is_sensitive};
+use hookgate_base::percent::percent_encoded;
+
+/// The content type of the body that an event by GET is given.
+pub const FORM: &str = "application/x-www-form-urlencoded";
+
+/// The parameter for bearer tokens (RFC 6750 section 2.3), which is a credential in every request.
+const BEARER: &str = "access_token";
+/// Parameters that are credentials in a webhook's URL, even if its provider does not use them. In a command they are
+/// content, such as the token of a card. Whole names are compared, because `keyword` and `author` are content too.
+const CREDENTIALS: [&str; 9] =
+    ["token", "secret", "client_secret", "password", "signature", "sig", "hmac", "api_key", "apikey"];
+
+/// The longest query of a GET request that is repeated in a header. The body has the query in any case.
+const LONGEST_REPEATED: usize = 1024;
+
+/// A request's metadata. `Debug` is not implemented, because the query is content.
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
+pub struct Envelope {
+    /// The request's HTTP method.
+    pub method: String,
+    /// The path after the source's name and URL key, such as `/refund`. Null if there is none.
+    pub path: Option<String>,
+    /// The query as it was sent, without `?` and without credentials. Null if nothing is left.
+    pub query: Option<String>,
+    /// The name of the token that a command was sent with.
+    pub caller: Option<String>,
+    /// The source's tenant.
+    pub tenant: Option<String>,
+    /// The metadata that the event's endpoint has at this attempt. Absent if the source is not an endpoint.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub metadata: Option<Value>,
+    /// Whether the event's webhook never arrived, and hookgate fetched the event from its provider's API.
+    #[serde(default)]
+    pub fetched: bool,
+}
+
+/// The envelope of a POST to a source's own path.
+impl Default for Envelope {
+    fn default() -> Self {
+        Self {
+            method: "POST".to_owned(),
+            path: None,
+            query: None,
+            caller: None,
+            tenant: None,
+            metadata: None,
+            fetched: false,
+        }
+    }
+}
+
+impl Envelope {
+    /// Reads the envelope of a stored request.
+    pub fn of(stored: &Stored) -> Self {
+        let provider = find(&stored.provider);
+        let sender = stored.sender.as_deref();
+        let mut envelope = Self::new(&stored.method, &stored.target, provider.unwrap_or(&Provider::DEFAULT), sender);
+        // A former release did not note which parameters are credentials. If a program defined the provider, any of
+        // them may be one. The provider `hmac` has its signature in a header.
+        if sender.is_none() && provider.is_none() && stored.provider != "hmac" {
+            envelope.query = None;
+        }
+        Self { tenant: stored.tenant.clone(), metadata: stored.metadata.clone(), ..envelope }
+    }
+
+    /// Builds an envelope without a tenant and metadata. `target` is the request target as it is stored.
+    pub fn new(method: &str, target: &str, provider: &Provider, sender: Option<&Sender>) -> Self {
+        let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        let is_credential = |name: &str| {
+            let is = |known: &&str| name.eq_ignore_ascii_case(known);
+            provider.vouches_in_query(name)
+                || sender.is_some_and(|sender| sender.credentials.iter().any(|noted| noted == name))
+                || is(&BEARER)
+                || !provider.takes_commands() && CREDENTIALS.iter().any(is)
+        };
+        Self {
+            method: method.to_owned(),
+            path: subpath(path).map(str::to_owned),
+            query: only(query, |name| !is_credential(name)),
+            caller: sender.and_then(|sender| sender.caller.clone()),
+            tenant: None,
+            metadata: None,
+            fetched: sender.is_some_and(|sender| sender.fetched),
+        }
+    }
+
+    /// Notes what only the gateway that verifies a request knows about its URL. Returns `None` if there is no query.
+    pub fn sender(target: &str, provider: &Provider) -> Option<Sender> {
+        let names = target.split_once('?')?.1.split('&').map(name);
+        Some(Sender {
+            credentials: names.filter(|name| provider.vouches_in_query(name)).collect(),
+            ..Sender::default()
+        })
+    }
+
+    /// The request target with `***` for the provider's token.
+    pub fn without_token(target: &str, provider: &Provider) -> String {
+        let Some((path, query)) = target.split_once('?') else { return target.to_owned() };
+        let masked = |parameter: &str| match parameter.split_once('=') {
+            Some((written, _)) if provider.vouches_in_query(&name(parameter)) => format!("{written}=***"),
+            _ => parameter.to_owned(),
+        };
+        format!("{path}?{}", query.split('&').map(masked).collect::<Vec<_>>().join("&"))
+    }
+
+    /// If the event came by GET without a body, returns the form that its provider would have posted. Handlers get that
+    /// form as the body, which a forward's signature covers and no server limits as it does headers.
+    pub fn form(&self, provider: &Provider, body: &[u8]) -> Option<String> {
+        let query = self.query.as_deref().filter(|_| self.method == "GET" && body.is_empty())?;
+        // A provider that puts a document in one field signs only that field.
+        provider.form_payload.and_then(|field| only(query, |name| name == field)).or_else(|| Some(query.to_owned()))
+    }
+
+    /// Returns the part of [`Self::form`] that stays the same if the provider signs the event again.
+    pub fn content(&self, provider: &Provider, body: &[u8]) -> Option<String> {
+        // <https://developer.vonage.com/en/getting-started/concepts/signing-messages>
+        let is_of_signature =
+            |name: &str| matches!(provider.scheme, Scheme::VonageSms) && matches!(name, "timestamp" | "nonce");
+        only(&self.form(provider, body)?, |name| !is_of_signature(name))
+    }
+
+    /// Returns the query for the operator API, which hides all that looks like a credential. The query of an event by
+    /// GET is its body, and the API shows bodies.
+    pub fn shown_query(&self) -> Option<String> {
+        only(self.query.as_deref()?, |name| self.method == "GET" || !is_sensitive(name))
+    }
+
+    /// Returns the headers that carry the envelope. A value is never left out for its length, unless the body has it
+    /// too: a command must not run without its `dry_run`.
+    pub fn headers(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let query = self.query.as_deref().filter(|query| self.method != "GET" || query.len() <= LONGEST_REPEATED);
+        let values = [
+            ("hookgate-method", Some(self.method.as_str())),
+            ("hookgate-path", self.path.as_deref()),
+            ("hookgate-query", query),
+            ("hookgate-caller", self.caller.as_deref()),
+            ("hookgate-tenant", self.tenant.as_deref()),
+            ("hookgate-fetched", self.fetched.then_some("true")),
+        ];
+        // `%` is kept, so escapes that the sender wrote stay as they are.
+        let values = values.into_iter();
+        let values = values.filter_map(|(name, value)| Some((name, percent_encoded(value?, u8::is_ascii_graphic))));
+        let metadata =
+            self.metadata.as_ref().filter(|metadata| metadata.as_object().is_some_and(|all| !all.is_empty()));
+        values.chain(metadata.map(|metadata| ("hookgate-metadata", in_ascii(metadata))))
+    }
+}
+
+/// Writes JSON that a header can hold. Other characters occur only in strings, where they can be escaped:
+/// <https://www.rfc-editor.org/rfc/rfc8259#section-7>
+fn in_ascii(value: &Value) -> String {
+    let mut text = String::new();
+    for character in value.to_string().chars() {
+        if character == ' ' || character.is_ascii_graphic() {
+            text.push(character);
+        } else {
+            text.extend(character.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")));
+        }
+    }
+    text
+}
+
+/// Returns what follows `/in/SOURCE` and the URL key. The name is not compared, because a source may be renamed.
+fn subpath(path: &str) -> Option<&str> {
+    let below = path.strip_prefix("/in/")?;
+    let rest = &below[below.find('/')?..];
+    let behind_key = rest[1..].strip_prefix(URL_KEY_REMOVED).filter(|rest| rest.is_empty() || rest.starts_with('/'));
+    Some(behind_key.unwrap_or(rest)).filter(|rest| !rest.is_empty())
+}
+
+/// Returns the parameters whose names `is_kept` accepts, as they were written. Returns `None` if there are none.
+fn only(query: &str, is_kept: impl Fn(&str) -> bool) -> Option<String> {
+    let kept: Vec<&str> = query.split('&').filter(|parameter| is_kept(&name(parameter))).collect();
+    Some(kept.join("&")).filter(|kept| !kept.is_empty())
+}
+
+/// Decodes a parameter's name, as verification does.
+fn name(parameter: &str) -> String {
+    let written = parameter.split('=').next().unwrap_or_default().replace('+', " ");
+    let mut parts = written.split('%');
+    let mut name = parts.next().unwrap_or_default().as_bytes().to_vec();
+    for part in parts {
+        match part.split_at_checked(2).and_then(|(digits, rest)| Some((hex::decode(digits).ok()?, rest))) {
+            Some((byte, rest)) => name.extend(byte.into_iter().chain(rest.bytes())),
+            None => name.extend(b"%".iter().chain(part.as_bytes())),
+        }
+    }
+    String::from_utf8_lossy(&name).into_owned()
+}

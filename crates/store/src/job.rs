@@ -1,0 +1,425 @@
+//! The state machine of a job, as pure functions. They compute the next state from an attempt's outcome, the job's
+//! history and the handler's policy.
+//!
+//! ```text
+//! ready   → running   claimed, or next in its lane
+//! waiting → running   claimed when due, or after its delay was cut short
+//! running → done      the handler succeeded, or a forward's script skipped the event
+//! running → waiting   failed with retries left; waits in its lane or outside it
+//! running → waiting   failed, and its lane halts
+//! running → waiting   snoozed: keeps its position; no failure is counted
+//! running → waiting   deferred: its breaker is open or its destination answered 429; no failure is counted
+//! running → held      awaits approval: its handler requires it, or an attempt may have taken effect
+//! held    → ready     approved
+//! held    → dead      cancelled: rejected, or nobody decided in time
+//! held    → superseded   a newer version of its key starts
+//! held    → stale     a newer version of its key was handled
+//! running → dead      no retries or time left, permanent error, undecodable, or the handler ended its transaction
+//! running → ready     returned to the queue before it ran
+//! running → ready     its worker stopped sending heartbeats, or interrupted it to shut down
+//! running → dead      poison: too many workers crashed while running it, or one gateway after another cut it off
+//! ready   → superseded   a newer version of its key starts
+//! waiting → superseded   a newer version of its key starts
+//! ready   → stale     a newer version of its key was handled
+//! waiting → stale     a newer version of its key was handled
+//! ready   → dead      cancelled: an operator took it out of its lane
+//! waiting → dead      cancelled: an operator took it out of its lane
+//! dead    → ready     redriven, by a redelivery or an operator
+//! ```
+//!
+//! Nothing here reads a clock, a database or the environment. `store/sql/job_updates.rs` writes the transition. The counter
+//! `attempt` has no limit of its own. The retry limit applies to `failures`, and the crash limit to `rescues`.
+
+use std::borrow::Cow;
+use std::time::Duration;
+
+use uuid::Uuid;
+
+use hookgate_config::internal::*;
+use hookgate_config::{GIVE_UP_AFTER, HandlerPolicy, OnFailure, show_duration as show};
+
+/// How an attempt ended.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Outcome {
+    /// The handler returned `Ok`.
+    Ok,
+    /// The handler failed, and a retry may succeed. The handler or the destination may have requested a delay.
+    Failed { retry_after: Option<Duration> },
+    /// A forward's script skipped the event, so nothing was sent.
+    Skipped,
+    /// A forward's script did not end, and a retry may succeed. The destination was not asked.
+    Unprepared,
+    /// The handler returned a permanent error, so the job is not retried.
+    Permanent,
+    /// The payload does not decode into the type the handler takes.
+    Undecodable,
+    /// The handler did not finish within its timeout.
+    Timeout,
+    /// The handler panicked.
+    Panic,
+    /// The handler snoozed the job, for instance because an earlier event has not arrived. This does not count towards
+    /// the retry limit.
+    Snoozed {
+        /// The maximum delay. The job runs sooner if another job in its lane finishes.
+        wait: Duration,
+    },
+    /// The job is postponed, because a forward's destination responded with 429, its script is busy, or the handler's
+    /// circuit breaker is open. This does not count towards the retry limit.
+    Deferred { wait: Duration },
+    /// A person has to decide whether the job runs. This does not count towards the retry limit.
+    Held {
+        /// Whether this attempt may have had side effects. An attempt without side effects is not counted.
+        tried: bool,
+        /// Whether this attempt sent a request and got no response, or an ambiguous response.
+        unanswered: bool,
+        /// The idempotency key of a durable step, if the person decides on that step's call alone.
+        step: Option<Uuid>,
+    },
+    /// The handler committed or rolled back the job's transaction itself, so its writes can't commit atomically with
+    /// the job's result.
+    Escaped,
+}
+
+impl Outcome {
+    /// The name used in the table `attempts`, the metrics and the logs.
+    pub fn as_str(&self) -> &'static str {
+        match self {
+            Self::Ok => "ok",
+            Self::Skipped => "skipped",
+            Self::Failed { .. } | Self::Unprepared => "failed",
+            Self::Permanent | Self::Undecodable | Self::Escaped => "permanent",
+            Self::Timeout => "timeout",
+            Self::Panic => "panic",
+            Self::Snoozed { .. } | Self::Deferred { .. } => "snoozed",
+            Self::Held { .. } => "held",
+        }
+    }
+}
+
+/// A handler's rules for retrying its jobs and giving up on them.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Policy {
+    /// The job is dead after this many failures. With `u32::MAX`, only `give_up_after` limits the retries.
+    pub attempts: u32,
+    /// The first retry delay, before jitter. Each further failure multiplies the delay by `backoff_factor`.
+    pub backoff_base: Duration,
+    /// The factor by which the retry delay grows with each failure.
+    pub backoff_factor: u32,
+    /// The upper limit on the back-off delay, and on a retry delay that a destination requests.
+    pub backoff_cap: Duration,
+    /// An explicit list of retry delays, whose last entry repeats. If the list is empty, exponential back-off is used.
+    pub retry: Vec<Duration>,
+    /// How long a job is retried. The timer starts at the job's first failure, or at its first deferral if that comes
+    /// earlier and `ends_deferral` is set. With `None`, only `attempts` limits the retries.
+    pub give_up_after: Option<Duration>,
+    /// Determines what happens to the later jobs in a lane when the first job fails.
+    pub on_failure: OnFailure,
+    /// How long a failing job may block its lane, with `on_failure = "block"`.
+    pub block_for: Duration,
+    /// The job is marked dead as `poison` after this many workers have crashed while running it.
+    pub rescues: u32,
+    /// The maximum total time for which a job may be snoozed.
+    pub snooze_limit: Duration,
+    /// Whether `give_up_after` also limits how long a job can be deferred. This is true for forwards, because a
+    /// destination may respond with 429 for ever. It is false for Rust handlers. Their jobs are deferred while a
+    /// dependency's circuit breaker is open, and wait for as long as it stays open.
+    pub ends_deferral: bool,
+    /// How long a held job waits for approval before it is rejected. `None` means no limit.
+    pub hold_for: Option<Duration>,
+}
+
+impl Default for Policy {
+    fn default() -> Self {
+        HandlerPolicy::defaults().into()
+    }
+}
+
+impl From<&HandlerPolicy> for Policy {
+    fn from(options: &HandlerPolicy) -> Self {
+        Self {
+            attempts: options.attempts,
+            backoff_base: options.backoff_base,
+            backoff_factor: options.backoff_factor,
+            backoff_cap: options.backoff_cap,
+            on_failure: options.on_failure,
+            retry: options.retry.clone(),
+            give_up_after: options.give_up_after,
+            block_for: options.block_for,
+            rescues: 3,
+            snooze_limit: Duration::from_secs(10 * 60),
+            ends_deferral: false,
+            hold_for: None,
+        }
+    }
+}
+
+/// The facts about a job's earlier attempts that are needed to decide its next state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct History {
+    /// Failures before this attempt.
+    pub failures: u32,
+    /// Time for which the job was snoozed before this attempt.
+    pub snoozed: Duration,
+    /// How long this failing job has blocked its lane. The time restarts from zero when the handler's circuit breaker
+    /// closes or a pause after a 429 ends. `None` if `failing` is `None`, or the job is not in a lane.
+    pub blocking: Option<Duration>,
+    /// Time since the `give_up_after` timer started, or `None` if it has not started. A failure starts the timer, and
+    /// so does a deferral of a forward's job.
+    pub failing: Option<Duration>,
+    /// Whether the job is in a lane.
+    pub in_lane: bool,
+    /// Whether the handler has `order = "latest"`, so that newer jobs in the lane replace older ones.
+    pub latest: bool,
+}
+
+/// Why a job is dead.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Death {
+    /// The job failed as many times as `attempts` allows.
+    Exhausted,
+    /// The next retry would have been later than `give_up_after`, which was `after`, allows.
+    GivenUp { after: Duration },
+    /// The handler returned a permanent error, so the job was not retried.
+    Permanent,
+    /// Workers crashed or stopped too often while running the job. Each of those runs may have had its effect.
+    Poison,
+    /// The handler committed or rolled back the job's transaction itself. A retry could repeat the handler's writes.
+    TransactionEscaped,
+    /// The payload does not decode into the handler's argument type.
+    Undecodable,
+    /// An operator cancelled or rejected the job, or the job was held and nobody approved it in time.
+    Cancelled,
+}
+
+impl Death {
+    /// The name used in the database, the API and the logs.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Exhausted | Self::GivenUp { .. } => "exhausted",
+            Self::Permanent => "permanent",
+            Self::Poison => "poison",
+            Self::TransactionEscaped => "transaction_escaped",
+            Self::Undecodable => "undecodable",
+            Self::Cancelled => "cancelled",
+        }
+    }
+
+    /// The error that operators see for the dead job. `error` is the error of the last attempt.
+    pub fn error_text(self, error: Option<&str>) -> Option<Cow<'_, str>> {
+        match self {
+            Self::GivenUp { after } => Some(Cow::Owned(format!(
+                "given up: its next try would have come later than `give_up_after` ({}) from its first failure; the last \
+                 attempt said: {}",
+                show(after),
+                error.unwrap_or("nothing"),
+            ))),
+            _ => error.map(Cow::Borrowed),
+        }
+    }
+}
+
+/// The delay given to a job that waits for approval: 100 years, which in effect means for ever. Workers skip the job's
+/// lane until the delay is reset, for example by an approval or a rejection.
+pub const HELD: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+
+/// The minimum snooze. Zero-length snoozes would never add up to `snooze_limit`, so the job would run in a busy loop.
+const SHORTEST_SNOOZE: Duration = Duration::from_secs(1);
+
+/// The next state of a running job. `wait` is the delay before the job is due again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Transition {
+    /// The job has finished: it succeeded, or was skipped.
+    Done,
+    /// The job waits for a retry. Later jobs in the same lane wait too, except with `order = "latest"`, where a newer
+    /// job replaces this one.
+    Retry { wait: Duration },
+    /// The job leaves its lane to wait for a retry, and is marked as out of order. Later jobs in the lane continue.
+    RetryOutside { wait: Duration },
+    /// The job is requeued without a delay, but no job in its lane runs until an operator resumes the lane.
+    Halt,
+    /// The job is snoozed. It keeps its position in the lane, but is skipped until it is due.
+    Snooze { wait: Duration },
+    /// The job is postponed without counting a failure. Later jobs in the same lane wait too, except with `order =
+    /// "latest"`, where a newer job replaces this one.
+    Defer {
+        wait: Duration,
+        /// Whether this deferral starts the `give_up_after` timer. A running timer is not restarted.
+        starts_timer: bool,
+    },
+    /// The job waits for a person's approval. Later jobs in the same lane wait too, except with `order = "latest"`,
+    /// where a newer job replaces this one.
+    Hold {
+        /// How long the job waits for approval before it is rejected.
+        expires_in: Option<Duration>,
+        /// Whether the attempt is counted, because it may have had side effects.
+        tried: bool,
+    },
+    /// The job is marked dead and is not retried.
+    Dead(Death),
+    /// The job was claimed but never ran, so the attempt is not counted.
+    NotStarted { wait: Duration },
+    /// The job was interrupted through no fault of its own, and may run again at once.
+    Interrupted,
+    /// The job's worker stopped sending heartbeats. The crash is counted, and the job may run again at once.
+    Rescued,
+}
+
+/// Decides what happens to a job whose attempt ended.
+///
+/// `jitter` is a random number in `0.0..=1.0` from the caller. It randomizes the retry delay, so that jobs that failed
+/// together are not all retried at the same time.
+pub fn decide(outcome: &Outcome, history: History, policy: &Policy, jitter: f64) -> Transition {
+    match outcome {
+        Outcome::Ok | Outcome::Skipped => Transition::Done,
+        Outcome::Permanent => Transition::Dead(Death::Permanent),
+        Outcome::Undecodable => Transition::Dead(Death::Undecodable),
+        Outcome::Escaped => Transition::Dead(Death::TransactionEscaped),
+        Outcome::Held { tried, .. } => Transition::Hold { expires_in: policy.hold_for, tried: *tried },
+        Outcome::Snoozed { wait } => {
+            let wait = (*wait).max(SHORTEST_SNOOZE);
+            let is_allowed = history.snoozed.saturating_add(wait) <= policy.snooze_limit;
+            if is_allowed { Transition::Snooze { wait } } else { after_failure(None, history, policy, jitter) }
+        }
+        Outcome::Deferred { wait } if policy.ends_deferral => {
+            // Deferrals do not count towards the retry limit, so only a time limit can end them. If `give_up_after` is
+            // not set, use the default time limit.
+            let after = policy.give_up_after.unwrap_or(GIVE_UP_AFTER);
+            given_up(after, *wait, history).unwrap_or(Transition::Defer { wait: *wait, starts_timer: true })
+        }
+        Outcome::Deferred { wait } => Transition::Defer { wait: *wait, starts_timer: false },
+        Outcome::Failed { retry_after } => after_failure(*retry_after, history, policy, jitter),
+        Outcome::Timeout | Outcome::Panic | Outcome::Unprepared => after_failure(None, history, policy, jitter),
+    }
+}
+
+/// Decides what happens to a job whose batch failed, perhaps because of another job. It keeps its place in its lane and
+/// is not given up: only [`decide`] does that, after an attempt alone. `failures` are those before this one.
+pub fn decide_shared(outcome: &Outcome, failures: u32, policy: &Policy, jitter: f64) -> Transition {
+    let asked = if let Outcome::Failed { retry_after: Some(asked) } = outcome { *asked } else { Duration::ZERO };
+    Transition::Retry { wait: scheduled(failures + 1, policy, jitter).max(asked.min(policy.backoff_cap)) }
+}
+
+/// The outcome of an attempt whose result did not commit: a failure, unless the attempt may have had effects and the
+/// handler needs approval to repeat them.
+pub fn after_failed_commit(outcome: &Outcome, needs_approval: bool) -> Outcome {
+    match outcome {
+        Outcome::Ok | Outcome::Held { tried: true, .. } if needs_approval => {
+            Outcome::Held { tried: true, unanswered: false, step: None }
+        }
+        _ => Outcome::Failed { retry_after: None },
+    }
+}
+
+/// How a lane proceeds when a claim on it ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LaneTransition {
+    /// The lane keeps its position among the lanes that are due.
+    KeepsPosition,
+    /// The next job may start. The lane goes behind the lanes that are due.
+    GoesOn,
+    /// The lane waits until its first job is retried.
+    Waits(Duration),
+    /// The lane waits for its newest job's retry. If an even newer job arrives, that job starts at once.
+    WaitsUnlessNewer(Duration),
+    /// Nothing starts until an operator acts.
+    Halts,
+}
+
+/// Decides what happens to the lane. With `on_failure = "halt"`, the lane also halts when its head is marked dead.
+pub fn decide_lane(transition: Transition, latest: bool, on_failure: OnFailure) -> LaneTransition {
+    match transition {
+        Transition::Halt => LaneTransition::Halts,
+        Transition::Dead(_) if on_failure == OnFailure::Halt => LaneTransition::Halts,
+        Transition::Retry { wait } | Transition::Defer { wait, .. } if latest => LaneTransition::WaitsUnlessNewer(wait),
+        Transition::Retry { wait } | Transition::Defer { wait, .. } => LaneTransition::Waits(wait),
+        Transition::Hold { .. } if latest => LaneTransition::WaitsUnlessNewer(HELD),
+        Transition::Hold { .. } => LaneTransition::Waits(HELD),
+        Transition::NotStarted { .. } | Transition::Interrupted | Transition::Rescued => LaneTransition::KeepsPosition,
+        Transition::Done | Transition::Dead(_) | Transition::RetryOutside { .. } | Transition::Snooze { .. } => {
+            LaneTransition::GoesOn
+        }
+    }
+}
+
+/// Decides what happens to a job whose worker crashed. The job is requeued, or marked dead as `poison` after too many
+/// crashes.
+pub fn decide_rescue(rescues_before: u32, policy_rescues: u32) -> Transition {
+    if rescues_before + 1 >= policy_rescues { Transition::Dead(Death::Poison) } else { Transition::Rescued }
+}
+
+/// After how many runs in a row that were cut off a job is dead as `poison`. Its handler may be what stops the gateway.
+/// Even with `attempts = 1`, a job outlives a deploy and its rollback.
+pub fn most_cut_off(attempts: u32, policy_rescues: u32) -> u32 {
+    attempts.clamp(3, 5).max(policy_rescues)
+}
+
+/// Decides what happens after a failure. A snooze that would exceed `snooze_limit` also counts as a failure.
+fn after_failure(asked: Option<Duration>, history: History, policy: &Policy, jitter: f64) -> Transition {
+    let failures = history.failures + 1;
+    if failures >= policy.attempts {
+        return Transition::Dead(Death::Exhausted);
+    }
+    let asked = asked.unwrap_or_default().min(policy.backoff_cap);
+    let wait = scheduled(failures, policy, jitter).max(asked);
+    if let Some(dead) = policy.give_up_after.and_then(|after| given_up(after, wait, history)) {
+        return dead;
+    }
+    // With `order = "latest"`, the failed job stays in its lane, so that a newer job can replace it.
+    if !history.in_lane || history.latest {
+        return Transition::Retry { wait };
+    }
+    let blocked = history.blocking.unwrap_or_default().saturating_add(wait);
+    match policy.on_failure {
+        OnFailure::Halt => Transition::Halt,
+        OnFailure::Skip => Transition::RetryOutside { wait },
+        OnFailure::Block if blocked > policy.block_for => Transition::RetryOutside { wait },
+        OnFailure::Block => Transition::Retry { wait },
+    }
+}
+
+/// Returns `Transition::Dead` if the job's next attempt would start too late. `after` is the time limit, counted from
+/// the start of the timer (see `History::failing`).
+fn given_up(after: Duration, wait: Duration, history: History) -> Option<Transition> {
+    let is_late = history.failing.unwrap_or_default().saturating_add(wait) > after;
+    is_late.then_some(Transition::Dead(Death::GivenUp { after }))
+}
+
+/// Returns the retry delay after this number of failures.
+pub fn scheduled(failures: u32, policy: &Policy, jitter: f64) -> Duration {
+    let listed = policy.retry.get(failures.saturating_sub(1) as usize).or(policy.retry.last());
+    match listed {
+        // The user listed this delay in `retry`, so never retry sooner. Add up to 10% of jitter, so that jobs that
+        // failed together are not all retried at the same instant.
+        Some(wait) => {
+            let later = wait.as_secs_f64() * 0.1 * jitter.clamp(0.0, 1.0);
+            wait.saturating_add(Duration::try_from_secs_f64(later).unwrap_or_default())
+        }
+        None => backoff(failures, policy, jitter),
+    }
+}
+
+/// Returns a random delay between zero and base × factor^(failures − 1). That upper bound is at most `backoff_cap`.
+fn backoff(failures: u32, policy: &Policy, jitter: f64) -> Duration {
+    let growth = f64::from(policy.backoff_factor).powi(failures.saturating_sub(1).min(63) as i32);
+    let ceiling = (policy.backoff_base.as_secs_f64() * growth).min(policy.backoff_cap.as_secs_f64());
+    // Converting back to a `Duration` can fail: the largest allowed `backoff_cap` rounds up as an `f64`, and then
+    // exceeds `Duration::MAX`.
+    Duration::try_from_secs_f64(ceiling * jitter.clamp(0.0, 1.0)).unwrap_or(policy.backoff_cap)
+}
+
+impl Transition {
+    /// Returns the name of the job's new state, as used in the table at the top of this file.
+    pub fn to(self) -> &'static str {
+        match self {
+            Self::Done => "done",
+            Self::Retry { .. } | Self::RetryOutside { .. } | Self::Halt | Self::Snooze { .. } => "waiting",
+            Self::Defer { .. } => "waiting",
+            Self::NotStarted { .. } | Self::Interrupted | Self::Rescued => "ready",
+            Self::Hold { .. } => "held",
+            Self::Dead(_) => "dead",
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,83 @@
+//! Finds out what a timeout means before it is logged. The database may be gone, or it may be up while slow queries
+//! occupy the pool. Only a connection outside of the pools can tell the two apart.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use sqlx::{Connection, PgConnection, PgPool};
+use tokio::sync::Notify;
+
+use super::{OutageCause, is_known_away, tell};
+use crate::database::{with_timeout, without_rows};
+use hookgate_base::lock::locked;
+use hookgate_base::sqlstate::{ErrorClass, is_at_connection_limit, is_login_refused};
+
+/// How long the database may take to accept a connection.
+const TIME_LIMIT: Duration = Duration::from_secs(3);
+/// The pause between two examinations, so that they add no load to a slow database.
+const PAUSE: Duration = Duration::from_secs(1);
+
+static WAITING: Mutex<Examinations> = Mutex::new(Examinations { examiners: 0, errors: BTreeMap::new() });
+static ADDED: Notify = Notify::const_new();
+
+struct Examinations {
+    /// The number of running calls of [`examine`].
+    examiners: usize,
+    /// The last error of each operation that timed out.
+    errors: BTreeMap<&'static str, String>,
+}
+
+/// Leaves a timeout to [`examine`]. Returns `false` if the error is no timeout, or if nothing would examine it.
+pub(super) fn defer(step: &'static str, error: &sqlx::Error) -> bool {
+    let is_timeout = match error {
+        sqlx::Error::Io(error) => error.kind() == std::io::ErrorKind::TimedOut,
+        other => matches!(other, sqlx::Error::PoolTimedOut),
+    };
+    let mut waiting = locked(&WAITING);
+    let is_deferred = is_timeout && waiting.examiners > 0;
+    if is_deferred {
+        waiting.errors.insert(step, without_rows(error));
+        ADDED.notify_one();
+    }
+    is_deferred
+}
+
+struct Examiner;
+
+impl Drop for Examiner {
+    fn drop(&mut self) {
+        locked(&WAITING).examiners -= 1;
+    }
+}
+
+/// Logs timeouts by their cause, until the future is dropped. Takes only the address from `pool`.
+pub async fn examine(pool: PgPool) {
+    locked(&WAITING).examiners += 1;
+    let _running = Examiner;
+    loop {
+        ADDED.notified().await;
+        let reached = with_timeout(TIME_LIMIT, reach(&pool)).await;
+        let errors = std::mem::take(&mut locked(&WAITING).errors);
+        for (step, said) in errors {
+            match &reached {
+                Err(error) if is_at_connection_limit(error) => tell(OutageCause::Full, step, &without_rows(error)),
+                Err(error) if is_login_refused(error) => tell(OutageCause::Login, step, &without_rows(error)),
+                // The timeout has been counted towards that outage.
+                _ if is_known_away() => {}
+                Err(error) if ErrorClass::of(error) != Some(ErrorClass::Canceled) => {
+                    tell(OutageCause::Database, step, &without_rows(error));
+                }
+                _ => tell(OutageCause::Slow, step, &said),
+            }
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+async fn reach(pool: &PgPool) -> sqlx::Result<()> {
+    let mut conn = PgConnection::connect_with(&pool.connect_options()).await?;
+    // A pooler accepts connections without its server, so run a statement too.
+    crate::sql::session::may_write(&mut conn).await?;
+    conn.close().await
+}

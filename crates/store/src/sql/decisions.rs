@@ -1,0 +1,95 @@
+//! Stores that a call whose outcome was unknown did happen, and finds the decision about a durable step's call.
+
+use sqlx::{FromRow, PgConnection};
+use uuid::Uuid;
+
+use super::holds::Hold;
+use super::statement::sql;
+use super::{JobKey, data_keys};
+use hookgate_base::sealing::DataKeys;
+
+/// A person's decision about a call that may have taken effect.
+#[derive(Debug)]
+pub enum Decided<T> {
+    /// The call may be made once more.
+    Repeat,
+    /// The call took effect, with this result.
+    Happened(T),
+}
+
+#[derive(FromRow)]
+struct DecisionRow {
+    decision: Option<String>,
+    step: Option<Uuid>,
+    why: Option<String>,
+    result: Option<Vec<u8>>,
+    data_key: Option<i32>,
+}
+
+/// Returns the decision on the newest hold that showed this step's call. A hold from before the call began was about an
+/// earlier call, and does not count.
+pub async fn about_step(
+    conn: &mut PgConnection,
+    keys: &DataKeys,
+    job: JobKey,
+    step: Uuid,
+) -> sqlx::Result<Option<Decided<Vec<u8>>>> {
+    let query = "\
+         select decision, step, why, result, data_key from hookgate.holds
+          where (delivery, event, subscription) = ($1, $2, $3) and (step = $4 or step is null and why is not null)
+            and held_at > (select started_at from hookgate.durable_steps where key = $4)
+          order by id desc";
+    let rows: Vec<DecisionRow> = sql!(query, job.delivery, job.event, job.subscription, step).all(conn).await?;
+    for mut row in rows {
+        // A hold of an earlier release has the step's key only in the text that the person was shown.
+        if row.step.is_none() {
+            data_keys::open_text(&mut *conn, keys, job.delivery, &mut row.why).await;
+            if !row.why.is_some_and(|why| why.contains(&step.to_string())) {
+                continue;
+            }
+        }
+        return Ok(match (row.decision.as_deref(), row.result, row.data_key) {
+            (Some("approved"), ..) => Some(Decided::Repeat),
+            (Some("confirmed"), Some(result), None) => Some(Decided::Happened(result)),
+            (Some("confirmed"), Some(sealed), Some(number)) => Some(Decided::Happened(
+                data_keys::cipher(conn, keys, number).await?.open_result(job.delivery, &sealed)?,
+            )),
+            _ => None,
+        });
+    }
+    Ok(None)
+}
+
+/// Stores the result that a person gave for a step's call. The step takes it when its job runs again.
+pub async fn keep_result(conn: &mut PgConnection, keys: &DataKeys, hold: &Hold, result: &[u8]) -> sqlx::Result<()> {
+    let (data_key, result) = keys.seal_result(hold.key.delivery, result)?;
+    let query = "update hookgate.holds set result = $2, data_key = $3 where id = $1";
+    sql!(query, hold.id, result, data_key).run(conn).await
+}
+
+/// Turns a job that this transaction has just cancelled into a finished one. The lane is left as if the job had
+/// succeeded, so that with `order = "latest"` no older version runs after it. The caller must have locked the lane.
+pub async fn finish_cancelled(conn: &mut PgConnection, hold: &Hold) -> sqlx::Result<()> {
+    let query = "\
+         with job as (
+             delete from hookgate.dead where (delivery, event, subscription, run) = ($1, $2, $3, $4)
+             returning attempt, seq, version
+         ), logged as (
+             update hookgate.attempts set outcome = 'ok', error = null
+              where (delivery, event, subscription, run) = ($1, $2, $3, $4) and attempt = (select attempt from job)
+         ), mark as (
+             select j.seq, j.version,
+                    u.ordering = 'latest'
+                    and (l.mark_seq is null
+                         or case when j.version is not null and l.version is not null
+                                 then (j.version, j.seq) > (l.version, l.mark_seq) else j.seq > l.mark_seq end) as raises
+               from job j, hookgate.lanes l, hookgate.routes u
+              where l.lane = $5 and u.id = $3
+         )
+         update hookgate.lanes l
+            set done_seq = greatest(l.done_seq, m.seq),
+                version = case when m.raises then m.version else l.version end,
+                mark_seq = case when m.raises then m.seq else l.mark_seq end
+           from mark m where l.lane = $5";
+    sql!(query, hold.key, hold.lane.as_deref()).run(conn).await
+}

@@ -1,0 +1,285 @@
+//! Updates claimed jobs with the statement in `job_updates.sql`. The statement stores a job's result, records the
+//! attempt, updates the lane, starts the next job and returns that job's payload, for many claims at once. It is used
+//! for claiming, finishing and returning jobs, and for crash recovery. `finish.sql` is a shortcut for the most common
+//! case: successful jobs that have no lane.
+
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use chrono::{DateTime, Utc};
+use serde::ser::{Serialize, SerializeMap, Serializer};
+use sqlx::{FromRow, PgConnection, Row as _};
+use uuid::Uuid;
+
+use super::deliveries::PayloadRow;
+use super::jobs::Started;
+use super::statement::sql;
+use super::{ClaimTarget, JobKey, Token, storable};
+use crate::job::{HELD, LaneTransition, Transition};
+
+/// The longest error text that is stored, in bytes.
+pub const ERROR_LIMIT: usize = 4096;
+
+const LOGGED: &str = include_str!("job_updates.sql");
+/// `job_updates.sql` without the insert into `attempts`. With this fallback, jobs can finish even if Postgres refuses
+/// that insert, for example because a permission is missing.
+static UNLOGGED: LazyLock<String> = LazyLock::new(|| LOGGED.split("--log\n").step_by(2).collect());
+
+/// An update to a claimed job or lane, such as starting a job, storing its result or returning it to the queue.
+#[derive(Debug, Clone, PartialEq)]
+pub struct JobUpdate {
+    pub target: ClaimTarget,
+    pub token: Token,
+    /// The job that was started under this claim, and its next state.
+    pub job: Option<(JobKey, Transition)>,
+    /// The error that operators see, if the job is marked dead.
+    pub dead_error: Option<String>,
+    /// The row to insert into `attempts`, or `None` if the job never ran.
+    pub attempt: Option<AttemptRow>,
+    /// When the lane may be claimed again. Ignored if the job in `next` starts, because the claim then continues.
+    pub lane: LaneTransition,
+    /// The version of the event that was just processed. Set only if the lane tracks its newest processed version.
+    pub mark: Option<Mark>,
+    /// The lane's next job, which this update starts.
+    pub next: Option<NextJob>,
+}
+
+/// The job that an update starts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct NextJob {
+    pub key: JobKey,
+    pub rank: Rank,
+    /// The job's payload is returned only if it has at most this many bytes. With `None`, no payload is read.
+    pub largest_payload: Option<i32>,
+}
+
+impl JobUpdate {
+    /// An update that only ends the claim.
+    pub fn unclaim(target: ClaimTarget, token: Token, lane: LaneTransition) -> Self {
+        Self { target, token, job: None, dead_error: None, attempt: None, lane, mark: None, next: None }
+    }
+
+    /// Whether this update does nothing but complete a successful job that has no lane.
+    pub(super) fn is_plain(&self) -> bool {
+        matches!((&self.target, &self.job), (ClaimTarget::Job(_), Some((_, Transition::Done))))
+    }
+}
+
+/// Describes one attempt of a job, for its row in the table `attempts`. The row's remaining columns are copied from the
+/// job.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct AttemptRow {
+    /// `Outcome::as_str`, or `lost`.
+    pub outcome: &'static str,
+    /// When the attempt started. If `None`, the start time in the job's row is used.
+    pub started_at: Option<DateTime<Utc>>,
+    pub status: Option<u16>,
+    /// Whether the attempt may have called another system, if the outcome and the status don't show that.
+    pub called: Option<bool>,
+    pub error: Option<String>,
+    /// A forward's script and its result, as [`super::scripts::Transformed`] has them.
+    pub script: Option<Uuid>,
+    pub sent: Option<Uuid>,
+    /// What a command printed, in its stored form.
+    pub output: Option<String>,
+}
+
+impl AttemptRow {
+    /// An attempt whose result is unknown, because its worker stopped or crashed.
+    pub fn lost(why: &str) -> Self {
+        Self { outcome: "lost", error: Some(why.to_owned()), ..Self::default() }
+    }
+}
+
+/// The values that determine which job is newer. Versions are compared first. If they are equal or either is missing,
+/// `seq` decides.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Mark {
+    pub version: Option<i64>,
+    pub seq: i64,
+    /// Whether the job must be newer than every job that the lane has handled. If this check fails, the update changes
+    /// nothing.
+    pub must_raise: bool,
+}
+
+/// The rule by which a job was chosen to run next in its lane.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Rank {
+    /// The job is the first in its lane.
+    #[default]
+    First,
+    /// The job has the newest version in its lane, regardless of its position.
+    Newest {
+        /// Whether another job had the same version.
+        ambiguous: bool,
+    },
+}
+
+/// The state of a claim after an update.
+#[derive(Debug)]
+pub enum Applied {
+    /// The update was stored and started the lane's next job, so the claim continues. That job's payload is included,
+    /// unless it is large or unreadable.
+    Next(Started, PayloadRow),
+    /// The update was stored, and the claim has ended.
+    Unclaimed,
+    /// Nothing was stored, because the worker no longer holds the claim.
+    Fenced,
+    /// Nothing was stored, although the worker still holds the lane. There are two causes: an earlier try of this
+    /// update committed but its confirmation was lost, or the job failed the [`Mark::must_raise`] check.
+    Unchanged,
+}
+
+impl Applied {
+    pub fn is_stored(&self) -> bool {
+        matches!(self, Self::Next(..) | Self::Unclaimed)
+    }
+}
+
+/// Applies these updates, at most one per claim. The result for an update is `None` if the update changed nothing. In
+/// that case, either the claim was lost, or another session has locked or just changed the lane. To find out which,
+/// call [`super::lanes::lock_held`], which waits for the lane's lock. If `logged` is false, no attempts are recorded.
+pub async fn apply(
+    conn: &mut PgConnection,
+    updates: &[&JobUpdate],
+    logged: bool,
+) -> sqlx::Result<Vec<Option<Applied>>> {
+    if updates.is_empty() {
+        return Ok(Vec::new());
+    }
+    let rows: Vec<Row<'_>> = updates.iter().enumerate().map(|(n, update)| Row(n, update)).collect();
+    let rows = serde_json::to_string(&rows).map_err(|error| sqlx::Error::Encode(error.into()))?;
+    let statement: &'static str = match logged {
+        true if updates.iter().all(|update| update.is_plain()) => include_str!("finish.sql"),
+        true => LOGGED,
+        false => &UNLOGGED,
+    };
+    let mut applied: Vec<_> = updates.iter().map(|_| None).collect();
+    for row in sql!(statement, rows).rows(conn).await? {
+        let has_started = row.len() > 1 && row.try_get::<Option<i32>, _>("attempt")?.is_some();
+        if let Some(applied) = applied.get_mut(row.try_get::<i32, _>("n")? as usize) {
+            *applied = Some(if has_started {
+                Applied::Next(Started::from_row(&row)?, PayloadRow(row))
+            } else {
+                Applied::Unclaimed
+            });
+        }
+    }
+    Ok(applied)
+}
+
+/// Serialises an update as JSON for `job_updates.sql`, which reads omitted fields as null.
+struct Row<'a>(usize, &'a JobUpdate);
+
+impl Serialize for Row<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self(n, update) = self;
+        let mut row = serializer.serialize_map(None)?;
+        row.serialize_entry("n", n)?;
+        row.serialize_entry("worker", &update.token.worker)?;
+        row.serialize_entry("claim", &update.token.n)?;
+        if let ClaimTarget::Lane(lane) = update.target {
+            row.serialize_entry("lane", &format!("\\x{}", hex::encode(lane)))?;
+        }
+        row.serialize_entry("leaves", &update.job.is_some_and(|(_, transition)| leaves_queue(transition)))?;
+        if let Some((key, transition)) = update.job {
+            row.serialize_entry("delivery", &key.delivery)?;
+            row.serialize_entry("event", &key.event)?;
+            row.serialize_entry("run", &key.run)?;
+            write_transition(&mut row, update, transition)?;
+        }
+        if let Some(attempt) = &update.attempt {
+            row.serialize_entry("outcome", attempt.outcome)?;
+            row.serialize_entry("started_at", &attempt.started_at)?;
+            write_given(&mut row, "status", attempt.status)?;
+            write_given(&mut row, "called", attempt.called)?;
+            write_given(&mut row, "error", attempt.error.as_deref().map(|text| storable(text, ERROR_LIMIT)))?;
+            if let Some(script) = &attempt.script {
+                row.serialize_entry("script", script)?;
+                row.serialize_entry("sent", &attempt.sent)?;
+            }
+            if let Some(output) = &attempt.output {
+                row.serialize_entry("output", output)?;
+            }
+        }
+        write_given(&mut row, "halts", (update.lane == LaneTransition::Halts).then_some(true))?;
+        write_given(
+            &mut row,
+            "unless_more",
+            matches!(update.lane, LaneTransition::WaitsUnlessNewer(_)).then_some(true),
+        )?;
+        match update.lane {
+            LaneTransition::KeepsPosition | LaneTransition::Halts => {}
+            LaneTransition::GoesOn => row.serialize_entry("lane_wait", &0.0)?,
+            LaneTransition::Waits(wait) | LaneTransition::WaitsUnlessNewer(wait) => {
+                row.serialize_entry("lane_wait", &milliseconds(wait))?;
+            }
+        }
+        if let Some(mark) = update.mark {
+            row.serialize_entry("version", &mark.version)?;
+            row.serialize_entry("mark", &mark.seq)?;
+            row.serialize_entry("must_raise", &mark.must_raise)?;
+        }
+        if let Some(NextJob { key, rank, largest_payload }) = update.next {
+            row.serialize_entry("next_delivery", &key.delivery)?;
+            row.serialize_entry("next_event", &key.event)?;
+            row.serialize_entry("next_run", &key.run)?;
+            row.serialize_entry("next_first", &(rank == Rank::First))?;
+            write_given(&mut row, "next_tied", (rank == Rank::Newest { ambiguous: true }).then_some(true))?;
+            row.serialize_entry("next_largest", &largest_payload)?;
+        }
+        // All jobs of a lane have the same subscription, so read it from either the finished job or the next job.
+        let of = update.job.as_ref().map(|(key, _)| key).or(update.next.as_ref().map(|next| &next.key));
+        row.serialize_entry("subscription", &of.map(|key| key.subscription))?;
+        row.end()
+    }
+}
+
+/// Leaves out `None`, because Postgres takes time for each field that it parses.
+fn write_given<M: SerializeMap>(row: &mut M, name: &str, value: Option<impl Serialize>) -> Result<(), M::Error> {
+    value.map_or(Ok(()), |value| row.serialize_entry(name, &value))
+}
+
+/// Writes the changes to a job's row: its state, the increments of its counters, and its delay.
+fn write_transition<M: SerializeMap>(row: &mut M, update: &JobUpdate, transition: Transition) -> Result<(), M::Error> {
+    if !leaves_queue(transition) {
+        row.serialize_entry("state", transition.to())?;
+    }
+    let mut retry = |wait, outside: bool| {
+        row.serialize_entry("failures", &1)?;
+        row.serialize_entry("wait", &milliseconds(wait))?;
+        row.serialize_entry("outside", &outside)
+    };
+    match transition {
+        Transition::Done | Transition::Interrupted => Ok(()),
+        Transition::Retry { wait } => retry(wait, false),
+        Transition::RetryOutside { wait } => retry(wait, matches!(update.target, ClaimTarget::Lane(_))),
+        Transition::Halt => retry(Duration::ZERO, false),
+        Transition::Snooze { wait } => row.serialize_entry("snooze", &milliseconds(wait)),
+        Transition::Defer { wait, starts_timer } => {
+            row.serialize_entry("wait", &milliseconds(wait))?;
+            row.serialize_entry("starts_timer", &starts_timer)
+        }
+        Transition::Hold { tried, .. } => {
+            row.serialize_entry("attempts", &if tried { 0 } else { -1 })?;
+            row.serialize_entry("wait", &milliseconds(HELD))
+        }
+        Transition::NotStarted { wait } => {
+            row.serialize_entry("attempts", &-1)?;
+            row.serialize_entry("wait", &Some(wait).filter(|wait| !wait.is_zero()).map(milliseconds))
+        }
+        Transition::Rescued => row.serialize_entry("rescues", &1),
+        Transition::Dead(death) => {
+            row.serialize_entry("dead_reason", death.as_str())?;
+            row.serialize_entry("dead_error", &update.dead_error.as_deref().map(|text| storable(text, ERROR_LIMIT)))
+        }
+    }
+}
+
+fn leaves_queue(transition: Transition) -> bool {
+    matches!(transition, Transition::Done | Transition::Dead(_))
+}
+
+fn milliseconds(wait: Duration) -> f64 {
+    wait.as_millis() as f64
+}

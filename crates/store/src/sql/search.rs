@@ -1,0 +1,93 @@
+//! Finds deliveries for the operator API. Only the upkeep of indexes and sums (`days.rs`, `hours.rs`) writes anything.
+//!
+//! The row types are serialised directly as API resources, except that `admin/` first masks headers, bodies and URL
+//! targets. The caller uses a read-only transaction with a statement timeout.
+
+pub mod attention;
+pub mod days;
+pub mod filtered;
+pub mod hours;
+pub mod lookup;
+pub mod scan;
+
+use std::borrow::Cow;
+
+use chrono::{DateTime, SecondsFormat, Utc};
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use serde::{Deserialize, Serialize, Serializer};
+
+/// A time, shown as RFC 3339 in UTC with microseconds, the precision of Postgres.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Deserialize, sqlx::Type)]
+#[sqlx(transparent)]
+pub struct Stamp(pub DateTime<Utc>);
+
+impl Serialize for Stamp {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&self.0.to_rfc3339_opts(SecondsFormat::Micros, true))
+    }
+}
+
+impl JsonSchema for Stamp {
+    fn inline_schema() -> bool {
+        true
+    }
+
+    fn schema_name() -> Cow<'static, str> {
+        "Stamp".into()
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        json_schema!({"type": "string", "format": "date-time"})
+    }
+}
+
+/// Translates an event pattern for LIKE: `*` matches any characters, every other character matches itself.
+pub fn like(pattern: &str) -> String {
+    pattern.replace('\\', r"\\").replace('%', r"\%").replace('_', r"\_").replace('*', "%")
+}
+
+/// Like [`like`], as SQL, for a pattern that is stored.
+pub fn like_stored(pattern: &str) -> String {
+    format!(
+        "replace(replace(replace(replace({pattern}, chr(92), chr(92) || chr(92)), '%', chr(92) || '%'), '_', chr(92) || '_'), '*', '%')"
+    )
+}
+
+/// SQL that computes the state of the delivery `d`; the state is never stored. A parked delivery (stored, but given to
+/// no handler) has the state `conflict` until an operator releases it. From then on, its jobs determine the state.
+///
+/// `of` is an SQL array of subscriptions. With it, only their jobs count.
+pub fn state(of: Option<&str>) -> String {
+    let (counts, is_filtered) = match of {
+        Some(of) => (format!("x.subscription = any({of})"), format!("d.filtered && {of}")),
+        None => ("true".to_owned(), "d.filtered is not null".to_owned()),
+    };
+    format!(
+        "case when exists (select from hookgate.dead x where x.delivery = d.id and x.redriven_to is null and {counts})
+                or exists (select from hookgate.restored_dead x
+                            where x.delivery = d.id and x.redriven_to is null and {counts}) then 'dead'
+              when exists (select from hookgate.jobs x where x.delivery = d.id and {counts}) then 'pending'
+              when exists (select from hookgate.attempts x
+                            where x.retention = d.retention and x.delivery = d.id and {counts}) then 'done'
+              when d.conflict_with is not null then 'conflict'
+              when {is_filtered} then 'filtered'
+              else 'unhandled' end"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Stamp, like};
+
+    #[test]
+    fn only_the_star_of_a_pattern_is_special() {
+        assert_eq!(like("invoice.*"), "invoice.%");
+        assert_eq!(like(r"50%_a\b"), r"50\%\_a\\b");
+    }
+
+    #[test]
+    fn a_moment_is_shown_in_utc_with_microseconds() {
+        let moment = chrono::DateTime::from_timestamp_micros(1_764_530_000_000_001).unwrap();
+        assert_eq!(serde_json::to_value(Stamp(moment)).unwrap(), "2025-11-30T19:13:20.000001Z");
+    }
+}

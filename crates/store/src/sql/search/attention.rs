@@ -1,0 +1,306 @@
+//! Reads the facts from which `hookgate_operations::attention` makes its findings.
+//!
+//! `takes_alerts` says that a handler subscribes to the built-in source `hookgate`.
+
+use std::time::Duration;
+
+use chrono::{DateTime, TimeDelta, Utc};
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
+
+use super::{Stamp, state};
+use crate::sql::incidents::{Heard, are_wanted};
+use crate::sql::partitions::{first_id_at, now};
+use crate::sql::sources::under;
+use crate::sql::statement::sql;
+use crate::sql::unserved::TOLERATED;
+use hookgate_config::OUTBOX;
+use hookgate_config::builtin_source::SOURCE;
+
+/// How long a death, a refusal or a conflict counts as recent.
+const RECENT: TimeDelta = TimeDelta::minutes(10);
+/// How many of the newest conflicts, and how many of the newest deliveries, are examined for parked ones.
+pub(crate) const EXAMINED: i64 = 2_000;
+
+/// Whether any handler takes events.
+pub async fn has_subscriptions(conn: &mut PgConnection) -> sqlx::Result<bool> {
+    sql!("select exists (select from hookgate.subscriptions where parent is null and active)").value(conn).await
+}
+
+/// A handler's dead jobs that an operator has not dealt with.
+#[derive(Debug, FromRow)]
+pub struct Dead {
+    pub handler: String,
+    pub takes_alerts: bool,
+    /// Whether the jobs are compensations.
+    pub undoes: bool,
+    pub jobs: i64,
+    pub recent: i64,
+    /// The most common reason, preferring recent deaths.
+    pub reason: String,
+}
+
+/// Counts dead jobs, except those that were cancelled, erased or moved. A compensation that was cancelled recently does
+/// count, because its step is never undone.
+pub async fn dead(conn: &mut PgConnection) -> sqlx::Result<Vec<Dead>> {
+    let query = "\
+         select handler, takes_alerts, undoes, sum(jobs)::bigint as jobs, sum(recent)::bigint as recent,
+                (array_agg(reason order by recent desc, jobs desc, reason))[1] as reason
+           from (select handler, takes_alerts, undoes, reason, count(*) as jobs, count(*) filter (where is_recent) as recent
+                   from (select h.name as handler, h.sources = $1 as takes_alerts, d.reason,
+                                d.died_at > now() - $3 as is_recent,
+                                case when h.sources = $2
+                                     then coalesce((select m.event_type like 'compensate.%' from hookgate.deliveries m
+                                                     where m.retention = d.retention and m.id = d.delivery), false)
+                                     else false end as undoes
+                           from hookgate.dead d
+                          cross join lateral (select handler from hookgate.subscriptions where id = d.subscription offset 0) u
+                           join hookgate.handlers h on h.id = u.handler
+                          where d.redriven_to is null and not d.erased) d
+                  where reason <> 'cancelled' or undoes and is_recent
+                  group by handler, takes_alerts, undoes, reason) r
+          group by handler, takes_alerts, undoes order by handler";
+    sql!(query, SOURCE, OUTBOX, RECENT).all(conn).await
+}
+
+/// A handler's lanes that are `halted`, or those that are `paused`.
+#[derive(Debug, FromRow)]
+pub struct Stopped {
+    pub handler: String,
+    pub takes_alerts: bool,
+    pub state: String,
+    pub lanes: i64,
+    pub jobs: i64,
+}
+
+pub async fn stopped_lanes(conn: &mut PgConnection) -> sqlx::Result<Vec<Stopped>> {
+    let query = "\
+         select h.name as handler, h.sources = $1 as takes_alerts, l.state, count(*) as lanes, sum(l.pending) as jobs
+           from hookgate.lanes l
+           join hookgate.subscriptions u on u.id = l.subscription
+           join hookgate.handlers h on h.id = u.handler
+          where l.state in ('halted', 'paused') and (h.retired_at is null or l.pending > 0)
+          group by h.id, l.state order by h.name";
+    sql!(query, SOURCE).all(conn).await
+}
+
+/// A handler's unfinished jobs.
+#[derive(Debug, FromRow)]
+pub struct Backlog {
+    pub handler: String,
+    pub takes_alerts: bool,
+    pub is_pulled: bool,
+    pub is_subscribed: bool,
+    /// Set if the handler has had no worker for longer than [`TOLERATED`].
+    pub unserved_since: Option<Stamp>,
+    pub jobs: i64,
+    pub held: i64,
+    /// How many of `held` wait because a call may have taken effect.
+    pub uncertain: i64,
+    /// The jobs that have failed and will be retried. Jobs in halted or paused lanes are not retried.
+    pub retrying: i64,
+    /// How many of `retrying` have failed at least twice.
+    pub failing: i64,
+    /// The subscriptions that are not paused, and have a job that began to fail after the handler's last success.
+    pub failing_since_success: Vec<i32>,
+    /// The jobs that have been due for too long, and that no pause applies to.
+    pub late: i64,
+    /// How long the first of the late jobs has been due.
+    pub late_seconds: Option<i64>,
+}
+
+/// Describes each handler that has unfinished jobs or no worker, in one scan of `jobs`. A job is late if it has been due
+/// for longer than `late`.
+pub async fn queues(conn: &mut PgConnection, late: Duration) -> sqlx::Result<Vec<Backlog>> {
+    let query = "\
+         with counted as (
+             select j.subscription, count(*) as jobs, count(*) filter (where j.state = 'held') as held,
+                    count(*) filter (where case when j.state = 'held' then (
+                        select o.why is not null from hookgate.holds o
+                         where (o.delivery, o.event, o.subscription, o.run) = (j.delivery, j.event, j.subscription, j.run)
+                           and o.decision is null) end) as uncertain,
+                    count(*) filter (where v.is_retried) as retrying,
+                    count(*) filter (where v.is_retried and j.failures > 1) as failing,
+                    max(j.failing_since) as began,
+                    count(*) filter (where v.is_late) as late,
+                    min(greatest(j.due, j.snoozed_until)) filter (where v.is_late) as due
+               from hookgate.jobs j
+               left join hookgate.lanes l on l.lane = j.lane and l.state in ('halted', 'paused')
+              cross join lateral (
+                    select j.failures > 0 and j.state <> 'held' and l.lane is null as is_retried,
+                           j.state in ('ready', 'waiting') and l.state is distinct from 'paused'
+                           and greatest(j.due, j.snoozed_until) < now() - $2 as is_late) v
+              group by j.subscription
+         ), summed as (
+             select u.handler, sum(jobs) as jobs, sum(held) as held, sum(retrying) as retrying, sum(failing) as failing,
+                    sum(uncertain) as uncertain,
+                    array_agg(c.subscription) filter (where c.began is not null and not u.paused) as troubled,
+                    max(c.began) filter (where not u.paused) as began,
+                    sum(late) filter (where not u.paused) as late, min(due) filter (where not u.paused) as due
+               from counted c, lateral (select handler, paused from hookgate.routes where id = c.subscription offset 0) u
+              group by u.handler
+         )
+         select h.name as handler, h.sources = $1 as takes_alerts, h.kind = 'pull' as is_pulled,
+                h.id in (select handler from hookgate.subscriptions where parent is null and active) as is_subscribed,
+                case when h.unserved_since < now() - $3 then h.unserved_since end as unserved_since,
+                coalesce(s.jobs, 0)::bigint as jobs, coalesce(s.held, 0)::bigint as held,
+                coalesce(s.uncertain, 0)::bigint as uncertain,
+                coalesce(s.retrying, 0)::bigint as retrying, coalesce(s.failing, 0)::bigint as failing,
+                case when s.began > coalesce((select succeeded_at from hookgate.streaks where handler = h.name), '-infinity')
+                     then s.troubled else '{}' end as failing_since_success,
+                coalesce(s.late, 0)::bigint as late, extract(epoch from now() - s.due)::bigint as late_seconds
+           from hookgate.handlers h left join summed s on s.handler = h.id
+          where s.handler is not null or h.retired_at is null and h.unserved_since is not null
+          order by h.name";
+    sql!(query, SOURCE, late, TOLERATED).all(conn).await
+}
+
+/// Returns the breakers that are not closed, as (name, failures, `takes_alerts`).
+pub async fn open_breakers(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, i32, bool)>> {
+    let query = "\
+         select b.name, b.failures,
+                exists (select from hookgate.handlers h where h.sources = $1 and b.name like '%#' || h.name)
+           from hookgate.breakers b where b.state <> 'closed' order by b.name";
+    sql!(query, SOURCE).all(conn).await
+}
+
+/// A source's refused requests.
+#[derive(Debug, FromRow)]
+pub struct RefusedRequests {
+    pub source: String,
+    pub requests: i64,
+    pub recent: i64,
+    /// The most common reason.
+    pub reason: String,
+}
+
+/// Counts the quarantined requests that arrived at or after `since`. A handshake that is kept for the operator to
+/// read is no refusal.
+pub async fn refused(conn: &mut PgConnection, since: DateTime<Utc>) -> sqlx::Result<Vec<RefusedRequests>> {
+    let recent = first_id_at(now(conn).await? - RECENT);
+    let query = "\
+         select s.name as source, count(*) as requests, count(*) filter (where r.id >= $2) as recent,
+                mode() within group (order by r.reason) as reason
+           from hookgate.refusals r join hookgate.sources s on s.id = r.source
+          where r.id >= $1 and r.reason <> 'handshake_kept' group by s.name";
+    sql!(query, first_id_at(since), recent).all(conn).await
+}
+
+/// An endpoint among those that [`sample`] returns.
+#[derive(Debug, FromRow)]
+pub struct Sampled {
+    pub name: String,
+    /// Whether a secret of it has verified a request in the last hour.
+    pub is_sending: bool,
+    pub is_repaired: bool,
+}
+
+/// The first `size` endpoints of a template by name. Because these may have few with repair, it adds the template's among
+/// `size` sources that have it.
+pub async fn sample(conn: &mut PgConnection, template: &str, size: i64) -> sqlx::Result<Vec<Sampled>> {
+    let query = format!(
+        "with t as materialized (select id from hookgate.sources where name = $1)
+         select s.name,
+                coalesce((select max(used_at) from hookgate.secret_uses where source = s.id) > now() - interval '1 hour',
+                         false) as is_sending,
+                coalesce((select is_on from hookgate.repair_sources where source = s.id), false) as is_repaired
+           from (select e.id, e.name from t, lateral (select id, name from hookgate.sources where {} limit $2) e
+                  union
+                 select e.id, e.name from (select source from hookgate.repair_sources limit $2) r
+                  cross join lateral (select id, name, template from hookgate.sources where id = r.source offset 0) e
+                  where e.template = (select id from t)) s",
+        under("template", "t.id")
+    );
+    sql!(AssertSqlSafe(query), template, size).all(conn).await
+}
+
+/// Counts recent conflicts, as (source, conflicts, the id of the first).
+pub async fn conflicts(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, i64, String)>> {
+    let recent = first_id_at(now(conn).await? - RECENT);
+    let query = "\
+         select s.name, count(*), min(c.delivery::text)
+           from hookgate.conflicts c join hookgate.sources s on s.id = c.source
+          where c.delivery >= $2 and s.name <> $1 group by s.name order by s.name";
+    sql!(query, SOURCE, recent).all(conn).await
+}
+
+/// Counts parked deliveries that are neither erased nor restored, as (source, deliveries, whether one arrived within the
+/// last day). Only reused ids have a table. Deliveries that were parked for another reason are found among the newest
+/// deliveries.
+pub async fn parked(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, i64, bool)>> {
+    let state = state(None);
+    let query = format!(
+        "select s.name, count(*), max(d.received_at) > now() - interval '1 day'
+           from hookgate.deliveries d join hookgate.sources s on s.id = d.source
+          where d.id = any(array((select delivery from hookgate.conflicts order by delivery desc limit $2)
+                                  union
+                                 select id from (select id, conflict_with from hookgate.deliveries order by id desc limit $2) n
+                                  where conflict_with is not null))
+            and d.erased_at is null and d.restored_at is null and s.name <> $1 and {state} = 'conflict'
+          group by s.name order by s.name"
+    );
+    sql!(AssertSqlSafe(query), SOURCE, EXAMINED).all(conn).await
+}
+
+/// For each handler, how many of the oldest jobs are from before its keys or versions were read in another way.
+pub async fn in_former_lanes(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, i64)>> {
+    let query = "\
+         select h.name, count(*)
+           from (select subscription, seq, lane from hookgate.jobs
+                  where exists (select from hookgate.subscriptions where parent is null and placed_since > 0)
+                  order by delivery limit $1) j
+           join hookgate.subscriptions p
+             on p.id = (select coalesce(parent, id) from hookgate.subscriptions where id = j.subscription)
+           join hookgate.handlers h on h.id = p.handler
+          where j.lane is not null and j.seq < p.placed_since group by h.name order by h.name";
+    sql!(query, 5 * EXAMINED).all(conn).await
+}
+
+/// For each source with a handler, how many of the last day's deliveries have no event type and went to no handler.
+pub async fn untyped(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, i64)>> {
+    let state = state(None);
+    let query = format!(
+        "select s.name, count(*)
+           from (select id, retention, source, received_at, event_type, events, conflict_with, filtered, erased_at
+                   from hookgate.deliveries order by id desc limit $1) d
+           join hookgate.sources s on s.id = d.source
+          where case when d.event_type is null and d.events = 1 and d.erased_at is null
+                          and d.received_at > now() - interval '1 day'
+                     then {state} = 'unhandled'
+                          and exists (select from hookgate.subscriptions u
+                                       where u.source = coalesce(s.template, s.id) and u.active and u.patterns <> '{{*}}') end
+          group by s.name order by s.name"
+    );
+    sql!(AssertSqlSafe(query), EXAMINED).all(conn).await
+}
+
+/// Returns those of the sources in `heard` that are silent for unusually long, as (source, seconds, usual seconds).
+/// Arrivals are tracked only while a handler takes alerts, so nothing is returned otherwise.
+pub async fn silent(conn: &mut PgConnection, heard: &[Heard]) -> sqlx::Result<Vec<(String, i64, i64)>> {
+    if !are_wanted(conn, SOURCE).await? {
+        return Ok(Vec::new());
+    }
+    let query = "\
+         select s.name, extract(epoch from now() - greatest(a.last_at, h.at))::bigint, a.gap::bigint
+           from unnest($1::text[], $2::timestamptz[]) as h (name, at)
+           join hookgate.sources s on s.name = h.name
+           join hookgate.arrivals a on a.source = s.id
+          where a.first_at < now() - interval '7 days'
+            and greatest(a.last_at, h.at) < now() - greatest(3 * a.gap, 600) * interval '1 second'
+          order by s.name";
+    sql!(query).bind_column(heard, |one| one.source.as_str()).bind_column(heard, |one| one.at).all(conn).await
+}
+
+/// Returns those of the sources in `heard` that have an unused secret beside a used one, as (source, days unused).
+pub async fn unused_secrets(conn: &mut PgConnection, heard: &[Heard]) -> sqlx::Result<Vec<(String, i32)>> {
+    let secrets = heard.iter().flat_map(|one| one.usage_ids.iter().map(|usage_id| (one.source.as_str(), *usage_id)));
+    let (of, usage_ids): (Vec<&str>, Vec<i32>) = secrets.unzip();
+    let query = "\
+         select s.name, floor(extract(epoch from now() - min(u.used_at)) / 86400)::int
+           from unnest($1::text[], $2::int[]) as live (source, mark)
+           join hookgate.sources s on s.name = live.source
+           join hookgate.secret_uses u on u.source = s.id and u.mark = live.mark
+          where u.used_at < now() - interval '7 days'
+            and exists (select from hookgate.secret_uses o where o.source = s.id and o.used_at > now() - interval '1 day')
+          group by s.name order by s.name";
+    sql!(query, of, usage_ids).all(conn).await
+}

@@ -1,0 +1,285 @@
+//! Finds the next deliveries that a selection may match, without reading all of them.
+//!
+//! Promise: a [`Window`] has every delivery of its range that meets the [`Lead`], and may have others. The caller applies
+//! its whole filter to the window, so an index never decides what is selected, and a missing index only costs time.
+
+use sqlx::{AssertSqlSafe, PgConnection};
+use uuid::Uuid;
+
+use super::days::{self, Index, Partition, TERMS};
+use super::scan::{self, Order, Range, Window};
+use crate::sql::restored::all_dead;
+use crate::sql::sources::under;
+use crate::sql::statement::{Statement, sql};
+
+/// How many of the nearest deliveries are scanned first. What is frequent is found there sooner than in a whole day.
+const NEAR: i64 = 5_000;
+/// The most rows without an index that one statement scans.
+const SCANNED: i64 = 500_000;
+/// A partition below this size in bytes can't have [`SCANNED`] rows.
+const FEW_ROWS: i64 = SCANNED * 100;
+/// A window ends with the day in which this many bytes without an index have been scanned.
+const SCANNED_BYTES: i64 = 1 << 30;
+/// The most sources that are looked up in an index one by one.
+const SOURCES: usize = 1_000;
+
+/// What all deliveries of a selection have in common.
+#[derive(Debug, Clone, Default)]
+pub struct Lead {
+    pub clue: Clue,
+    /// They are of these sources: see [`sources`].
+    pub sources: Option<Vec<i32>>,
+}
+
+#[derive(Debug, Clone, Default)]
+pub enum Clue {
+    #[default]
+    None,
+    /// They are among these.
+    Ids(Vec<Uuid>),
+    /// They have a dead job.
+    Dead,
+    /// They have an unfinished job.
+    Unfinished,
+    /// They have an unfinished job that has failed.
+    Retrying,
+    /// They have a job that awaits approval.
+    Held,
+    /// They have `text` as an event id or an ordering key, or are among `or_ids`, or are of `or_sources`.
+    Term { text: String, or_ids: Vec<Uuid>, or_sources: Vec<i32> },
+}
+
+impl Clue {
+    /// The clue of a selection by ids, ordering key and state, each of which may be missing.
+    pub fn of(ids: Option<&[Uuid]>, key: Option<&str>, state: Option<&str>) -> Self {
+        match (ids, key, state) {
+            (Some(ids), ..) => Self::Ids(ids.to_vec()),
+            (_, Some(key), _) => Self::Term { text: key.to_owned(), or_ids: Vec::new(), or_sources: Vec::new() },
+            (.., Some("dead")) => Self::Dead,
+            (.., Some("pending")) => Self::Unfinished,
+            _ => Self::None,
+        }
+    }
+}
+
+/// The sources that [`crate::sql::scope::selects`] may select, or `None` if that may be any. A template with many
+/// endpoints counts as any source.
+pub async fn sources(
+    conn: &mut PgConnection,
+    source: Option<i32>,
+    tenant: Option<&str>,
+) -> sqlx::Result<Option<Vec<i32>>> {
+    if tenant.is_some() {
+        let query = "select id from hookgate.sources where tenant = $2 and ($1::int is null or $1 in (id, template))";
+        return sql!(query, source, tenant).values(conn).await.map(Some);
+    }
+    let Some(source) = source else { return Ok(None) };
+    let query = format!(
+        "select $1::int union all (select id from hookgate.sources where {} limit $2)",
+        under("template", "$1")
+    );
+    let found: Vec<i32> = sql!(AssertSqlSafe(query), source, SOURCES as i64).values(conn).await?;
+    Ok((found.len() <= SOURCES).then_some(found))
+}
+
+/// The sources to which this handler is or was subscribed, or `None` if they are many.
+pub async fn sources_of_handler(conn: &mut PgConnection, handler: &str) -> sqlx::Result<Option<Vec<i32>>> {
+    let query = format!(
+        "with declared as (
+             select id, source from hookgate.subscriptions
+              where parent is null and handler = (select id from hookgate.handlers where name = $1) limit $2
+         )
+         select source from declared
+          union all
+         select u.source from declared p, lateral (select source from hookgate.subscriptions where {} limit $2) u
+          limit $2",
+        under("parent", "p.id")
+    );
+    let found: Vec<i32> = sql!(AssertSqlSafe(query), handler, SOURCES as i64 + 1).values(conn).await?;
+    Ok((found.len() <= SOURCES).then_some(found))
+}
+
+/// Returns the first window of the range, with up to `most` deliveries. It may have fewer although the range has more.
+pub async fn window(
+    conn: &mut PgConnection,
+    lead: &Lead,
+    (range, order): (Range, Order),
+    most: i64,
+) -> sqlx::Result<Window> {
+    let mut search = Search { lead, order, most, ids: Vec::new(), end: None };
+    match &lead.clue {
+        _ if lead.sources.as_ref().is_some_and(Vec::is_empty) => {}
+        Clue::None if lead.sources.is_none() => {
+            let end = scan::nth(conn, range, order, most).await?;
+            return Ok(Window { range: range.up_to(end, order), order, ids: None, end });
+        }
+        Clue::None => search.deliveries(conn, range).await?,
+        Clue::Ids(ids) => search.ids.clone_from(ids),
+        Clue::Dead => search.jobs(conn, range, &all_dead(), "redriven_to is null").await?,
+        Clue::Unfinished => search.jobs(conn, range, "hookgate.jobs", "true").await?,
+        Clue::Retrying => search.some_jobs(conn, range, "failures > 0").await?,
+        Clue::Held => search.some_jobs(conn, range, "state = 'held'").await?,
+        Clue::Term { or_ids, .. } => {
+            search.deliveries(conn, range).await?;
+            search.ids.extend(or_ids);
+        }
+    }
+    search.tidy(range);
+    let Search { ids, end, .. } = search;
+    Ok(Window { range: range.up_to(end, order), order, ids: Some(ids), end })
+}
+
+/// SQL condition: the delivery is of the lead's sources.
+const OF_SOURCES: &str = "($4::int[] is null or source = any($4))";
+
+/// SQL condition: the delivery meets a [`Clue::Term`], apart from `or_ids`. The subqueries are computed only once.
+const HAS_TERM: &str = "(provider_id = $5 or ordering_key = $5 or source = any($6)
+    or batch @> (select jsonb_build_array(jsonb_build_object('id', $5)))
+    or batch @> (select jsonb_build_array(jsonb_build_object('key', $5)))
+    or jsonb_path_exists(handler_keys, '$.*[*] ? (@ == $key)', (select jsonb_build_object('key', $5))))";
+
+/// A search for one window.
+struct Search<'l> {
+    lead: &'l Lead,
+    order: Order,
+    most: i64,
+    ids: Vec<Uuid>,
+    /// Where the window must end, because something past this id was not examined.
+    end: Option<Uuid>,
+}
+
+impl Search<'_> {
+    /// Selects the first ids of `found`, a query with the column `id`. It gets the range as $1 and $2, the number of
+    /// ids as $3, the lead's sources as $4, and a term's text and `or_sources` as $5 and $6.
+    fn first(&self, found: &str, range: Range) -> Statement {
+        let (text, or_sources) = match &self.lead.clue {
+            Clue::Term { text, or_sources, .. } => (Some(text.as_str()), or_sources.as_slice()),
+            _ => (None, &[][..]),
+        };
+        let query = format!("select distinct id from ({found}) f order by id {} limit $3", self.order.sql());
+        sql!(AssertSqlSafe(query), range.after, range.last, self.most, &self.lead.sources, text, or_sources)
+    }
+
+    fn end_at(&mut self, id: Option<Uuid>) {
+        self.end = self.end.into_iter().chain(id).min_by(|a, b| self.order.compare(*a, *b));
+    }
+
+    /// Sorts the ids, and ends the window with the last one that it has room for.
+    fn tidy(&mut self, range: Range) {
+        let order = self.order;
+        let examined = range.up_to(self.end, self.order);
+        self.ids.retain(|id| examined.contains(*id));
+        self.ids.sort_unstable_by(|a, b| order.compare(*a, *b));
+        self.ids.dedup();
+        if self.ids.len() as i64 >= self.most {
+            self.ids.truncate(self.most as usize);
+            self.end_at(self.ids.last().copied());
+        }
+    }
+
+    async fn jobs(&mut self, conn: &mut PgConnection, range: Range, table: &str, condition: &str) -> sqlx::Result<()> {
+        let found = format!(
+            "select delivery as id from {table} j
+              where delivery > $1 and delivery <= $2 and {condition}
+                and ($4::int[] is null
+                     or subscription = any(array(select id from hookgate.subscriptions where source = any($4))))"
+        );
+        self.ids = self.first(&found, range).values(conn).await?;
+        Ok(())
+    }
+
+    /// Like [`Search::jobs`], for a condition that few jobs of a large backlog may meet.
+    async fn some_jobs(&mut self, conn: &mut PgConnection, range: Range, condition: &str) -> sqlx::Result<()> {
+        let query = format!(
+            "select delivery from hookgate.jobs where delivery > $1 and delivery <= $2
+              order by delivery {} offset $3 limit 1",
+            self.order.sql()
+        );
+        let last: Option<Uuid> =
+            sql!(AssertSqlSafe(query), range.after, range.last, SCANNED).optional_value(conn).await?;
+        self.end = last.and_then(|id| range.border(id, self.order));
+        self.jobs(conn, range.up_to(self.end, self.order), "hookgate.jobs", condition).await
+    }
+
+    /// Searches the nearest deliveries, and then day by day.
+    async fn deliveries(&mut self, conn: &mut PgConnection, range: Range) -> sqlx::Result<()> {
+        let near = scan::border(conn, range, self.order, NEAR).await?;
+        self.ids = self.first(&self.scanning("true"), range.up_to(near, self.order)).values(conn).await?;
+        let Some(near) = near else { return Ok(()) };
+        if self.ids.len() as i64 * 10 >= self.most {
+            self.end = Some(near);
+            return Ok(());
+        }
+        let rest = range.past(near, self.order);
+        let mut partitions = days::partitions(conn).await?;
+        partitions.retain(|partition| !rest.within(partition.range()).is_empty());
+        if self.order == Order::NewestFirst {
+            partitions.reverse();
+        }
+        let mut scanned = 0;
+        for day in partitions.chunk_by(|a, b| a.day == b.day) {
+            let Some(part) = day.first().map(|partition| rest.within(partition.range())) else { continue };
+            for partition in day {
+                scanned += self.partition(conn, partition, part).await?;
+            }
+            self.tidy(range);
+            if scanned >= SCANNED_BYTES {
+                self.end_at(range.border(part.far_end(self.order), self.order));
+            }
+            if self.end.is_some() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Searches a part of one partition. Returns its size if that took a scan. The statements name the parent table,
+    /// because the partition may be dropped at any time.
+    async fn partition(&mut self, conn: &mut PgConnection, partition: &Partition, part: Range) -> sqlx::Result<i64> {
+        // The class is one of `CLASSES`.
+        let class = format!("retention = '{}'", partition.class);
+        if let Some(found) = self.indexed(partition, &class) {
+            self.ids.extend(self.first(&found, part).values::<Uuid>(conn).await?);
+            return Ok(0);
+        }
+        if partition.bytes >= FEW_ROWS {
+            self.end_at(scan::border(conn, part, self.order, SCANNED).await?);
+        }
+        let part = part.up_to(self.end, self.order);
+        self.ids.extend(self.first(&self.scanning(&class), part).values::<Uuid>(conn).await?);
+        Ok(partition.bytes)
+    }
+
+    /// A query that needs no index. `offset 0` lets Postgres read the table in its own order, which is quicker.
+    fn scanning(&self, class: &str) -> String {
+        let term = if matches!(self.lead.clue, Clue::Term { .. }) { HAS_TERM } else { "true" };
+        format!(
+            "select id from hookgate.deliveries where {class} and id > $1 and id <= $2 and {OF_SOURCES} and {term} offset 0"
+        )
+    }
+
+    /// A query for the partition's indexes, if it has those that the lead needs.
+    fn indexed(&self, partition: &Partition, class: &str) -> Option<String> {
+        // `OF_SOURCES` stays outside the scans, or the planner would read a large source's whole index for it.
+        let rows = format!("select id, source from hookgate.deliveries where {class} and id > $1 and id <= $2");
+        let order = self.order.sql();
+        let of = |parameter: &str, sources: &[i32]| {
+            // Only the index of sources gives this order, so it is used whatever the statistics say.
+            (partition.has(Index::Sources) && sources.len() <= SOURCES).then(|| {
+                format!(
+                    "select d.id from (select source as wanted from unnest({parameter}::int[]) source where {OF_SOURCES}) s
+                      cross join lateral ({rows} and (source, id) > (wanted, $1) and (source, id) <= (wanted, $2)
+                                           order by source {order}, id {order} limit $3) d"
+                )
+            })
+        };
+        let Clue::Term { or_sources, .. } = &self.lead.clue else { return of("$4", self.lead.sources.as_deref()?) };
+        let by_term =
+            format!("select id from ({rows} and {TERMS} @> array[hashtext($5)] offset 0) t where {OF_SOURCES}");
+        match partition.has(Index::Terms) {
+            true if or_sources.is_empty() => Some(by_term),
+            true => Some(format!("{by_term} union all {}", of("$6", or_sources)?)),
+            false => None,
+        }
+    }
+}

@@ -1,0 +1,221 @@
+//! Wakes workers when there may be work. An in-memory signal wakes this process, and LISTEN/NOTIFY wakes other
+//! processes. If a signal is lost, the regular poll still finds the work.
+//!
+//! NOTIFY is never sent inside a transaction that writes data, because it takes a lock that makes such transactions
+//! commit one at a time. It is sent separately in autocommit mode, at most once per `DEBOUNCE`, however many deliveries
+//! arrive.
+//!
+//! A signal may come with hints, which name the queues that got work. They spare a worker with many sources the wait
+//! for its survey (`deliver/survey.rs`). Hints may be lost or wrong.
+
+use std::collections::HashSet;
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
+
+use sqlx::postgres::{PgListener, PgPoolOptions};
+use sqlx::{Acquire as _, Connection as _, PgPool};
+use tokio::sync::Notify;
+
+use crate::database::{Pools, with_timeout};
+use crate::lookout::Lookout;
+use crate::outage;
+use crate::sql::pick::Queue;
+use crate::sql::session;
+use hookgate_base::lock::locked;
+
+const CHANNEL: &str = "hookgate_wake";
+/// The shortest time between two notifications.
+const DEBOUNCE: Duration = Duration::from_millis(50);
+/// After this long without a notification, a listener checks its connection. This interval, `TIME_LIMIT` and `RETRY`
+/// together ensure that a dead connection is replaced within 15 seconds.
+const SILENCE: Duration = Duration::from_secs(5);
+/// How long sending a notification, or connecting to listen, may take.
+const TIME_LIMIT: Duration = Duration::from_secs(3);
+const RETRY: Duration = Duration::from_secs(2);
+/// The most hints that wait for this process's worker.
+const MOST_HINTS: usize = 10_000;
+/// The most hints in a notification. Each takes up to 13 bytes, and a payload must be shorter than 8,000.
+/// <https://www.postgresql.org/docs/current/sql-notify.html>
+const MOST_ANNOUNCED: usize = 600;
+
+/// Signals "there may be work" to this process and others. A signal is kept until it is received, so a worker can't
+/// miss one between finding no jobs and going to sleep.
+#[derive(Debug, Default)]
+pub struct Wake {
+    local: Notify,
+    outward: Notify,
+    outbox: Notify,
+    hints: Mutex<HashSet<Queue>>,
+    outward_hints: Mutex<HashSet<Queue>>,
+    /// Lets this process recognise its own notifications.
+    sender: OnceLock<String>,
+    /// Finds the work that nobody has signalled.
+    pub lookout: Lookout,
+}
+
+impl Wake {
+    /// Wakes the workers of all processes. Call this after committing new jobs.
+    pub fn notify(&self) {
+        self.local.notify_one();
+        self.outward.notify_one();
+    }
+
+    /// Wakes only this process's worker: a concurrency slot became free, or another process sent a notification.
+    pub fn notify_local(&self) {
+        self.local.notify_one();
+    }
+
+    /// Names queues that got work to the workers of all processes. Call this after the commit, and before `notify`.
+    pub fn hint(&self, queues: impl IntoIterator<Item = Queue>) {
+        let queues: HashSet<Queue> = queues.into_iter().collect();
+        add(&self.outward_hints, queues.iter().copied(), MOST_ANNOUNCED);
+        self.hint_local(queues);
+    }
+
+    /// Names queues that may have work to this process's worker.
+    pub fn hint_local(&self, queues: impl IntoIterator<Item = Queue>) {
+        add(&self.hints, queues, MOST_HINTS);
+    }
+
+    pub fn take_hints(&self) -> Vec<Queue> {
+        std::mem::take(&mut *locked(&self.hints)).into_iter().collect()
+    }
+
+    fn sender(&self) -> &str {
+        self.sender.get_or_init(|| format!("{:x}", rand::random::<u64>()))
+    }
+
+    /// The payload of the next notification: the sender, then a number for each hint.
+    fn take_payload(&self) -> String {
+        let hints = std::mem::take(&mut *locked(&self.outward_hints));
+        let number = |queue: Queue| {
+            (i64::from(queue.subscription) * 10 + i64::from(queue.class) * 2 + i64::from(queue.in_lanes)).to_string()
+        };
+        std::iter::once(self.sender().to_owned()).chain(hints.into_iter().map(number)).collect::<Vec<_>>().join(" ")
+    }
+
+    /// Takes the hints from another process's notification.
+    fn hear(&self, payload: &str) {
+        let mut words = payload.split(' ');
+        if words.next() != Some(self.sender()) {
+            self.hint_local(words.filter_map(|word| {
+                let number: u64 = word.parse().ok()?;
+                let subscription = i32::try_from(number / 10).ok()?;
+                let class = (number % 10 / 2) as i16;
+                Some(Queue { subscription, class, in_lanes: number % 2 == 1 })
+            }));
+        }
+    }
+
+    /// Wakes this process's outbox relay. Call this after committing a handler's messages.
+    pub fn notify_outbox(&self) {
+        self.outbox.notify_one();
+    }
+
+    pub async fn published(&self) {
+        self.outbox.notified().await;
+    }
+
+    pub async fn notified(&self) {
+        self.local.notified().await;
+    }
+}
+
+fn add(hints: &Mutex<HashSet<Queue>>, queues: impl IntoIterator<Item = Queue>, most: usize) {
+    for queue in queues {
+        let mut hints = locked(hints);
+        if hints.len() < most {
+            hints.insert(queue);
+        }
+    }
+}
+
+/// Relays this process's wake-up signals to other processes with NOTIFY, so that their workers need not wait for the
+/// next poll. Uses the operator pool, because running handlers may occupy every connection in the worker pool.
+pub async fn announce(operators: PgPool, wake: Arc<Wake>) {
+    loop {
+        wake.outward.notified().await;
+        let payload = wake.take_payload();
+        while let Err(error) = with_timeout(TIME_LIMIT, session::notify(&operators, CHANNEL, &payload)).await {
+            // A failed notification is harmless, because workers also poll for jobs.
+            tracing::debug!(%error, "wake.notify_failed");
+            tokio::time::sleep(RETRY).await;
+        }
+        tokio::time::sleep(DEBOUNCE).await;
+    }
+}
+
+/// Wakes the local worker when another process announces work. Reconnects by itself.
+pub async fn listen(pools: Pools, wake: Arc<Wake>) {
+    loop {
+        // If the listener fails, no jobs are missed, because workers also poll for them.
+        outage::noted("listen", &receive_notifications(&pools, &wake).await);
+        tokio::time::sleep(RETRY).await;
+    }
+}
+
+async fn receive_notifications(pools: &Pools, wake: &Wake) -> sqlx::Result<()> {
+    // Give the listener a pool of its own. When a listener is dropped, it sends UNLISTEN and keeps its connection until
+    // the reply arrives. If the database's host has vanished, no reply ever comes. If the listener used the workers'
+    // pool, that pool would lose a connection each time.
+    let own = PgPoolOptions::new().max_connections(1).connect_lazy_with((*pools.handlers.connect_options()).clone());
+    let mut listener = with_timeout(TIME_LIMIT, listener(&own)).await?;
+    // Work may have been announced while this process was not listening.
+    wake.notify_local();
+    let mut has_heard = false;
+    loop {
+        match tokio::time::timeout(SILENCE, listener.recv()).await {
+            Ok(notification) => {
+                wake.hear(notification?.payload());
+                wake.notify_local();
+            }
+            // A ping finds a dead socket, and is no transaction. It does not show that the server is still the primary, but
+            // the lookout is blind for a while after each change of that.
+            Err(_) if has_heard && !wake.lookout.is_blind() => with_timeout(TIME_LIMIT, ping(&mut listener)).await?,
+            Err(_) => {
+                with_timeout(TIME_LIMIT, check_listener(&pools.operator, &mut listener)).await?;
+                has_heard = true;
+            }
+        }
+    }
+}
+
+async fn listener(own: &PgPool) -> sqlx::Result<PgListener> {
+    let mut listener = PgListener::connect_with(own).await?;
+    listener.listen(CHANNEL).await?;
+    Ok(listener)
+}
+
+async fn ping(listener: &mut PgListener) -> sqlx::Result<()> {
+    listener.acquire().await?.ping().await
+}
+
+/// Tests the listener by sending a notification and waiting to receive it, because a dead socket may report no error.
+async fn check_listener(operators: &PgPool, listener: &mut PgListener) -> sqlx::Result<()> {
+    session::notify(operators, CHANNEL, "").await?;
+    listener.recv().await?;
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hints_reach_other_processes_in_a_payload_that_fits() {
+        let (sender, other) = (Wake::default(), Wake::default());
+        let queues: HashSet<Queue> = Queue::all_of(i32::MAX).collect();
+        sender.hint(queues.clone());
+        assert_eq!(sender.take_hints().len(), 6);
+        let payload = sender.take_payload();
+        [&sender, &other].into_iter().for_each(|wake| wake.hear(&payload));
+        assert_eq!(sender.take_hints(), [], "its own notification");
+        assert_eq!(other.take_hints().into_iter().collect::<HashSet<_>>(), queues);
+
+        sender.hint((i32::MAX - 2000..i32::MAX).flat_map(Queue::all_of));
+        assert!(sender.take_payload().len() < 8000);
+        assert_eq!(sender.take_hints().len(), MOST_HINTS);
+        ["", "x y -1 99999999999999"].into_iter().for_each(|payload| other.hear(payload));
+        assert_eq!(other.take_hints(), []);
+    }
+}

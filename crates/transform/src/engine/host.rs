@@ -1,0 +1,178 @@
+//! All that JavaScript can ask for, which is the event and nothing else. `js/host.d.ts` has the types.
+
+use std::borrow::Cow;
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::rc::Rc;
+
+use chrono::SecondsFormat;
+use http::HeaderMap;
+use percent_encoding::percent_decode;
+use rquickjs::{Ctx, Function, Object, TypedArray};
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+
+use super::failure::one_line;
+use super::json;
+use crate::Input;
+
+pub(super) const FORM: &str = "application/x-www-form-urlencoded";
+const MOST_LINES: usize = 100;
+const LONGEST_LINE: usize = 4000;
+
+/// The event that is being transformed, and what its run has done so far.
+#[derive(Default)]
+pub(super) struct Current {
+    pub(super) input: Option<Rc<Input>>,
+    /// How many random numbers were drawn.
+    pub(super) drawn: u64,
+    /// `None` if nobody reads them.
+    pub(super) lines: Option<Vec<String>>,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Host(pub(super) Rc<RefCell<Current>>);
+
+impl Host {
+    pub(super) fn functions<'js>(&self, ctx: &Ctx<'js>) -> rquickjs::Result<Object<'js>> {
+        let object = Object::new(ctx.clone())?;
+        macro_rules! offer {
+            ($name:literal, $host:ident, $function:expr) => {
+                let $host = self.clone();
+                object.set($name, Function::new(ctx.clone(), $function)?)?;
+            };
+        }
+        let string = rquickjs::String::from_str;
+        offer!("text", host, move |ctx: Ctx<'js>| string(ctx, &String::from_utf8_lossy(&host.input().body)));
+        offer!("bytes", host, move |ctx: Ctx<'js>| TypedArray::<u8>::new_copy(ctx, &host.input().body));
+        offer!("document", host, move |ctx: Ctx<'js>| string(ctx, &document(&host.input())));
+        offer!("parsePlain", host, move |ctx: Ctx<'js>| {
+            let input = host.input();
+            let document = document(&input);
+            let is_plain = !json::has_odd_number(document.as_bytes()) && !document.as_bytes().contains(&0);
+            is_plain.then(|| ctx.json_parse(document.into_owned())).transpose()
+        });
+        offer!("pairs", host, move |part: String| pairs(&host.input(), &part).to_string());
+        offer!("now", host, move || host.input().now.timestamp_millis() as f64);
+        offer!("random", host, move || host.random());
+        offer!("isLogging", host, move || host.0.borrow().lines.as_ref().is_some_and(|it| it.len() <= MOST_LINES));
+        offer!("log", host, move |line: String| host.log(&line));
+        let has_odd_number = |text: rquickjs::String<'js>| {
+            text.to_cstring().map(|it| json::has_odd_number(it.as_bytes())).map_err(|_| rquickjs::Error::Exception)
+        };
+        object.set("hasOddNumber", Function::new(ctx.clone(), has_odd_number)?)?;
+        Ok(object)
+    }
+
+    /// While the script is compiled, this is an empty event.
+    fn input(&self) -> Rc<Input> {
+        self.0.borrow().input.clone().unwrap_or_default()
+    }
+
+    /// This must never change, or a retry after an upgrade would send other bytes.
+    fn random(&self) -> f64 {
+        let seed = self.input().seed;
+        let mut current = self.0.borrow_mut();
+        let hash = Sha256::new().chain_update(seed).chain_update(current.drawn.to_be_bytes()).finalize();
+        current.drawn += 1;
+        let bits = hash[..8].iter().fold(0, |bits, byte| bits << 8 | u64::from(*byte));
+        (bits >> 11) as f64 / (1u64 << 53) as f64
+    }
+
+    fn log(&self, line: &str) {
+        let line = one_line(&self.input().env.hide(line), LONGEST_LINE);
+        if let Some(lines) = &mut self.0.borrow_mut().lines {
+            lines.push(if lines.len() < MOST_LINES { line } else { "… (further lines are left out)".to_owned() });
+        }
+    }
+}
+
+/// The event's small fields, and `env`.
+pub(super) fn facts(input: &Input) -> String {
+    #[derive(serde::Serialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Facts<'i> {
+        method: &'i str,
+        path: Option<&'i str>,
+        r#type: Option<&'i str>,
+        id: Option<&'i str>,
+        delivery_id: &'i str,
+        key: &'i str,
+        ordering_key: Option<&'i str>,
+        source: &'i str,
+        tenant: Option<&'i str>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        metadata: Option<&'i serde_json::Value>,
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        fetched: bool,
+        received_at: String,
+    }
+    let facts = Facts {
+        method: &input.method,
+        path: input.path.as_deref(),
+        r#type: input.event_type.as_deref(),
+        id: input.id.as_deref(),
+        delivery_id: &input.delivery_id,
+        key: &input.key,
+        ordering_key: input.ordering_key.as_deref(),
+        source: &input.source,
+        tenant: input.tenant.as_deref(),
+        metadata: input.metadata.as_ref(),
+        fetched: input.fetched,
+        received_at: input.received_at.to_rfc3339_opts(SecondsFormat::Millis, true),
+    };
+    let env: std::collections::BTreeMap<_, _> = input.env.entries().map(|(name, value, _)| (name, value)).collect();
+    // Strings and maps with string keys always serialize.
+    serde_json::to_string(&(facts, env)).unwrap_or_default()
+}
+
+/// The text that may be the event's JSON, whatever `content-type` says.
+pub(super) fn document(input: &Input) -> Cow<'_, str> {
+    let bytes = input.document.as_ref().unwrap_or(&input.body);
+    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
+    str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed)
+}
+
+/// The received `content-type` without its parameters, in lower case.
+pub(super) fn media_type(input: &Input) -> String {
+    let written = input.content_type.as_deref().unwrap_or_default();
+    written.split(';').next().unwrap_or_default().trim().to_ascii_lowercase()
+}
+
+fn pairs(input: &Input, part: &str) -> Value {
+    match part {
+        "headers" => input.headers.keys().map(|name| json!([name.as_str(), header(&input.headers, name)])).collect(),
+        "query" => form(input.query.as_deref().unwrap_or_default().as_bytes()),
+        _ if media_type(input) == FORM => form(&input.body),
+        _ => Value::Null,
+    }
+}
+
+/// A header as a script sees it.
+pub(super) fn header(headers: &HeaderMap, name: &http::HeaderName) -> String {
+    let values = headers.get_all(name).iter().map(|value| String::from_utf8_lossy(value.as_bytes()));
+    values.collect::<Vec<_>>().join(", ")
+}
+
+/// The fields of a form in their order. A repeated one has a list of values.
+fn form(bytes: &[u8]) -> Value {
+    let decoded = |text: &[u8]| {
+        let spaced: Vec<u8> = text.iter().map(|byte| if *byte == b'+' { b' ' } else { *byte }).collect();
+        percent_decode(&spaced).decode_utf8_lossy().into_owned()
+    };
+    let mut fields: Vec<(String, Vec<String>)> = Vec::new();
+    let mut places = HashMap::new();
+    for field in bytes.split(|byte| *byte == b'&').filter(|field| !field.is_empty()) {
+        let mut halves = field.splitn(2, |byte| *byte == b'=').map(decoded);
+        let place = *places.entry(halves.next().unwrap_or_default()).or_insert_with_key(|name| {
+            fields.push((name.clone(), Vec::new()));
+            fields.len() - 1
+        });
+        fields[place].1.push(halves.next().unwrap_or_default());
+    }
+    let pair = |(name, values): (String, Vec<String>)| match values.as_slice() {
+        [only] => json!([name, only]),
+        _ => json!([name, values]),
+    };
+    fields.into_iter().map(pair).collect()
+}

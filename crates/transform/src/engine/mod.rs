@@ -1,0 +1,82 @@
+//! Scripts in QuickJS.
+//!
+//! A new instance of the engine costs many times what a forward does. So each thread keeps one, in which all built-in
+//! objects are frozen and the script's top level runs anew for each event. A run has no effects and always takes the
+//! same course, so it can be repeated in another way if it fails in this one.
+
+mod clock;
+mod failure;
+mod host;
+mod json;
+mod loops;
+mod output;
+mod program;
+mod realm;
+mod threads;
+
+use std::rc::Rc;
+
+use super::{Input, Limits, Outcome, Output, ScriptError};
+use failure::Failure;
+use hookgate_config::{ScriptEnv, ScriptSource};
+use realm::Realm;
+pub(super) use threads::Threads;
+
+/// A script that is known to have a function.
+struct Compiled {
+    source: ScriptSource,
+    program: String,
+    limits: Limits,
+}
+
+impl Compiled {
+    fn new(source: &ScriptSource, limits: Limits) -> Result<Self, ScriptError> {
+        match program::compile(&source.text, limits) {
+            Ok(program) => Ok(Self { source: source.clone(), program, limits }),
+            Err(failure) => Err(failure.explained(source, limits, &ScriptEnv::default())),
+        }
+    }
+
+    /// Transforms one event, in the thread's `shared` realm if possible. Also tells whether the time ran out.
+    fn run(&self, shared: &mut Option<Realm>, input: Input, is_logged: bool) -> (Outcome, bool) {
+        input.start.note();
+        let input = Rc::new(input);
+        let mut lines = is_logged.then(Vec::new);
+        let result = self.run_in_any_way(shared, &input, &mut lines);
+        let is_overdue = matches!(result, Err(Failure::Time { .. }));
+        let result = result.map_err(|failure| failure.explained(&self.source, self.limits, &input.env));
+        ((result, lines.unwrap_or_default()), is_overdue)
+    }
+
+    fn run_in_any_way(
+        &self,
+        shared: &mut Option<Realm>,
+        input: &Rc<Input>,
+        lines: &mut Option<Vec<String>>,
+    ) -> Result<Option<Output>, Failure> {
+        let mut is_frozen = true;
+        let mut is_rounding = false;
+        loop {
+            let used = shared.take_if(|_| is_frozen);
+            let is_used = used.is_some();
+            let realm = used.map_or_else(|| Realm::new(&self.program, self.limits, is_frozen), Ok)?;
+            let result = realm.run(input, is_rounding, lines);
+            if is_frozen && realm.is_at_rest() && !matches!(result, Err(Failure::Time { .. } | Failure::Memory { .. }))
+            {
+                *shared = Some(realm);
+            }
+            match result {
+                // The garbage of earlier events may have taken the memory.
+                Err(Failure::Memory { .. }) if is_used => {}
+                Err(failure) if is_frozen && failure.is_about_freezing() => is_frozen = false,
+                Err(failure) if !is_rounding && failure.is_about_bigint() => is_rounding = true,
+                Err(Failure::Thrown { message, line: None }) => {
+                    let realm = Realm::new(&self.program, self.limits, is_frozen)?;
+                    let line = realm.line_of_throw(|realm| drop(realm.run(input, is_rounding, &mut None)));
+                    return Err(Failure::Thrown { message, line });
+                }
+                result => return result,
+            }
+        }
+    }
+}

@@ -1,0 +1,18 @@
+//! Takes the engine's place in a build without it, and refuses every script.
+
+use super::{Input, Limits, Outcome, ScriptError};
+use hookgate_config::ScriptSource;
+
+pub(super) enum Threads {}
+
+impl Threads {
+    pub(super) fn compile(source: &ScriptSource, _: Limits) -> Result<Self, ScriptError> {
+        let text =
+            format!("{}: this hookgate runs no scripts: build it with the cargo feature `transform`", source.name);
+        Err(ScriptError { text, is_transient: false })
+    }
+
+    pub(super) async fn run(&self, _: Input, _: bool) -> Outcome {
+        match *self {}
+    }
+}

@@ -1,0 +1,97 @@
+//! What a script gets of an event. It has none of the source's credentials, and is the same in every attempt and replay.
+
+use bytes::Bytes;
+use hookgate_providers::scheme::Token;
+use hookgate_providers::{Headers, Locate, Provider, Request, Scheme, document, element};
+use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
+use http::{HeaderMap, HeaderName, HeaderValue};
+use sha2::{Digest, Sha256};
+
+use crate::{Input, Start};
+use hookgate_base::headers::is_credential;
+use hookgate_config::{ScriptEnv, is_of_a_hop, is_ours};
+use hookgate_deliver::handler::{Delivery, FromDelivery, Raw};
+use hookgate_deliver::internal::*;
+
+/// The type of an element of a batch, even if the batch came in a form.
+pub const JSON: &str = "application/json";
+
+/// The input for the event with the downstream key `key`. `provider` has the source's own scheme, if there is one.
+pub fn of(delivery: &Delivery, key: &str, env: ScriptEnv, provider: &Provider) -> Result<Input, String> {
+    let body = without_token(bytes(delivery)?, provider);
+    let visible = delivery.headers().iter().filter(|(name, _)| is_visible(name, provider));
+    let mut headers: HeaderMap = visible.map(|(name, value)| (name.clone(), value.clone())).collect();
+    let mut content_type = delivery.facts().content_type.clone();
+    if delivery.facts().element.is_some() {
+        content_type = Some(JSON.to_owned());
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static(JSON));
+    }
+    let envelope = delivery.facts().envelope.clone();
+    Ok(Input {
+        document: inner(&body, content_type.as_deref(), provider).filter(|_| delivery.facts().element.is_none()),
+        body,
+        content_type,
+        headers,
+        method: envelope.method,
+        path: envelope.path,
+        query: envelope.query,
+        event_type: delivery.facts().event_type.clone(),
+        id: delivery.facts().event_id.clone(),
+        delivery_id: delivery.id().to_string(),
+        key: key.to_owned(),
+        ordering_key: delivery.facts().ordering_key.clone(),
+        source: delivery.facts().source.clone(),
+        tenant: envelope.tenant,
+        metadata: envelope.metadata,
+        fetched: envelope.fetched,
+        received_at: delivery.received_at(),
+        env,
+        now: delivery.received_at(),
+        seed: Sha256::new().chain_update("hookgate script seed 1\0").chain_update(key).finalize().into(),
+        start: Start::default(),
+    })
+}
+
+/// The decompressed body, or the event's element of a batch.
+pub fn bytes(delivery: &Delivery) -> Result<Bytes, String> {
+    Raw::from_delivery(delivery).map(|Raw(bytes)| bytes).map_err(|error| error.describe())
+}
+
+/// Whether a script sees this received header. `content-encoding` does not apply to the body that it gets.
+pub fn is_visible(name: &HeaderName, provider: &Provider) -> bool {
+    let text = name.as_str();
+    !(is_credential(text, Some(provider)) || is_of_a_hop(text) || is_ours(text) || *name == CONTENT_ENCODING)
+}
+
+/// The JSON that the provider has wrapped in the body, such as a form's field `payload`.
+fn inner(body: &[u8], content_type: Option<&str>, provider: &Provider) -> Option<Bytes> {
+    let headers: Headers = content_type.iter().map(|text| (CONTENT_TYPE.as_str(), text.as_bytes())).collect();
+    let found = document(provider, &Request { method: "POST", url: "", headers: &headers, body });
+    (!found.is_empty() && found.len() != body.len()).then(|| found.into_owned().into())
+}
+
+/// The plain tokens that this scheme accepts.
+pub fn tokens(scheme: &Scheme) -> Vec<Token> {
+    match scheme {
+        Scheme::Token(token) => vec![*token],
+        Scheme::FirstCarried(schemes) | Scheme::OnlyCarried(schemes) => schemes.iter().flat_map(tokens).collect(),
+        _ => Vec::new(),
+    }
+}
+
+/// Writes `***` for the source's secret, if the provider sends that in the body.
+fn without_token(body: Bytes, provider: &Provider) -> Bytes {
+    let masked = |body: &[u8], token: &Token| match token.at {
+        Locate::Json(pointer) | Locate::Root(pointer) => {
+            let quoted = element(body, pointer).filter(|found| found.len() > 2 && found.starts_with('"'))?;
+            Some(String::from_utf8_lossy(body).replace(quoted, "\"***\""))
+        }
+        Locate::Form(name) => {
+            let is_token = |field: &str| field.split_once('=').is_some_and(|(found, _)| found == name);
+            let field = |field: &str| if is_token(field) { format!("{name}=***") } else { field.to_owned() };
+            Some(std::str::from_utf8(body).ok()?.split('&').map(field).collect::<Vec<_>>().join("&"))
+        }
+        _ => None,
+    };
+    tokens(&provider.scheme).iter().fold(body, |body, token| masked(&body, token).map_or(body, Bytes::from))
+}

@@ -1,0 +1,7 @@
+//! Servers that the tests of several crates need: Postgres, and S3.
+
+#![allow(missing_docs, reason = "only tests use it")]
+
+pub mod postgres;
+pub mod s3;
+pub mod skipped;

@@ -1,0 +1,211 @@
+//! Postgres for the tests: one cluster for each test process, and one database for each test.
+//!
+//! The cluster is hookgate's embedded Postgres, without fsync, in a temporary folder. A watchdog shell stops the
+//! cluster when this process ends for any reason. To detect that, the shell reads from a pipe that only this process
+//! holds open.
+
+use std::cell::RefCell;
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::sync::{Mutex, OnceLock};
+
+use hookgate_embedded::{Embedded, Options};
+use sqlx::postgres::{PgConnectOptions, PgPoolOptions};
+use sqlx::{AssertSqlSafe, ConnectOptions, Executor, PgPool};
+
+const TEMPLATE: &str = "hookgate_template";
+
+/// A migrated database for one test. It is dropped after the test's thread has ended.
+#[derive(Debug, Clone)]
+pub struct TestDatabase {
+    name: String,
+    options: PgConnectOptions,
+}
+
+impl TestDatabase {
+    /// A database that exists already.
+    pub fn at(name: &str, options: PgConnectOptions) -> Self {
+        Self { name: name.to_owned(), options }
+    }
+
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    pub fn options(&self) -> PgConnectOptions {
+        self.options.clone()
+    }
+
+    /// The URL for a gateway's `database.url`.
+    pub fn url(&self) -> String {
+        // The URL's host is the path of the socket's folder, so the slashes must be escaped.
+        let socket = self.options.get_socket().expect("a Unix socket");
+        let host = socket.to_string_lossy().replace('/', "%2F");
+        let (user, port) = (self.options.get_username(), self.options.get_port());
+        format!("postgres://{user}@{host}:{port}/{}?sslmode=disable", self.name)
+    }
+
+    /// Returns a handle that connects to this database through the Unix socket in the folder `socket`, such as a
+    /// proxy's.
+    pub fn through(&self, socket: &Path) -> Self {
+        Self { name: self.name.clone(), options: self.options.clone().socket(socket) }
+    }
+
+    /// A small pool bound to the calling test's runtime.
+    pub async fn pool(&self) -> PgPool {
+        let pool = PgPoolOptions::new().max_connections(8);
+        pool.connect_with(self.options()).await.expect("connect to the test's database")
+    }
+}
+
+/// The databases of finished tests, waiting to be dropped. If they were kept, a test run would fill several gigabytes.
+static FINISHED: Mutex<Vec<String>> = Mutex::new(Vec::new());
+
+/// The names of the databases that the current test created. They are tracked per thread, because each test has its own
+/// thread.
+struct Made(Vec<String>);
+
+impl Drop for Made {
+    fn drop(&mut self) {
+        FINISHED.lock().expect("no thread panicked").append(&mut self.0);
+    }
+}
+
+thread_local! {
+    static MADE: RefCell<Made> = const { RefCell::new(Made(Vec::new())) };
+}
+
+/// Makes a database from the migrated template.
+pub async fn database() -> TestDatabase {
+    let cluster = cluster();
+    let name = format!("test_{}", uuid::Uuid::now_v7().simple());
+    let mut connection = cluster.options.connect().await.expect("connect to the test cluster");
+    let finished = std::mem::take(&mut *FINISHED.lock().expect("no thread panicked"));
+    for name in finished {
+        // Ignore errors. If the database can't be dropped now, it is deleted with the cluster at the end.
+        let _ = connection.execute(AssertSqlSafe(format!("drop database {name} with (force)"))).await;
+    }
+    // Use `file_copy`, because the default strategy also writes every page to the WAL:
+    // https://www.postgresql.org/docs/15/sql-createdatabase.html
+    let strategy = if connection.server_version_num() >= Some(150_000) { "strategy file_copy" } else { "" };
+    let create = format!("create database {name} template {TEMPLATE} {strategy}");
+    connection.execute(AssertSqlSafe(create)).await.expect("create the test's database");
+    MADE.with_borrow_mut(|made| made.0.push(name.clone()));
+    TestDatabase { options: cluster.options.clone().database(&name), name }
+}
+
+/// A server and a migrated database that no other test uses, for tests that read counters of the whole server.
+pub async fn server_of_its_own() -> (Embedded, Watchdog, TestDatabase) {
+    let folder = fresh_folder();
+    let watchdog = Watchdog::over(&folder);
+    let server = Embedded::start(&options_for(&folder)).await.expect("start Postgres");
+    let options = server.connect_options();
+    migrate(&options).await;
+    let name = options.get_database().expect("a database").to_owned();
+    (server, watchdog, TestDatabase { options, name })
+}
+
+/// `HOOKGATE_PG_BIN` chooses the tests' Postgres, as it does a gateway's.
+fn options_for(folder: &Path) -> Options {
+    let mut options = Options::new(folder);
+    options.pg_bin = std::env::var_os("HOOKGATE_PG_BIN").map(PathBuf::from);
+    options
+}
+
+/// Creates the template's schema, as `hookgate migrate` does.
+async fn migrate(options: &PgConnectOptions) {
+    let pool = PgPoolOptions::new().connect_lazy_with(options.clone());
+    hookgate_store::database::migrate(&pool).await.expect("migrate the template");
+    pool.close().await;
+}
+
+struct Cluster {
+    options: PgConnectOptions,
+    _server: Embedded,
+    _watchdog: Watchdog,
+}
+
+/// Starts the cluster on its own thread and runtime. Otherwise the cluster would stop with the first test's runtime.
+fn cluster() -> &'static Cluster {
+    static CLUSTER: OnceLock<Cluster> = OnceLock::new();
+    CLUSTER.get_or_init(|| std::thread::spawn(start).join().expect("start the test cluster"))
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn start() -> Cluster {
+    let folder = volatile_folder();
+    let watchdog = Watchdog::over(&folder);
+    let server = Embedded::start(&options_for(&folder).without_durability()).await.expect("start Postgres");
+    let options = server.connect_options();
+    // Autovacuum would only cost time: no database lives for long.
+    execute(&options, "alter system set autovacuum = off").await;
+    execute(&options, "select pg_reload_conf()").await;
+    execute(&options, &format!("create database {TEMPLATE}")).await;
+    migrate(&options.clone().database(TEMPLATE)).await;
+    Cluster { options, _server: server, _watchdog: watchdog }
+}
+
+async fn execute(options: &PgConnectOptions, sql: &str) {
+    let mut connection = options.connect().await.expect("connect to the test cluster");
+    connection.execute(AssertSqlSafe(sql)).await.expect("run the statement");
+}
+
+/// Creates a temporary folder that other users can access, because Postgres runs as another user when the tests run as
+/// root.
+pub fn fresh_folder() -> PathBuf {
+    folder_in(&std::env::temp_dir())
+}
+
+/// Like [`fresh_folder`], for a server without fsync. Each database is about 800 files, which cost less to create and
+/// delete in memory. So the folder is in `/dev/shm` if that has room, unless `TMPDIR` names another place.
+pub fn volatile_folder() -> PathBuf {
+    const MEMORY: &str = "/dev/shm";
+    const ROOM: u64 = 4 << 30;
+    let has_room = rustix::fs::statvfs(MEMORY).is_ok_and(|memory| memory.f_bavail * memory.f_frsize >= ROOM);
+    if has_room && std::env::var_os("TMPDIR").is_none() { folder_in(Path::new(MEMORY)) } else { fresh_folder() }
+}
+
+fn folder_in(parent: &Path) -> PathBuf {
+    let folder = tempfile::Builder::new().prefix("hookgate-it-").tempdir_in(parent).expect("a temporary folder").keep();
+    std::fs::set_permissions(&folder, Permissions::from_mode(0o755)).expect("open the folder");
+    folder
+}
+
+/// Stops all servers in a folder and removes the folder, when dropped or when this process ends.
+pub struct Watchdog(Child);
+
+impl Watchdog {
+    const SCRIPT: &str = r#"
+        cat >/dev/null
+        for file in $(find "$0" -name postmaster.pid); do
+            kill -QUIT "$(head -n 1 "$file")" 2>/dev/null || continue
+            # A test may have left the server frozen.
+            first=$(head -n 1 "$file")
+            kill -CONT $first $(grep -ls "^PPid:.$first\$" /proc/[0-9]*/status | cut -d/ -f3) 2>/dev/null
+            tries=0
+            while [ -e "$file" ] && [ $tries -lt 100 ]; do tries=$((tries + 1)); sleep 0.1; done
+        done
+        # An initdb that outlived us may still be adding files.
+        tries=0
+        until rm -rf "$0" || [ $tries -gt 50 ]; do tries=$((tries + 1)); sleep 0.1; done
+    "#;
+
+    /// Starts a watchdog shell for `folder`. Call this before the server starts, so that the server is never without a
+    /// watchdog. The shell has its own process group, so it survives a ctrl-C that ends the tests, and can clean up.
+    pub fn over(folder: &Path) -> Self {
+        let mut shell = Command::new("sh");
+        shell.args(["-c", Self::SCRIPT]).arg(folder).current_dir("/").process_group(0);
+        shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+        Self(shell.spawn().expect("start the watchdog"))
+    }
+}
+
+impl Drop for Watchdog {
+    fn drop(&mut self) {
+        drop(self.0.stdin.take());
+        let _ = self.0.wait();
+    }
+}
