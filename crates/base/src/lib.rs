@@ -1,4 +1,13 @@
-//! What all of hookgate's crates share. It depends on none of the others.
+//! Small parts that hookgate's other crates share: errors, conditions, sealing, stored headers and the rules for
+//! outgoing addresses. It uses none of those crates, and runs no SQL.
+//!
+//! Promises:
+//!
+//! - `outbound` hands out only addresses that it has checked, so a changed DNS record can't lead into a private
+//!   network.
+//! - A sealed value opens only for the row that it was sealed for.
+//! - A condition has three results. If a field is unclear, `when` lets the event run and `hold_when` holds the job.
+//! - Log lines have the targets `hookgate::…`, whichever crate writes them (`log_target.rs`).
 
 #![allow(missing_docs, reason = "most items are public only to the other crates")]
 

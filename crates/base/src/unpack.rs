@@ -2,6 +2,9 @@
 //!
 //! So whoever unpacks a body first weighs it, and counts that size against its limits. Weighing keeps nothing, and is done
 //! in turns. The work on such a body is done [`aside`].
+//!
+//! A body is stored as it came, because a destination may verify its signature. Unpacking at each read costs less than
+//! storing both forms. Duplicates are compared unpacked, because a provider may compress a retry differently.
 
 use std::future::poll_fn;
 use std::num::NonZero;

@@ -1,11 +1,17 @@
-//! Loads the configuration from three layers: compiled-in defaults, then a file, then the environment.
+//! Declares each option once, and loads the configuration from three layers: defaults, then a file, then the
+//! environment.
 //!
-//! An unknown key is refused in every layer. The error says where the key was written and which key was probably meant.
-//! The configuration refers to a secret by its variable or file, and a secret's value is never shown. If two settings
-//! contradict each other, the message names both. No other part of hookgate reads the environment.
+//! Promises:
+//!
+//! - An unknown key is refused in every layer. The error says where it was written and which key was probably meant.
+//! - If two settings contradict each other, the message names both.
+//! - The configuration refers to a secret by its variable or file, and a secret's value is never shown.
+//! - No other part of hookgate reads settings from the environment.
+//! - Every build reads the same files, because the rules of all kinds of destination are here (`kinds/`).
 //!
 //! A gateway runs on [`Settings`], which has every option and private fields. [`Config`] is a view with public fields,
-//! for programs that read or change values in code. It gets no new fields, so it refuses a file that sets a newer option.
+//! for programs that read or change values in code. It gets no new fields, so it refuses a file that sets a newer
+//! option.
 
 #![allow(missing_docs, reason = "most items are public only to the other crates")]
 

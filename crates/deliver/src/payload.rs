@@ -1,6 +1,9 @@
 //! Provides the payload of a started job. A small payload comes with the statement that started the job. A large one is
 //! read when its job runs, and only while there is memory for it. Jobs that wait for a batch reserve memory for small
 //! payloads too, because there can be thousands of them. If the handler unpacks a payload, that size counts as well.
+//!
+//! Of a lane's claimed jobs, only the first comes with its payload. If the jobs are slow, most would not start within
+//! `worker.lane_turn`.
 
 use std::borrow::Borrow;
 use std::sync::Arc;

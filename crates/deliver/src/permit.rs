@@ -3,6 +3,9 @@
 //!
 //! The rows are locked in name order, before any lanes and jobs. Rows that another gateway has locked are skipped, so a
 //! gateway that hangs during a claim does not block other gateways' transactions.
+//!
+//! Under a rate limit, a claim has only one job of a lane. Tokens for further jobs would be wasted if the first failed.
+//! Taking each token when the previous job commits would lock the bucket inside a handler's transaction.
 
 use std::collections::HashMap;
 use std::time::Duration;

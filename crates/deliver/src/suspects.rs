@@ -7,6 +7,9 @@
 //!
 //! A forward runs only hookgate's own code, which can't crash the process, so its jobs are never suspects.
 //! A pull handler's jobs run in other processes, so the limit there is one suspect in each claim request.
+//!
+//! Running all interrupted jobs one by one after the first crash would take minutes, and the cause is often a deploy or
+//! an overloaded machine.
 
 use std::sync::Arc;
 

@@ -1,5 +1,8 @@
 //! Stores the updates of many jobs with one commit. All updates that arrive during one commit share the next
 //! commit.
+//!
+//! A batch skips a lane that another transaction has locked, because waiting would delay all of its results. Handlers'
+//! own transactions are never shared here: an error in one would roll back the writes of all.
 
 use std::time::Duration;
 

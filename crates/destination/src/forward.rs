@@ -1,4 +1,7 @@
 //! The handler of a `[[forward]]`: one attempt from top to bottom, for every kind of destination.
+//!
+//! Forwards share the gateway's threads. A runtime for each would take a thread and four file descriptors, so 250
+//! forwards would exhaust the usual limit of 1,024.
 
 use std::pin::pin;
 use std::sync::{Arc, Mutex};

@@ -1,4 +1,11 @@
-//! Outgoing connections: the dialer, the HTTP client, AWS's credentials and S3 buckets.
+//! Makes outgoing connections: the dialer, the HTTP client, AWS's credentials and S3 buckets.
+//!
+//! Promises:
+//!
+//! - A destination is reached only at addresses that `outbound` allows, and only through the proxy in the
+//!   configuration.
+//! - A request that may have reached a destination is not sent again here, and no redirect is followed.
+//! - A failure says whether anything may have been sent, so that the caller knows whether a retry is safe.
 
 #![allow(missing_docs, reason = "most items are public only to the other crates")]
 

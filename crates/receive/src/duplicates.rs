@@ -6,6 +6,9 @@
 //! 1. Duplicates that change no job are recorded in a batch. Nearly all are of this kind.
 //! 2. Duplicates that requeue dead jobs, or make waiting jobs due, are handled in another batch.
 //! 3. Conflicts, and events whose receipt has expired, are handled one by one, each in a transaction of its own.
+//!
+//! In a batch of new deliveries, requeueing would lock `dead`, `lanes` and `jobs` in the order of arrival, and two
+//! batches could deadlock. It would also delay the new deliveries.
 
 mod alone;
 mod known;

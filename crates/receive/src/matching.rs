@@ -1,5 +1,8 @@
 //! Decides which handlers' conditions filter an event out. This module does no I/O. The conditions are evaluated before
 //! the request is queued (see `Writer::prepare`), so searching a large body delays only its own sender.
+//!
+//! A condition may filter out most events. So these get no job or other row: their delivery lists the subscriptions
+//! that filtered them out.
 
 use std::sync::Arc;
 

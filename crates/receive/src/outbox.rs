@@ -8,6 +8,9 @@
 //! Every gateway runs this task (the relay), but only the gateway that gets the lock proceeds. That gateway
 //! records a batch of messages and deletes their outbox rows in one transaction. If anybody later publishes the same
 //! message again, the stored receipt identifies the copy as a duplicate.
+//!
+//! The publishing transaction only inserts a row. Creating the jobs there would lock lanes, and two handlers that
+//! publish to the same keys in opposite order would deadlock.
 
 use std::sync::Arc;
 use std::time::Duration;

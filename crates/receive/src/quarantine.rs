@@ -3,6 +3,9 @@
 //! Promise: the quarantine never delays a response, because refused requests are queued and written in the background.
 //! If the queue is full or the source's quarantine rate is exceeded, a request is counted but not stored. So a flood of
 //! bad requests neither delays good ones nor fills the disk.
+//!
+//! A full quarantine deletes its oldest requests, so that old junk leaves room for a current incident. A flood can thus
+//! push real requests out, but dropping new requests instead would lose real ones too.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

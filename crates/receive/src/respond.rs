@@ -3,6 +3,9 @@
 //!
 //! A single task polls the database for answers from other processes, on behalf of all waiting requests. It uses one
 //! connection at a time, so waiting requests can't use up the recorder's connections.
+//!
+//! A `NOTIFY` in the job's transaction would make such transactions commit one at a time. An answer is stored before it
+//! is sent, so that a duplicate request gets the same one, also after a crash.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -45,6 +45,8 @@ pub(crate) enum NotAccepted {
     Refused(Reject),
     /// The request is authentic and is not a handshake, but it uses an HTTP method that the provider reserves for
     /// handshakes.
+    ///
+    /// If such a GET were an event, opening a URL with a token in a browser would create a delivery.
     NoEvent,
     /// The request could not be verified, because the provider's public key is temporarily unavailable.
     KeyUnavailable,
@@ -235,6 +237,9 @@ fn may_be_outdated(reject: Reject) -> bool {
 
 /// Refetches the public keys that failed to verify a request. Returns whether newer keys were obtained, or an error if
 /// the keys can't be refetched now.
+///
+/// Between fetches, an invented key looks like one that the provider has just added. The error leads to a 503, because
+/// some providers never retry after a 401.
 async fn renew(
     store: &Arc<KeyStore>,
     asked: &mut [(KeyRequest, Arc<[u8]>)],

@@ -1,8 +1,11 @@
-//! Gets back the events that never arrived: compares a provider's list of events with the receipts, and has the
-//! missing ones sent again, or fetches them.
+//! Gets back the events that never arrived: compares a provider's list of events with the receipts, and has the missing
+//! ones sent again, or fetches them.
 //!
-//! Each step calls the next: `scheduler` → `turn` → `compare` and `recover`, which learn the endpoints from `survey`. Their
-//! decisions are in `window`, `ties`, `ways` and `endpoint`.
+//! Promise: an event stays missing until it has a receipt, was erased, or is reported in a gap. Its state is in rows,
+//! so any gateway can go on after a crash, and more gateways or restarts do not multiply the requests to the provider.
+//!
+//! Each step calls the next: `scheduler` → `turn` → `compare` and `recover`, which learn the endpoints from `survey`.
+//! Their decisions are in `window`, `ties`, `ways` and `endpoint`.
 
 #![allow(missing_docs, reason = "most items are public only to the other crates")]
 

@@ -1,4 +1,7 @@
 //! Decides how a missing event is recovered, and how long to wait after a failure. This module does no I/O.
+//!
+//! Events are also fetched when resends are only slow. At GitHub's 80 resends a minute, 7,000 events would wait an hour
+//! and a half for their original bytes.
 
 use std::time::Duration;
 

@@ -1,4 +1,7 @@
 //! Decides which range of time a comparison reads. This module does no I/O.
+//!
+//! The provider's clock is read from the header `Date`. A fixed margin instead would bring in the events from just
+//! before the source was created, which the URL's former owner has handled.
 
 use std::ops::Range;
 use std::time::Duration;

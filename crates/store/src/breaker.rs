@@ -11,6 +11,9 @@
 //! ```
 //!
 //! Nothing here reads a clock, a database or the environment. `breaker/shared.rs` reads and writes the rows.
+//!
+//! A 503 with `Retry-After` does not open a breaker at once, because the destination may refuse only one request in
+//! ten. A failed probe counts as an attempt, or a job that always fails could be the probe for ever.
 
 mod endpoints;
 pub mod names;

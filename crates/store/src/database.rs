@@ -1,6 +1,9 @@
 //! Creates the database connection pools and applies migrations.
 //!
 //! Receiving webhooks uses a separate pool, so that workers and dashboard queries can't delay an acknowledgement.
+//!
+//! The worker's own queries have a pool too, because running handlers may hold all connections of the handlers' pool.
+//! The worker's connections are not reset after use, which would take more round trips than their statements.
 
 mod client_timeouts;
 mod connections;

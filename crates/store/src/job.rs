@@ -314,6 +314,8 @@ pub fn after_failed_commit(outcome: &Outcome, needs_approval: bool) -> Outcome {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LaneTransition {
     /// The lane keeps its position among the lanes that are due.
+    ///
+    /// After a crash or a shutdown, the interrupted jobs would otherwise wait for the whole backlog.
     KeepsPosition,
     /// The next job may start. The lane goes behind the lanes that are due.
     GoesOn,
@@ -379,6 +381,8 @@ fn after_failure(asked: Option<Duration>, history: History, policy: &Policy, jit
 
 /// Returns `Transition::Dead` if the job's next attempt would start too late. `after` is the time limit, counted from
 /// the start of the timer (see `History::failing`).
+///
+/// The timer does not start at the event's arrival. After a long pause or backlog, one failure would then end the job.
 fn given_up(after: Duration, wait: Duration, history: History) -> Option<Transition> {
     let is_late = history.failing.unwrap_or_default().saturating_add(wait) > after;
     is_late.then_some(Transition::Dead(Death::GivenUp { after }))

@@ -1,4 +1,13 @@
-//! The database: connections, migrations, the states of a job, and all SQL that locks jobs or lanes.
+//! The database: connections, migrations, the registry, the states of a job, and the SQL that locks jobs or lanes.
+//!
+//! Promises:
+//!
+//! - A write that ends an attempt checks the claim's token. A worker that has lost its claim changes nothing.
+//! - Rows are locked in one order: `dead`, then `lanes` (sorted), then `jobs`.
+//! - A function in `sql` runs in its caller's transaction. The caller says what commits together.
+//! - `job` and `breaker` decide with pure functions, which read no clock and no database.
+//! - Each new connection finds the primary of that moment. A database that has gone back in time is noticed before a
+//!   request is recorded or a job is claimed.
 
 #![allow(missing_docs, reason = "most items are public only to the other crates")]
 

@@ -7,6 +7,9 @@
 //! Promise: no task learns of work later than by a poll of its own, plus [`SLOW`] once if a look hangs. A look reads the
 //! tables themselves, so it needs no notification, and no help from whoever wrote the rows. While looks fail or are slow,
 //! the lookout is *blind*: every task then polls by itself, and reports its own errors.
+//!
+//! Notifications could not replace the looks. They don't pass a pooler, and applications and older gateways send none
+//! for most changes.
 
 use std::pin::pin;
 use std::sync::{Arc, Mutex};

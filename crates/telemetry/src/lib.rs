@@ -1,8 +1,12 @@
 //! Sets up logs and metrics, defines the names of all metrics, and sends traces.
 //!
-//! Label values are configured names or fixed words, never values that a sender chose. A sender could otherwise create
-//! any number of time series. The doc comment of a metric ends with its labels. docs/LOGGING.md says what a log line
-//! may hold, and docs/METRICS.md describes each metric.
+//! Promises:
+//!
+//! - No log line or metric holds a secret or a payload. Other crates' lines that might are suppressed.
+//! - Label values are configured names or fixed words. A sender could otherwise create any number of time series.
+//!
+//! The doc comment of a metric ends with its labels. docs/LOGGING.md says what a log line may hold, and docs/METRICS.md
+//! describes each metric.
 
 #![allow(missing_docs, reason = "most items are public only to the other crates")]
 

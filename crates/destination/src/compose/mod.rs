@@ -130,6 +130,9 @@ impl Composer {
 
     /// Whether each event of a batch is a message of its own. A script gets one event, and so do a command, a row and
     /// a URL with the event's fields.
+    ///
+    /// Otherwise the request is sent once. Its provider signed it whole, so the destination could not verify one event
+    /// of it.
     pub(super) fn is_per_event(&self) -> bool {
         self.script.is_some()
             || self.names_fields

@@ -9,6 +9,9 @@
 //!
 //! The few requests that this takes are written here. `rdkafka` needs C and OpenSSL. `rskafka` dials advertised brokers
 //! itself, and sends a stored batch again whenever a broker reports a quota.
+//!
+//! The producer is not idempotent. That covers only the resends of one session, and a retry is a new attempt, perhaps
+//! by another process days later.
 
 #[cfg(feature = "kafka")]
 mod producer;

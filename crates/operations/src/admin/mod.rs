@@ -58,6 +58,7 @@ pub fn router(operator: Arc<Operator>) -> Router {
         .route("/dashboard/{*path}", get(dashboard::file))
         .fallback(unknown_path)
         .method_not_allowed_fallback(wrong_method)
+        // The limit of `tower-http` would answer in plain text, and not as `application/problem+json`.
         .layer(DefaultBodyLimit::max(LARGEST_BODY))
         .layer(from_fn_with_state(operator.clone(), auth::refuse_other_sites))
         .layer(map_response(add_security_headers))

@@ -1,4 +1,7 @@
 //! Checks the `count` with which an operator confirms the size of a bulk action.
+//!
+//! Cancelling, moving and retiring check a `count` but never require one, which would break existing scripts. They must
+//! name what they act on, one request changes a limited number of jobs, and cancelled jobs can be replayed.
 
 use super::error::ApiError;
 

@@ -1,5 +1,7 @@
 //! Handles expired daily partitions that can't be dropped because of a legal hold. Deliveries that no hold protects are
 //! deleted row by row instead.
+//!
+//! Held deliveries stay in their partition. Moving them could lose data, and searches and replays look only there.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

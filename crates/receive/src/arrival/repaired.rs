@@ -2,6 +2,9 @@
 //!
 //! Its bytes may differ from those of the webhook that was missed, so it is known by its id alone. It gets a new
 //! delivery id, and the [`Place`] of the time when it happened.
+//!
+//! Nothing in a webhook shows that it is a resend. So the ids of each batch are looked up among the missing events.
+//! Other webhooks with one id and different bodies may be two events, and stay a conflict.
 
 use std::sync::Arc;
 

@@ -1,4 +1,7 @@
 //! Builds an arrival's rows for the recording transaction: its delivery, its receipts and its jobs.
+//!
+//! A delivery notes which of its events were new. The others belong to an earlier delivery, and a replay of this one
+//! must not run them again.
 
 use super::Arrival;
 use super::event::ArrivedEvent;

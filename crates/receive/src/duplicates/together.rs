@@ -1,4 +1,7 @@
 //! Handles many duplicates in one transaction.
+//!
+//! A provider can ask for another attempt only by a resend. But an agent may repeat a command by accident, several
+//! times a second, so a repeated command requeues nothing.
 
 use std::collections::{BTreeMap, HashSet};
 

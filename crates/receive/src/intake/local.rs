@@ -4,6 +4,9 @@
 //! all of them are in the database, and then the whole file is removed.
 //!
 //! A deleted entry stays readable in the file's free pages. So a drained file is replaced by a new one.
+//!
+//! redb locks its file against a second gateway, and depends only on `libc`. SQLite would add a C library whose version
+//! must match sqlx's, and fjall a dozen crates and its own threads.
 
 mod probe;
 

@@ -1,4 +1,7 @@
 //! The *deed* of a store names the database that it belongs to. This file decides what follows from one. It does no I/O.
+//!
+//! Only the running gateways tell an original from its copy. The rule needs no conditional writes, which some stores
+//! lack.
 
 use std::time::Duration;
 

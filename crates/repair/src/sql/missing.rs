@@ -1,4 +1,7 @@
 //! Queries for the table `missing_events`: what a provider lists and the source has no receipt for. It holds no payloads.
+//!
+//! Providers list newest first, and events must come back oldest first, so a window is read whole before anything is
+//! recovered. A page's events commit with the next page's token, so any gateway can go on after a crash.
 
 use std::time::Duration;
 

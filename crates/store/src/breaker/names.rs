@@ -9,6 +9,8 @@
 //!
 //! A dependency's URL loses its path and its `#fragment`. So the URL can't equal the name of a forward's breaker, which
 //! always contains `#`.
+//!
+//! Each forward has its own breaker, because applications that share a host fail independently.
 
 use hookgate_config::internal::*;
 use reqwest::Url;

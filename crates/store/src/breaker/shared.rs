@@ -2,6 +2,9 @@
 //!
 //! A closed breaker's row is read at most once a second. The row is written when a call fails, and at the next success.
 //! If the database can't be reached, jobs proceed according to the cached state.
+//!
+//! The count of failures in a row is approximate. A success resets it only if the cached count is above zero, so a
+//! failure that another gateway has just counted may stay.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};

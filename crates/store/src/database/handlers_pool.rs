@@ -5,6 +5,10 @@
 //!
 //! sqlx can't take a connection out of a `Transaction`. So that value is passed on, and its next user sends BEGIN
 //! itself. sqlx thus goes on making a savepoint of a nested `begin`, and rolls back when the value is dropped.
+//!
+//! A job with one insert thus takes three round trips: BEGIN, the insert and that message. BEGIN can't travel with the
+//! insert, because sqlx waits for each answer. With the previous commit, it would set `now()` and the timeouts before
+//! the job is known.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};

@@ -1,5 +1,7 @@
 //! Queries for the table `answers`, which stores the responses that handlers gave to senders. A response is kept as
 //! long as its delivery, so that a duplicate request gets the same response.
+//!
+//! Few handlers respond, so the table is small and has no daily partitions.
 
 use std::time::Duration;
 

@@ -1,5 +1,8 @@
 //! Queries for the table `durable_steps`, which records handlers' calls to external systems and their results. Each
 //! write is a single statement that runs in autocommit mode.
+//!
+//! A step's row must survive when its handler fails and rolls back, so it is no part of the handler's transaction.
+//! `key_ttl` counts from the first start, because the other system may have processed a call that seemed to fail.
 
 use std::time::Duration;
 

@@ -4,6 +4,9 @@
 //!
 //! If a migration adds a column that stores request content, erase that column here too. A test searches all tables for
 //! remains of an erased request.
+//!
+//! A delivery's row is emptied and not deleted. Its receipt still points to it, and the history must show that the
+//! event was handled and then erased.
 
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;

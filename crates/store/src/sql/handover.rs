@@ -1,5 +1,8 @@
 //! Moves jobs from one handler to another. Finds the jobs to move, and the events that the target handler has already
 //! received.
+//!
+//! The old handler keeps a row in `dead` that names the new one (`redriven_to`), so a repeated command moves no job
+//! twice. That row also keeps the count of attempts, in case the job is moved back.
 
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;

@@ -77,6 +77,8 @@ pub async fn pause(conn: &mut PgConnection, lane: &LaneKey) -> sqlx::Result<()> 
 }
 
 /// Sets whether the lane should be paused once its worker releases it. The running job is not interrupted.
+///
+/// A new event can't undo a pause, because recording changes only the state of an idle lane.
 pub async fn set_pausing(conn: &mut PgConnection, lane: &LaneKey, pausing: bool) -> sqlx::Result<()> {
     sql!("update hookgate.lanes set pausing = $2 where lane = $1", lane.as_slice(), pausing).run(conn).await
 }

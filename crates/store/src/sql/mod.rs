@@ -1,8 +1,9 @@
-//! Contains all of hookgate's SQL. Each file covers one table, or one statement that spans several tables.
+//! The statements that lock jobs or lanes, and those that several crates share. Each file covers one table, or one
+//! statement that spans several tables. A feature's own SQL lies in the feature's crate.
 //!
 //! Functions take `&mut PgConnection`, not a pool (except [`session::notify`]). The caller begins and commits the
-//! transaction. Statements are written with `sql!` (see [`statement`]), and are not checked at compile time
-//! (docs/DESIGN.md says why). So every new function needs a test that runs it on Postgres.
+//! transaction. Statements are written with `sql!`, and are not checked at compile time ([`statement`] says why). So
+//! every new function needs a test that runs it on Postgres.
 //!
 //! To avoid deadlocks, every transaction locks rows in this order: `dead` → `lanes` (sorted by key) → `jobs`. For the
 //! same reason, receipts are sorted before they are inserted.

@@ -4,6 +4,9 @@
 //! A job is newer than another if its (version, seq) pair is greater. If either job has no version, only `seq` is
 //! compared, so the later arrival is newer. The caller must have locked the lanes, so that no job is added or removed
 //! meanwhile.
+//!
+//! Both happen when a lane is claimed, so that one statement handles all events that have accumulated. On arrival, each
+//! event would have to read its whole lane. Sorting reassigns `seq`, so all other code orders by `seq` alone.
 
 use sqlx::{FromRow, PgConnection};
 

@@ -11,6 +11,10 @@
 //!
 //! sqlx's `query_as` and `query_scalar` compile their streams and futures again for each type of row. Here they are
 //! compiled once, and only the decoding is generic.
+//!
+//! sqlx's checked macros need a generated cache or `DATABASE_URL`, and a library's build must not connect to the
+//! database of the project that uses it. They also take nearly every column of a partitioned table or a writing CTE for
+//! nullable.
 
 use futures_util::TryStreamExt;
 use futures_util::future::BoxFuture;

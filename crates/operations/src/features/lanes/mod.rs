@@ -3,6 +3,8 @@
 //! Promise: no job is lost or interrupted. A running job finishes normally. Skipped and cancelled jobs move to the
 //! table `dead`, and a redrive restores their position in the lane. Only an operator can resume a stopped lane. Each
 //! command is written to the audit trail.
+//!
+//! A skipped job is dead, because the lane is meant to go on, and a retry would probably fail again.
 
 pub(crate) mod api;
 mod cli;

@@ -8,6 +8,9 @@
 //!
 //! If a handler has already received a command (`provider = "api"`), other handlers get that command only if the replay
 //! request names them. A delivery that was restored after its guards had expired runs only with `force`.
+//!
+//! A replay mends failures, so it leaves out a handler whose condition filtered the event out, unless it is forced or
+//! names that handler.
 
 pub mod api;
 mod apply;

@@ -9,8 +9,12 @@
 //!    name of an earlier one: [`Sight::due`].
 //!
 //! If A was acknowledged before B began, A's object existed at least *L* earlier. So either B's listing showed it and B
-//! waited for it, or B has an object too, which sorts after A's. docs/DESIGN.md has the reasons, and `simulation.rs`
-//! shows that each rule is needed.
+//! waited for it, or B has an object too, which sorts after A's. `simulation.rs` shows that each rule is needed.
+//!
+//! This needs clocks that agree within *L*. Without rule 1, every request would need a listing that began after it, and
+//! so a round trip to the bucket. With it, only spooled requests pay. A request waits only for the objects before it,
+//! because under steady traffic the bucket is never empty. If the bucket does not answer, requests go on, or its outage
+//! would refuse webhooks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

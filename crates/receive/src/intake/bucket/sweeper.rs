@@ -1,4 +1,7 @@
 //! Deletes the objects that are recorded. Nothing waits for that: gateways tell each other through the database.
+//!
+//! On a slow bucket, a delete and a further listing would take longer than a request waits. Each request would then add
+//! an object, and the traffic would never return to the database.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;

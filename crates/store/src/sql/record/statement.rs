@@ -8,7 +8,7 @@
 //! → contents (`repeats.rs`) → deliveries → unordered jobs → lanes → ordered jobs. Each CTE sorts its rows, so
 //! overlapping batches wait for each other instead of deadlocking.
 //!
-//! The statement needs one round trip. Separate statements inside BEGIN … COMMIT needed six (docs/DESIGN.md).
+//! The statement needs one round trip. Separate statements inside BEGIN … COMMIT needed six.
 //!
 //! The deliveries' arrays are unnested in a select list. In `from`, Postgres would first copy them into tuple stores.
 //! <https://www.postgresql.org/docs/current/xfunc-sql.html#XFUNC-SQL-FUNCTIONS-RETURNING-SET>

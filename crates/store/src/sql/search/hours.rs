@@ -4,6 +4,9 @@
 //! Nothing that records or handles an event writes to this table. An hour notes its *basis* instead, which changes in the
 //! same transaction as a late delivery, a restore or the expiry of a partition. Readers ignore an hour whose basis has
 //! changed, and read its rows. Later attempts and duplicates leave the basis alone: maintenance finds them by counting.
+//!
+//! Hours are summed up afterwards, because all gateways would wait for a counter that recording updates. The sums have
+//! no keys, tenants or errors, so an erasure leaves them alone.
 
 use std::time::Duration;
 
