@@ -155,7 +155,6 @@ mod tests {
     use super::*;
     use hookgate_deliver::handler::sample;
     use hookgate_deliver::internal::*;
-    use hookgate_deliver::internal::*;
 
     #[test]
     fn an_events_type_and_source_are_put_into_its_place() {

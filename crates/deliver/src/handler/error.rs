@@ -174,10 +174,15 @@ pub trait Fail<Via>: Sized {
 #[doc(hidden)]
 #[allow(unreachable_pub, reason = "user code infers these types, and privacy is checked there too")]
 pub mod via {
+    #[doc(hidden)]
     pub enum Error {}
+    #[doc(hidden)]
     pub enum Boxed {}
+    #[doc(hidden)]
     pub enum Text {}
+    #[doc(hidden)]
     pub enum Itself {}
+    #[doc(hidden)]
     pub struct Inside<Via>(std::marker::PhantomData<Via>);
 }
 

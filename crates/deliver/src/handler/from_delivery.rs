@@ -37,8 +37,10 @@ pub struct Raw(pub Bytes);
 #[allow(unreachable_pub, reason = "user code infers these types, and privacy is checked there too")]
 pub mod via {
     #[derive(Debug)]
+    #[doc(hidden)]
     pub enum Json {}
     #[derive(Debug)]
+    #[doc(hidden)]
     pub enum Bytes {}
 }
 

@@ -31,6 +31,7 @@ impl Default for Batch {
     }
 }
 
+#[doc(hidden)]
 impl From<&BatchSettings> for Batch {
     fn from(settings: &BatchSettings) -> Self {
         Self { events: settings.events, bytes: settings.bytes.0, wait: settings.wait }
