@@ -10,10 +10,10 @@ use rand::rngs::StdRng;
 use rustix::process::Signal;
 
 use crate::Profile;
-use crate::database::{Database, Stop};
 use crate::fleet::{Fleet, GATEWAYS};
 use crate::ledger::Ledger;
 use crate::operator::Operator;
+use crate::support::server::{Database, Stop};
 
 #[derive(Debug)]
 pub(crate) struct Faults {

@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::database::Database;
 use crate::ledger::Ledger;
 use crate::support::gateway::{STANDARD_SECRET, toml};
+use crate::support::server::Database;
 
 pub(crate) const GATEWAYS: usize = 2;
 /// Delay before a gateway that ended is started again.

@@ -19,7 +19,6 @@
 // `unwrap` is fine here, because a panic just fails the test.
 #![allow(clippy::unwrap_used)]
 
-mod database;
 mod destination;
 mod events;
 mod faults;
@@ -29,17 +28,16 @@ mod ledger;
 mod operator;
 mod outage;
 mod sender;
-mod support;
 mod verdict;
 
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use hookgate_test_support as support;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
-use database::Database;
 use destination::Destination;
 use faults::Faults;
 use fleet::Fleet;
@@ -47,6 +45,7 @@ use ledger::Ledger;
 use operator::Operator;
 use outage::Drill;
 use support::postgres::{Watchdog, fresh_folder};
+use support::server::Database;
 
 /// The settings of a run: its length, its seed, and how often events and faults occur.
 #[derive(Debug, Clone, Copy)]

@@ -13,11 +13,11 @@ use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
 
-use crate::database::{Database, Stop};
 use crate::destination::Destination;
 use crate::events::{Event, Kind};
 use crate::fleet::Fleet;
 use crate::ledger::Ledger;
+use crate::support::server::{Database, Stop};
 use crate::verdict;
 
 const KEYS: u64 = 25;

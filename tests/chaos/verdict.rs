@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 
 use sqlx::{AssertSqlSafe, PgPool};
 
-use crate::database::Database;
 use crate::destination::Destination;
 use crate::events::{Event, Kind};
 use crate::fleet::Fleet;
 use crate::ledger::Ledger;
+use crate::support::server::Database;
 
 /// How long the remaining work may take after the last fault.
 const TIME_LIMIT: Duration = Duration::from_secs(180);

@@ -8,10 +8,10 @@ use std::process::{Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 
+use crate::support::built::example;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, toml};
 use crate::support::postgres::{database, fresh_folder};
-use crate::support::process::example;
 use crate::support::work::{execute, number};
 
 #[test]
@@ -24,17 +24,20 @@ fn the_readme_shows_the_quickstart_as_it_is() {
 #[test]
 fn every_test_that_a_page_names_is_there() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let crates = fs::read_dir(root.join("crates")).unwrap().map(|folder| folder.unwrap().path());
+    let packages: Vec<_> = crates.chain([root.to_owned()]).collect();
     let mut named = 0;
     for page in ["README.md", "docs/CASES.md", "docs/RELIABILITY.md"] {
         let text = fs::read_to_string(root.join(page)).unwrap();
         for word in
             text.lines().filter(|line| line.starts_with('|')).flat_map(|line| line.split([' ', ',', ';', '(', ')']))
         {
-            if word.starts_with("tests/") {
-                assert!(root.join(word).exists(), "{page}: {word}");
+            if word.starts_with("tests/") || word.starts_with("crates/") {
+                assert!(packages.iter().any(|package| package.join(word).exists()), "{page}: {word}");
             } else if let Some((file, name)) = word.split_once("::") {
                 let files = [format!("tests/it/{file}.rs"), format!("tests/it/{file}/mod.rs")];
-                let code = files.iter().find_map(|file| fs::read_to_string(root.join(file)).ok()).unwrap_or_default();
+                let mut places = packages.iter().flat_map(|package| files.iter().map(|file| package.join(file)));
+                let code = places.find_map(|place| fs::read_to_string(place).ok()).unwrap_or_default();
                 assert!(code.contains(&format!("fn {name}(")), "{page}: {word}");
             } else {
                 continue;

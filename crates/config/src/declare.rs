@@ -20,7 +20,7 @@
 //!
 //! `f` is a function's name, or a path or closure in parentheses; [`rules`](super::rules) has the usual ones. The field's
 //! type implements [`Value`]. `name: T as U` says that the option is written as a `U`, a tuple struct around `T`.
-//! After a change, run `HOOKGATE_RENEW=1 cargo test --test it config::default_file`.
+//! After a change, run `HOOKGATE_RENEW=1 cargo test -p hookgate-config default_file`.
 //!
 //! **New options go into a [`settings!`] struct.** The public structs can't get fields, because programs may build them
 //! with a literal. So each is extended by a private struct, which dereferences to it.

@@ -4,7 +4,7 @@
 use super::Settings;
 use super::declare::Declared;
 
-const RENEW: &str = "HOOKGATE_RENEW=1 cargo test --test it config::default_file";
+const RENEW: &str = "HOOKGATE_RENEW=1 cargo test -p hookgate-config default_file";
 
 const LAYERS: &str = "\
 There are three layers, and later ones win: the defaults, your file (`--config`, `HOOKGATE_CONFIG`, else

@@ -1,4 +1,4 @@
-// Reads the fake of GitHub's API with Octokit, and prints what it saw. A test in tests/it/repair/github.rs starts the
+// Reads the fake of GitHub's API with Octokit, and prints what it saw. A test in crates/repair/tests/it/repair/github.rs starts the
 // fake and judges the output.
 import { createAppAuth } from '@octokit/auth-app';
 import { Octokit } from '@octokit/rest';

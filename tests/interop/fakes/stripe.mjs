@@ -1,4 +1,4 @@
-// Reads the fake of Stripe's API with the official package, and prints what it saw. A test in tests/it/repair/stripe.rs
+// Reads the fake of Stripe's API with the official package, and prints what it saw. A test in crates/repair/tests/it/repair/stripe.rs
 // starts the fake and judges the output.
 import Stripe from 'stripe';
 

@@ -10,9 +10,9 @@ use serde_json::json;
 use sqlx::PgPool;
 use uuid::Uuid;
 
-use crate::erase::get;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Answer, Signed, config, start, start_receiving, toml};
+use crate::support::operator::get;
 use crate::support::postgres::{TestDatabase, database, fresh_folder};
 use crate::support::proxy::Proxy;
 use crate::support::rows::{count, recorded};

@@ -8,10 +8,10 @@ use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
 use super::intake::{Log, Site, assert_spooled, event, ran_as_sent};
-use crate::erase::get;
 use crate::support::eventually::eventually;
 use crate::support::gateway::Answer;
 use crate::support::metric::{counter, counting};
+use crate::support::operator::get;
 use crate::support::pgbouncer;
 use crate::support::rows::count;
 use crate::support::s3::{Action, Fault, Quirk};

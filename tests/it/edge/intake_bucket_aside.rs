@@ -6,9 +6,9 @@ use serde_json::json;
 
 use super::intake::{Log, SEALING_KEY, Site, assert_spooled};
 use super::intake_bucket::send;
-use crate::erase::get;
 use crate::support::eventually::eventually;
 use crate::support::gateway::Signed;
+use crate::support::operator::get;
 use crate::support::rows::count;
 use crate::support::work::execute;
 

@@ -9,9 +9,9 @@ use serde_json::json;
 use sha2::Sha256;
 
 use super::intake::{Log, Site, assert_spooled, event, ran_as_sent};
-use crate::erase::get;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{GITHUB_SECRET, Signed, client};
+use crate::support::operator::get;
 use crate::support::rows::{acts, count, deliveries};
 use crate::support::witness::witness;
 use crate::support::work::execute;

@@ -6,10 +6,10 @@ use std::path::Path;
 use serde_json::json;
 
 use super::intake::{Site, assert_spooled, event};
-use crate::endpoints::support::{Customer, SHOP};
-use crate::erase::{erase, get, post};
+use crate::support::endpoints::{Customer, SHOP};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
+use crate::support::operator::{erase, get, post};
 use crate::support::rows::count;
 use crate::support::work::execute;
 
@@ -123,7 +123,7 @@ async fn a_deleted_tenants_request_is_erased_when_it_leaves_the_log() {
         assert_spooled(&customer.send(&gateway, "during").await);
     }
     gateway.shutdown().await;
-    let operator = crate::endpoints::support::start(&site.database, SHOP, Vec::new()).await;
+    let operator = crate::support::endpoints::start(&site.database, SHOP, Vec::new()).await;
     assert_eq!(post(&operator, "tenants/acme/delete", json!({"erase": true})).await.1["content"]["deliveries"], 1);
     eventually("it is done", 1, async || count(&site.pool, "erasures where state = 'done'").await).await;
     site.proxy.open();

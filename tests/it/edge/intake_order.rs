@@ -5,10 +5,10 @@ use hookgate::{Handler, Order, Running, on};
 use uuid::Uuid;
 
 use super::intake::{Site, assert_spooled, replace_in_log};
-use crate::erase::get;
 use crate::events::missed::{miss, repaired_since};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start, start_receiving};
+use crate::support::operator::get;
 use crate::support::rows::count;
 use crate::support::witness::{Runs, witness};
 

@@ -6,9 +6,9 @@ use http::StatusCode;
 use serde_json::{Value, json};
 
 use super::intake::{Log, SEALING_KEY, Site, assert_spooled, event};
-use crate::erase::{erase, get, post};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{STRIPE_SECRET, client, start};
+use crate::support::operator::{erase, get, post};
 use crate::support::rows::count;
 use crate::support::work::execute;
 

@@ -1,7 +1,6 @@
 //! Tests payload encryption at rest: what the database reveals without the key, and key rotation.
 
 use std::fs;
-use std::process::{Command, Output};
 
 use hookgate::{Context, Handler, HandlerError, Raw, Running, on};
 use serde_json::{Value, json};
@@ -12,12 +11,9 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{Answer, Signed, client, config, pooled, start, start_receiving, start_with};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::rows::{count, tables_with};
+use crate::support::sealing::{KEY, NEXT_KEY, rewrap};
 use crate::support::witness::witness;
 use crate::support::work::{attempts, execute, job, number, tried, unfinished};
-
-/// Each key is 32 bytes long.
-pub(crate) const KEY: &str = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
-pub(crate) const NEXT_KEY: &str = "ZmVkY2JhOTg3NjU0MzIxMGZlZGNiYTk4NzY1NDMyMTA=";
 
 /// A marker for detecting plaintext leaks. Tests put it in bodies, headers, a query string, a response and an error.
 const MARK: &str = "marker5f1c";
@@ -203,20 +199,6 @@ async fn a_job_whose_payload_needs_another_key_waits_and_uses_up_no_attempt() {
     done(&pool).await;
     assert_eq!(attempts(&pool).await, tried(&["ok"]));
     both.shutdown().await;
-}
-
-/// Runs `hookgate rewrap` with the new sealing key. `old` is the content of `sealing_key_old`, and is empty to simulate
-/// a lost key.
-pub(crate) fn rewrap(database: &TestDatabase, old: &str, arguments: &[&str]) -> Output {
-    let folder = tempfile::tempdir().unwrap();
-    let toml = format!(
-        "[database]\nurl = {:?}\n[secrets]\nsealing_key = {{ env = \"NEXT\" }}\nsealing_key_old = [{old}]\n",
-        database.url()
-    );
-    fs::write(folder.path().join("hookgate.toml"), toml).unwrap();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_hookgate"));
-    command.current_dir(folder.path()).env("NEXT", NEXT_KEY).env("OLD", KEY);
-    command.args(["rewrap", "--json"]).args(arguments).output().unwrap()
 }
 
 #[tokio::test]

@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 use sqlx::PgPool;
 
 use super::{all_done, forward, replay_first};
-use crate::erase::{erase, get};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Answer, Signed, start};
+use crate::support::operator::{erase, get};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::providers::paddle::Paddle;
 use crate::support::providers::{Emit, Event, Fake, SOURCE, Served};

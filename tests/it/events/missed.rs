@@ -10,7 +10,7 @@ use sqlx::PgPool;
 use uuid::Uuid;
 
 use super::{all_done, forward};
-use crate::maintenance::{day, maintained, old_day};
+use crate::support::days::{day, maintained, old_day};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start, start_receiving};

@@ -10,9 +10,9 @@ use sha2::Sha256;
 use tokio::sync::mpsc::unbounded_channel;
 
 use super::{TOKEN, all_done, command, forward, operate, replay_first, send, source, url};
-use crate::erase::get;
 use crate::support::destination::{Arrived, Destination};
 use crate::support::gateway::{client, start};
+use crate::support::operator::get;
 use crate::support::postgres::{database, fresh_folder};
 use crate::support::proxy::Proxy;
 use crate::support::rows::{count, tables_with};

@@ -11,9 +11,9 @@ use serde_json::json;
 use sqlx::PgPool;
 use tempfile::TempDir;
 
-use crate::erase::{get, post};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{GITHUB_SECRET, Signed, client, config, start, start_with, toml};
+use crate::support::operator::{get, post};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::proxy::Proxy;
 use crate::support::rows::{count, tables_with};

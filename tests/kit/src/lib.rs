@@ -1,6 +1,6 @@
 //! Servers that the tests of several crates need: Postgres, and S3.
 
-#![allow(missing_docs, reason = "only tests use it")]
+#![allow(missing_docs, clippy::unwrap_used, reason = "only tests use it")]
 
 pub mod postgres;
 pub mod s3;

@@ -2,7 +2,7 @@
 //! HTTP endpoint. The server's own client then sends the same messages, which shows whether the server is the limit.
 
 mod headers;
-#[path = "../../../../tests/it/support/python.rs"]
+#[path = "../../../../tests/support/src/python.rs"]
 mod interpreter;
 mod nats;
 mod python;

@@ -10,8 +10,8 @@ use crate::compare::stage::Stage;
 use crate::{Failed, documents};
 
 const FILES: [(&str, &str); 5] = [
-    ("cluster.py", include_str!("../../../../tests/it/support/kafka/cluster.py")),
-    ("serve_aws.py", include_str!("../../../../tests/it/support/aws/server.py")),
+    ("cluster.py", include_str!("../../../../tests/support/src/kafka/cluster.py")),
+    ("serve_aws.py", include_str!("../../../../tests/support/src/aws/server.py")),
     ("kafka_client.py", include_str!("../../../clients/kafka_client.py")),
     ("sqs_client.py", include_str!("../../../clients/sqs_client.py")),
     ("aws_key", "test"),

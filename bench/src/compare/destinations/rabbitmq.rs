@@ -19,7 +19,7 @@ use super::{Load, Server};
 use crate::Failed;
 use crate::compare::stage::Stage;
 
-const NODE: &str = include_str!("../../../../tests/it/support/rabbitmq.sh");
+const NODE: &str = include_str!("../../../../tests/support/src/rabbitmq.sh");
 
 pub(super) struct RabbitMq {
     port: u16,

@@ -1,0 +1,3 @@
+//! The integration tests of the configuration. They need no gateway and no database.
+
+mod config;

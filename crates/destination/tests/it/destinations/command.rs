@@ -1,0 +1,319 @@
+//! Forwards to a local command. `command/configuration.rs` has what `check` says.
+
+mod configuration;
+
+use std::collections::BTreeMap;
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::json;
+use tempfile::TempDir;
+use tokio::io::{AsyncBufReadExt, BufReader};
+
+use super::stage::{Stage, forward};
+use super::{Fault, Received, SECRET, Server};
+use crate::support::eventually::eventually;
+use crate::support::gateway::{Signed, client, toml};
+use crate::support::postgres::{TestDatabase, database};
+use crate::support::work::{attempts, deaths, last_error, number, tried};
+
+super::conformance::conformance!(Script);
+
+/// Stores its variables and its input in a new folder, and lists that in `log`.
+const STORE: &str = "run=$(mktemp -d ./run-XXXXXX); env >$run/env; cat >$run/body; echo $run >>log";
+
+/// A folder with the program `program`, which is a link to one of its versions.
+struct Script {
+    folder: TempDir,
+    fault: Fault,
+}
+
+fn executable(file: &Path, text: &str) {
+    std::fs::write(file, text).unwrap();
+    std::fs::set_permissions(file, std::fs::Permissions::from_mode(0o755)).unwrap();
+}
+
+impl Script {
+    fn of(text: &str, fault: Fault) -> Self {
+        let script = Self { folder: tempfile::tempdir().unwrap(), fault };
+        executable(&script.file("first"), text);
+        executable(&script.file("mended"), &format!("#!/bin/sh\n{STORE}"));
+        symlink("first", script.file("program")).unwrap();
+        script
+    }
+
+    fn file(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    fn read(&self, name: &str) -> String {
+        std::fs::read_to_string(self.file(name)).unwrap_or_default()
+    }
+
+    /// Waits until the script has written this file.
+    async fn wrote(&self, name: &str) {
+        eventually(name, true, async || self.read(name).ends_with('\n')).await;
+    }
+
+    /// Whether the process whose id is in this file runs. Collecting an orphan is up to the system's first process.
+    fn runs(&self, name: &str) -> bool {
+        let pid = self.read(name).trim().parse::<u32>().unwrap();
+        std::fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "))
+    }
+}
+
+impl Server for Script {
+    const UNREACHABLE: &str = "not started: ";
+    const DEDUPLICATES: bool = false;
+    const KEY_TTL: Duration = Duration::from_secs(24 * 3600);
+    const REFUSAL: Option<i32> = None;
+
+    async fn with(fault: Fault) -> Option<Self> {
+        let text = match fault {
+            Fault::None => format!("#!/bin/sh\n{STORE}"),
+            Fault::Unreachable => "\0a program for another system".to_owned(),
+            Fault::Refusing => "#!/bin/sh\necho \"$TOKEN is wrong\" >&2; exit 1".to_owned(),
+            Fault::LosesAnswer => format!("#!/bin/sh\n{STORE}; kill -s KILL $$"),
+        };
+        Some(Self::of(&text, fault))
+    }
+
+    async fn recover(&mut self) {
+        symlink("mended", self.file("next")).unwrap();
+        std::fs::rename(self.file("next"), self.file("program")).unwrap();
+    }
+
+    fn settings(&self) -> String {
+        let breaker = if self.fault == Fault::Unreachable { "breaker = true" } else { "" };
+        let (program, folder) = (self.file("program"), self.folder.path());
+        format!("command = [{program:?}, 'a b']\ncommand_dir = {folder:?}\ncommand_env.TOKEN.env = 'GIVEN'\n{breaker}")
+    }
+
+    fn variables(&self) -> Vec<(String, String)> {
+        [("GIVEN", SECRET), ("HOME", "/home/of-the-gateway"), ("OTHER", "x")]
+            .map(|(a, b)| (a.to_owned(), b.to_owned()))
+            .to_vec()
+    }
+
+    async fn received(&self) -> Vec<Received> {
+        let header = |line: &str| {
+            let (name, value) = line.split_once('=').filter(|(name, _)| name.starts_with("HOOKGATE_"))?;
+            Some((name.trim_start_matches("HOOKGATE_HEADER_").to_lowercase().replace('_', "-"), value.to_owned()))
+        };
+        let received = |run: &str| Received {
+            headers: self.read(&format!("{run}/env")).lines().filter_map(header).collect(),
+            body: std::fs::read(self.file(run).join("body")).unwrap(),
+        };
+        self.read("log").lines().map(received).collect()
+    }
+}
+
+/// Starts a gateway whose forward runs these lines of shell, and does not retry by itself.
+async fn running(lines: &str, more: &str) -> Stage<Script> {
+    let script = Script::of(&format!("#!/bin/sh\n{lines}"), Fault::None);
+    let forward = forward(&script, "app", "*", &format!("retry = ['1h', '1h']\n{more}"));
+    Stage::of(script, database().await, &forward).await
+}
+
+async fn output(stage: &Stage<Script>) -> String {
+    let last = "select coalesce(output, '') from hookgate.attempts order by ended_at desc limit 1";
+    sqlx::query_scalar(last).fetch_one(&stage.pool).await.unwrap()
+}
+
+#[tokio::test]
+async fn a_program_gets_its_arguments_and_only_its_own_variables() {
+    let script = "transform = 'event => ({ args: [event.body.ref] })'";
+    let stage = running("env >env; printf '%s|' \"$@\" >args", script).await;
+    let event = Signed::github("evt_1", "push", r#"{"ref":"$(touch made); *"}"#);
+    stage.post(&event.with("proxy", "http://theirs").with("ld-preload", "theirs.so")).await;
+    stage.settle().await;
+    assert_eq!(stage.server.read("args"), "a b|$(touch made); *|");
+    let env = stage.server.read("env");
+    let env: BTreeMap<&str, &str> = env.lines().filter_map(|line| line.split_once('=')).collect();
+    let is_foreign = |name: &&str| !name.starts_with("HOOKGATE_") && !["PWD", "SHLVL", "_"].contains(name);
+    assert_eq!(env.keys().copied().filter(is_foreign).collect::<Vec<_>>(), ["HOME", "PATH", "TOKEN"]);
+    let names = ["HOME", "TOKEN", "HOOKGATE_EVENT_ID", "HOOKGATE_HEADER_PROXY", "HOOKGATE_TENANT"];
+    assert_eq!(names.map(|name| env[name]), ["/home/of-the-gateway", SECRET, "evt_1", "http://theirs", ""]);
+    stage.gateway.shutdown().await;
+}
+
+#[tokio::test]
+async fn neither_a_large_body_nor_much_output_blocks_a_program() {
+    let lines = "[ $HOOKGATE_EVENT_ID = unread ] && exit\n\
+                 head -c 300000 /dev/zero | tr '\\0' x; head -c 300000 /dev/zero | tr '\\0' y >&2; wc -c >size";
+    let stage = running(lines, "").await;
+    let body = format!("\"{}\"", "z".repeat(400_000));
+    for id in ["unread", "read"] {
+        stage.post(&Signed::github(id, "push", format!("{{\"{id}\":{body}}}"))).await;
+        stage.settle().await;
+    }
+    assert_eq!(attempts(&stage.pool).await, vec![(1, "ok".to_owned()); 2]);
+    assert_eq!(stage.server.read("size").trim(), "400011");
+    let output = output(&stage).await;
+    assert!(output.len() < 20_000 && output.contains("left out") && output.contains("yyy"));
+    stage.gateway.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_failure_is_named_without_secrets_and_only_a_listed_status_is_final() {
+    let lines = "echo \"with $TOKEN\"; printf 'first\\nno luck with %s\\n\\n' $TOKEN >&2; exit $(cat status)";
+    let mut stage = running(lines, "permanent_exits = [65]").await;
+    std::fs::write(stage.server.file("status"), "3").unwrap();
+    let id = stage.send("evt_1").await;
+    assert_eq!(stage.first_attempt().await, ("failed".to_owned(), None));
+    let error = last_error(&stage.pool).await;
+    assert!(error.ends_with("program` exited with status 3: no luck with ***"), "{error}");
+    let output = output(&stage).await;
+    assert_eq!(output.matches("with ***\n").count(), 2, "{output}");
+
+    std::fs::write(stage.server.file("status"), "65").unwrap();
+    stage.settle().await;
+    assert_eq!(attempts(&stage.pool).await, tried(&["failed", "permanent"]));
+    let sent = client().get(stage.api(&format!("deliveries/{id}/sent"))).send().await.unwrap().text().await.unwrap();
+    assert!(sent.contains("passed the original on") && !sent.contains("Nothing was sent"), "{sent}");
+
+    // A deploy has removed the program for a moment.
+    std::fs::remove_file(stage.server.file("program")).unwrap();
+    stage.send("evt_2").await;
+    eventually("it is missed", true, async || last_error(&stage.pool).await.contains("No such file")).await;
+    stage.recover().await;
+    assert_eq!((stage.server.received().await.len(), deaths(&stage.pool).await.len()), (1, 1));
+    stage.gateway.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_timeout_ends_the_group_and_says_that_the_work_may_be_done() {
+    let lines = "trap 'echo cleaned up; exit 0' TERM; sleep 600 >/dev/null 2>&1 & echo $! >child; wait";
+    let stage = running(lines, "timeout = '2s'").await;
+    stage.send("evt_1").await;
+    assert_eq!(stage.first_attempt().await, ("timeout".to_owned(), None));
+    let error = last_error(&stage.pool).await;
+    assert!(error.contains("may have done") && error.contains("raise `forward.app.timeout`"), "{error}");
+    // On a very busy machine, the time may be over before the script has begun.
+    if !stage.server.read("child").is_empty() {
+        assert!(!stage.server.runs("child") && output(&stage).await.contains("cleaned up"));
+    }
+    stage.gateway.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_success_ends_what_holds_the_output_and_runs_do_not_overlap() {
+    let lines = "mkdir busy || exit\n\
+                 [ $HOOKGATE_EVENT_ID = evt_0 ] && { sleep 600 & echo $! >child; }\n\
+                 cat >/dev/null; rmdir busy";
+    let stage = running(lines, "[handler_defaults]\nconcurrency = 50").await;
+    assert!(stage.settings.to_toml().contains("concurrency = 1\n"));
+    for n in 0..4 {
+        stage.send(&format!("evt_{n}")).await;
+    }
+    stage.settle().await;
+    assert_eq!(attempts(&stage.pool).await, vec![(1, "ok".to_owned()); 4]);
+    assert!(!stage.server.runs("child"));
+    let told = "select count(*) from hookgate.attempts where output like '%ended the background processes%'";
+    assert!(number(&stage.pool, told).await >= 1);
+    stage.gateway.shutdown().await;
+}
+
+#[tokio::test]
+async fn the_caller_of_a_command_gets_what_the_program_printed() {
+    let token = "token-of-the-bot-01";
+    let more =
+        format!("hold = true\n[source.pay]\nprovider = 'api'\nsecrets = [{{ name = 'bot', literal = '{token}' }}]");
+    let stage = running("echo working >&2; cat", &more).await;
+    let to = format!("http://{}/in/pay", stage.gateway.ingest_addr().unwrap());
+    let request = client().post(to).bearer_auth(token).header("idempotency-key", "k").header("prefer", "wait=25");
+    let answer = request.json(&json!({ "refund": 7 })).send().await.unwrap().text().await.unwrap();
+    assert!(answer.contains(r#""refund":7"#) && !answer.contains("working"), "{answer}");
+    stage.gateway.shutdown().await;
+}
+
+/// It prints while it cleans up, which must not kill it although nobody reads that any more.
+const ENDLESS: &str = "trap 'echo stopping; echo >cleaned; exit 1' TERM; sleep 600 & echo $! >child; wait";
+/// A program gets its input only once the watchdog knows its group. A gateway that is killed sooner leaves it running.
+const WATCHED: &str = "cat >/dev/null";
+
+#[tokio::test]
+async fn a_shutdown_ends_the_group_and_keeps_its_output() {
+    let script = Script::of(&format!("#!/bin/sh\n{ENDLESS}"), Fault::None);
+    let (database, forward) = (database().await, forward(&script, "app", "*", ""));
+    let text = toml(&database, &forward).replace("shutdown_grace = \"5s\"", "shutdown_grace = \"100ms\"");
+    let variables = script.variables().into_iter().collect();
+    let settings = hookgate::config::Settings::from_toml(&text, &variables, hookgate::config::Mode::Dev).unwrap();
+    let gateway = hookgate::Gateway::builder().settings(settings).start().await.unwrap();
+    Signed::stripe_event("evt_1", "a.b", "in_1").insist(gateway.ingest_addr().unwrap()).await;
+    script.wrote("child").await;
+    gateway.shutdown().await;
+    assert!(!script.runs("child"));
+    let pool = database.pool().await;
+    assert_eq!(attempts(&pool).await, tried(&["lost"]));
+    assert_eq!(number(&pool, "select count(*) from hookgate.attempts where output like '%stopping%'").await, 1);
+}
+
+#[tokio::test]
+async fn a_cancellation_ends_the_group_and_keeps_its_output() {
+    let cancel = async |order: &str| {
+        let stage = running(ENDLESS, &format!("order = '{order}'")).await;
+        let request = json!({ "delivery": stage.send("evt_1").await, "running": true });
+        stage.server.wrote("child").await;
+        client().post(stage.api("jobs/cancel")).json(&request).send().await.unwrap().error_for_status().unwrap();
+        eventually("its output is kept", true, async || output(&stage).await.contains("stopping")).await;
+        assert!(!stage.server.runs("child"));
+        assert_eq!(attempts(&stage.pool).await, tried(&["cancelled"]));
+        stage.gateway.shutdown().await;
+    };
+    tokio::join!(cancel("none"), cancel("lane"));
+}
+
+/// Starts the gateway's program in another folder than the script's, and returns it while the script runs.
+async fn program_running(script: &Script, database: &TestDatabase, event: &str) -> tokio::process::Child {
+    let forward = "[[forward]]\nname = 'app'\nfrom = '*'\ncommand = ['./program']";
+    let text = toml(database, forward).replace("shutdown_grace = \"5s\"", "shutdown_grace = \"100ms\"");
+    std::fs::write(script.file("hookgate.toml"), text).unwrap();
+    let mut gateway = tokio::process::Command::new(crate::support::built::hookgate());
+    gateway.arg("dev").arg("--config").arg(script.file("hookgate.toml")).current_dir("/").env_clear();
+    let mut gateway = gateway.stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true).spawn().unwrap();
+    let mut lines = BufReader::new(gateway.stdout.take().unwrap()).lines();
+    let line = lines.next_line().await.unwrap().expect("the gateway starts");
+    Signed::stripe_event(event, "a.b", event).insist(line.split('/').nth(2).unwrap().parse().unwrap()).await;
+    tokio::spawn(async move { while let Ok(Some(_)) = lines.next_line().await {} });
+    script.wrote("child").await;
+    gateway
+}
+
+#[tokio::test]
+async fn the_group_ends_when_the_gateway_is_killed_and_paths_begin_at_the_file() {
+    let (script, database) = (Script::of(&format!("#!/bin/sh\n{WATCHED}; {ENDLESS}"), Fault::None), database().await);
+    program_running(&script, &database, "evt_1").await.kill().await.unwrap();
+    script.wrote("cleaned").await;
+    eventually("the child has ended", false, async || script.runs("child")).await;
+}
+
+#[tokio::test]
+async fn a_program_that_outlasts_the_gateway_gets_one_term_and_then_kill() {
+    let lines = "#!/bin/sh\ntrap 'echo TERM >>signals' TERM; echo $$ >child\n\
+                 for _ in 1 2 3; do sleep 600 & wait; done";
+    let (script, database) = (Script::of(lines, Fault::None), database().await);
+    let mut gateway = program_running(&script, &database, "evt_1").await;
+    kill_process(Pid::from_raw(gateway.id().unwrap().try_into().unwrap()).unwrap(), Signal::TERM).unwrap();
+    gateway.wait().await.unwrap();
+    eventually("the program has ended", false, async || script.runs("child")).await;
+    assert_eq!(script.read("signals"), "TERM\n");
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn no_run_begins_beside_that_of_a_killed_gateway() {
+    let lines = "[ $HOOKGATE_EVENT_ID = evt_2 ] && { echo second >>order; exit; }\n\
+                 trap 'sleep 1; echo first >>order; exit 1' TERM; sleep 600 & echo $! >child; wait";
+    let lines = format!("#!/bin/sh\n{WATCHED}; {lines}");
+    // With a database of its own, the next gateway never takes over the first job.
+    let (script, first, second) = (Script::of(&lines, Fault::None), database().await, database().await);
+    program_running(&script, &first, "evt_1").await.kill().await.unwrap();
+    let mut next = program_running(&script, &second, "evt_2").await;
+    eventually("the next has run", true, async || script.read("order").contains("second")).await;
+    assert!(script.read("order").starts_with("first\n"));
+    next.kill().await.unwrap();
+}

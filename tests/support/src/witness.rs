@@ -1,0 +1,45 @@
+//! A handler that reports its runs to the test.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use hookgate::{Context, Handler, HandlerError, Named, Raw};
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+use uuid::Uuid;
+
+/// The timeout for a handler call to start. Calls normally start much sooner.
+const TIME_LIMIT: Duration = Duration::from_secs(20);
+
+/// Receives the delivery id of each call to a `witness` handler.
+pub struct Runs(UnboundedReceiver<Uuid>);
+
+impl Runs {
+    /// Waits for the next run. Returns the id of its delivery.
+    pub async fn next(&mut self) -> String {
+        let run = tokio::time::timeout(TIME_LIMIT, self.0.recv()).await;
+        run.expect("the handler never ran").expect("the handler is there").to_string()
+    }
+
+    /// Returns the delivery id of the next unread handler call, if any, without waiting.
+    pub fn another(&mut self) -> Option<String> {
+        self.0.try_recv().ok().map(|id| id.to_string())
+    }
+}
+
+/// A handler that succeeds. Also returns its runs, each with the id of its delivery.
+pub fn witness(handler: Named) -> (Handler, Runs) {
+    failing_first(handler, 0, || HandlerError::because("never"))
+}
+
+/// Like `witness`, but the handler's first `failures` calls return `error()`.
+pub fn failing_first(handler: Named, failures: u32, error: fn() -> HandlerError) -> (Handler, Runs) {
+    let (told, runs) = unbounded_channel();
+    let left = Arc::new(AtomicU32::new(failures));
+    let handler = handler.run(move |_: Raw, cx: &mut Context| {
+        let _ = told.send(cx.delivery().id());
+        let fails = left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)).is_ok();
+        async move { if fails { Err(error()) } else { Ok(()) } }
+    });
+    (handler, Runs(runs))
+}
