@@ -8,33 +8,32 @@
 //! - The id of the `record` span is the second half of the delivery's id. This span is the parent of all attempts.
 
 mod collector;
-mod json;
+mod messages;
 mod otlp;
-mod protobuf;
 mod trouble;
 
-use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime};
 
 use futures_util::future::BoxFuture;
-use rustls::ClientConfig;
+use opentelemetry_proto::tonic::common::v1::KeyValue;
+pub use opentelemetry_proto::tonic::trace::v1::span::SpanKind;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use collector::{BoxError, Collector};
-use hookgate_base::outbound::Resolver;
+use collector::Collector;
 use hookgate_config::Traces;
 use hookgate_config::internal::*;
+use hookgate_net::dialer::Dialer;
+use messages::Ended;
+pub use messages::{attribute, number};
 
 /// The header that names a trace and the span that the request belongs to.
 pub const TRACEPARENT: &str = "traceparent";
 
-/// OTLP's status code for a span that failed.
-const STATUS_ERROR: u64 = 2;
 /// How long the gateway waits at shutdown for queued spans to be sent to the collector.
 const FAREWELL: Duration = Duration::from_secs(2);
 
@@ -93,62 +92,9 @@ pub struct Span {
     pub started: SystemTime,
     /// The span's attributes. They contain only configured names, hookgate's own ids and fixed labels, never values
     /// from a request.
-    pub attributes: Vec<Attribute>,
+    pub attributes: Vec<KeyValue>,
     /// A fixed label that says why the work failed.
     pub error: Option<&'static str>,
-}
-
-/// OpenTelemetry's `SpanKind`. The discriminants are the numbers that OTLP uses.
-#[derive(Debug, Clone, Copy)]
-pub enum SpanKind {
-    /// The span covers the handling of an incoming request.
-    Server = 2,
-    /// The span covers an outgoing request.
-    Client = 3,
-    /// The span queues work to be processed later.
-    Producer = 4,
-    /// Processes work that a `Producer` span created.
-    Consumer = 5,
-}
-
-/// An attribute of a span, or of the process.
-#[derive(Debug)]
-pub struct Attribute {
-    key: Cow<'static, str>,
-    value: AttributeValue,
-}
-
-#[derive(Debug)]
-enum AttributeValue {
-    Text(String),
-    Number(i64),
-}
-
-pub fn attribute(key: impl Into<Cow<'static, str>>, value: impl fmt::Display) -> Attribute {
-    Attribute { key: key.into(), value: AttributeValue::Text(value.to_string()) }
-}
-
-pub fn number(key: &'static str, value: impl Into<i64>) -> Attribute {
-    Attribute { key: key.into(), value: AttributeValue::Number(value.into()) }
-}
-
-/// A span with the time of its end.
-struct Ended {
-    span: Span,
-    at: SystemTime,
-}
-
-/// A time as OTLP counts it.
-fn nanos(at: SystemTime) -> u64 {
-    at.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos() as u64
-}
-
-/// What a collector says in the body of its response.
-#[derive(Default)]
-struct Answer {
-    /// The number of spans that it rejected, although its status is a success.
-    rejected: u64,
-    message: String,
 }
 
 enum Item {
@@ -171,13 +117,8 @@ pub struct Tracer {
 
 impl Tracer {
     /// Creates a tracer and the background task that exports its spans. Returns `None` if tracing is not configured.
-    /// `tls` is called only for a collector that is reached by HTTPS.
-    pub fn new(
-        traces: &Traces,
-        resolver: Resolver,
-        tls: impl FnOnce() -> Result<ClientConfig, BoxError>,
-    ) -> Option<(Self, BoxFuture<'static, ()>)> {
-        let collector = Collector::new(traces.url()?, traces, resolver, tls);
+    pub fn new(traces: &Traces, dialer: &Dialer) -> Option<(Self, BoxFuture<'static, ()>)> {
+        let collector = Collector::new(traces.url()?, traces, dialer);
         let (sender, queue) = mpsc::channel(traces.standard().queue);
         let lost = Arc::<AtomicU64>::default();
         let closing = CancellationToken::new();
@@ -216,7 +157,7 @@ impl Tracer {
     pub fn end(&self, span: Span) {
         if span.context.is_sampled
             && let Err(mpsc::error::TrySendError::Full(_)) =
-                self.queue.try_send(Item::Span(Box::new(Ended { span, at: SystemTime::now() })))
+                self.queue.try_send(Item::Span(Box::new(messages::ended(span, SystemTime::now()))))
         {
             self.lost.fetch_add(1, Ordering::Relaxed);
         }

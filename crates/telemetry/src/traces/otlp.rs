@@ -10,9 +10,10 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use super::collector::{BoxError, Collector};
+use super::Item;
+use super::collector::Collector;
+use super::messages::{self, Ended};
 use super::trouble::{Trouble, TroubleLog};
-use super::{Ended, Item};
 use hookgate_config::Traces;
 use hookgate_config::internal::*;
 
@@ -34,10 +35,10 @@ pub(super) struct Exporter {
 
 impl Exporter {
     /// Sends spans until every tracer is dropped, or the collector fails while the gateway stops.
-    pub(super) async fn run(mut self, collector: Result<Collector, BoxError>) {
+    pub(super) async fn run(mut self, collector: Result<Collector, Trouble>) {
         let mut collector = match collector {
             Ok(collector) => collector,
-            Err(error) => return self.log.ended(Err(Trouble::Client(error))),
+            Err(trouble) => return self.log.ended(Err(trouble)),
         };
         while let Some(first) = self.queue.recv().await {
             let mut item = Some(first);
@@ -55,7 +56,7 @@ impl Exporter {
                 }
                 item = timeout_at(due, self.queue.recv()).await.ok().flatten();
             }
-            let pause = if spans.is_empty() { None } else { self.export(&mut collector, &spans).await };
+            let pause = if spans.is_empty() { None } else { self.export(&mut collector, spans).await };
             match self.lost.swap(0, Ordering::Relaxed) {
                 0 => {}
                 spans => self.log.ended(Err(Trouble::TooMany(spans))),
@@ -69,12 +70,13 @@ impl Exporter {
     }
 
     /// Sends a batch. If the collector is still failing when the batch is given up, returns when to send the next.
-    async fn export(&mut self, collector: &mut Collector, spans: &[Ended]) -> Option<Instant> {
+    async fn export(&mut self, collector: &mut Collector, spans: Vec<Ended>) -> Option<Instant> {
+        let request = messages::request(&collector.resource, spans);
         let deadline = Instant::now() + self.traces.standard().patience;
         let mut backoff = FIRST_BACKOFF;
         loop {
             let timeout = self.traces.standard().timeout.min(deadline.saturating_duration_since(Instant::now()));
-            let trouble = match collector.send(spans, timeout).await {
+            let trouble = match collector.send(&request, timeout).await {
                 Err(trouble) if trouble.is_transient() => trouble,
                 sent => {
                     self.log.ended(sent);

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use http::StatusCode;
 
-use super::collector::BoxError;
+use hookgate_net::failure::BoxError;
 
 /// A trouble is over after this long without it. Otherwise a collector that refuses every second request would flood
 /// the log.
@@ -15,14 +15,14 @@ const QUIET: Duration = Duration::from_secs(60);
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Trouble {
-    #[error("the HTTP client can't be created; for https, are CA certificates installed?")]
+    #[error("the spans can't be sent")]
     Client(#[source] BoxError),
     #[error("the collector can't be reached; it must take OTLP over HTTP, usually on port 4318")]
-    Unreachable(#[source] reqwest::Error),
+    Unreachable(#[source] BoxError),
     #[error("the collector answered {status}{}", quoted(.message))]
     Refused { status: StatusCode, wait: Option<Duration>, message: String },
     #[error("the collector rejected {spans} of the spans{}", quoted(.message))]
-    Rejected { spans: u64, message: String },
+    Rejected { spans: i64, message: String },
     #[error("the collector accepted the spans{}", quoted(.0))]
     Remark(String),
     #[error("the queue was full for {0} of the spans, because the collector is too slow; lower `traces.sample`")]
