@@ -3,9 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use jsonschema_regex::to_standard_regex;
 use regex::Regex;
 use serde::Deserialize;
-use serde_json::{Map, Value};
+use serde_json::{Map, Number, Value};
 
 use crate::reader::{Entry, Reader, Stop};
 use crate::value;
@@ -38,10 +39,10 @@ pub struct Schema {
     pub choices: Option<Vec<Value>>,
     #[serde(rename = "const")]
     pub constant: Option<Value>,
-    pub minimum: Option<f64>,
-    pub maximum: Option<f64>,
-    pub exclusive_minimum: Option<f64>,
-    pub exclusive_maximum: Option<f64>,
+    pub minimum: Option<Number>,
+    pub maximum: Option<Number>,
+    pub exclusive_minimum: Option<Number>,
+    pub exclusive_maximum: Option<Number>,
     pub min_length: Option<usize>,
     pub max_length: Option<usize>,
     pub pattern: Option<TextPattern>,
@@ -70,14 +71,25 @@ pub enum Kind {
     Null,
 }
 
-/// `None` if it uses what the crate `regex` lacks, such as a lookahead. It is then not enforced.
+/// A regular expression of ECMA 262, in which `\d`, `\w` and `\b` know only ASCII. Matching takes linear time.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(from = "String")]
-pub struct TextPattern(pub Option<Regex>);
+pub struct TextPattern {
+    pub written: String,
+    /// `None` if it needs backtracking, as a lookahead does. It is then not enforced.
+    regex: Option<Regex>,
+}
 
 impl From<String> for TextPattern {
     fn from(written: String) -> Self {
-        Self(Regex::new(&written).ok())
+        let regex = to_standard_regex(&written).ok().and_then(|translated| Regex::new(&translated).ok());
+        Self { written, regex }
+    }
+}
+
+impl TextPattern {
+    pub fn refuses(&self, text: &str) -> bool {
+        self.regex.as_ref().is_some_and(|regex| !regex.is_match(text))
     }
 }
 
@@ -118,7 +130,7 @@ impl Schema {
             inner.push(schema);
         }
         let own = self.other.keys().map(String::as_str).filter(|keyword| !ANNOTATIONS.contains(keyword));
-        let unread = matches!(self.pattern, Some(TextPattern(None))).then_some("pattern");
+        let unread = matches!(self.pattern, Some(TextPattern { regex: None, .. })).then_some("pattern");
         own.chain(unread).chain(inner.into_iter().flat_map(Self::unenforced)).collect()
     }
 }

@@ -3,7 +3,9 @@
 //! A model that repeats a call writes it anew, perhaps with its members in another order or with `7.0` for `7`. In the
 //! one form, both calls have the same bytes, and so the same fingerprint.
 
-use serde_json::{Map, Value};
+use std::cmp::Ordering;
+
+use serde_json::{Map, Number, Value};
 
 use hookgate_config::tool::schema::{Additional, Kind, Schema};
 
@@ -128,11 +130,11 @@ fn compare(value: &Value, schema: &Schema, at: &str, faults: &mut Vec<String>) {
         faults.push(each.join(", or else "));
     }
     match value {
-        Value::Number(number) => compare_number(number.as_f64().unwrap_or_default(), schema, at, faults),
+        Value::Number(number) => compare_number(number, schema, at, faults),
         Value::String(text) => {
             compare_length(text.chars().count(), (schema.min_length, schema.max_length), at, "characters", faults);
-            let pattern = schema.pattern.as_ref().and_then(|pattern| pattern.0.as_ref());
-            faults.extend(pattern.filter(|it| !it.is_match(text)).map(|it| format!("`{at}` must match {it}")));
+            let unmatched = schema.pattern.as_ref().filter(|pattern| pattern.refuses(text));
+            faults.extend(unmatched.map(|pattern| format!("`{at}` must match {}", pattern.written)));
         }
         Value::Array(items) => {
             compare_length(items.len(), (schema.min_items, schema.max_items), at, "items", faults);
@@ -145,12 +147,17 @@ fn compare(value: &Value, schema: &Schema, at: &str, faults: &mut Vec<String>) {
     }
 }
 
-fn compare_number(number: f64, schema: &Schema, at: &str, faults: &mut Vec<String>) {
+fn compare_number(number: &Number, schema: &Schema, at: &str, faults: &mut Vec<String>) {
+    // As floats, neighbouring integers of 19 digits would be equal.
+    let against = |bound: &Number| match number.as_i128().zip(bound.as_i128()) {
+        Some((number, bound)) => number.cmp(&bound),
+        None => number.as_f64().partial_cmp(&bound.as_f64()).unwrap_or(Ordering::Equal),
+    };
     let broken = [
-        ("at least", schema.minimum.filter(|bound| number < *bound)),
-        ("at most", schema.maximum.filter(|bound| number > *bound)),
-        ("above", schema.exclusive_minimum.filter(|bound| number <= *bound)),
-        ("below", schema.exclusive_maximum.filter(|bound| number >= *bound)),
+        ("at least", schema.minimum.as_ref().filter(|bound| against(bound).is_lt())),
+        ("at most", schema.maximum.as_ref().filter(|bound| against(bound).is_gt())),
+        ("above", schema.exclusive_minimum.as_ref().filter(|bound| against(bound).is_le())),
+        ("below", schema.exclusive_maximum.as_ref().filter(|bound| against(bound).is_ge())),
     ];
     faults.extend(broken.into_iter().filter_map(|(how, bound)| Some(format!("`{at}` must be {how} {}", bound?))));
 }
@@ -208,6 +215,7 @@ mod tests {
             (json!({"maximum": 1}), "1", "1.5", "`a` must be at most 1"),
             (json!({"exclusiveMinimum": 0}), "0.1", "0", "`a` must be above 0"),
             (json!({"exclusiveMaximum": 2}), "1", "2", "`a` must be below 2"),
+            (json!({"maximum": 1_u64 << 62}), "4611686018427387904", "4611686018427387905", "`a` must be at most 46"),
             (json!({"maxLength": 2}), "\"äö\"", "\"abc\"", "`a` may have at most 2 characters"),
             (json!({"pattern": "^A-[0-9]+$"}), "\"A-7\"", "\"A-7\\n\"", "`a` must match ^A-[0-9]+$"),
             (json!({"minItems": 2}), "[1, 2]", "[1]", "`a` needs at least 2 items"),
@@ -220,6 +228,39 @@ mod tests {
             assert!(with(fits).is_ok(), "{schema}: {:?}", with(fits));
             assert!(with(unfit).is_err_and(|said| said.starts_with(fault)), "{schema}: {:?}", with(unfit));
         }
+    }
+
+    #[test]
+    fn a_pattern_means_what_it_does_in_ecma_262() {
+        let long = format!("{}!", "a".repeat(10_000));
+        for (pattern, fits, unfit) in [
+            (r"^A-\d+$", "A-1001", "A-１００１"),
+            (r"^[\d-]+$", "1-2", "١-٢"),
+            (r"^\D$", "１", "1"),
+            (r"^\w+$", "a_1", "é"),
+            (r"^\W$", "é", "e"),
+            (r"^\s$", "\u{feff}", "\u{85}"),
+            (r"^\S+$", "\u{85}", "a\u{feff}"),
+            (r"\ba", "éa", "ea"),
+            (r"\Ba", "ea", "éa"),
+            ("^a$", "a", "a\n"),
+            ("^a.$", "ab", "a\r"),
+            ("^[a&&b]$", "&", "c"),
+            // An engine that backtracks would never finish.
+            ("^(a+)+$", "aa", &long),
+        ] {
+            let schema = json!({"properties": {"a": {"pattern": pattern}}});
+            let with = |text: &str| read(schema.clone(), &json!({ "a": text }).to_string());
+            assert!(with(fits).is_ok(), "{pattern}");
+            assert_eq!(with(unfit), Err(format!("`a` must match {pattern}")));
+        }
+    }
+
+    /// A dependency that switches on `float_roundtrip` or `arbitrary_precision` of `serde_json` fails this. The repeat of
+    /// an earlier call would then have another key, or another fingerprint.
+    #[test]
+    fn a_long_fraction_is_read_as_in_stored_keys() {
+        assert_eq!(read(json!({}), r#"{"a": 90.42225290942383}"#).unwrap().text("a").unwrap(), "90.42225290942385");
     }
 
     proptest! {
