@@ -1,6 +1,11 @@
 //! `man`: prints one manual page with every command, in [roff](https://man7.org/linux/man-pages/man7/groff_man.7.html).
+//! `clap_mangen` would write a page for each command, so it only renders the options.
+
+use std::collections::HashSet;
 
 use clap::{Arg, Command};
+use clap_mangen::Man;
+use clap_mangen::roff::{Roff, bold, roman};
 
 use super::help;
 use hookgate_operations::terminal::Invocation;
@@ -10,11 +15,11 @@ use hookgate_operations::terminal::exit::{Exit, Failure};
 const OPERATOR_API: &str = "Operator API";
 
 /// Left-aligns the text and turns hyphenation off, so that a name is never split. The macros reset the first two
-/// requests from the string and the register.
+/// requests from the string and the register. `Aq` is how `clap_mangen` writes an apostrophe.
 const HEAD: &str = concat!(
     ".TH HOOKGATE 1 \"\" \"hookgate ",
     env!("CARGO_PKG_VERSION"),
-    "\" \"User Commands\"\n.ad l\n.nh\n.ds AD l\n.nr HY 0\n.SH NAME\nhookgate \\- webhook gateway\n"
+    "\" \"User Commands\"\n.ad l\n.nh\n.ds AD l\n.nr HY 0\n.ds Aq \\(aq\n.SH NAME\nhookgate \\- webhook gateway\n"
 );
 
 const ENVIRONMENT: [(&str, &str); 6] = [
@@ -45,14 +50,11 @@ fn page(mut program: Command) -> String {
     page.heading("SH", "DESCRIPTION");
     page.text(&about(&program));
     page.heading("SH", "OPTIONS");
-    program.get_arguments().for_each(|option| page.option(option));
+    page.options(&program, |_| true);
     page.heading("SS", OPERATOR_API);
-    let mut shared = Vec::new();
-    for option in with_descendants(&program).into_iter().flat_map(Command::get_arguments) {
-        if option.get_help_heading() == Some(OPERATOR_API) && !shared.contains(&option.get_id()) {
-            shared.push(option.get_id());
-            page.option(option);
-        }
+    let mut seen = HashSet::new();
+    for command in with_descendants(&program) {
+        page.options(command, |option| is_shared(option) && seen.insert(option.get_id().clone()));
     }
     for (title, names) in groups {
         page.heading("SH", &format!("COMMANDS: {}", title.to_uppercase()));
@@ -69,7 +71,11 @@ fn page(mut program: Command) -> String {
     page.text(help::EXAMPLES.trim_start_matches("Examples:\n"));
     page.heading("SH", "SEE ALSO");
     page.text(concat!("The manual: ", env!("CARGO_PKG_REPOSITORY")));
-    page.0
+    page.0.chars().map(as_typed).collect()
+}
+
+fn is_shared(option: &Arg) -> bool {
+    option.get_help_heading() == Some(OPERATOR_API)
 }
 
 fn with_descendants(command: &Command) -> Vec<&Command> {
@@ -88,10 +94,8 @@ impl Page {
         self.heading("SS", command.get_bin_name().unwrap_or(command.get_name()));
         self.text(&about(command));
         self.usage(command);
-        let own = command.get_arguments().filter(|option| !option.is_global_set() && option.get_id() != "help");
-        let (shared, own): (Vec<_>, Vec<_>) = own.partition(|option| option.get_help_heading() == Some(OPERATOR_API));
-        own.into_iter().for_each(|option| self.option(option));
-        if !shared.is_empty() {
+        self.options(command, |option| !option.is_global_set() && option.get_id() != "help" && !is_shared(option));
+        if command.get_arguments().any(is_shared) {
             self.text("It takes the options for the operator API.");
         }
         if let Some(more) = command.get_after_long_help().or(command.get_after_help()) {
@@ -103,38 +107,25 @@ impl Page {
         let usage = command.clone().render_usage().to_string();
         for form in usage.trim_start_matches("Usage:").lines() {
             // `\:` allows a line break.
-            self.0 += &format!(".PP\n\\fB{}\\fR\n", escaped(form.trim()).replace('|', "|\\:"));
+            self.0 += &Roff::new().control("PP", []).text([bold(form.trim())]).to_roff().replace('|', "|\\:");
         }
     }
 
-    fn option(&mut self, option: &Arg) {
-        if option.is_hide_set() {
-            return;
-        }
-        let short = option.get_short().filter(|_| option.get_long().is_some());
-        let name = short.map_or_else(|| option.to_string(), |short| format!("-{short}, {option}"));
-        let help = option.get_long_help().or(option.get_help()).map(ToString::to_string).unwrap_or_default();
-        let mut meaning = help.split_whitespace().collect::<Vec<_>>().join(" ");
-        if option.get_action().takes_values() {
-            let defaults = option.get_default_values().iter().filter(|_| !option.is_hide_default_value_set());
-            let defaults: Vec<String> = defaults.map(|value| value.to_string_lossy().into_owned()).collect();
-            let possible = option.get_possible_values().into_iter().filter(|value| !value.is_hide_set());
-            let possible: Vec<String> = possible.map(|value| value.get_name().to_owned()).collect();
-            for (label, values) in [("default", defaults), ("possible values", possible)] {
-                if !values.is_empty() {
-                    meaning += &format!(" [{label}: {}]", values.join(", "));
-                }
-            }
-        }
-        self.item(&name, meaning.trim());
+    /// Adds the options that `is_wanted` accepts, without the heading that `clap_mangen` gives them.
+    fn options(&mut self, command: &Command, mut is_wanted: impl FnMut(&Arg) -> bool) {
+        let command = command.clone().mut_args(|it| if is_wanted(&it) { it.help_heading(None) } else { it.hide(true) });
+        let mut section = Vec::new();
+        // Writing to memory can't fail.
+        let _ = Man::new(command).render_options_section(&mut section);
+        self.0.extend(String::from_utf8_lossy(&section).split_once(".SH OPTIONS\n").map(|(_, options)| options));
     }
 
     fn heading(&mut self, level: &str, title: &str) {
-        self.0 += &format!(".{level} \"{}\"\n", escaped(title));
+        self.0 += &Roff::new().control(level, [&*title.replace('-', "\\-")]).to_roff();
     }
 
     fn item(&mut self, name: &str, meaning: &str) {
-        self.0 += &format!(".TP\n\\fB{}\\fR\n\\&{}\n", escaped(name), escaped(meaning));
+        self.0 += &Roff::new().control("TP", []).text([bold(name)]).text([roman(meaning)]).to_roff();
     }
 
     /// Adds paragraphs. A line that is indented is an example, and keeps its layout.
@@ -142,29 +133,23 @@ impl Page {
         for paragraph in text.split("\n\n") {
             let lines: Vec<&str> = paragraph.lines().collect();
             for lines in lines.chunk_by(|one, next| one.starts_with(' ') == next.starts_with(' ')) {
-                // `\&` keeps a leading full stop from beginning a request.
-                let block: Vec<String> = lines.iter().map(|line| format!("\\&{}\n", escaped(line))).collect();
                 let (begin, end) = if lines[0].starts_with(' ') { (".nf\n", ".fi\n") } else { ("", "") };
-                self.0 += &format!(".PP\n{begin}{}{end}", block.concat());
+                self.0 += &format!(".PP\n{begin}{}{end}", Roff::from(lines.join("\n")).to_roff());
             }
         }
     }
 }
 
-/// Escapes what roff would obey, or would typeset so that it can't be pasted into a shell.
-fn escaped(text: &str) -> String {
-    let each = text.chars().map(|character| match character {
-        '\\' => "\\e".to_owned(),
-        '-' => "\\-".to_owned(),
+/// Escapes what roff would typeset so that it can't be pasted into a shell.
+fn as_typed(character: char) -> String {
+    match character {
         '\'' => "\\(aq".to_owned(),
-        '"' => "\\(dq".to_owned(),
         '`' => "\\(ga".to_owned(),
         '^' => "\\(ha".to_owned(),
         '~' => "\\(ti".to_owned(),
         _ if character.is_ascii() => character.to_string(),
         _ => format!("\\[u{:04X}]", u32::from(character)),
-    });
-    each.collect()
+    }
 }
 
 #[cfg(test)]
@@ -174,13 +159,13 @@ mod tests {
     #[test]
     fn the_page_has_every_command_and_option() {
         let mut program = crate::cli::definition();
-        let page = page(program.clone());
+        let page = page(program.clone()).replace("\\-", "-");
         program.build();
         for command in &with_descendants(&program)[1..] {
-            let heading = format!(".SS \"{}\"\n", escaped(command.get_bin_name().unwrap()));
+            let heading = format!(".SS \"{}\"\n", command.get_bin_name().unwrap());
             assert_eq!(page.matches(&heading).count(), 1, "{heading}");
             for long in command.get_arguments().filter(|option| !option.is_hide_set()).filter_map(Arg::get_long) {
-                assert!(page.contains(&escaped(&format!("--{long}"))), "--{long} of {heading}");
+                assert!(page.contains(&format!("--{long}")), "--{long} of {heading}");
             }
         }
     }
@@ -189,6 +174,7 @@ mod tests {
     fn help_text_stays_text() {
         let mut page = Page(String::new());
         page.text(".env isn't read\n  a \\n →");
-        assert_eq!(page.0, ".PP\n\\&.env isn\\(aqt read\n.PP\n.nf\n\\&  a \\en \\[u2192]\n.fi\n");
+        let typed: String = page.0.chars().map(as_typed).collect();
+        assert_eq!(typed, ".PP\n\\&.env isn\\(aqt read\n.PP\n.nf\n  a \\\\n \\[u2192]\n.fi\n");
     }
 }
