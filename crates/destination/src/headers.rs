@@ -8,7 +8,7 @@ use super::sign::Signer;
 use super::{Route, indexes};
 use hookgate_base::headers::{is_kept, is_login, is_of_a_proxy, is_secret};
 use hookgate_base::hops;
-use hookgate_base::percent::percent_encoded;
+use hookgate_base::percent::{IN_HEADER, percent_encoded};
 use hookgate_config::internal::*;
 use hookgate_config::{ForwardSettings, Signing, is_of_a_hop, is_ours};
 use hookgate_deliver::handler::Delivery;
@@ -169,7 +169,7 @@ fn is_of_trace(name: &HeaderName) -> bool {
 /// Encodes text from a payload as a header value. Everything except visible ASCII is percent-encoded, which prevents
 /// header injection. Returns `None` if the value would be too long.
 pub(super) fn header_value(text: &str) -> Option<HeaderValue> {
-    let encoded = percent_encoded(text, |byte| byte.is_ascii_graphic() && *byte != b'%');
+    let encoded = percent_encoded(text, IN_HEADER);
     if encoded.len() > LONGEST_VALUE { None } else { HeaderValue::from_str(&encoded).ok() }
 }
 

@@ -3,13 +3,14 @@
 //! credentials, and so are never passed on.
 
 use hookgate_providers::{Provider, Scheme, find};
+use percent_encoding::percent_decode_str;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::sql::deliveries::{Sender, Stored};
 use hookgate_base::headers::{URL_KEY_REMOVED, is_sensitive};
-use hookgate_base::percent::percent_encoded;
+use hookgate_base::percent::{INVISIBLE, percent_encoded};
 
 /// The content type of the body that an event by GET is given.
 pub const FORM: &str = "application/x-www-form-urlencoded";
@@ -150,7 +151,7 @@ impl Envelope {
         ];
         // `%` is kept, so escapes that the sender wrote stay as they are.
         let values = values.into_iter();
-        let values = values.filter_map(|(name, value)| Some((name, percent_encoded(value?, u8::is_ascii_graphic))));
+        let values = values.filter_map(|(name, value)| Some((name, percent_encoded(value?, INVISIBLE))));
         let metadata =
             self.metadata.as_ref().filter(|metadata| metadata.as_object().is_some_and(|all| !all.is_empty()));
         values.chain(metadata.map(|metadata| ("hookgate-metadata", in_ascii(metadata))))
@@ -188,13 +189,5 @@ fn only(query: &str, is_kept: impl Fn(&str) -> bool) -> Option<String> {
 /// Decodes a parameter's name, as verification does.
 fn name(parameter: &str) -> String {
     let written = parameter.split('=').next().unwrap_or_default().replace('+', " ");
-    let mut parts = written.split('%');
-    let mut name = parts.next().unwrap_or_default().as_bytes().to_vec();
-    for part in parts {
-        match part.split_at_checked(2).and_then(|(digits, rest)| Some((hex::decode(digits).ok()?, rest))) {
-            Some((byte, rest)) => name.extend(byte.into_iter().chain(rest.bytes())),
-            None => name.extend(b"%".iter().chain(part.as_bytes())),
-        }
-    }
-    String::from_utf8_lossy(&name).into_owned()
+    percent_decode_str(&written).decode_utf8_lossy().into_owned()
 }

@@ -3,6 +3,9 @@
 //!
 //! Fields are sorted by name. Fields with the same name keep their order, because they are a list.
 
+use form_urlencoded::byte_serialize;
+use percent_encoding::percent_decode;
+
 /// The maximum nesting depth of multipart bodies. Deeper parts are taken as they are.
 const DEEPEST: usize = 4;
 /// Limits the time that the search for boundaries takes. The standard allows 70 bytes.
@@ -33,32 +36,14 @@ fn list(name: &[u8]) -> &[u8] {
     split(name, b"[]").map_or(name, |(list, _)| list)
 }
 
-fn decoded(mut text: &[u8]) -> Vec<u8> {
-    let digit = |byte: &u8| u8::try_from(char::from(*byte).to_digit(16)?).ok();
-    let mut bytes = Vec::with_capacity(text.len());
-    while let Some((first, rest)) = text.split_first() {
-        let (byte, rest) = match (first, rest.first().and_then(digit), rest.get(1).and_then(digit)) {
-            (b'%', Some(high), Some(low)) => (high * 16 + low, &rest[2..]),
-            (b'+', ..) => (b' ', rest),
-            _ => (*first, rest),
-        };
-        bytes.push(byte);
-        text = rest;
-    }
-    bytes
+/// `form_urlencoded::parse` would replace bytes that are not UTF-8, and so take different forms for one.
+fn decoded(text: &[u8]) -> Vec<u8> {
+    let spaced: Vec<u8> = text.iter().map(|byte| if *byte == b'+' { b' ' } else { *byte }).collect();
+    percent_decode(&spaced).collect()
 }
 
 fn encoded(bytes: &[u8]) -> Vec<u8> {
-    let digit = |half: u8| b"0123456789ABCDEF"[usize::from(half)];
-    let mut text = Vec::with_capacity(bytes.len());
-    for &byte in bytes {
-        match byte {
-            b' ' => text.push(b'+'),
-            _ if byte.is_ascii_alphanumeric() || b"*-._".contains(&byte) => text.push(byte),
-            _ => text.extend([b'%', digit(byte / 16), digit(byte % 16)]),
-        }
-    }
-    text
+    byte_serialize(bytes).collect::<String>().into_bytes()
 }
 
 /// Rewrites a multipart body without its boundary (<https://www.rfc-editor.org/rfc/rfc2046#section-5.1.1>). Only the
@@ -166,4 +151,23 @@ fn framed(pieces: impl Iterator<Item = Vec<u8>>) -> Vec<u8> {
 fn split<'a>(text: &'a [u8], separator: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
     let at = text.windows(separator.len()).position(|window| window[0] == separator[0] && window == separator)?;
     Some((&text[..at], &text[at + separator.len()..]))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_byte_is_written_as_stored_fingerprints_have_it() {
+        for byte in 0..=u8::MAX {
+            let expected = match byte {
+                b' ' => "+".to_owned(),
+                _ if byte.is_ascii_alphanumeric() || b"*-._".contains(&byte) => char::from(byte).to_string(),
+                _ => format!("%{byte:02X}"),
+            };
+            assert_eq!(fields(format!("%{byte:02x}").as_bytes()), expected.as_bytes());
+            assert!(b"&=+".contains(&byte) || fields(&[byte]) == expected.as_bytes(), "{byte}");
+        }
+        assert_eq!(fields(b"a=+%%4%zz%+1%4"), b"a=+%25%254%25zz%25+1%254");
+    }
 }

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use smallvec::SmallVec;
 
 use super::key::Key;
@@ -272,20 +273,38 @@ fn query_sorted(url: &str) -> String {
     pairs.join("&")
 }
 
+/// What JavaScript's `encodeURIComponent` escapes.
+#[rustfmt::skip]
+const IN_COMPONENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'!')
+    .remove(b'~').remove(b'*').remove(b'\'').remove(b'(').remove(b')');
+/// What JavaScript's `encodeURI` escapes.
+#[rustfmt::skip]
+const IN_URI: &AsciiSet = &IN_COMPONENT.remove(b';').remove(b',').remove(b'/').remove(b'?').remove(b':')
+    .remove(b'@').remove(b'&').remove(b'=').remove(b'+').remove(b'$').remove(b'#');
+
 fn escaped_twice(url: &str) -> String {
     let target = target(url);
-    let escape = |text: &str, kept: &str| -> String {
-        let byte = |byte: u8| match byte {
-            byte if byte.is_ascii_alphanumeric() || kept.bytes().any(|kept| kept == byte) => {
-                char::from(byte).to_string()
-            }
-            byte => format!("%{byte:02X}"),
-        };
-        text.bytes().map(byte).collect()
-    };
     let once = match target.split_once('?') {
-        Some((path, query)) => format!("{path}?{}", escape(query, "-_.!~*'()")),
+        Some((path, query)) => format!("{path}?{}", utf8_percent_encode(query, IN_COMPONENT)),
         None => target.to_owned(),
     };
-    escape(&once, "-_.!~*'();,/?:@&=+$#")
+    utf8_percent_encode(&once, IN_URI).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_character_of_a_target_is_escaped_as_in_javascript() {
+        for character in '\0'..='\u{7ff}' {
+            let escaped = |kept: &str, sign: &str| match character {
+                _ if character.is_ascii_alphanumeric() || kept.contains(character) => character.to_string(),
+                _ => character.to_string().bytes().map(|byte| format!("{sign}{byte:02X}")).collect(),
+            };
+            let path = escaped("-_.!~*'();,/?:@&=+$#", "%");
+            assert_eq!(escaped_twice(&format!("/{character}")), format!("/{path}"));
+            assert_eq!(escaped_twice(&format!("/?{character}")), format!("/?{}", escaped("-_.!~*'()", "%25")));
+        }
+    }
 }

@@ -2,13 +2,11 @@
 //!
 //! Promise: a value stays within its segment or parameter, whatever it contains.
 
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use percent_encoding::percent_decode_str;
 use reqwest::Url;
 
 use super::{Field, Fields};
-
-/// All but the unreserved characters: <https://www.rfc-editor.org/rfc/rfc3986#section-2.3>
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+use crate::percent::{RESERVED, percent_encoded};
 
 /// Checks the fields that a URL names, and returns whether there are any. An error is a whole sentence.
 pub fn check(url: &Url) -> Result<bool, String> {
@@ -33,7 +31,7 @@ pub struct Values(Vec<(String, String)>);
 impl Values {
     /// Adds the value for `{name}`.
     pub fn and(mut self, name: &str, value: &str) -> Self {
-        self.0.push((name.to_owned(), utf8_percent_encode(value, ESCAPED).to_string()));
+        self.0.push((name.to_owned(), percent_encoded(value, RESERVED)));
         self
     }
 }

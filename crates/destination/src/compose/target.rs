@@ -9,7 +9,7 @@ use reqwest::Url;
 
 use crate::Route;
 use hookgate_base::fields;
-use hookgate_base::percent::percent_encoded;
+use hookgate_base::percent::{IN_PATH, is_escape, percent_encoded};
 use hookgate_config::internal::*;
 use hookgate_config::{self as config, ForwardSettings};
 
@@ -73,13 +73,10 @@ fn path(text: &str) -> Result<String, &'static str> {
     if decode(&decode(text)).split(['/', '\\']).any(is_dots) {
         return Err("has the segment `.` or `..`, but it must stay below the path of `to`");
     }
-    let is_kept = |byte: &u8| byte.is_ascii_alphanumeric() || b"-._~!$&'()*+,;=:@/".contains(byte);
     let mut parts = text.strip_prefix('/').unwrap_or(text).split('%');
-    let first = format!("/{}", percent_encoded(parts.next().unwrap_or_default(), is_kept));
-    Ok(parts.fold(first, |path, part| {
-        let is_escape = part.as_bytes().get(..2).is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit));
-        path + (if is_escape { "%" } else { "%25" }) + &percent_encoded(part, is_kept)
-    }))
+    let first = format!("/{}", percent_encoded(parts.next().unwrap_or_default(), IN_PATH));
+    Ok(parts
+        .fold(first, |path, part| path + (if is_escape(part) { "%" } else { "%25" }) + &percent_encoded(part, IN_PATH)))
 }
 
 /// The encoded parameters, without those that `to` has. A server might take the last of two, and a script must not

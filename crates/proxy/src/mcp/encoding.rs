@@ -2,13 +2,10 @@
 //!
 //! Promise: a value stays within its segment or field, so a model can't reach another path of the API.
 
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Map, Value};
 
 use super::arguments::Arguments;
-
-/// All but the unreserved characters: <https://www.rfc-editor.org/rfc/rfc3986#section-2.3>
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+use hookgate_base::percent::{RESERVED, percent_encoded};
 
 /// Returns the path with an argument in place of each `{NAME}`, and the other arguments.
 pub(super) fn path(pattern: &str, arguments: &Arguments) -> Result<(String, Map<String, Value>), String> {
@@ -23,7 +20,7 @@ pub(super) fn path(pattern: &str, arguments: &Arguments) -> Result<(String, Map<
         let stays = |text: &String| !text.contains(['/', '\\', ';']) && !matches!(text.as_str(), "." | "..");
         let text = arguments.text(name).filter(stays);
         let text = text.ok_or_else(|| format!("`{name}` must not be empty or only dots, nor have / \\ or ; in it"))?;
-        segments.push(utf8_percent_encode(&text, ESCAPED).to_string());
+        segments.push(percent_encoded(&text, RESERVED));
         rest.retain(|member, _| member != name);
     }
     Ok((segments.join("/"), rest))
@@ -49,7 +46,7 @@ fn add(name: &str, value: &Value, pairs: &mut Vec<String>) {
         Value::String(text) => text.clone(),
         other => other.to_string(),
     };
-    pairs.push(format!("{}={}", utf8_percent_encode(name, ESCAPED), utf8_percent_encode(&text, ESCAPED)));
+    pairs.push(format!("{}={}", percent_encoded(name, RESERVED), percent_encoded(&text, RESERVED)));
 }
 
 #[cfg(test)]

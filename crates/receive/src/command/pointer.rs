@@ -8,6 +8,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use hookgate_idempotency::Problem;
 
 use hookgate_base::headers::URL_KEY_REMOVED as KEY_REMOVED;
+use hookgate_base::percent::strictly_decoded;
 use hookgate_config::{is_operation, is_plain_in_url as is_plain};
 
 /// The identity of a command within its source.
@@ -71,25 +72,9 @@ pub(super) fn asked(behind: &str) -> Result<(&str, String), Problem> {
 fn key(segment: &str) -> Option<String> {
     let bytes = match segment.strip_prefix('=') {
         Some(encoded) => URL_SAFE_NO_PAD.decode(encoded).ok()?,
-        None => decoded(segment)?,
+        None => strictly_decoded(segment)?,
     };
     String::from_utf8(bytes).ok()
-}
-
-/// Decodes percent-encoding. Returns `None` if a percent sign is not followed by two hex digits.
-fn decoded(segment: &str) -> Option<Vec<u8>> {
-    let mut bytes = Vec::with_capacity(segment.len());
-    let mut rest = segment.as_bytes();
-    while let Some((first, after)) = rest.split_first() {
-        let (byte, after) = match (first, after) {
-            (b'%', [high, low, after @ ..]) => (*hex::decode([*high, *low]).ok()?.first()?, after),
-            (b'%', _) => return None,
-            _ => (*first, after),
-        };
-        bytes.push(byte);
-        rest = after;
-    }
-    Some(bytes)
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout};
 use crate::api::error::ApiError;
 use hookgate_base::outbound::Network;
 use hookgate_base::outbound::{Controller, Resolver, judge};
-use hookgate_base::percent::percent_encoded;
+use hookgate_base::percent::{IN_CREDENTIAL, percent_encoded};
 use hookgate_config::{ClientAuth, OidcSettings};
 use hookgate_net::dialer::Dialer;
 use hookgate_net::http::endpoint::Wording;
@@ -222,5 +222,5 @@ fn refusal(json: &Value, echoes: &Echoes) -> String {
 }
 
 fn encoded(text: &str) -> String {
-    percent_encoded(text, |byte| byte.is_ascii_alphanumeric() || b"-._~*".contains(byte))
+    percent_encoded(text, IN_CREDENTIAL)
 }
