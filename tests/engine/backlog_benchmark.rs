@@ -303,6 +303,8 @@ async fn one_after_another(pool: &PgPool, jobs: u64, takes: Duration) -> f64 {
     jobs as f64 / began.elapsed().as_secs_f64()
 }
 
+/// The plain loop commits one small row. A lane's commit also ends a job, stores its attempt and starts the next job,
+/// which takes about 1 ms more. A wait for a poll between jobs or claims would exceed the limit.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "figures, for a release build on a quiet machine"]
 async fn a_key_with_a_thousand_jobs_is_worked_off_without_gaps() {
@@ -324,7 +326,7 @@ async fn a_key_with_a_thousand_jobs_is_worked_off_without_gaps() {
         ratios.push(least / ours);
     }
     ratios.sort_unstable_by(f64::total_cmp);
-    assert!(ratios[2] <= 1.1, "{ratios:?}");
+    assert!(ratios[2] <= 1.25, "{ratios:?}");
     pool.close().await;
     server.stop().await.expect("stop Postgres");
 }
