@@ -150,10 +150,10 @@ async fn whoever_has_bombs_opened_keeps_nobody_else_waiting() {
     );
     let gateway = start_receiving(&database, &source).await;
     let to = gateway.ingest_addr().unwrap();
-    let strangers: JoinSet<_> =
+    let mut strangers: JoinSet<_> =
         (0..24).map(|_| async move { encoded("zstd", bomb()).to("before").send(to).await.status }).collect();
-    // Give the 24 decompression bombs time to arrive.
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    // By the time that one bomb has been opened and refused, the others wait for their turn.
+    let first = strangers.join_next().await.unwrap().unwrap();
     let asked = Instant::now();
     for n in 0..5 {
         let (other, small) = (format!(r#"{{"id":"evt_{n}"}}"#), format!(r#"{{"id":"evt_{n}{n}"}}"#));
@@ -162,7 +162,7 @@ async fn whoever_has_bombs_opened_keeps_nobody_else_waiting() {
         assert_eq!(answer.status, 202, "not even at the same source");
     }
     assert!(asked.elapsed() < Duration::from_secs(5), "{:?}", asked.elapsed());
-    let answers = strangers.join_all().await;
+    let answers = [vec![first], strangers.join_all().await].concat();
     assert!(answers.iter().all(|status| matches!(status, 401 | 503)), "{answers:?}");
     gateway.shutdown().await;
 }

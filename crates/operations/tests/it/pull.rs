@@ -3,8 +3,6 @@
 mod mishaps;
 mod publishing;
 
-use std::time::Duration;
-
 use hookgate::Running;
 use serde_json::{Value, json};
 use tokio::process::Command;
@@ -13,7 +11,7 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{SHORT_LEASE, Signed, client, config, start, start_with};
 use crate::support::postgres::{TestDatabase, database, fresh_folder};
 use crate::support::skipped::skipped;
-use crate::support::work::{attempts, deaths, execute, job, let_time_pass, tried, unfinished};
+use crate::support::work::{attempts, deaths, execute, job, let_time_pass, number, tried, unfinished};
 
 const AGENT: &str = r#"
 [[pull]]
@@ -257,10 +255,14 @@ role = "work"
 secret = {{ literal = "{WORKER}" }}
 "#
     );
-    let gateway = start(&database().await, &tokens, Vec::new()).await;
+    let database = database().await;
+    let pool = database.pool().await;
+    let gateway = start(&database, &tokens, Vec::new()).await;
     let waiting = ask_as(WORKER, &gateway, "pull/agent/claim", json!({ "claim": "a" }), 20);
     let (claimed, ()) = tokio::join!(waiting, async {
-        tokio::time::sleep(Duration::from_millis(100)).await;
+        // A gateway's heartbeat names a pull handler only once a worker has asked for its jobs.
+        let serving = "select count(*) from hookgate.workers where 'agent' = any(handlers)";
+        eventually("the claim waits", 1, async || number(&pool, serving).await).await;
         deliver(&gateway, "evt_1", "in_1").await;
     });
     let (status, answer) = claimed;

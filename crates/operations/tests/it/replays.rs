@@ -2,7 +2,7 @@
 //! once.
 
 use hookgate::config::ProcessRole;
-use hookgate::{HandlerError, Order, Running, on};
+use hookgate::{Context, HandlerError, Order, Raw, Running, on};
 use http::StatusCode;
 use serde_json::{Value, json};
 
@@ -139,7 +139,12 @@ async fn two_operators_at_once_start_one_replay_and_a_key_starts_one_for_good() 
 async fn a_replay_is_paused_resumed_and_cancelled() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = puppet(on("stripe", &["*"]).name("billing"));
-    let gateway = start(&database, "", vec![handler]).await;
+    let other = on("github", &["*"]).name("other").run(async |_: Raw, _: &mut Context| Ok::<_, HandlerError>(()));
+    let gateway = start(&database, "", vec![handler, other]).await;
+    for id in ["a", "b", "c", "d"] {
+        assert_eq!(Signed::github(id, "push", id).send(gateway.ingest_addr().unwrap()).await.status, 202);
+    }
+    eventually("the other events are handled", 0, async || unfinished(&pool).await).await;
     // Send enough events that the replay can't finish before the test cancels it, even on a busy machine.
     deliver_dead(&gateway, &mut calls, &["evt_1", "evt_2", "evt_3", "evt_4", "evt_5", "evt_6", "evt_7"], "in_1").await;
     eventually("seven dead jobs", 7, async || deaths(&pool).await.len()).await;
@@ -149,8 +154,10 @@ async fn a_replay_is_paused_resumed_and_cancelled() {
     calls.next().await.succeed();
     assert_eq!(act("pause").await.1["state"], "paused");
     let so_far = shown(&gateway, id).await["replayed"].clone();
-    tokio::time::sleep(std::time::Duration::from_millis(2500)).await;
-    assert_eq!(shown(&gateway, id).await["replayed"], so_far, "it would have replayed two in this time");
+    // Each round serves every running replay, so another one of the same rate shows how far this one would have got.
+    let beside = started(&gateway, json!({"filter": {"source": "github"}, "force": true, "count": 4, "rate": 1})).await;
+    assert_eq!(ended(&gateway, beside, "done").await["replayed"], 4);
+    assert_eq!(shown(&gateway, id).await["replayed"], so_far);
     assert_eq!(act("pause").await.0, StatusCode::OK, "it is paused already");
     assert_eq!(act("resume").await.1["state"], "running");
     calls.next().await.succeed();
