@@ -1,18 +1,17 @@
 //! Counts what an idle gateway asks of Postgres. A slow machine makes these tests longer, and changes no count.
 
-use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use hookgate::config::{Config, Mode, ProcessRole};
 use hookgate::on;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{UnixListener, UnixStream};
+use tokio::net::TcpStream;
 use tokio::sync::Notify;
 
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start_with};
-use crate::support::postgres::{TestDatabase, database, fresh_folder};
+use crate::support::postgres::{TestDatabase, database};
 use crate::support::process::{Ledger, database_with_ledger};
 use crate::support::puppet::puppet;
 use crate::support::work::execute;
@@ -40,24 +39,14 @@ struct Record {
 
 /// A proxy that notes every transaction. Ends with the test.
 struct Counter {
-    folder: PathBuf,
     record: Arc<Record>,
 }
 
 impl Counter {
     fn before(database: &TestDatabase) -> (Self, TestDatabase) {
-        let options = database.options();
-        let file = format!(".s.PGSQL.{}", options.get_port());
-        let server: Arc<Path> = options.get_socket().expect("a Unix socket").join(&file).into();
-        let (folder, record) = (fresh_folder(), Arc::<Record>::default());
-        let (listener, noted) = (UnixListener::bind(folder.join(&file)).expect("listen"), Arc::clone(&record));
-        tokio::spawn(async move {
-            while let Ok((client, _)) = listener.accept().await {
-                tokio::spawn(carry(client, Arc::clone(&server), Arc::clone(&noted)));
-            }
-        });
-        let through = database.through(&folder);
-        (Self { folder, record }, through)
+        let record = Arc::<Record>::default();
+        let noted = Arc::clone(&record);
+        (Self { record }, database.proxied(move |client, server| carry(client, server, Arc::clone(&noted))))
     }
 
     /// Waits for [`LOOKS`] transactions of the lookout with no other in between, and returns them.
@@ -75,16 +64,10 @@ impl Counter {
     }
 }
 
-impl Drop for Counter {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.folder);
-    }
-}
-
 /// Reads the server's messages: <https://www.postgresql.org/docs/current/protocol-message-formats.html>
-async fn carry(client: UnixStream, server: Arc<Path>, record: Arc<Record>) -> std::io::Result<()> {
+async fn carry(client: TcpStream, server: TestDatabase, record: Arc<Record>) -> std::io::Result<()> {
     let (mut from_client, mut to_client) = client.into_split();
-    let (mut from_server, mut to_server) = UnixStream::connect(server).await?.into_split();
+    let (mut from_server, mut to_server) = tokio::io::split(server.dial().await?);
     tokio::spawn(async move { tokio::io::copy(&mut from_client, &mut to_server).await });
     let (mut name, mut session, mut statements) = (String::new(), None, 0);
     loop {

@@ -50,14 +50,12 @@ async fn a_pooler_that_is_not_said_to_be_one_is_told_by_its_option() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pooler_that_drops_the_limits_must_be_declared_and_then_they_hold() {
     let (database, _) = database_with_effects().await;
-    let options = database.options();
     for mode in ["session", "transaction"] {
         let more = format!(
             "pool_mode = {mode}\ndefault_pool_size = 30\nignore_startup_parameters = extra_float_digits,options"
         );
-        let socket = options.get_socket().unwrap();
-        let Some(pooler) = PgBouncer::start(socket, options.get_port(), options.get_username(), &more) else { return };
-        let through = database.through(&pooler.folder);
+        let Some(pooler) = PgBouncer::start(&database, &more) else { return };
+        let through = database.through(pooler.port);
         let refused =
             Gateway::builder().config(config(&through, "")).start().await.map(|_| ()).unwrap_err().to_string();
         assert!(refused.contains("`lock_timeout`") && refused.contains("set `database.pooler` to true"), "{refused}");

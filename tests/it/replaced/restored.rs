@@ -94,9 +94,8 @@ async fn so_does_one_that_is_restored_in_place_with_all_connections_open() {
 async fn so_does_one_behind_a_pooler() {
     let mut kept = None;
     let reach = |database: &TestDatabase| {
-        let options = database.options();
-        let pooler = kept.insert(PgBouncer::start(options.get_socket()?, options.get_port(), "postgres", "")?);
-        Some(toml(&database.through(&pooler.folder), SEALING) + "pooler = true\nlisten = false\n")
+        let pooler = kept.insert(PgBouncer::start(database, "")?);
+        Some(toml(&database.through(pooler.port), SEALING) + "pooler = true\nlisten = false\n")
     };
     let Some(scene) = Scene::new(DUMP, reach).await else { return };
     scene.run(SWAP);

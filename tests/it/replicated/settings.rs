@@ -49,8 +49,8 @@ async fn a_setting_that_skips_the_standby_is_named_and_refused_until_it_is_mende
     drop(calls);
     gateway.shutdown().await;
 
-    let Some(pooler) = PgBouncer::start(&pair.site.folder, pair.primary, "app", "") else { return };
-    let pooled = toml(&pair.database("app").through(&pooler.folder), "");
+    let Some(pooler) = PgBouncer::start(&pair.database("app"), "") else { return };
+    let pooled = toml(&pair.database("app").through(pooler.port), "");
     let gateway = builder(&(pooled + "replicated = true\npooler = true\nlisten = false")).start().await.unwrap();
     accepts(&gateway, "evt_4").await;
     accepts(&gateway, "evt_4").await;

@@ -3,18 +3,25 @@
 //! The cluster is hookgate's embedded Postgres, without fsync, in a temporary folder. A watchdog shell stops the
 //! cluster when this process ends for any reason. To detect that, the shell reads from a pipe that only this process
 //! holds open.
+//!
+//! Tests reach the cluster over TCP on loopback. With a Unix socket, a gateway would skip the relay that it uses for
+//! every database on a network.
 
 use std::cell::RefCell;
 use std::fs::Permissions;
-use std::os::unix::fs::PermissionsExt;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::{Mutex, OnceLock};
 
 use hookgate_embedded::{Embedded, Options};
-use sqlx::postgres::{PgConnectOptions, PgPoolOptions};
+use sqlx::postgres::{PgConnectOptions, PgPoolOptions, PgSslMode};
 use sqlx::{AssertSqlSafe, ConnectOptions, Executor, PgPool};
+use tokio::net::{TcpListener, TcpStream, UnixStream};
+use tokio_util::either::Either;
 
 const TEMPLATE: &str = "hookgate_template";
 
@@ -41,17 +48,62 @@ impl TestDatabase {
 
     /// The URL for a gateway's `database.url`.
     pub fn url(&self) -> String {
-        // The URL's host is the path of the socket's folder, so the slashes must be escaped.
-        let socket = self.options.get_socket().expect("a Unix socket");
-        let host = socket.to_string_lossy().replace('/', "%2F");
-        let (user, port) = (self.options.get_username(), self.options.get_port());
-        format!("postgres://{user}@{host}:{port}/{}?sslmode=disable", self.name)
+        // The slashes of a socket's folder must be escaped.
+        let host = self.host().replace('/', "%2F");
+        let port = self.options.get_port();
+        format!("postgres://{}@{host}:{port}/{}?sslmode=disable", self.options.get_username(), self.name)
     }
 
-    /// Returns a handle that connects to this database through the Unix socket in the folder `socket`, such as a
-    /// proxy's.
-    pub fn through(&self, socket: &Path) -> Self {
-        Self { name: self.name.clone(), options: self.options.clone().socket(socket) }
+    /// The server's address, or the folder of its Unix socket.
+    pub fn host(&self) -> String {
+        self.options.get_socket().map_or(self.options.get_host().into(), |folder| folder.display().to_string())
+    }
+
+    /// Returns a handle that connects to this database through a port of loopback, such as a pooler's.
+    pub fn through(&self, port: u16) -> Self {
+        Self::at(&self.name, over_tcp(&self.options, port))
+    }
+
+    /// Returns a handle that connects to this database of the shared cluster through the cluster's Unix socket.
+    pub fn on_the_socket(&self) -> Self {
+        Self::at(&self.name, cluster().server.connect_options().database(&self.name))
+    }
+
+    /// Starts a proxy, which ends with the test, and returns a handle that connects through it. `carry` gets each
+    /// client, and this database to [`dial`](Self::dial).
+    pub fn proxied<F>(&self, carry: impl Fn(TcpStream, Self) -> F + Send + 'static) -> Self
+    where
+        F: Future<Output: Send> + Send + 'static,
+    {
+        let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("listen");
+        let port = listener.local_addr().expect("its address").port();
+        listener.set_nonblocking(true).expect("listen without blocking");
+        let listener = TcpListener::from_std(listener).expect("a runtime");
+        let database = self.clone();
+        tokio::spawn(async move {
+            while let Ok((client, _)) = listener.accept().await {
+                // This fails only if the client has gone.
+                let _ = client.set_nodelay(true);
+                tokio::spawn(carry(client, database.clone()));
+            }
+        });
+        self.through(port)
+    }
+
+    /// Opens a connection to the server, and sends nothing.
+    pub async fn dial(&self) -> io::Result<Either<TcpStream, UnixStream>> {
+        if let Some(folder) = self.options.get_socket() {
+            let socket = folder.join(format!(".s.PGSQL.{}", self.options.get_port()));
+            return UnixStream::connect(socket).await.map(Either::Right);
+        }
+        let stream = TcpStream::connect(self.address()).await?;
+        stream.set_nodelay(true)?;
+        Ok(Either::Left(stream))
+    }
+
+    /// The address of a server that listens on TCP.
+    pub fn address(&self) -> SocketAddr {
+        (Ipv4Addr::LOCALHOST, self.options.get_port()).into()
     }
 
     /// A small pool bound to the calling test's runtime.
@@ -59,6 +111,28 @@ impl TestDatabase {
         let pool = PgPoolOptions::new().max_connections(8);
         pool.connect_with(self.options()).await.expect("connect to the test's database")
     }
+}
+
+/// Options with the same user and database, for a port of loopback. sqlx has no way to take a socket back.
+fn over_tcp(options: &PgConnectOptions, port: u16) -> PgConnectOptions {
+    PgConnectOptions::new_without_pgpass()
+        .host(&Ipv4Addr::LOCALHOST.to_string())
+        .port(port)
+        .username(options.get_username())
+        .database(options.get_database().expect("a database"))
+        .ssl_mode(PgSslMode::Disable)
+        .application_name(options.get_application_name().unwrap_or_default())
+}
+
+/// A port of loopback for a server that can't choose its own.
+pub fn free_port() -> u16 {
+    std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|port| port.local_addr()).expect("a port").port()
+}
+
+/// The user and the group that run Postgres, which does not run as root.
+pub fn owner() -> (u32, u32) {
+    let data = std::fs::metadata(cluster().server.data_folder().join("postgres")).expect("the cluster's folder");
+    (data.uid(), data.gid())
 }
 
 /// The databases of finished tests, waiting to be dropped. If they were kept, a test run would fill several gigabytes.
@@ -124,7 +198,7 @@ async fn migrate(options: &PgConnectOptions) {
 
 struct Cluster {
     options: PgConnectOptions,
-    _server: Embedded,
+    server: Embedded,
     _watchdog: Watchdog,
 }
 
@@ -138,14 +212,21 @@ fn cluster() -> &'static Cluster {
 async fn start() -> Cluster {
     let folder = volatile_folder();
     let watchdog = Watchdog::over(&folder);
-    let server = Embedded::start(&options_for(&folder).without_durability()).await.expect("start Postgres");
-    let options = server.connect_options();
+    let embedded = options_for(&folder).without_durability();
+    let server = Embedded::start(&embedded).await.expect("start Postgres");
+    let port = free_port();
     // Autovacuum would only cost time: no database lives for long.
-    execute(&options, "alter system set autovacuum = off").await;
-    execute(&options, "select pg_reload_conf()").await;
+    for setting in ["autovacuum = off", "listen_addresses = '127.0.0.1'", &format!("port = {port}")] {
+        execute(&server.connect_options(), &format!("alter system set {setting}")).await;
+    }
+    let rules = server.data_folder().join("postgres/pg_hba.conf");
+    std::fs::write(rules, "local all all trust\nhost all all 127.0.0.1/32 trust\n").expect("admit loopback");
+    server.stop().await.expect("stop Postgres");
+    let server = Embedded::start(&embedded).await.expect("start Postgres on TCP");
+    let options = over_tcp(&server.connect_options(), port);
     execute(&options, &format!("create database {TEMPLATE}")).await;
     migrate(&options.clone().database(TEMPLATE)).await;
-    Cluster { options, _server: server, _watchdog: watchdog }
+    Cluster { options, server, _watchdog: watchdog }
 }
 
 async fn execute(options: &PgConnectOptions, sql: &str) {

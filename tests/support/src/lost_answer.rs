@@ -1,12 +1,11 @@
 //! A Postgres proxy that simulates network failures by dropping a commit or its response.
 
-use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{UnixListener, UnixStream};
+use tokio::net::TcpStream;
 
-use super::postgres::{TestDatabase, fresh_folder};
+use super::postgres::TestDatabase;
 
 /// Bytes of the message that commits a handler's transaction and resets its session.
 pub const COMMIT: &[u8] = b"commit; reset";
@@ -32,27 +31,15 @@ impl Loses {
 /// A proxy to a test's database. Ends with the test.
 #[derive(Debug)]
 pub struct Line {
-    folder: PathBuf,
     next: Arc<Mutex<Option<Loses>>>,
 }
 
 impl Line {
     /// Starts a proxy. Returns the proxy, and a handle that connects to the database through it.
     pub async fn to(database: &TestDatabase) -> (Self, TestDatabase) {
-        let options = database.options();
-        let file = format!(".s.PGSQL.{}", options.get_port());
-        let server: Arc<Path> = options.get_socket().expect("a Unix socket").join(&file).into();
-        let folder = fresh_folder();
-        let listener = UnixListener::bind(folder.join(&file)).expect("listen");
         let next = Arc::new(Mutex::new(None));
         let losing = Arc::clone(&next);
-        tokio::spawn(async move {
-            while let Ok((client, _)) = listener.accept().await {
-                tokio::spawn(carry(client, Arc::clone(&server), Arc::clone(&losing)));
-            }
-        });
-        let through = database.through(&folder);
-        (Self { folder, next }, through)
+        (Self { next }, database.proxied(move |client, server| carry(client, server, Arc::clone(&losing))))
     }
 
     /// Forwards the next message that contains the bytes `sign`, then drops the response and closes the connection.
@@ -71,14 +58,8 @@ impl Line {
     }
 }
 
-impl Drop for Line {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.folder);
-    }
-}
-
-async fn carry(mut client: UnixStream, server: Arc<Path>, losing: Arc<Mutex<Option<Loses>>>) -> Option<()> {
-    let mut server = UnixStream::connect(server).await.ok()?;
+async fn carry(mut client: TcpStream, server: TestDatabase, losing: Arc<Mutex<Option<Loses>>>) -> Option<()> {
+    let mut server = server.dial().await.ok()?;
     let (mut asked, mut answered) = (vec![0; 64 * 1024], vec![0; 64 * 1024]);
     loop {
         tokio::select! {

@@ -1,47 +1,47 @@
 //! Runs the installed PgBouncer in transaction mode in front of a test's Postgres server.
 
-use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
-use std::os::unix::net::UnixStream;
+use std::net::TcpStream;
+use std::os::unix::fs::{PermissionsExt, chown};
 use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-use super::postgres::{TestDatabase, fresh_folder};
+use super::postgres::{TestDatabase, free_port, fresh_folder, owner};
 use super::skipped::skipped;
 
 /// Returns a handle that connects to `database` through PgBouncer. If PgBouncer is not installed, prints a notice and
 /// returns `None`.
 pub fn before(database: &TestDatabase) -> Option<TestDatabase> {
     static SHARED: OnceLock<Option<PgBouncer>> = OnceLock::new();
-    let options = database.options();
-    let socket = options.get_socket().expect("a Unix socket");
-    let shared = SHARED.get_or_init(|| PgBouncer::start(socket, options.get_port(), options.get_username(), ""));
-    shared.as_ref().map(|pooler| database.through(&pooler.folder))
+    SHARED.get_or_init(|| PgBouncer::start(database, "")).as_ref().map(|pooler| database.through(pooler.port))
 }
 
 /// A running PgBouncer. Ends with this process, or when dropped.
 #[derive(Debug)]
 pub struct PgBouncer {
     shell: Child,
-    pub folder: PathBuf,
+    pub port: u16,
 }
 
 impl PgBouncer {
-    /// Starts PgBouncer for the server whose socket is in the folder `socket`. PgBouncer rotates through a few
-    /// sessions, so that two statements of a client rarely run in the same session. `more` are further settings.
-    pub fn start(socket: &Path, port: u16, user: &str, more: &str) -> Option<Self> {
+    /// Starts PgBouncer for the server and the user of `database`. PgBouncer rotates through a few sessions, so that
+    /// two statements of a client rarely run in the same session. `more` are further settings.
+    pub fn start(database: &TestDatabase, more: &str) -> Option<Self> {
         let Some(program) = program() else {
             skipped("no PgBouncer is installed (apt-get install pgbouncer)");
             return None;
         };
         let folder = fresh_folder();
+        let server = database.options();
+        let user = server.get_username();
+        let port = free_port();
         let (file, users) = (folder.join("pgbouncer.ini"), folder.join("users.txt"));
         std::fs::write(&users, format!("\"{user}\" \"\"\n")).expect("write the users");
         let settings = format!(
             "[databases]\n\
-             * = host={} port={port}\n\
+             * = host={} port={}\n\
              [pgbouncer]\n\
              pool_mode = transaction\n\
              server_round_robin = 1\n\
@@ -49,24 +49,24 @@ impl PgBouncer {
              max_client_conn = 2000\n\
              auth_type = trust\n\
              auth_file = {}\n\
-             listen_addr =\n\
+             listen_addr = 127.0.0.1\n\
              listen_port = {port}\n\
-             unix_socket_dir = {}\n\
+             unix_socket_dir =\n\
              logfile = {}\n\
              {more}\n",
-            socket.display(),
+            database.host(),
+            server.get_port(),
             users.display(),
-            folder.display(),
             folder.join("log").display(),
         );
         std::fs::write(&file, settings).expect("write the settings");
         // If the tests run as root, run PgBouncer as the user who runs Postgres. PgBouncer refuses to run as root, and
         // other users can't access the Postgres socket.
-        let owner = std::fs::metadata(socket).expect("the socket's folder");
+        let (uid, gid) = owner();
         let mut shell = Command::new("sh");
         if rustix::process::geteuid().is_root() {
-            chown(&folder, Some(owner.uid()), Some(owner.gid())).expect("give the folder away");
-            shell.uid(owner.uid()).gid(owner.gid());
+            chown(&folder, Some(uid), Some(gid)).expect("give the folder away");
+            shell.uid(uid).gid(gid);
         }
         std::fs::set_permissions(&folder, PermissionsExt::from_mode(0o755)).expect("open the folder");
         // The shell waits until its standard input closes, which happens when this process ends for any reason. The
@@ -75,10 +75,10 @@ impl PgBouncer {
         let script = r#""$0" -q "$1" & server=$!; cat >/dev/null; kill -KILL $server; rm -rf "${1%/*}""#;
         shell.args(["-c", script]).args([program, file]).current_dir("/").process_group(0);
         let shell = shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-        let pooler = Self { shell: shell.expect("start PgBouncer"), folder };
+        let pooler = Self { shell: shell.expect("start PgBouncer"), port };
         let until = Instant::now() + Duration::from_secs(10);
-        while UnixStream::connect(pooler.folder.join(format!(".s.PGSQL.{port}"))).is_err() {
-            let log = || std::fs::read_to_string(pooler.folder.join("log")).unwrap_or_default();
+        while TcpStream::connect(database.through(port).address()).is_err() {
+            let log = || std::fs::read_to_string(folder.join("log")).unwrap_or_default();
             assert!(Instant::now() < until, "PgBouncer does not listen: {}", log());
             std::thread::sleep(Duration::from_millis(20));
         }

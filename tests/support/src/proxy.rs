@@ -1,14 +1,10 @@
 //! A proxy between a gateway and its Postgres that can close connections or stop passing data.
 
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
-
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::net::{UnixListener, UnixStream};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::TcpStream;
 use tokio::sync::watch;
 
-use super::postgres::{TestDatabase, fresh_folder};
+use super::postgres::TestDatabase;
 
 /// The network condition that the proxy simulates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,22 +28,14 @@ struct State {
 /// A proxy to a test's database. Ends with the test.
 #[derive(Debug)]
 pub struct Proxy {
-    folder: PathBuf,
     line: watch::Sender<State>,
 }
 
 impl Proxy {
     /// Starts a proxy that passes all data. Returns the proxy, and a handle that connects to the database through it.
     pub async fn before(database: &TestDatabase) -> (Self, TestDatabase) {
-        let options = database.options();
-        let socket = options.get_socket().expect("a Unix socket").to_owned();
-        let file = format!(".s.PGSQL.{}", options.get_port());
-        let folder = fresh_folder();
-        let listener = UnixListener::bind(folder.join(&file)).expect("listen");
         let (line, watched) = watch::channel(State { line: Line::Open, since: 0 });
-        tokio::spawn(accept(listener, socket.join(&file).into(), watched));
-        let through = database.through(&folder);
-        (Self { folder, line }, through)
+        (Self { line }, database.proxied(move |client, server| carry(client, server, watched.clone())))
     }
 
     pub fn cut(&self) {
@@ -69,26 +57,14 @@ impl Proxy {
     }
 }
 
-impl Drop for Proxy {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.folder);
-    }
-}
-
-async fn accept(listener: UnixListener, server: Arc<Path>, line: watch::Receiver<State>) {
-    while let Ok((client, _)) = listener.accept().await {
-        tokio::spawn(carry(client, Arc::clone(&server), line.clone()));
-    }
-}
-
-async fn carry(client: UnixStream, server: Arc<Path>, mut line: watch::Receiver<State>) {
+async fn carry(client: TcpStream, server: TestDatabase, mut line: watch::Receiver<State>) {
     let began = line.borrow().since;
     let cut = line.clone();
     let carried = async {
         // While the proxy is silent, it does not even connect to the server.
         line.wait_for(|state| state.line == Line::Open).await.ok()?;
-        let server = UnixStream::connect(server).await.ok()?;
-        let ((from_client, to_client), (from_server, to_server)) = (client.into_split(), server.into_split());
+        let (from_server, to_server) = tokio::io::split(server.dial().await.ok()?);
+        let (from_client, to_client) = client.into_split();
         tokio::select! {
             () = copy(from_client, to_server, line.clone(), began) => {}
             () = copy(from_server, to_client, line.clone(), began) => {}
@@ -102,7 +78,12 @@ async fn carry(client: UnixStream, server: Arc<Path>, mut line: watch::Receiver<
     }
 }
 
-async fn copy(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, mut line: watch::Receiver<State>, began: u64) {
+async fn copy(
+    mut from: impl AsyncRead + Unpin,
+    mut to: impl AsyncWrite + Unpin,
+    mut line: watch::Receiver<State>,
+    began: u64,
+) {
     let mut buffer = vec![0; 64 * 1024];
     while let Ok(read @ 1..) = from.read(&mut buffer).await {
         let carries = |state: &State| state.line == Line::Open && state.since == began;

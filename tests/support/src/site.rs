@@ -1,12 +1,12 @@
 //! A Postgres of the test's own that listens on loopback, with the programs that come with it.
 
-use std::net::TcpListener;
-use std::os::unix::fs::{MetadataExt, chown};
+use std::os::unix::fs::chown;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::postgres::{Watchdog, database, volatile_folder};
+pub use super::postgres::free_port;
+use super::postgres::{Watchdog, database, owner, volatile_folder};
 
 /// A folder for servers and their files. All of them end with it.
 pub struct Site {
@@ -21,9 +21,8 @@ impl Site {
         let shared = database().await;
         let query = sqlx::query_scalar::<_, String>("select setting from pg_config where name = 'BINDIR'");
         let programs = query.fetch_one(&shared.pool().await).await.unwrap().into();
-        // Postgres does not run as root.
-        let owner = std::fs::metadata(shared.options().get_socket().unwrap()).unwrap();
-        let (folder, owner) = (volatile_folder(), (owner.uid(), owner.gid()));
+        let folder = volatile_folder();
+        let owner = owner();
         chown(&folder, Some(owner.0), Some(owner.1)).unwrap();
         Self { _watchdog: Watchdog::over(&folder), folder, programs, owner }
     }
@@ -82,8 +81,4 @@ impl Site {
         command.env_clear().env("HOME", &self.folder).envs(variables.iter().copied()).current_dir(&self.folder);
         command
     }
-}
-
-pub fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }

@@ -1,16 +1,14 @@
 //! Counts the round trips of a handler's transaction, and tests the shortcut that ends a job together with the commit.
 
-use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
-use hookgate::config::{Config, Mode};
+use hookgate::config::Config;
 use hookgate::{Context, HandlerError, Order, Raw, on};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream, UnixStream};
+use tokio::net::TcpStream;
 
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, start, start_with, toml};
+use crate::support::gateway::{Signed, config, start, start_with};
 use crate::support::postgres::TestDatabase;
 use crate::support::puppet::puppet;
 use crate::support::work::{database_with_effects, effects, number, unfinished};
@@ -18,26 +16,14 @@ use crate::support::work::{database_with_effects, effects, number, unfinished};
 /// What handlers' sessions have sent. Each item is all that one sent before it got an answer.
 type Trips = Arc<Mutex<Vec<String>>>;
 
-/// Starts a TCP relay to the database. Returns a configuration that connects through it.
-async fn relayed(database: &TestDatabase, trips: &Trips) -> Config {
-    let options = database.options();
-    let server = options.get_socket().expect("a Unix socket").join(format!(".s.PGSQL.{}", options.get_port()));
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("listen");
-    let (user, address) = (options.get_username(), listener.local_addr().expect("its address"));
-    let url = format!("postgres://{user}@{address}/{}?sslmode=disable", database.name());
+/// Returns a configuration that connects through a proxy, which notes the trips.
+fn relayed(database: &TestDatabase, trips: &Trips) -> Config {
     let trips = Arc::clone(trips);
-    tokio::spawn(async move {
-        while let Ok((client, _)) = listener.accept().await {
-            tokio::spawn(carry(client, server.clone(), Arc::clone(&trips)));
-        }
-    });
-    let toml = toml(database, "").replace(&database.url(), &url);
-    Config::from_toml(&toml, &BTreeMap::new(), Mode::Dev).expect("a configuration")
+    config(&database.proxied(move |client, server| carry(client, server, Arc::clone(&trips))), "")
 }
 
-async fn carry(mut client: TcpStream, server: PathBuf, trips: Trips) -> Option<()> {
-    client.set_nodelay(true).ok()?;
-    let mut server = UnixStream::connect(server).await.ok()?;
+async fn carry(mut client: TcpStream, server: TestDatabase, trips: Trips) -> Option<()> {
+    let mut server = server.dial().await.ok()?;
     let (mut asked, mut answered) = (vec![0; 64 * 1024], vec![0; 64 * 1024]);
     let (mut trip, mut is_lent) = (String::new(), false);
     loop {
@@ -62,7 +48,7 @@ async fn one_insert_takes_three_round_trips_and_seven_in_a_lane() {
     for (order, expected) in [(Order::None, 3), (Order::Lane, 7)] {
         let (database, pool) = database_with_effects().await;
         let trips = Trips::default();
-        let mut config = relayed(&database, &trips).await;
+        let mut config = relayed(&database, &trips);
         config.database.worker_connections = 1;
         let handler = on("stripe", &["*"]).name("book").order(order).run(async |_: Raw, cx: &mut Context| {
             sqlx::query("insert into effect values ($1, 1)").bind("written").execute(cx.tx().await?).await?;

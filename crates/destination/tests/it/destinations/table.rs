@@ -11,7 +11,6 @@ use hookgate::{Gateway, Running};
 use serde_json::json;
 use sqlx::PgPool;
 use sqlx::types::Json;
-use tokio::net::{TcpListener, UnixStream};
 
 use super::line::{Line, Loss};
 use super::stage::{Stage, forward};
@@ -40,21 +39,13 @@ impl Server for Table {
 
     async fn with(fault: Fault) -> Option<Self> {
         let database = database().await;
-        let (options, pool) = (database.options(), database.pool().await);
-        let socket = options.get_socket().unwrap().join(format!(".s.PGSQL.{}", options.get_port()));
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let line = Line::losing(listener.local_addr().unwrap(), fault, Loss { after: b"commit\0", is_silent: false });
-        tokio::spawn(async move {
-            while let Ok((mut client, _)) = listener.accept().await {
-                let mut server = UnixStream::connect(&socket).await.unwrap();
-                client.set_nodelay(true).unwrap();
-                tokio::spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut server).await });
-            }
-        });
+        let pool = database.pool().await;
+        let user = database.options().get_username().to_owned();
+        let line = Line::losing(database.address(), fault, Loss { after: b"commit\0", is_silent: false });
         if fault == Fault::Refusing {
             execute(&pool, &format!("alter database {} set default_transaction_read_only = on", database.name())).await;
         }
-        Some(Self { line, database, pool, user: options.get_username().to_owned() })
+        Some(Self { line, database, pool, user })
     }
 
     async fn recover(&mut self) {
