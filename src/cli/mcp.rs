@@ -14,6 +14,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 
+use hookgate_base::backoff::Backoff;
 use hookgate_base::error::with_causes;
 use hookgate_operations::terminal::exit::{Exit, Failure};
 use hookgate_operations::terminal::{Invocation, print_stderr};
@@ -23,6 +24,7 @@ const TOKEN: &str = "HOOKGATE_MCP_TOKEN";
 const VERSION: &str = "io.modelcontextprotocol/protocolVersion";
 /// For how long a message is sent again while the gateway can't be reached.
 const PATIENCE: Duration = Duration::from_secs(20);
+const PAUSES: Backoff = Backoff::doubling(Duration::from_millis(100), Duration::from_secs(2));
 const TIME_LIMIT: Duration = Duration::from_secs(120);
 
 #[derive(Debug, clap::Args)]
@@ -152,7 +154,7 @@ impl Gateway {
             }
         }
         let end = Instant::now() + PATIENCE;
-        let mut pause = Duration::from_millis(100);
+        let mut pauses = 0;
         let why = loop {
             let why = match self.post(headers.clone(), line.clone()).await {
                 Ok((_, Some(mut answer))) => {
@@ -165,6 +167,7 @@ impl Gateway {
                 Ok((status, None)) => break refusal(status),
                 Err(error) => with_causes(&error.without_url()),
             };
+            let pause = PAUSES.delay(pauses);
             if Instant::now() + pause > end {
                 break format!(
                     "the gateway can't be reached ({why}). A call may have been accepted all the same: call again later \
@@ -172,7 +175,7 @@ impl Gateway {
                 );
             }
             tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(Duration::from_secs(2));
+            pauses += 1;
         };
         print_stderr(&why);
         error(&message["id"], -32603, &why)

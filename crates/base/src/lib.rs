@@ -15,6 +15,7 @@
 pub mod log_target;
 
 pub mod answers;
+pub mod backoff;
 pub mod batcher;
 pub mod condition;
 pub mod error;

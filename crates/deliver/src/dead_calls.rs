@@ -14,6 +14,7 @@ use tracing::Instrument;
 use super::{Worker, event, payload};
 use crate::handler::{Context, ContextParts, Finding, Handler, HandlerError, HandlerKind, check_call};
 use crate::internal::*;
+use hookgate_base::backoff::Backoff;
 use hookgate_base::unpack::polled_aside;
 use hookgate_store::database::{begin, polled, query, with_timeout};
 use hookgate_store::job::Outcome;
@@ -35,7 +36,7 @@ const LEASE: Duration = Duration::from_secs(120);
 const OVERDUE: Duration = Duration::from_secs(600);
 /// A call is left to a person after this many checks without an answer. The pause between them doubles.
 const TRIES: i32 = 5;
-const FIRST_PAUSE: Duration = Duration::from_secs(10);
+const PAUSES: Backoff = Backoff::doubling(Duration::from_secs(10), Duration::MAX);
 
 /// Checks calls until the future is dropped or the worker stops.
 pub async fn follow(worker: Arc<Worker>, pool: PgPool) {
@@ -133,7 +134,7 @@ async fn conclude(
             }
         }
         Err(error) if call.tries < TRIES && error.outcome() != Outcome::Permanent => {
-            let wait = FIRST_PAUSE * 2_u32.pow(call.tries.unsigned_abs().saturating_sub(1));
+            let wait = PAUSES.delay(call.tries.unsigned_abs().saturating_sub(1));
             store::postpone(&mut tx, call.step, wait, call.tries).await.map(|()| None)?
         }
         Err(error) => Some(format!(

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
+use hookgate_base::backoff::Backoff;
 use hookgate_store::breaker::{EndpointKey, endpoint_named};
 
 /// The minimum pause after a 429. A 429 doesn't count towards the job's retry limit, so without a pause the job could
@@ -77,7 +78,7 @@ impl Pace {
         if left.is_none() {
             self.pauses = self.pauses.saturating_add(1);
         }
-        let doubled = SHORTEST.saturating_mul(2u32.saturating_pow(self.pauses.saturating_sub(1))).min(LONGEST_UNASKED);
+        let doubled = Backoff::doubling(SHORTEST, LONGEST_UNASKED).delay(self.pauses.saturating_sub(1));
         let wanted = asked.unwrap_or_default().max(if left.is_none() { doubled } else { SHORTEST });
         let wait = wanted.min(longest.max(SHORTEST)).max(left.unwrap_or_default());
         self.until = now.checked_add(wait).or(self.until);

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use super::api::Abilities;
+use hookgate_base::backoff::Backoff;
 use hookgate_config::RepairMethod;
 
 /// How long a resent webhook may take to arrive.
@@ -57,7 +58,7 @@ impl Situation {
 
 /// The wait after this many earlier failures. It doubles, up to the time between two comparisons.
 pub(super) fn backoff(first: Duration, failures: i32, every: Duration) -> Duration {
-    first.saturating_mul(1 << failures.clamp(0, 20)).min(every.max(first))
+    Backoff::doubling(first, every.max(first)).delay(failures.clamp(0, 20).unsigned_abs())
 }
 
 #[cfg(test)]

@@ -29,6 +29,7 @@ pub(crate) use crate::sql::breakers::Breaker;
 use crate::sql::breakers::Probe;
 pub use crate::sql::breakers::State;
 pub use endpoints::{EndpointKey, endpoint_named};
+use hookgate_base::backoff::Backoff;
 pub use shared::{Availability, Breakers, Caller};
 
 /// If a probe reports no result within its attempt's time plus this margin, another probe may start.
@@ -154,7 +155,7 @@ impl Breaker {
 }
 
 fn backoff(openings: u32, policy: &Policy) -> Duration {
-    policy.open_for.saturating_mul(2u32.saturating_pow(openings)).min(policy.longest)
+    Backoff::doubling(policy.open_for, policy.longest).delay(openings)
 }
 
 fn requested_delay(unavailable_for: Option<Duration>, policy: &Policy) -> Duration {

@@ -10,6 +10,7 @@ use sqlx::{PgConnection, PgPool, Postgres};
 use tokio::sync::{Mutex as AsyncMutex, oneshot};
 
 use crate::sql::proxy_keys::{self as store, Attempt, Claim, Outcome};
+use hookgate_base::backoff::Backoff;
 use hookgate_base::batcher::{self, Awaited, Batcher, Batches, UNLIMITED};
 use hookgate_base::lock::locked;
 use hookgate_config::Retention;
@@ -33,7 +34,7 @@ const QUEUED: Duration = Duration::from_secs(4);
 /// How long the retention in force is used before it is read again.
 const FRESH: Duration = Duration::from_secs(5);
 /// How often, and after which first and longest pause, a write that ends an attempt is tried.
-const RETRIES: (u32, Duration, Duration) = (200, Duration::from_millis(50), Duration::from_secs(3));
+const RETRIES: (u32, Backoff) = (200, Backoff::doubling(Duration::from_millis(50), Duration::from_secs(3)));
 
 type End = Arc<(Attempt, Kept)>;
 type Queue<T, R> = Arc<AsyncMutex<Batches<Awaited<T, R>>>>;
@@ -232,16 +233,15 @@ where
 {
     let (done, stored) = oneshot::channel();
     tokio::spawn(async move {
-        let (tries, mut pause, longest) = RETRIES;
-        for _ in 0..tries {
+        let (tries, pauses) = RETRIES;
+        for earlier in 0..tries {
             let writing = write();
             match writing.await {
                 Ok(()) => return done.send(()).unwrap_or_default(),
                 Err(sqlx::Error::PoolClosed) => return,
                 failed => outage::noted(STEP, &failed),
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(longest);
+            tokio::time::sleep(pauses.delay(earlier)).await;
         }
     });
     stored

@@ -25,6 +25,7 @@ use crate::api::{
 };
 use crate::client::{ApiError, Client, ErrorKind, Pace, Request, Response, encoded, query_of};
 use crate::timestamp::Timestamp;
+use hookgate_base::backoff::Backoff;
 use hookgate_base::jwt::Key;
 use hookgate_base::lock::locked;
 use hookgate_config::{Rate, RepairMethod, RepairSettings, Secret};
@@ -306,7 +307,7 @@ impl GitHub {
             // Wait a minute, and longer each time:
             // <https://docs.github.com/rest/using-the-rest-api/rate-limits-for-the-rest-api#exceeding-the-rate-limit>.
             (ErrorKind::Limited, _) if error.retry_after().is_none() => {
-                let wait = MINUTE * (1u32 << self.limits_in_a_row.fetch_add(1, Relaxed).min(5));
+                let wait = Backoff::doubling(MINUTE, 32 * MINUTE).delay(self.limits_in_a_row.fetch_add(1, Relaxed));
                 self.client.pause(wait);
                 error.limited_for(wait)
             }

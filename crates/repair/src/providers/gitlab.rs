@@ -19,6 +19,7 @@ use serde_json::value::RawValue;
 
 use crate::api::{Abilities, Answer, Endpoint, Kind, Listed, Listing, Outcome, Page, Pause, ProviderApi};
 use crate::client::{ApiError, Client, ErrorKind, Request, Response, encoded};
+use hookgate_base::backoff::Backoff;
 use hookgate_config::{Rate, RepairSettings, Secret};
 
 pub(super) const KIND: Kind = Kind { rules: hookgate_config::repair::providers::GITLAB, open };
@@ -251,7 +252,7 @@ fn disabled_times(attempts: &[(DateTime<Utc>, bool)], is_disabled: bool) -> Vec<
         let until = match failures {
             ..FAILURES_TO_PAUSE => continue,
             FAILURES_TO_DISABLE.. => DateTime::<Utc>::MAX_UTC,
-            _ => at + TimeDelta::minutes(1 << (failures - FAILURES_TO_PAUSE)).min(TimeDelta::days(1)),
+            _ => at + Backoff::doubling(MINUTE, 24 * 60 * MINUTE).delay(failures - FAILURES_TO_PAUSE),
         };
         pause = Some((pause.map_or(at, |(since, _)| since), until));
     }

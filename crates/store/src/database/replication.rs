@@ -20,6 +20,7 @@ use sqlx::{Connection, PgConnection, PgPool};
 use super::{polled, single, single_on, with_timeout};
 use crate::sql::replication::standing;
 pub use fault::Unreplicated;
+use hookgate_base::backoff::Backoff;
 use hookgate_base::lock::locked;
 
 /// Standbys that need longer than this to get a commit count as gone. Postgres goes on listing a frozen standby until
@@ -27,8 +28,8 @@ use hookgate_base::lock::locked;
 const LAG: Duration = Duration::from_secs(2);
 /// How long [`Replication::require`] relies on an earlier look.
 const FRESH: Duration = Duration::from_secs(3);
-/// The first and the longest pause while the standbys catch up.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(50));
+/// The pauses while the standbys catch up.
+const PAUSES: Backoff = Backoff::doubling(Duration::from_millis(1), Duration::from_millis(50));
 /// How often [`Replication::until_commits_wait`] reads the last verdict.
 const HEEDED: Duration = Duration::from_millis(200);
 /// How long [`Replication::watch`] waits for a connection, and for an answer on it.
@@ -82,7 +83,7 @@ impl Replication {
         let Some(known) = &self.0 else { return Ok(()) };
         let mut session = single_on(pool, conn).await?;
         let mut wanted = None;
-        let mut pause = PAUSES.0;
+        let mut pauses = 0;
         loop {
             let Positions { server, primary, standbys } = look(known, &mut session).await?;
             // A pooler keeps our connection open through a failover.
@@ -92,8 +93,8 @@ impl Replication {
             if standbys >= *wanted.get_or_insert(primary) {
                 return session.done().await;
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(PAUSES.1);
+            tokio::time::sleep(PAUSES.delay(pauses)).await;
+            pauses += 1;
         }
     }
 

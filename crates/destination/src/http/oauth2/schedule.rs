@@ -5,6 +5,8 @@ use std::time::Duration;
 use http::HeaderValue;
 use tokio::time::Instant;
 
+use hookgate_base::backoff::Backoff;
+
 /// The lifetime of a token that comes without one.
 const UNSTATED: Duration = Duration::from_secs(300);
 /// No token is kept longer.
@@ -72,7 +74,7 @@ impl Schedule {
     /// Drops the token that was `sent`. Requests that are refused together drop it once, and leave its successor alone.
     pub(super) fn refused(&mut self, sent: &HeaderValue) {
         let Some(token) = self.token.take_if(|token| token.header == sent) else { return };
-        let until = token.asked + PAUSE.saturating_mul(2u32.saturating_pow(self.refusals)).min(LONGEST_PAUSE);
+        let until = token.asked + Backoff::doubling(PAUSE, LONGEST_PAUSE).delay(self.refusals);
         self.refusals = self.refusals.saturating_add(1);
         if self.pause.as_ref().is_none_or(|(earlier, _)| *earlier <= until) {
             let why = "the destination answers 401 to new tokens too: check `scopes` and `audience`";
