@@ -1,9 +1,9 @@
 //! Does a source's due work under a lease: comparisons (`compare.rs`) and the recovery of events (`recover.rs`).
 //!
-//! Promise: a turn may end at any moment, and the next one goes on from its rows. The time of the lease only decides when
-//! another gateway may take over. Each transaction checks the turn's number, so a frozen turn changes nothing when it wakes.
+//! Promise: a turn may end at any moment, and the next one goes on from its rows. Each transaction checks the lease, so a
+//! frozen turn changes nothing when it wakes.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use sqlx::{Postgres, Transaction};
@@ -17,8 +17,8 @@ use super::sql::sources::{self, Claim, Standing};
 use super::survey::Survey;
 use super::target::Target;
 use super::ways::{PATIENCE, backoff};
-use hookgate_base::lock::locked;
-use hookgate_store::database::{begin, query, with_timeout, without_rows};
+use hookgate_store::database::{begin, with_timeout, without_rows};
+use hookgate_store::lease::Lease;
 use hookgate_store::outage;
 use hookgate_store::sql::storable;
 
@@ -97,12 +97,12 @@ pub(super) struct Turn<'a> {
     pub(super) has_turned_page: bool,
     pub(super) survey: Option<Arc<Survey>>,
     pub(super) recovery: Recovery,
-    stepped: &'a Mutex<Instant>,
+    lease: &'a Lease,
 }
 
 /// Works on the source, and then frees it.
 pub(super) async fn run(tools: &Tools, target: &Target, claim: &Claim) {
-    let stepped = Mutex::new(Instant::now());
+    let lease = claim.lease(tools.lease);
     let mut turn = Turn {
         tools,
         target,
@@ -111,11 +111,11 @@ pub(super) async fn run(tools: &Tools, target: &Target, claim: &Claim) {
         has_turned_page: false,
         survey: None,
         recovery: Recovery::default(),
-        stepped: &stepped,
+        lease: &lease,
     };
     let worked = tokio::select! {
         worked = turn.work() => worked,
-        () = keep_lease(tools, claim, &stepped) => Err(Trouble::Fenced),
+        () = lease.keep(&tools.pool, STUCK, goes_on) => Err(Trouble::Fenced),
         () = target.replaced.cancelled() => Err(Trouble::Fenced),
     };
     if let Err(error) = with_timeout(tools.lease, turn.end(worked)).await {
@@ -123,18 +123,10 @@ pub(super) async fn run(tools: &Tools, target: &Target, claim: &Claim) {
     }
 }
 
-/// Renews the lease. Returns when it is lost, or the turn is stuck.
-async fn keep_lease(tools: &Tools, claim: &Claim, stepped: &Mutex<Instant>) {
-    let mut renewed = Instant::now();
-    while renewed.elapsed() < tools.lease && locked(stepped).elapsed() < STUCK {
-        tokio::time::sleep(tools.lease / 4).await;
-        let renewal = query(&tools.pool, async |conn| sources::renew(conn, claim, tools.lease).await);
-        match with_timeout(tools.lease, renewal).await {
-            Ok(true) => renewed = Instant::now(),
-            Ok(false) => return,
-            Err(error) => outage::failed("repair", &error),
-        }
-    }
+/// A turn goes on after a failed renewal until its lease has run out. Then another may be using the provider's allowance.
+fn goes_on(error: &sqlx::Error, has_run_out: bool) -> bool {
+    outage::failed("repair", error);
+    !has_run_out
 }
 
 impl<'a> Turn<'a> {
@@ -144,9 +136,8 @@ impl<'a> Turn<'a> {
 
     /// Begins a transaction that has locked the source's row, and in which the turn is still this one.
     pub(super) async fn begin(&self) -> Result<(Transaction<'static, Postgres>, Standing), Trouble> {
-        *locked(self.stepped) = Instant::now();
         let mut tx = begin(&self.tools.pool).await?;
-        let standing = sources::lock(&mut tx, self.claim).await?.ok_or(Trouble::Fenced)?;
+        let standing = sources::lock(&mut tx, self.lease).await?.ok_or(Trouble::Fenced)?;
         Ok((tx, standing))
     }
 
@@ -175,14 +166,14 @@ impl<'a> Turn<'a> {
         let claim = self.claim;
         let source = self.claim.name.as_str();
         let mut tx = begin(&self.tools.pool).await?;
-        let Some(standing) = sources::lock(&mut tx, claim).await? else { return Ok(()) };
+        let Some(standing) = sources::lock(&mut tx, self.lease).await? else { return Ok(()) };
         match worked {
             Ok(wait) => {
                 if sources::rest(&mut tx, claim, wait).await? {
                     tracing::info!(source, "repair.works_again");
                 }
             }
-            Err(Trouble::Fenced) => sources::release(&mut tx, claim).await?,
+            Err(Trouble::Fenced) => _ = self.lease.release(&mut tx).await?,
             Err(trouble) => {
                 let error = trouble.text();
                 let failures = standing.failures;

@@ -20,6 +20,7 @@ pub mod endpoint;
 pub mod envelope;
 pub mod hashes;
 pub mod job;
+pub mod lease;
 pub mod lookout;
 pub mod new_job;
 pub mod outage;

@@ -16,8 +16,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use sqlx::PgPool;
+use uuid::Uuid;
 
-pub(super) use self::sql::{end_lease, lease, move_cursor};
+pub(super) use self::sql::move_cursor;
 use super::numbered::{self, Numbered};
 use crate::api::Json;
 use crate::api::openapi::{Accepted, Answers, Description};
@@ -25,6 +26,7 @@ use crate::api::{ApiError, Page};
 use crate::terminal::{Api, ApiResponse, Client, Exit, Failure, Invocation, Table};
 use hookgate_base::states::states;
 use hookgate_store::database::{begin, polled, single, with_timeout};
+use hookgate_store::lease::{Lease, LeaseRow};
 use hookgate_store::lookout::{Lookout, Sign};
 use hookgate_store::outage;
 use hookgate_store::sql::audit::audit;
@@ -103,6 +105,13 @@ pub(super) async fn run<B: BulkOperation, Row, Advance>(
             Err(_) => tokio::time::sleep(IDLE).await,
         }
     }
+}
+
+/// Lets one process work on an operation for five seconds. It only saves double work on objects, so nothing breaks if it
+/// runs out. A process that fails releases it. The table needs the columns `worker` and `leased_until`.
+pub(super) fn lease<B: BulkOperation>(id: i64, worker: Uuid) -> Lease {
+    let row = LeaseRow { table: B::TABLE, key: vec![("id", id)], holder: "worker", stamp: None };
+    Lease::new(row, worker, Duration::from_secs(5))
 }
 
 /// What an operator can do to a bulk operation. Batches that have committed are not undone.

@@ -10,6 +10,7 @@ use uuid::Uuid;
 use crate::endpoint::Remembered;
 use crate::state::EndpointProblem;
 use crate::window::before;
+use hookgate_store::lease::{Lease, LeaseRow};
 use hookgate_store::sql::configuration;
 use hookgate_store::sql::partitions::{self, stamped_at};
 use hookgate_store::sql::processes::RUNNING;
@@ -75,6 +76,15 @@ pub(crate) struct Claim {
     pub(crate) source: i32,
     pub(crate) name: String,
     turn: i64,
+    holder: Uuid,
+}
+
+impl Claim {
+    /// The lease that [`claim`] has taken. It ends with the turn, even if the same gateway gets the next.
+    pub(crate) fn lease(&self, time: Duration) -> Lease {
+        let key = vec![("source", self.source.into()), ("turn", self.turn)];
+        Lease::new(LeaseRow { table: "hookgate.repair_sources", key, holder: "holder", stamp: None }, self.holder, time)
+    }
 }
 
 /// Leases up to `limit` of these sources, or of their endpoints, that are due. A source stays due during its turn, so that
@@ -101,7 +111,7 @@ pub(crate) async fn claim(
             set turn = r.turn + 1, holder = $2, leased_until = now() + make_interval(secs => $3), is_on = true,
                 is_poked = false, quiet_until = null
            from due where r.source = due.source
-         returning r.source, due.name, r.turn";
+         returning r.source, due.name, r.turn, r.holder";
     sql!(query, names, holder, lease.as_secs_f64(), limit).all(conn).await
 }
 
@@ -128,14 +138,6 @@ pub(crate) async fn postpone_orphans(conn: &mut PgConnection, names: &[String], 
     sql!(AssertSqlSafe(query), names, limit).affected(conn).await
 }
 
-/// Returns `false` if another turn has begun.
-pub(crate) async fn renew(conn: &mut PgConnection, claim: &Claim, lease: Duration) -> sqlx::Result<bool> {
-    let query = "\
-         update hookgate.repair_sources set leased_until = clock_timestamp() + make_interval(secs => $3)
-          where source = $1 and turn = $2 and holder is not null";
-    Ok(sql!(query, claim.source, claim.turn, lease.as_secs_f64()).affected(conn).await? == 1)
-}
-
 /// A source's row, as its turn needs it.
 #[derive(Debug, Clone, Copy, FromRow)]
 pub(crate) struct Standing {
@@ -148,12 +150,11 @@ pub(crate) struct Standing {
 }
 
 /// Locks the source's row, unless another turn has begun. Nobody can begin one until the transaction ends.
-pub(crate) async fn lock(conn: &mut PgConnection, claim: &Claim) -> sqlx::Result<Option<Standing>> {
-    let query = "\
-         select now(), enrolled_at, compared_to, failures, compare_at <= now() as is_comparison_due,
-                is_started and start_at <= now() as is_start_due
-           from hookgate.repair_sources where source = $1 and turn = $2 and holder is not null for no key update";
-    sql!(query, claim.source, claim.turn).optional(conn).await
+pub(crate) async fn lock(conn: &mut PgConnection, lease: &Lease) -> sqlx::Result<Option<Standing>> {
+    let columns = "\
+         now(), enrolled_at, compared_to, failures, compare_at <= now() as is_comparison_due,
+         is_started and start_at <= now() as is_start_due";
+    lease.fence(columns, "no key update").optional(conn).await
 }
 
 /// Ends a turn that went well. The next is due with the next comparison, or after `wait`.
@@ -186,12 +187,6 @@ pub(crate) async fn fail(
           where source = $1 and turn = $2";
     let quiet = quiet.map(|quiet| quiet.as_secs_f64());
     sql!(query, claim.source, claim.turn, failure, wait.as_secs_f64(), quiet).run(conn).await
-}
-
-/// Ends a turn that was interrupted, so that the source is free and due.
-pub(crate) async fn release(conn: &mut PgConnection, claim: &Claim) -> sqlx::Result<()> {
-    let query = "update hookgate.repair_sources set holder = null, leased_until = null where source = $1 and turn = $2";
-    sql!(query, claim.source, claim.turn).run(conn).await
 }
 
 /// Ends all turns of a gateway that stops.

@@ -122,7 +122,8 @@ impl Restorer<'_> {
     async fn advance(&self, running: RunningRestore) -> sqlx::Result<bool> {
         let pool = self.pool;
         let id = running.id;
-        if !query(pool, async |conn| batch::lease::<Restore>(conn, id, self.worker).await).await? {
+        let lease = batch::lease::<Restore>(id, self.worker);
+        if !lease.take(pool, "true").await? {
             return Ok(false);
         }
         let waits_for = match tokio::time::timeout(STEP, self.restore_next(&running)).await {
@@ -133,7 +134,7 @@ impl Restorer<'_> {
             Err(_) => format!("the archive: an object could not be restored within {} s", STEP.as_secs()),
         };
         query(pool, async |conn| sql::wait_for(conn, id, &waits_for).await).await?;
-        query(pool, async |conn| batch::end_lease::<Restore>(conn, id, self.worker).await).await?;
+        query(pool, async |conn| lease.release(conn).await).await?;
         Ok(false)
     }
 

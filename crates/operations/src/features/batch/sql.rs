@@ -23,31 +23,6 @@ pub(in crate::features) async fn move_cursor<B: BulkOperation>(
     Ok(sql!(AssertSqlSafe(query), id, from, to).affected(conn).await? == 1)
 }
 
-/// Lets one process work on an operation for five seconds. Returns `false` if another has that lease. It only saves
-/// double work on objects, so nothing breaks if it runs out. The table needs the columns `worker` and `leased_until`.
-pub(in crate::features) async fn lease<B: BulkOperation>(
-    conn: &mut PgConnection,
-    id: i64,
-    worker: Uuid,
-) -> sqlx::Result<bool> {
-    let query = format!(
-        "update {} set worker = $2, leased_until = clock_timestamp() + interval '5 seconds'
-          where id = $1 and (worker = $2 or (leased_until > clock_timestamp()) is not true)",
-        B::TABLE
-    );
-    Ok(sql!(AssertSqlSafe(query), id, worker).affected(conn).await? == 1)
-}
-
-/// Ends a [`lease`], so that a process that fails leaves the work to others.
-pub(in crate::features) async fn end_lease<B: BulkOperation>(
-    conn: &mut PgConnection,
-    id: i64,
-    worker: Uuid,
-) -> sqlx::Result<()> {
-    let query = format!("update {} set worker = null, leased_until = null where id = $1 and worker = $2", B::TABLE);
-    sql!(AssertSqlSafe(query), id, worker).run(conn).await
-}
-
 /// Sets an operation's state to `to`, if it is one of `from`. Returns the state that was replaced.
 pub(super) async fn change_state<B: BulkOperation>(
     conn: &mut PgConnection,

@@ -60,7 +60,8 @@ pub(super) async fn clean(
         let is_said = sql::says_why(&mut *single(pool).await?, id).await?;
         return Ok(if is_said { Cleaning::Elsewhere } else { Cleaning::Waiting(NO_ARCHIVE.to_owned()) });
     };
-    if !query(pool, async |conn| batch::lease::<Erasure>(conn, id, worker).await).await? {
+    let lease = batch::lease::<Erasure>(id, worker);
+    if !lease.take(pool, "true").await? {
         return Ok(Cleaning::Elsewhere);
     }
     let eraser = Eraser { reading: Reading { pool, keys, archive, scope: &running.scope }, running };
@@ -72,7 +73,7 @@ pub(super) async fn clean(
         Ok(Err(error)) => format!("{FAILED}{error}"),
         Err(_) => format!("{FAILED}it has not answered within {} s", STEP.as_secs()),
     };
-    query(pool, async |conn| batch::end_lease::<Erasure>(conn, id, worker).await).await?;
+    query(pool, async |conn| lease.release(conn).await).await?;
     Ok(Cleaning::Waiting(why))
 }
 

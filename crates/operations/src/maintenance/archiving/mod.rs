@@ -34,12 +34,12 @@ use hookgate_base::sealing::DataKeys;
 use hookgate_base::sqlstate::may_pass;
 use hookgate_base::text::counted;
 use hookgate_config::RetentionClass;
-use hookgate_store::database::{begin, single, with_timeout};
+use hookgate_store::database::{begin, query, single, with_timeout};
+use hookgate_store::lease::Lease;
 use hookgate_store::outage;
 use hookgate_store::sql::expired::Day;
 use hookgate_store::sql::{configuration, partitions};
 use hookgate_telemetry as telemetry;
-use lease::Lease;
 pub(super) use ledger::close;
 use writing::Writing;
 
@@ -51,6 +51,8 @@ const COMPARED: i64 = 2_000;
 const EXPIRED: u64 = 1_000;
 /// The pause after the database was away or busy. The next round of maintenance may be a minute off.
 const RETRY: Duration = Duration::from_secs(5);
+/// A pass that has made no step for this long waits on a dead connection. It is given up.
+const STUCK: Duration = Duration::from_secs(600);
 
 /// Makes a pass whenever `due` is notified. `archive` is `None` if this process's file has none, although one is in force.
 pub(super) async fn run_forever(
@@ -65,7 +67,7 @@ pub(super) async fn run_forever(
     loop {
         due.notified().await;
         let lease = loop {
-            let taken = with_timeout(TIME_LIMIT, Lease::take(pool, lease_time, archive.is_some())).await;
+            let taken = with_timeout(TIME_LIMIT, lease::take(pool, lease_time, archive.is_some())).await;
             outage::noted("archive_lease", &taken);
             match taken {
                 // Whoever has the lease may be gone, as after a restart.
@@ -75,14 +77,15 @@ pub(super) async fn run_forever(
             }
         };
         let Some(lease) = lease else { continue };
-        let archive = archive.map(|archive| archive.in_pass(lease.token));
+        let archive = archive.map(|archive| archive.in_pass(lease.holder));
         let mut pass = Pass { pool, archive, keys, lease: &lease, checked: None, waiting: Vec::new(), failure: None };
         let days = tokio::select! {
             days = pass.run(&mut kept, &mut held) => days,
-            () = lease.keep(pool) => continue,
+            // A failed renewal does no harm by itself, and the pass's own statements report the cause.
+            () = lease.keep(pool, STUCK, |_, _| true) => continue,
         };
         let released = loop {
-            match with_timeout(TIME_LIMIT, lease.release(pool)).await {
+            match with_timeout(TIME_LIMIT, query(pool, async |conn| lease.release(conn).await)).await {
                 Err(error) if may_pass(&error) => tokio::time::sleep(RETRY).await,
                 released => break released,
             }
@@ -132,7 +135,7 @@ impl Pass<'_> {
     async fn run(&mut self, kept: &mut KeptDays, held: &mut HeldDays) -> sqlx::Result<()> {
         let orphans = ledger::orphans(&mut *single(self.pool).await?).await?;
         for day in orphans {
-            let mut tx = self.lease.begin(self.pool).await?;
+            let mut tx = lease::begin(self.pool, self.lease).await?;
             ledger::close(&mut tx, &day).await?;
             tx.commit().await?;
         }
@@ -157,7 +160,7 @@ impl Pass<'_> {
     /// Transaction: one for each batch. A new legal hold waits until it has committed.
     async fn expire(&self) -> sqlx::Result<()> {
         while self.archive.is_some() {
-            let mut tx = self.lease.begin(self.pool).await?;
+            let mut tx = lease::begin(self.pool, self.lease).await?;
             let Some(keep) = configuration::limits(&mut tx).await?.archive_keep() else { break };
             let keep = TimeDelta::from_std(keep).unwrap_or(TimeDelta::MAX);
             let Some(end) = partitions::now(&mut tx).await?.checked_sub_signed(keep) else { break };
@@ -188,7 +191,7 @@ impl Pass<'_> {
     /// Whether the archive has all of the day's deliveries as they are now. Those that it lacks wait for [`Self::write`].
     /// Transaction: one for each batch.
     pub(super) async fn has_all(&self, day: &Day) -> sqlx::Result<bool> {
-        let mut tx = self.lease.begin(self.pool).await?;
+        let mut tx = lease::begin(self.pool, self.lease).await?;
         if !ledger::has_deliveries(&mut tx, day).await? {
             return Ok(true);
         }
@@ -196,12 +199,12 @@ impl Pass<'_> {
         // While the bucket is away, this spares each pass the comparison of the whole day.
         let is_behind = !ledger::waiting(&mut tx, day, (i32::MIN, Uuid::nil()), 1).await?.is_empty()
             || self.checked.as_ref() != Some(day)
-                && !catalog::copied_before(&mut tx, (day.class, day.day), self.lease.token, (0, 1)).await?.is_empty();
+                && !catalog::copied_before(&mut tx, (day.class, day.day), self.lease.holder, (0, 1)).await?.is_empty();
         tx.commit().await?;
         let mut next = (!is_behind).then_some(Uuid::nil());
         let mut has_all = !is_behind;
         while let Some(after) = next {
-            let mut tx = self.lease.begin(self.pool).await?;
+            let mut tx = lease::begin(self.pool, self.lease).await?;
             let (last, waits) = ledger::compare(&mut tx, day, after, COMPARED).await?;
             tx.commit().await?;
             (next, has_all) = (last, has_all && !waits);

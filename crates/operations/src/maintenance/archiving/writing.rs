@@ -8,7 +8,7 @@ use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use sqlx::PgPool;
 use uuid::Uuid;
 
-use super::lease::Lease;
+use super::lease;
 use super::ledger::{self, Waiting};
 use super::rows::{self, Row};
 use crate::archive::{Archive, ArchiveError, Object, Place, Record, Writer, catalog, computed, while_uploading};
@@ -16,6 +16,7 @@ use hookgate_base::lock::locked;
 use hookgate_base::sealing::DataKeys;
 use hookgate_receive::stored_keys;
 use hookgate_store::database::{begin, begin_with, query, single};
+use hookgate_store::lease::Lease;
 use hookgate_store::sql::expired::Day;
 use hookgate_store::sql::ordering_keys;
 use hookgate_telemetry as telemetry;
@@ -69,7 +70,7 @@ impl Writing<'_> {
         loop {
             let page = (after, OBJECTS);
             let objects =
-                catalog::copied_before(&mut *single(self.pool).await?, of_day, self.lease.token, page).await?;
+                catalog::copied_before(&mut *single(self.pool).await?, of_day, self.lease.holder, page).await?;
             let Some(last) = objects.last() else { return Ok(()) };
             after = last.id;
             for object in &objects {
@@ -98,7 +99,7 @@ impl Writing<'_> {
         tracing::warn!(object = object.name, %error, "archive.written_again: Postgres still has its deliveries");
         let mut next = Some(object.contents.first_id);
         while let Some(from) = next {
-            let mut tx = self.lease.begin(self.pool).await?;
+            let mut tx = lease::begin(self.pool, self.lease).await?;
             next = ledger::mark_lost(&mut tx, self.day, object, (from, ENTRIES)).await?;
             if next.is_none() {
                 catalog::discard_copy(&mut tx, object).await?;
@@ -112,7 +113,7 @@ impl Writing<'_> {
     pub(super) async fn write_waiting(&self) -> Result<(), ArchiveError> {
         let mut after = (i32::MIN, Uuid::nil());
         loop {
-            let mut tx = self.lease.begin(self.pool).await?;
+            let mut tx = lease::begin(self.pool, self.lease).await?;
             let waiting = ledger::waiting(&mut tx, self.day, after, RUN.deliveries as i64).await?;
             tx.commit().await?;
             let (run, _) = RUN.cut(&waiting);
@@ -139,7 +140,7 @@ impl Writing<'_> {
             }
         }
         // Transaction: the objects are listed together, before any upload.
-        let mut tx = self.lease.begin(self.pool).await?;
+        let mut tx = lease::begin(self.pool, self.lease).await?;
         ledger::mark_written(&mut tx, self.day, &Vec::from_iter(done)).await?;
         let mut begun = Vec::new();
         for (place, records) in new {
@@ -246,7 +247,7 @@ impl Writing<'_> {
         });
         let object = self.archive.upload(self.pool, begun, packed.await?, None).await?;
         let entered = async {
-            let mut tx = self.lease.begin(self.pool).await?;
+            let mut tx = lease::begin(self.pool, self.lease).await?;
             let is_entered = catalog::mark_copied(&mut tx, &object).await?;
             if is_entered {
                 ledger::mark_written(&mut tx, self.day, &ids).await?;
