@@ -10,11 +10,12 @@ use sqlx::{Postgres, Transaction};
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 use uuid::Uuid;
 
-use crate::answer::{Kept, replayed};
+use crate::answer::Kept;
 use crate::effect::{self, Effect};
 use crate::key::Scope;
 use crate::running::Mark;
 use crate::store::{self, Found, Lease};
+use crate::taken::Taken;
 use crate::wait::{Patience, preferred};
 use crate::{Idempotency, Problem};
 
@@ -135,15 +136,20 @@ impl Call {
         }
         let mut transaction = settings.pool.begin_with(BEGIN).await.map_err(refused)?;
         let mut found = store::claim(&mut transaction, scope, &self.0.fingerprint, lease).await.map_err(refused)?;
-        if let (Found::Reused, Some(former)) = (&found, &self.0.former) {
+        if let Some(former) = &self.0.former
+            && matches!(found, Found::Taken(Taken::Reused))
+        {
             found = store::claim(&mut transaction, scope, former, lease).await.map_err(refused)?;
         }
-        if let Found::Claimed { downstream } | Found::ClaimedAgain { downstream } = found {
-            let uncertain = matches!(found, Found::ClaimedAgain { .. });
-            return Ok(Some(Claimed { transaction, id, downstream, uncertain }));
-        }
-        transaction.rollback().await.map_err(refused)?;
-        not_claimed(found)
+        let (downstream, uncertain) = match found {
+            Found::Claimed { downstream } => (downstream, false),
+            Found::ClaimedAgain { downstream } => (downstream, true),
+            Found::Taken(taken) => {
+                transaction.rollback().await.map_err(refused)?;
+                return if matches!(taken, Taken::Running) { Ok(None) } else { Err(Box::new(taken.into_response())) };
+            }
+        };
+        Ok(Some(Claimed { transaction, id, downstream, uncertain }))
     }
 
     /// Completes or releases the claim, depending on the response. Does nothing if the handler claimed no key.
@@ -216,21 +222,6 @@ fn not_committed(error: sqlx::Error) -> Problem {
         }
         _ => error.into(),
     }
-}
-
-/// Handles an idempotency key that another request has already claimed. Returns `Ok(None)` if that request is still
-/// running, and otherwise `Err` with the response to send.
-fn not_claimed<T>(found: Found) -> Result<Option<T>, Box<Response>> {
-    Err(match found {
-        Found::Running => return Ok(None),
-        Found::Finished { status, answer } => match replayed(status, &answer) {
-            Some(response) => Box::new(response),
-            None => refused(Problem::AnswerGone { location: None }),
-        },
-        Found::Gone { location } => refused(Problem::AnswerGone { location }),
-        Found::Reused => refused(Problem::KeyReused),
-        Found::Uncertain | Found::Claimed { .. } | Found::ClaimedAgain { .. } => refused(Problem::Uncertain),
-    })
 }
 
 fn refused(problem: impl Into<Problem>) -> Box<Response> {

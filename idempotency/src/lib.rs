@@ -18,6 +18,7 @@ mod resolve;
 mod running;
 mod settings;
 mod store;
+mod taken;
 mod wait;
 
 use sqlx::PgPool;
@@ -43,6 +44,7 @@ pub mod contract {
     pub use crate::migrations::{Begin, Turns};
     pub use crate::refusal::{Refusal, Retry, mark_replayed};
     pub use crate::store::statements;
+    pub use crate::taken::Taken;
     pub use crate::wait::{Patience, preferred as preferred_wait};
 }
 

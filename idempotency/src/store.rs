@@ -12,6 +12,7 @@ use uuid::Uuid;
 
 use crate::answer::Kept;
 use crate::key::Scope;
+use crate::taken::Taken;
 
 const TABLE: &str = "idempotency.keys";
 
@@ -26,16 +27,7 @@ pub(crate) enum Found {
     ClaimedAgain {
         downstream: Uuid,
     },
-    Running,
-    Uncertain,
-    Reused,
-    Finished {
-        status: i16,
-        answer: Vec<u8>,
-    },
-    Gone {
-        location: Option<String>,
-    },
+    Taken(Taken),
 }
 
 /// A time-limited claim on an idempotency key, for work that runs outside a database transaction.
@@ -90,12 +82,9 @@ pub(crate) async fn claim(
     Ok(match (row.state.as_str(), row.status, row.answer) {
         ("claimed", ..) => Found::Claimed { downstream },
         ("again", ..) => Found::ClaimedAgain { downstream },
-        ("running", ..) => Found::Running,
-        ("reused", ..) => Found::Reused,
-        ("finished", Some(status), Some(answer)) => Found::Finished { status, answer },
-        ("gone", ..) => Found::Gone { location: row.location },
-        // A newer release may add states. Treat them as uncertain, so that the handler never runs twice.
-        _ => Found::Uncertain,
+        ("finished", Some(status), Some(answer)) => Found::Taken(Taken::kept(status, &answer)),
+        ("gone", ..) => Found::Taken(Taken::Gone { location: row.location }),
+        (state, ..) => Found::Taken(Taken::named(state)),
     })
 }
 

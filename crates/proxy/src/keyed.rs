@@ -9,7 +9,7 @@ use axum::body::Body;
 use axum::response::IntoResponse;
 use bytes::Bytes;
 use hookgate_idempotency::Problem;
-use hookgate_idempotency::contract::{named_key, preferred_wait};
+use hookgate_idempotency::contract::{Taken, named_key, preferred_wait};
 use http::request::Parts;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use sha2::{Digest, Sha256};
@@ -72,7 +72,16 @@ async fn claim(shared: &Shared, request: &Request, attempt: Attempt<'_>) -> Answ
             return attempt.send(claimed, is_in_doubt).await;
         }
         Found::Doubt(claimed, ago) => return attempt.look_up(claimed, ago).await,
-        Found::Replay(response) => return (Outcome::Replayed, response),
+        Found::Taken(taken) => {
+            let outcome = match taken {
+                Taken::Replay(_) => Outcome::Replayed,
+                Taken::Running => Outcome::Running,
+                Taken::Uncertain => Outcome::Uncertain,
+                Taken::Reused => Outcome::Reused,
+                Taken::Gone { .. } => Outcome::Gone,
+            };
+            return (outcome, taken.into_response());
+        }
         Found::Held(hold) => (Outcome::Held(hold), Problem::Held { hold }),
         Found::Rejected => (Outcome::Rejected, Problem::Rejected),
         Found::OtherCaller => {
@@ -86,10 +95,6 @@ async fn claim(shared: &Shared, request: &Request, attempt: Attempt<'_>) -> Answ
             }
             (Outcome::OtherCaller, Problem::OtherCaller)
         }
-        Found::Running => (Outcome::Running, Problem::Running),
-        Found::Uncertain => (Outcome::Uncertain, Problem::Uncertain),
-        Found::Reused => (Outcome::Reused, Problem::KeyReused),
-        Found::Gone { location } => (Outcome::Gone, Problem::AnswerGone { location }),
         Found::Unavailable => (Outcome::Unavailable, Problem::Unavailable),
     };
     (outcome, problem.into_response())

@@ -1,7 +1,7 @@
 //! Implements `Idempotency-Key` for routes that change state: a repeated request gets the first response and changes
 //! nothing.
 //!
-//! The crate `hookgate-idempotency` provides key parsing, request fingerprints and error responses.
+//! The crate `hookgate-idempotency` provides key parsing, request fingerprints and the response to a repeat.
 //!
 //! An operator's action may commit several transactions, so the key can't be stored atomically with the action.
 //! Instead, the key is claimed before the action starts, and the response is stored afterwards. The `Effect` extractor
@@ -14,7 +14,7 @@ use axum::extract::{Extension, MatchedPath, Request};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use hookgate_idempotency::Problem;
-use hookgate_idempotency::contract::{self, Covers};
+use hookgate_idempotency::contract::{self, Covers, Taken};
 use http::StatusCode;
 use sha2::{Digest, Sha256};
 use tracing::Instrument;
@@ -72,7 +72,7 @@ pub(crate) async fn once(
             if let Some(keys) = &sealing {
                 earlier.body = earlier.body.and_then(|body| opened(keys, id, &body));
             }
-            return repeated(earlier, fingerprint);
+            return Ok(state_of(&mut earlier).if_same(&earlier.fingerprint, fingerprint).into_response());
         }
         conn.done().await?;
         let (parts, body) = next.run(request).await.into_parts();
@@ -110,18 +110,16 @@ async fn end(operator: &Operator, id: Uuid, answer: &http::response::Parts, body
     conn.done().await
 }
 
-/// The response to a request whose `Idempotency-Key` was used before.
-fn repeated(earlier: EarlierRequest, fingerprint: [u8; 16]) -> Result<Response, Problem> {
-    if earlier.fingerprint != fingerprint {
-        return Err(Problem::KeyReused);
+/// What has become of the request that first used a key.
+fn state_of(earlier: &mut EarlierRequest) -> Taken {
+    let status = earlier.status.and_then(|status| StatusCode::from_u16(status.cast_unsigned()).ok());
+    match (status, earlier.headers.take().zip(earlier.body.take())) {
+        (None, _) if earlier.age < LONGEST_RUN => Taken::Running,
+        (None, _) => Taken::Uncertain,
+        (Some(status), _) if status.is_server_error() => Taken::Uncertain,
+        (Some(_), None) => Taken::Gone { location: None },
+        (Some(status), Some((headers, body))) => {
+            Taken::answered((status, headers::decode_map(&headers), Body::from(body)))
+        }
     }
-    let status = match earlier.status.and_then(|status| StatusCode::from_u16(status.cast_unsigned()).ok()) {
-        None if earlier.age < LONGEST_RUN => return Err(Problem::Running),
-        Some(status) if !status.is_server_error() => status,
-        _ => return Err(Problem::Uncertain),
-    };
-    let (headers, body) = earlier.headers.zip(earlier.body).ok_or(Problem::AnswerGone { location: None })?;
-    let mut response = (status, headers::decode_map(&headers), Body::from(body)).into_response();
-    contract::mark_replayed(&mut response);
-    Ok(response)
 }

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::response::{IntoResponse, Response};
 use hookgate_idempotency::Problem;
-use hookgate_idempotency::contract::{Covers, key, mark_replayed, preferred_wait};
+use hookgate_idempotency::contract::{Covers, Taken, key, preferred_wait};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, header};
 use hyper::body::Incoming;
 use serde_json::{Value, json};
 
 use super::Shared;
-use super::memory::{Call, Claim, Fingerprint, Scope, Stored};
+use super::memory::{Call, Fingerprint, Scope, Stored};
 use super::routes::{Key, Route, STATE};
 
 /// The maximum size of a request body, in bytes. It equals the default of `hookgate-idempotency`.
@@ -84,13 +84,9 @@ async fn routed(shared: &Shared, parts: &Parts, body: &[u8]) -> (Call, Response)
     let fingerprint = Covers::default().of(parts, body);
     if let Some(scope) = &scope {
         match shared.memory.claim(scope, fingerprint, preferred_wait(&parts.headers)).await {
-            Claim::Mine => {}
-            Claim::Finished(stored) => {
-                let mut response = stored.into_response();
-                mark_replayed(&mut response);
-                return (Call { replayed: true, lost, ..call }, response);
-            }
-            Claim::Refused(problem) => return (call, problem.into_response()),
+            None => {}
+            Some(Taken::Replay(response)) => return (Call { replayed: true, lost, ..call }, response),
+            Some(taken) => return (call, taken.into_response()),
         }
     }
     let stored = run(shared, number, route, facts, scope, fingerprint).await;

@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use hookgate_idempotency::Problem;
+use hookgate_idempotency::contract::Taken;
 use http::{HeaderMap, StatusCode};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -47,17 +47,10 @@ pub(super) type Scope = (usize, String);
 /// A hash of a request, used to detect a key that is reused for a different request.
 pub(super) type Fingerprint = [u8; 16];
 
-enum Entry {
-    Running(Fingerprint),
-    Finished(Fingerprint, Stored),
-}
-
-/// The result of trying to claim an idempotency key.
-pub(super) enum Claim {
-    /// The request may run. It holds the key until it calls [`Memory::finish`].
-    Mine,
-    Finished(Stored),
-    Refused(Problem),
+/// A claimed key. It has no answer while its request runs.
+struct Entry {
+    fingerprint: Fingerprint,
+    answer: Option<Stored>,
 }
 
 pub(super) struct Memory {
@@ -86,39 +79,34 @@ impl Memory {
     }
 
     /// Tries to claim the key. If another request with the key is running, waits up to `time_limit` for it to finish.
-    pub(super) async fn claim(&self, scope: &Scope, fingerprint: Fingerprint, time_limit: Duration) -> Claim {
+    /// After `None`, the request holds the key until it calls [`Self::finish`].
+    pub(super) async fn claim(&self, scope: &Scope, fingerprint: Fingerprint, time_limit: Duration) -> Option<Taken> {
         let until = Instant::now() + time_limit;
         loop {
             // Create the future before checking the key, so that a notification sent in between is not missed.
             let finished = self.finished.notified();
             let claim = self.claim_now(scope, fingerprint);
-            let is_running = matches!(claim, Claim::Refused(Problem::Running));
+            let is_running = matches!(claim, Some(Taken::Running));
             if !is_running || timeout_at(until, finished).await.is_err() {
                 return claim;
             }
         }
     }
 
-    fn claim_now(&self, scope: &Scope, fingerprint: Fingerprint) -> Claim {
+    fn claim_now(&self, scope: &Scope, fingerprint: Fingerprint) -> Option<Taken> {
         let mut inner = self.inner();
-        match inner.keys.get(scope) {
-            None => {
-                inner.keys.insert(scope.clone(), Entry::Running(fingerprint));
-                Claim::Mine
-            }
-            Some(Entry::Running(first) | Entry::Finished(first, _)) if *first != fingerprint => {
-                Claim::Refused(Problem::KeyReused)
-            }
-            Some(Entry::Running(_)) => Claim::Refused(Problem::Running),
-            Some(Entry::Finished(_, stored)) => Claim::Finished(stored.clone()),
-        }
+        let Some(first) = inner.keys.get(scope) else {
+            inner.keys.insert(scope.clone(), Entry { fingerprint, answer: None });
+            return None;
+        };
+        Some(first.answer.clone().map_or(Taken::Running, Taken::answered).if_same(&first.fingerprint, fingerprint))
     }
 
     /// Stores the response for a claimed key. If `answer` is `None`, releases the key instead.
     pub(super) fn finish(&self, scope: Scope, fingerprint: Fingerprint, answer: Option<Stored>) {
         let mut inner = self.inner();
         match answer {
-            Some(stored) => inner.keys.insert(scope, Entry::Finished(fingerprint, stored)),
+            Some(_) => inner.keys.insert(scope, Entry { fingerprint, answer }),
             None => inner.keys.remove(&scope),
         };
         drop(inner);

@@ -11,8 +11,7 @@ mod writers;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::response::Response;
-use hookgate_idempotency::contract::{Patience, replayed};
+use hookgate_idempotency::contract::{Patience, Taken};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
@@ -49,21 +48,12 @@ pub enum Found {
     /// An earlier attempt may have taken effect, and ended this long ago. Ask the lookup, and then finish the key with
     /// its answer, send the request, or release the key.
     Doubt(Claimed, Duration),
-    /// The stored response, with `Idempotent-Replayed: true`.
-    Replay(Response),
+    /// Only a person can settle a key that is uncertain. It stays so after a rejection.
+    Taken(Taken),
     /// The request was never sent, and waits for approval under this number of `hookgate held`.
     Held(i64),
     /// The request was never sent, and a person or `hold_for` rejected it.
     Rejected,
-    Running,
-    /// An earlier attempt may have taken effect, and only a person can settle that. It stays so after a rejection.
-    Uncertain,
-    /// The key belongs to a request with other content.
-    Reused,
-    /// The request was carried out, and its response is not stored.
-    Gone {
-        location: Option<String>,
-    },
     /// The same request was sent under the same key with other credentials.
     OtherCaller,
     /// The key can't be checked now. The cause is logged, and nothing may be sent.
@@ -92,7 +82,7 @@ impl ProxyKeys {
             let Some(outcome) = self.0.writers.claim(claim.clone()).await else { return Found::Unavailable };
             let found = self.found(request, &claim, outcome).await;
             let waits = match found {
-                Found::Running => for_rival.pause().await,
+                Found::Taken(Taken::Running) => for_rival.pause().await,
                 Found::Held(_) => for_approval.pause().await && !stop.is_cancelled(),
                 _ => false,
             };
@@ -121,13 +111,10 @@ impl ProxyKeys {
             }
             ("finished", _) => self.replay(request, claim, status.unwrap_or(0), &answer.unwrap_or_default()).await,
             ("gone", _) => self.gone(request, claim, location).await,
-            ("held", _) => hold.map_or(Found::Uncertain, Found::Held),
+            ("held", _) => hold.map_or(Found::Taken(Taken::Uncertain), Found::Held),
             ("rejected", _) => Found::Rejected,
-            ("running", _) => Found::Running,
-            ("reused", _) => Found::Reused,
             ("other_caller", _) => Found::OtherCaller,
-            // A newer release may add states. Nothing is sent for them.
-            _ => Found::Uncertain,
+            (state, _) => Found::Taken(Taken::named(state)),
         }
     }
 
@@ -139,10 +126,11 @@ impl ProxyKeys {
             None => polled(query(self.0.writers.pool(), async |conn| stored::open(conn, keys, id, answer).await)).await,
         };
         match opened {
-            Ok(answer) => replayed(status, &stored::with_credentials(answer, id, &request.credentials))
-                .map_or(Found::Gone { location: None }, Found::Replay),
+            Ok(answer) => {
+                Found::Taken(Taken::kept(status, &stored::with_credentials(answer, id, &request.credentials)))
+            }
             // Its data key was deleted.
-            Err(sqlx::Error::Decode(_)) => Found::Gone { location: None },
+            Err(sqlx::Error::Decode(_)) => Found::Taken(Taken::Gone { location: None }),
             Err(error) => {
                 hookgate_store::outage::noted::<()>(writers::STEP, &Err(error));
                 Found::Unavailable
@@ -158,6 +146,6 @@ impl ProxyKeys {
             location = polled(cipher).await.ok().and_then(|cipher| cipher.open_text(id, &sealed).ok());
         }
         let restored = |text: String| stored::with_credentials(text.into_bytes(), id, &request.credentials);
-        Found::Gone { location: location.and_then(|text| String::from_utf8(restored(text)).ok()) }
+        Found::Taken(Taken::Gone { location: location.and_then(|text| String::from_utf8(restored(text)).ok()) })
     }
 }
