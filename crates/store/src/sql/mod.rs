@@ -63,6 +63,7 @@ pub mod replays;
 pub(crate) mod replication;
 pub mod request_keys;
 pub mod restored;
+mod rivals;
 pub(crate) mod schema;
 pub mod scope;
 pub mod scripts;

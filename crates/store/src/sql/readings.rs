@@ -1,6 +1,6 @@
 //! Queries for the table `readings`, which knows since when a source's events have been read in which way.
 //!
-//! A reading is *given up* once no running process has it, while one has another reading of the same source.
+//! Readings of the same source are rivals (`rivals.rs`).
 
 use std::time::Duration;
 
@@ -9,9 +9,12 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::gaps::{Period, REMEMBERED};
-use super::processes::{RUNNING, has_mark};
+use super::processes::RUNNING;
+use super::rivals::Rivals;
 use super::scope::is_held;
 use super::statement::sql;
+
+const READINGS: Rivals = Rivals { table: "hookgate.readings", subject: &["source"], counts: "true" };
 
 /// Where a process finds the types, keys and versions of a source's events.
 #[derive(Debug)]
@@ -42,23 +45,14 @@ pub async fn note(conn: &mut PgConnection, readings: &[Reading<'_>], age: Durati
         .bind_column(readings, |reading| reading.versions.as_str())
         .run(&mut *conn)
         .await?;
-    let query = "\
-         update hookgate.readings set has_rival = not has_rival
-          where mark in (select mark from hookgate.readings
-                          where has_rival <> (source in (select source from hookgate.readings group by 1 having count(*) > 1))
-                            for update skip locked)";
-    sql!(query).run(conn).await
+    READINGS.note(conn).await
 }
 
-/// SQL from `from` on: each reading `g` that is given up, with each other one `e` of the processes that meet a condition.
-/// Nothing is given up while an intake log may still hold requests that were read so.
+/// Like [`Rivals::given_up`], but nothing is given up while an intake log may still hold requests that were read so.
 pub(super) fn given_up(processes: &str) -> String {
     format!(
-        "from hookgate.readings g join hookgate.readings e on e.has_rival and e.source = g.source
-        where g.has_rival and not {} and {}
-          and not exists (select from hookgate.processes where {RUNNING} and holds_requests and intake_log <> 'off')",
-        has_mark("true", "g.mark"),
-        has_mark(processes, "e.mark")
+        "{} and not exists (select from hookgate.processes where {RUNNING} and holds_requests and intake_log <> 'off')",
+        READINGS.given_up(processes)
     )
 }
 

@@ -82,7 +82,7 @@ impl Sign {
             Self::Replays => running("bulk_replays"),
             Self::Gaps => "exists (select from hookgate.selection_gaps)".to_owned(),
             Self::Readings => format!("exists (select {})", readings::given_up("true")),
-            Self::Treatments => format!("exists (select {})", treatments::given_up("true")),
+            Self::Treatments => format!("exists (select {})", treatments::TREATMENTS.given_up("true")),
             Self::Erasures => running("erasures"),
             Self::Restores => running("restores"),
             Self::Repairs => "exists (select from hookgate.repair_sources where due_at <= now())".to_owned(),

@@ -1,7 +1,7 @@
 //! Queries for the table `treatments`, which knows the settings by which jobs have been ended without a run.
 //!
-//! A treatment is *given up* once no running process has it, while one has a rival. It was *rolled back* if that rival
-//! had been in use before it, or is of a lower release. Then nobody may have wanted what it dropped.
+//! A treatment that is given up (`rivals.rs`) was *rolled back* if its rival had been in use before it, or is of a lower
+//! release. Then nobody may have wanted what it dropped.
 
 use std::time::Duration;
 
@@ -9,9 +9,12 @@ use sqlx::{AssertSqlSafe, PgConnection};
 use uuid::Uuid;
 
 use super::gaps::REMEMBERED;
-use super::processes::has_mark;
+use super::rivals::Rivals;
 use super::statement::sql;
 use hookgate_base::states::states;
+
+pub(super) const TREATMENTS: Rivals =
+    Rivals { table: "hookgate.treatments", subject: &["name", "aspect"], counts: "not is_ended" };
 
 states! {
     /// Which setting a treatment is.
@@ -66,28 +69,7 @@ pub async fn note(conn: &mut PgConnection, treatments: &[Treatment]) -> sqlx::Re
         .bind_column(treatments, |treatment| treatment.age.as_secs_f64())
         .run(&mut *conn)
         .await?;
-    note_rivals(conn).await
-}
-
-async fn note_rivals(conn: &mut PgConnection) -> sqlx::Result<()> {
-    let query = "\
-         update hookgate.treatments set has_rival = not has_rival
-          where mark in (select mark from hookgate.treatments
-                          where has_rival <> (not is_ended and (name, aspect) in (select name, aspect from hookgate.treatments
-                                                                                   where not is_ended
-                                                                                   group by 1, 2 having count(*) > 1))
-                            for update skip locked)";
-    sql!(query).run(conn).await
-}
-
-/// SQL from `from` on: each treatment `g` that is given up, with each rival `e` of the processes that meet a condition.
-pub(super) fn given_up(processes: &str) -> String {
-    format!(
-        "from hookgate.treatments g join hookgate.treatments e on e.has_rival and (e.name, e.aspect) = (g.name, g.aspect)
-        where g.has_rival and not {} and {}",
-        has_mark("true", "g.mark"),
-        has_mark(processes, "e.mark")
-    )
+    TREATMENTS.note(conn).await
 }
 
 /// Ends the treatments that are given up for those of a process, and opens a gap for each that was rolled back. Returns
@@ -133,11 +115,11 @@ pub async fn settle(
             set is_ended = true, has_rival = false,
                 left_at = case when not u.is_other then t.left_at when not (u.is_outlived or u.is_lowered) then u.next_at end
            from given_up u where u.mark = t.mark",
-        given_up("id = $1")
+        TREATMENTS.given_up("id = $1")
     );
     let are_any = sql!(AssertSqlSafe(query), process, handlers, sources).affected(&mut *conn).await? > 0;
     if are_any {
-        note_rivals(conn).await?;
+        TREATMENTS.note(conn).await?;
     }
     Ok(are_any)
 }
