@@ -1,4 +1,6 @@
-//! The token bucket that implements rate limits. Starting a job takes one token. This module does no I/O.
+//! The token bucket that implements rate limits. Starting a job takes one token. Only `sql.rs` does I/O.
+
+pub(crate) mod sql;
 
 use std::time::Duration;
 

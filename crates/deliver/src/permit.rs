@@ -13,12 +13,12 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use sqlx::PgConnection;
 
-use super::bucket::{Bucket, Limit};
+use super::bucket::{self, Bucket, Limit};
 use super::claim_request::ClaimRequest;
 use crate::internal::*;
 use hookgate_store::breaker::{Breakers, PROBE_MARGIN, later};
+use hookgate_store::sql::Token;
 use hookgate_store::sql::breakers::{self, Named};
-use hookgate_store::sql::{Token, buckets};
 
 /// The retry delay if another gateway has locked the row of a rate limit or circuit breaker.
 const ELSEWHERE: Duration = Duration::from_millis(20);
@@ -40,7 +40,7 @@ impl Permits {
             handlers.filter_map(|h| h.limit().map(|(rate, burst)| (&*h.name, Limit::new(rate, burst)))).collect();
         if !limits.is_empty() {
             let (names, full): (Vec<&str>, Vec<f64>) = limits.iter().map(|(name, limit)| (*name, limit.full())).unzip();
-            for row in buckets::lock(&mut *tx, &names, &full).await? {
+            for row in bucket::sql::lock(&mut *tx, &names, &full).await? {
                 let passed = (row.now - row.filled_at).to_std().unwrap_or_default();
                 let bucket = Bucket::filled(row.tokens, passed, limits[&*row.handler]);
                 locked.buckets.insert(row.handler, (bucket, row.now));
@@ -89,6 +89,6 @@ impl Permits {
                 }
             }
         }
-        if left.is_empty() { Ok(()) } else { buckets::leave(tx, &left).await }
+        if left.is_empty() { Ok(()) } else { bucket::sql::leave(tx, &left).await }
     }
 }

@@ -17,6 +17,7 @@ mod of_proxies;
 mod of_repair;
 mod of_sources;
 mod problem;
+mod sql;
 
 use sqlx::{Connection, PgConnection};
 

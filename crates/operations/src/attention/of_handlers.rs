@@ -8,13 +8,13 @@ use std::time::Duration;
 use serde_json::json;
 use sqlx::PgConnection;
 
+use super::sql::{self as facts, Backlog, Dead, Stopped};
 use super::{Finding, of_failing};
 use hookgate_base::text::counted;
 use hookgate_config::{is_endpoint, show_duration};
 use hookgate_receive::release::Receiving;
 use hookgate_store::sql::open_calls::{self, Unsettled};
 use hookgate_store::sql::pauses;
-use hookgate_store::sql::search::attention::{self as facts, Backlog, Dead, Stopped};
 
 /// How long a job may be due before it counts as late.
 const LATE: Duration = Duration::from_secs(300);

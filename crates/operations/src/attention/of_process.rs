@@ -6,13 +6,13 @@ use serde_json::json;
 use sqlx::PgConnection;
 
 use super::Finding;
+use super::sql as facts;
 use crate::in_force::report::{self, About, Notice};
 use crate::sql::missed::{self, Missed};
 use hookgate_base::text::counted;
 use hookgate_deliver::stall;
 use hookgate_receive::release::Receiving;
 use hookgate_store::sql::gaps;
-use hookgate_store::sql::search::attention as facts;
 use hookgate_store::sql::{processes, workers};
 
 /// Finds that no worker has sent a heartbeat within `lease`. This also happens during a deploy, so it causes no alert:

@@ -7,12 +7,12 @@ use serde_json::json;
 use sqlx::PgConnection;
 
 use super::Finding;
+use super::sql::{self as facts, RefusedRequests};
 use hookgate_base::text::counted;
 use hookgate_config::is_endpoint;
 use hookgate_receive::release::Receiving;
 use hookgate_receive::sql::misdirected::{self, Misdirected};
 use hookgate_store::sql::partitions;
-use hookgate_store::sql::search::attention::{self as facts, RefusedRequests};
 
 /// This many refusals within ten minutes cause an alert.
 const BURST: i64 = 10;

@@ -13,7 +13,6 @@ pub mod attempts;
 pub mod audit;
 pub mod batch_events;
 pub mod breakers;
-pub mod buckets;
 pub mod cancel;
 pub mod clock_corrections;
 pub mod compensations;

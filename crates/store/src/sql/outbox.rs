@@ -138,5 +138,5 @@ pub async fn unhandled(conn: &mut PgConnection) -> sqlx::Result<(i64, Vec<String
                           and not exists (select from hookgate.published p where p.message = d.provider_id::uuid) end",
         search::state(None)
     );
-    sql!(AssertSqlSafe(query), OUTBOX, search::attention::EXAMINED).one(conn).await
+    sql!(AssertSqlSafe(query), OUTBOX, search::EXAMINED).one(conn).await
 }

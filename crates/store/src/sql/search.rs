@@ -3,7 +3,6 @@
 //! The row types are serialised directly as API resources, except that `admin/` first masks headers, bodies and URL
 //! targets. The caller uses a read-only transaction with a statement timeout.
 
-pub mod attention;
 pub mod days;
 pub mod filtered;
 pub mod hours;
@@ -15,6 +14,9 @@ use std::borrow::Cow;
 use chrono::{DateTime, SecondsFormat, Utc};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize, Serializer};
+
+/// How many of the newest conflicts, and how many of the newest deliveries, are examined for parked ones.
+pub const EXAMINED: i64 = 2_000;
 
 /// A time, shown as RFC 3339 in UTC with microseconds, the precision of Postgres.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Deserialize, sqlx::Type)]

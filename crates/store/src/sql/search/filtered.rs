@@ -3,7 +3,7 @@
 use sqlx::{FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::attention::EXAMINED;
+use super::EXAMINED;
 use crate::sql::statement::sql;
 
 /// A delivery. If it came to an endpoint, the ids are those of the template and its subscriptions.

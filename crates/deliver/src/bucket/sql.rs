@@ -4,21 +4,21 @@
 use chrono::{DateTime, Utc};
 use sqlx::{FromRow, PgConnection};
 
-use super::statement::sql;
+use hookgate_store::sql::statement::sql;
 
 /// The stored state of a token bucket, with the current database time.
 #[derive(Debug, Clone, PartialEq, FromRow)]
-pub struct Row {
-    pub handler: String,
-    pub tokens: f64,
-    pub filled_at: DateTime<Utc>,
-    pub now: DateTime<Utc>,
+pub(crate) struct Row {
+    pub(crate) handler: String,
+    pub(crate) tokens: f64,
+    pub(crate) filled_at: DateTime<Utc>,
+    pub(crate) now: DateTime<Utc>,
 }
 
 /// Locks the buckets of these handlers. If the bucket of `handlers[i]` is missing, it is inserted with `full[i]`
 /// tokens. Skips buckets that another gateway has locked while it claims jobs. If that gateway hangs, it must not block
 /// this one.
-pub async fn lock(conn: &mut PgConnection, handlers: &[&str], full: &[f64]) -> sqlx::Result<Vec<Row>> {
+pub(crate) async fn lock(conn: &mut PgConnection, handlers: &[&str], full: &[f64]) -> sqlx::Result<Vec<Row>> {
     let query = "\
          select handler, tokens, filled_at, clock_timestamp() as now
            from hookgate.buckets where handler = any($1) order by handler for no key update skip locked";
@@ -37,7 +37,7 @@ pub async fn lock(conn: &mut PgConnection, handlers: &[&str], full: &[f64]) -> s
 }
 
 /// Stores the remaining number of tokens for each bucket. The caller must have locked the buckets.
-pub async fn leave(conn: &mut PgConnection, left: &[(&str, f64, DateTime<Utc>)]) -> sqlx::Result<()> {
+pub(crate) async fn leave(conn: &mut PgConnection, left: &[(&str, f64, DateTime<Utc>)]) -> sqlx::Result<()> {
     let query = "\
          update hookgate.buckets b set tokens = n.tokens, filled_at = greatest(b.filled_at, n.at)
            from unnest($1::text[], $2::float8[], $3::timestamptz[]) as n(handler, tokens, at)

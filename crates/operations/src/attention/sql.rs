@@ -1,4 +1,4 @@
-//! Reads the facts from which `hookgate_operations::attention` makes its findings.
+//! Reads the facts from which the findings are made.
 //!
 //! `takes_alerts` says that a handler subscribes to the built-in source `hookgate`.
 
@@ -7,41 +7,39 @@ use std::time::Duration;
 use chrono::{DateTime, TimeDelta, Utc};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
-use super::{Stamp, state};
-use crate::sql::incidents::{Heard, are_wanted};
-use crate::sql::partitions::{first_id_at, now};
-use crate::sql::sources::under;
-use crate::sql::statement::sql;
-use crate::sql::unserved::TOLERATED;
 use hookgate_config::OUTBOX;
 use hookgate_config::builtin_source::SOURCE;
+use hookgate_store::sql::incidents::{Heard, are_wanted};
+use hookgate_store::sql::partitions::{first_id_at, now};
+use hookgate_store::sql::search::{EXAMINED, Stamp, state};
+use hookgate_store::sql::sources::under;
+use hookgate_store::sql::statement::sql;
+use hookgate_store::sql::unserved::TOLERATED;
 
 /// How long a death, a refusal or a conflict counts as recent.
 const RECENT: TimeDelta = TimeDelta::minutes(10);
-/// How many of the newest conflicts, and how many of the newest deliveries, are examined for parked ones.
-pub(crate) const EXAMINED: i64 = 2_000;
 
 /// Whether any handler takes events.
-pub async fn has_subscriptions(conn: &mut PgConnection) -> sqlx::Result<bool> {
+pub(super) async fn has_subscriptions(conn: &mut PgConnection) -> sqlx::Result<bool> {
     sql!("select exists (select from hookgate.subscriptions where parent is null and active)").value(conn).await
 }
 
 /// A handler's dead jobs that an operator has not dealt with.
 #[derive(Debug, FromRow)]
-pub struct Dead {
-    pub handler: String,
-    pub takes_alerts: bool,
+pub(super) struct Dead {
+    pub(super) handler: String,
+    pub(super) takes_alerts: bool,
     /// Whether the jobs are compensations.
-    pub undoes: bool,
-    pub jobs: i64,
-    pub recent: i64,
+    pub(super) undoes: bool,
+    pub(super) jobs: i64,
+    pub(super) recent: i64,
     /// The most common reason, preferring recent deaths.
-    pub reason: String,
+    pub(super) reason: String,
 }
 
 /// Counts dead jobs, except those that were cancelled, erased or moved. A compensation that was cancelled recently does
 /// count, because its step is never undone.
-pub async fn dead(conn: &mut PgConnection) -> sqlx::Result<Vec<Dead>> {
+pub(super) async fn dead(conn: &mut PgConnection) -> sqlx::Result<Vec<Dead>> {
     let query = "\
          select handler, takes_alerts, undoes, sum(jobs)::bigint as jobs, sum(recent)::bigint as recent,
                 (array_agg(reason order by recent desc, jobs desc, reason))[1] as reason
@@ -64,15 +62,15 @@ pub async fn dead(conn: &mut PgConnection) -> sqlx::Result<Vec<Dead>> {
 
 /// A handler's lanes that are `halted`, or those that are `paused`.
 #[derive(Debug, FromRow)]
-pub struct Stopped {
-    pub handler: String,
-    pub takes_alerts: bool,
-    pub state: String,
-    pub lanes: i64,
-    pub jobs: i64,
+pub(super) struct Stopped {
+    pub(super) handler: String,
+    pub(super) takes_alerts: bool,
+    pub(super) state: String,
+    pub(super) lanes: i64,
+    pub(super) jobs: i64,
 }
 
-pub async fn stopped_lanes(conn: &mut PgConnection) -> sqlx::Result<Vec<Stopped>> {
+pub(super) async fn stopped_lanes(conn: &mut PgConnection) -> sqlx::Result<Vec<Stopped>> {
     let query = "\
          select h.name as handler, h.sources = $1 as takes_alerts, l.state, count(*) as lanes, sum(l.pending) as jobs
            from hookgate.lanes l
@@ -85,32 +83,32 @@ pub async fn stopped_lanes(conn: &mut PgConnection) -> sqlx::Result<Vec<Stopped>
 
 /// A handler's unfinished jobs.
 #[derive(Debug, FromRow)]
-pub struct Backlog {
-    pub handler: String,
-    pub takes_alerts: bool,
-    pub is_pulled: bool,
-    pub is_subscribed: bool,
+pub(super) struct Backlog {
+    pub(super) handler: String,
+    pub(super) takes_alerts: bool,
+    pub(super) is_pulled: bool,
+    pub(super) is_subscribed: bool,
     /// Set if the handler has had no worker for longer than [`TOLERATED`].
-    pub unserved_since: Option<Stamp>,
-    pub jobs: i64,
-    pub held: i64,
+    pub(super) unserved_since: Option<Stamp>,
+    pub(super) jobs: i64,
+    pub(super) held: i64,
     /// How many of `held` wait because a call may have taken effect.
-    pub uncertain: i64,
+    pub(super) uncertain: i64,
     /// The jobs that have failed and will be retried. Jobs in halted or paused lanes are not retried.
-    pub retrying: i64,
+    pub(super) retrying: i64,
     /// How many of `retrying` have failed at least twice.
-    pub failing: i64,
+    pub(super) failing: i64,
     /// The subscriptions that are not paused, and have a job that began to fail after the handler's last success.
-    pub failing_since_success: Vec<i32>,
+    pub(super) failing_since_success: Vec<i32>,
     /// The jobs that have been due for too long, and that no pause applies to.
-    pub late: i64,
+    pub(super) late: i64,
     /// How long the first of the late jobs has been due.
-    pub late_seconds: Option<i64>,
+    pub(super) late_seconds: Option<i64>,
 }
 
 /// Describes each handler that has unfinished jobs or no worker, in one scan of `jobs`. A job is late if it has been due
 /// for longer than `late`.
-pub async fn queues(conn: &mut PgConnection, late: Duration) -> sqlx::Result<Vec<Backlog>> {
+pub(super) async fn queues(conn: &mut PgConnection, late: Duration) -> sqlx::Result<Vec<Backlog>> {
     let query = "\
          with counted as (
              select j.subscription, count(*) as jobs, count(*) filter (where j.state = 'held') as held,
@@ -155,7 +153,7 @@ pub async fn queues(conn: &mut PgConnection, late: Duration) -> sqlx::Result<Vec
 }
 
 /// Returns the breakers that are not closed, as (name, failures, `takes_alerts`).
-pub async fn open_breakers(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, i32, bool)>> {
+pub(super) async fn open_breakers(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, i32, bool)>> {
     let query = "\
          select b.name, b.failures,
                 exists (select from hookgate.handlers h where h.sources = $1 and b.name like '%#' || h.name)
@@ -165,17 +163,17 @@ pub async fn open_breakers(conn: &mut PgConnection) -> sqlx::Result<Vec<(String,
 
 /// A source's refused requests.
 #[derive(Debug, FromRow)]
-pub struct RefusedRequests {
-    pub source: String,
-    pub requests: i64,
-    pub recent: i64,
+pub(super) struct RefusedRequests {
+    pub(super) source: String,
+    pub(super) requests: i64,
+    pub(super) recent: i64,
     /// The most common reason.
-    pub reason: String,
+    pub(super) reason: String,
 }
 
 /// Counts the quarantined requests that arrived at or after `since`. A handshake that is kept for the operator to
 /// read is no refusal.
-pub async fn refused(conn: &mut PgConnection, since: DateTime<Utc>) -> sqlx::Result<Vec<RefusedRequests>> {
+pub(super) async fn refused(conn: &mut PgConnection, since: DateTime<Utc>) -> sqlx::Result<Vec<RefusedRequests>> {
     let recent = first_id_at(now(conn).await? - RECENT);
     let query = "\
          select s.name as source, count(*) as requests, count(*) filter (where r.id >= $2) as recent,
@@ -187,16 +185,16 @@ pub async fn refused(conn: &mut PgConnection, since: DateTime<Utc>) -> sqlx::Res
 
 /// An endpoint among those that [`sample`] returns.
 #[derive(Debug, FromRow)]
-pub struct Sampled {
-    pub name: String,
+pub(super) struct Sampled {
+    pub(super) name: String,
     /// Whether a secret of it has verified a request in the last hour.
-    pub is_sending: bool,
-    pub is_repaired: bool,
+    pub(super) is_sending: bool,
+    pub(super) is_repaired: bool,
 }
 
 /// The first `size` endpoints of a template by name. Because these may have few with repair, it adds the template's among
 /// `size` sources that have it.
-pub async fn sample(conn: &mut PgConnection, template: &str, size: i64) -> sqlx::Result<Vec<Sampled>> {
+pub(super) async fn sample(conn: &mut PgConnection, template: &str, size: i64) -> sqlx::Result<Vec<Sampled>> {
     let query = format!(
         "with t as materialized (select id from hookgate.sources where name = $1)
          select s.name,
@@ -214,7 +212,7 @@ pub async fn sample(conn: &mut PgConnection, template: &str, size: i64) -> sqlx:
 }
 
 /// Counts recent conflicts, as (source, conflicts, the id of the first).
-pub async fn conflicts(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, i64, String)>> {
+pub(super) async fn conflicts(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, i64, String)>> {
     let recent = first_id_at(now(conn).await? - RECENT);
     let query = "\
          select s.name, count(*), min(c.delivery::text)
@@ -226,7 +224,7 @@ pub async fn conflicts(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, i64
 /// Counts parked deliveries that are neither erased nor restored, as (source, deliveries, whether one arrived within the
 /// last day). Only reused ids have a table. Deliveries that were parked for another reason are found among the newest
 /// deliveries.
-pub async fn parked(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, i64, bool)>> {
+pub(super) async fn parked(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, i64, bool)>> {
     let state = state(None);
     let query = format!(
         "select s.name, count(*), max(d.received_at) > now() - interval '1 day'
@@ -242,7 +240,7 @@ pub async fn parked(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, i64, b
 }
 
 /// For each handler, how many of the oldest jobs are from before its keys or versions were read in another way.
-pub async fn in_former_lanes(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, i64)>> {
+pub(super) async fn in_former_lanes(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, i64)>> {
     let query = "\
          select h.name, count(*)
            from (select subscription, seq, lane from hookgate.jobs
@@ -256,7 +254,7 @@ pub async fn in_former_lanes(conn: &mut PgConnection) -> sqlx::Result<Vec<(Strin
 }
 
 /// For each source with a handler, how many of the last day's deliveries have no event type and went to no handler.
-pub async fn untyped(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, i64)>> {
+pub(super) async fn untyped(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, i64)>> {
     let state = state(None);
     let query = format!(
         "select s.name, count(*)
@@ -275,7 +273,7 @@ pub async fn untyped(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, i64)>
 
 /// Returns those of the sources in `heard` that are silent for unusually long, as (source, seconds, usual seconds).
 /// Arrivals are tracked only while a handler takes alerts, so nothing is returned otherwise.
-pub async fn silent(conn: &mut PgConnection, heard: &[Heard]) -> sqlx::Result<Vec<(String, i64, i64)>> {
+pub(super) async fn silent(conn: &mut PgConnection, heard: &[Heard]) -> sqlx::Result<Vec<(String, i64, i64)>> {
     if !are_wanted(conn, SOURCE).await? {
         return Ok(Vec::new());
     }
@@ -291,7 +289,7 @@ pub async fn silent(conn: &mut PgConnection, heard: &[Heard]) -> sqlx::Result<Ve
 }
 
 /// Returns those of the sources in `heard` that have an unused secret beside a used one, as (source, days unused).
-pub async fn unused_secrets(conn: &mut PgConnection, heard: &[Heard]) -> sqlx::Result<Vec<(String, i32)>> {
+pub(super) async fn unused_secrets(conn: &mut PgConnection, heard: &[Heard]) -> sqlx::Result<Vec<(String, i32)>> {
     let secrets = heard.iter().flat_map(|one| one.usage_ids.iter().map(|usage_id| (one.source.as_str(), *usage_id)));
     let (of, usage_ids): (Vec<&str>, Vec<i32>) = secrets.unzip();
     let query = "\
@@ -303,4 +301,48 @@ pub async fn unused_secrets(conn: &mut PgConnection, heard: &[Heard]) -> sqlx::R
             and exists (select from hookgate.secret_uses o where o.source = s.id and o.used_at > now() - interval '1 day')
           group by s.name order by s.name";
     sql!(query, of, usage_ids).all(conn).await
+}
+
+#[cfg(test)]
+mod tests {
+    use sqlx::Executor as _;
+
+    use hookgate_store::sql::configuration;
+    use hookgate_store::sql::search::lookup;
+    use hookgate_testkit::postgres::database;
+
+    /// The template `shop` has 5,000 endpoints, and the template `empty` has none.
+    const ROWS: &str = "
+        insert into hookgate.sources (id, name, provider, release, is_template) overriding system value
+        values (1, 'shop', 'stripe', 1, true), (2, 'empty', 'stripe', 1, true);
+        insert into hookgate.sources (id, name, provider, release, template) overriding system value
+        select n, 'shop.' || n, 'stripe', 1, 1 from generate_series(3, 5002) n;
+        insert into hookgate.endpoints (source, version, state, key_id, sealed)
+        select n, n, 'enabled', '12345678', '' from generate_series(3, 5002) n;
+        insert into hookgate.handlers (name, kind, sources, patterns, ordering, release)
+        values ('shop', 'forward', 'shop', '{*}', 'none', 1), ('empty', 'forward', 'empty', '{*}', 'none', 1);
+        insert into hookgate.subscriptions (id, source, handler, patterns, ordering, parent) overriding system value
+        select s.id, s.id, h.id, '{}', 'none', s.template
+          from hookgate.sources s join hookgate.handlers h on h.name = split_part(s.name, '.', 1);
+        analyze hookgate.sources, hookgate.endpoints, hookgate.subscriptions";
+
+    #[tokio::test]
+    async fn a_look_for_the_endpoints_of_one_source_reads_none_of_another() {
+        let database = database().await;
+        let pool = database.pool().await;
+        let mut tx = pool.begin().await.unwrap();
+        tx.execute(ROWS).await.unwrap();
+        let read = "select sum(seq_tup_read + idx_tup_fetch)::bigint from pg_stat_xact_user_tables";
+        for plans in ["set local plan_cache_mode = force_custom_plan", "set local plan_cache_mode = force_generic_plan"]
+        {
+            tx.execute(plans).await.unwrap();
+            let before: i64 = sqlx::query_scalar(read).fetch_one(&mut *tx).await.unwrap();
+            assert_eq!(configuration::used(&mut tx, &["empty".to_owned(), "shop".to_owned()]).await.unwrap(), ["shop"]);
+            assert_eq!(lookup::sources(&mut tx, Some(2), None).await.unwrap(), Some(vec![2]));
+            assert_eq!(lookup::sources_of_handler(&mut tx, "empty").await.unwrap(), Some(vec![2]));
+            assert!(super::sample(&mut tx, "empty", 2_000).await.unwrap().is_empty());
+            let after: i64 = sqlx::query_scalar(read).fetch_one(&mut *tx).await.unwrap();
+            assert!(after - before < 500, "{plans}: {} rows", after - before);
+        }
+    }
 }
