@@ -47,6 +47,8 @@ pub struct AttemptResult {
     pub called: Option<bool>,
     /// The end of what a forward's command printed.
     pub output: Option<String>,
+    /// The signal that ended a forward's command.
+    pub signal: Option<i32>,
     pub transformed: Option<Transformed>,
     /// The handler's response to the webhook's sender. It is sent only if the job is recorded as successful.
     pub answer: Option<Answer>,
@@ -70,6 +72,7 @@ impl AttemptResult {
             status: None,
             called: None,
             output: None,
+            signal: None,
             transformed: None,
             answer: None,
             has_published: false,
@@ -173,6 +176,7 @@ impl<'a> Attempt<'a> {
             status: cx.notes.status,
             called: cx.called(handler.kind, &outcome),
             output: cx.notes.printed.text(),
+            signal: cx.notes.printed.signal(),
             transformed: cx.notes.transformed.take(),
             has_undoable: cx.has_undoable(),
             is_interrupted: interruption.is_some_and(|it| it.is_heeded()),

@@ -14,6 +14,7 @@ use crate::handler::Approval;
 use crate::unclaim::{UnclaimReason, unclaim};
 use crate::{IDLE_AT_MOST, payload, savepoints};
 use hookgate_base::answers::{Answer, AnswerKey};
+use hookgate_base::sealing::sealed_text;
 use hookgate_base::sqlstate::ErrorClass;
 use hookgate_store::database::{begin, query, with_timeout, without_rows};
 use hookgate_store::job::{self, LaneTransition, Outcome, Transition};
@@ -22,7 +23,7 @@ use hookgate_store::sql::job_updates::{Applied, AttemptRow, ERROR_LIMIT, JobUpda
 use hookgate_store::sql::jobs::Job;
 use hookgate_store::sql::lanes::{self, Sequence};
 use hookgate_store::sql::scripts::{self, ScriptRow, Transformed};
-use hookgate_store::sql::{ClaimTarget, JobKey, compensations, handler_tx, holds, outbox, storable};
+use hookgate_store::sql::{ClaimTarget, JobKey, compensations, dead, handler_tx, holds, outbox, storable};
 use hookgate_telemetry as telemetry;
 
 /// How many times to try storing a result that the database refuses. The cause may be temporary, such as a locked table
@@ -275,6 +276,11 @@ impl Attempt<'_> {
             rank: Rank::First,
             largest_payload: Some(payload::largest(worker, 0)),
         };
+        let error = result.error.as_deref().map(sealed).map(|error| match result.signal {
+            // Postgres must be able to read this. What the program said is in its output, which is sealed.
+            Some(signal) if sealed_text(&error).is_some() => format!("the program {}", dead::ended_by(signal)),
+            _ => error,
+        });
         let is_done = transition == Transition::Done;
         let on_failure = claim.active.handler.policy.on_failure;
         JobUpdate {
@@ -290,7 +296,7 @@ impl Attempt<'_> {
                 started_at: Some(started_at),
                 status: result.status,
                 called: result.called,
-                error: result.error.as_deref().map(sealed),
+                error,
                 script: result.transformed.as_ref().map(|it| it.script.id),
                 sent: result.transformed.as_ref().and_then(|it| it.sent),
                 output: result.output.as_deref().map(|text| worker.data_keys.seal_whole_text(job.delivery, text)),

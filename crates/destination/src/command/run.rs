@@ -23,6 +23,7 @@ use hookgate_deliver::handler::Interruption;
 use hookgate_net::dialer::Dialer;
 use hookgate_net::failure::{BoxError, Failure, Refusal, Retry};
 use hookgate_net::masking::MaskedSecrets;
+use hookgate_store::sql::dead;
 
 /// How long output may still come after the program has ended, as from a `tee` that it started.
 const LINGER: Duration = Duration::from_secs(1);
@@ -104,7 +105,10 @@ impl Runner {
             Ok(Ok(status)) if status.success() => {
                 Ok(Accepted { status: 200, answer: message.wants_answer.then(|| output::answer(stdout)).flatten() })
             }
-            Ok(Ok(status)) => Err(self.failure(status, &stderr)),
+            Ok(Ok(status)) => {
+                message.printed.set_signal(status.signal());
+                Err(self.failure(status, &stderr))
+            }
             Ok(Err(error)) => Err(Failure::Unanswered(format!("how {} ended is unknown: {error}", self.program))),
             Err(CutShort::Interrupted) => Err(Failure::Unanswered(format!("{} was stopped", self.program))),
             Err(CutShort::Deadline) => Err(Failure::TimedOut(format!(
@@ -158,11 +162,9 @@ impl Runner {
 
     /// A program that fails may have done a part of its work, so only a status in `permanent_exits` counts as a refusal.
     fn failure(&self, status: ExitStatus, stderr: &[u8]) -> Failure {
-        // `store/sql/dead.rs` looks for the words about signals.
-        let how = match (status.code(), status.signal()) {
-            (Some(code), _) => format!("exited with status {code}"),
-            (None, Some(9)) => "was killed (signal 9), perhaps for lack of memory".to_owned(),
-            (None, signal) => format!("was ended by signal {}", signal.unwrap_or_default()),
+        let how = match status.code() {
+            Some(code) => format!("exited with status {code}"),
+            None => dead::ended_by(status.signal().unwrap_or_default()),
         };
         let said = output::last_line(stderr).map(|line| format!(": {line}")).unwrap_or_default();
         let why = format!("{} {how}{said}", self.program);

@@ -109,10 +109,17 @@ async fn nor_a_program_that_timed_out_or_a_job_that_was_cancelled_after_a_lost_r
 
 #[tokio::test]
 async fn a_program_that_a_signal_ended_is_uncertain_and_one_that_failed_is_not() {
-    for (script, resend) in [("kill -TERM $$", "duplicate"), ("kill -KILL $$", "duplicate"), ("exit 1", "requeued")] {
+    let sealed = format!("[secrets]\nseal_payloads = true\nsealing_key = {{ literal = '{}=' }}\n", "A".repeat(43));
+    for (script, more, resend) in [
+        ("kill -TERM $$", "", "duplicate"),
+        ("kill -KILL $$", "", "duplicate"),
+        ("exit 1", "", "requeued"),
+        ("echo private >&2; kill -KILL $$", &sealed, "duplicate"),
+        ("echo private >&2; exit 1", &sealed, "requeued"),
+    ] {
         let (database, pool) = database_with_effects().await;
         let deploy = format!(
-            "[[forward]]\nname = 'deploy'\nfrom = 'github'\ncommand = ['/bin/sh', '-c', '{script}']\nattempts = 1\n"
+            "[[forward]]\nname = 'deploy'\nfrom = 'github'\ncommand = ['/bin/sh', '-c', '{script}']\nattempts = 1\n{more}"
         );
         let text = crate::support::gateway::toml(&database, &deploy);
         let settings = Settings::from_toml(&text, &Default::default(), Mode::Dev).unwrap();
@@ -121,6 +128,7 @@ async fn a_program_that_a_signal_ended_is_uncertain_and_one_that_failed_is_not()
         push.send(to).await;
         eventually("its death", 1, async || deaths(&pool).await.len()).await;
         assert_eq!(push.send(to).await.outcome(), resend, "{script}");
+        assert_eq!(count(&pool, "attempts where concat(error, output) like '%private%'").await, 0);
         gateway.shutdown().await;
     }
 }

@@ -32,6 +32,15 @@ pub fn is_uncertain(x: &str) -> String {
     )
 }
 
+/// The words by which [`is_uncertain`] knows that a signal ended a local program, because no column says so. They follow
+/// the program's name in the attempt's error, and must not be sealed.
+pub fn ended_by(signal: i32) -> String {
+    match signal {
+        9 => "was killed (signal 9), perhaps for lack of memory".to_owned(),
+        _ => format!("was ended by signal {signal}"),
+    }
+}
+
 /// SQL condition: a redelivery requeues the dead job in the row `x`. A sender knows nothing of why it is dead.
 pub fn sender_requeues(x: &str) -> String {
     format!("({x}.reason <> 'cancelled' and not {})", is_uncertain(x))

@@ -18,6 +18,7 @@ pub struct Printed(Mutex<Tail>);
 struct Tail {
     bytes: VecDeque<u8>,
     left_out: usize,
+    signal: Option<i32>,
 }
 
 impl Printed {
@@ -31,10 +32,19 @@ impl Printed {
         tail.left_out = tail.left_out.saturating_add(excess + early.len());
     }
 
+    /// Notes the signal that has ended the command.
+    pub fn set_signal(&self, signal: Option<i32>) {
+        locked(&self.0).signal = signal;
+    }
+
+    pub(crate) fn signal(&self) -> Option<i32> {
+        locked(&self.0).signal
+    }
+
     /// The output as text that Postgres can store, or `None` if there is none. What is not UTF-8 becomes U+FFFD.
     pub fn text(&self) -> Option<String> {
         let mut tail = locked(&self.0);
-        let Tail { bytes, left_out } = &mut *tail;
+        let Tail { bytes, left_out, .. } = &mut *tail;
         let bytes = &*bytes.make_contiguous();
         let text = |bytes: &[u8]| storable(&String::from_utf8_lossy(bytes), usize::MAX);
         if *left_out == 0 {
