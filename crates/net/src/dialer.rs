@@ -157,7 +157,8 @@ impl ServerCertVerifier for OwnAuthority {
             // Accept a CA certificate as the server's certificate if `tls.ca` lists it. The standard verifier has
             // already checked the dates, so only the host name is left to check.
             Err(Error::InvalidCertificate(CertificateError::Other(why)))
-                if why.0.to_string().contains("CaUsedAsEndEntity") && self.named.contains(end_entity) =>
+                if why.0.downcast_ref() == Some(&webpki::Error::CaUsedAsEndEntity)
+                    && self.named.contains(end_entity) =>
             {
                 rustls::client::verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?;
                 Ok(ServerCertVerified::assertion())
