@@ -14,12 +14,12 @@ use super::Item;
 use super::collector::Collector;
 use super::messages::{self, Ended};
 use super::trouble::{Trouble, TroubleLog};
+use hookgate_base::backoff::Backoff;
 use hookgate_config::Traces;
 use hookgate_config::internal::*;
 
-/// The wait before the first retry. It doubles up to `LONGEST_BACKOFF`.
-const FIRST_BACKOFF: Duration = Duration::from_secs(1);
-const LONGEST_BACKOFF: Duration = Duration::from_secs(16);
+/// The waits between the attempts at a batch.
+const BACKOFF: Backoff = Backoff::doubling(Duration::from_secs(1), Duration::from_secs(16));
 /// A longer `Retry-After` is cut to this, so that a wrong one does not end tracing for good.
 const LONGEST_PAUSE: Duration = Duration::from_secs(5 * 60);
 
@@ -73,7 +73,7 @@ impl Exporter {
     async fn export(&mut self, collector: &mut Collector, spans: Vec<Ended>) -> Option<Instant> {
         let request = messages::request(&collector.resource, spans);
         let deadline = Instant::now() + self.traces.standard().patience;
-        let mut backoff = FIRST_BACKOFF;
+        let mut waits = 0;
         loop {
             let timeout = self.traces.standard().timeout.min(deadline.saturating_duration_since(Instant::now()));
             let trouble = match collector.send(&request, timeout).await {
@@ -85,8 +85,8 @@ impl Exporter {
             };
             // The jitter keeps gateways from returning to a collector all at once.
             let asked = trouble.wait().unwrap_or_default().min(LONGEST_PAUSE);
-            let next = Instant::now() + asked.max(backoff.mul_f64(rand::random_range(0.5..1.0)));
-            backoff = (backoff * 2).min(LONGEST_BACKOFF);
+            let next = Instant::now() + asked.max(BACKOFF.jittered(waits, rand::random_range(0.5..1.0)));
+            waits += 1;
             if next < deadline && !self.closing.is_cancelled() {
                 self.log.retrying(&trouble);
                 // If the gateway stops meanwhile, the last attempt is made at once, unless the collector forbade that.
