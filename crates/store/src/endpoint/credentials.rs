@@ -136,6 +136,7 @@ impl Credentials {
     pub const LONGEST_SECRET: usize = 8192;
 
     /// A random URL key, and nothing else.
+    #[allow(clippy::new_without_default, reason = "a random key is no default")]
     pub fn new() -> Self {
         let url_key = UrlKey::random().key;
         Self {

@@ -1,5 +1,7 @@
 //! Complete answers of the API for tests, which name only the members that they care about.
 
+#![allow(clippy::unwrap_used, reason = "only tests call this, also those of another crate")]
+
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
