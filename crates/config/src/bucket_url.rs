@@ -3,8 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use super::reader::{Entry, Reader, Stop};
-use super::value::{Shown, Value};
+use super::value::{checked, shown};
 
 /// S3 allows 1,024 bytes for an object's whole name.
 const LONGEST_PREFIX: usize = 512;
@@ -103,16 +102,5 @@ fn check_prefix(prefix: &str) -> Result<(), &'static str> {
     }
 }
 
-impl Value for BucketUrl {
-    const KIND: &'static str = "URL";
-
-    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
-        reader.accept(entry.deserialize::<String>()?.parse().map_err(|why| format!("`{}` {why}", entry.key)))
-    }
-}
-
-impl Shown for BucketUrl {
-    fn shown(&self) -> Option<toml::Value> {
-        Some(self.to_string().into())
-    }
-}
+checked!(BucketUrl => "URL", from: |key, text: String, _| text.parse().map_err(|why| format!("`{key}` {why}")));
+shown!(BucketUrl, |it| it.to_string());

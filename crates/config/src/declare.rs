@@ -18,8 +18,9 @@
 //! | `apart = "LINES"` | The example does not fit with the others, and gets a source or forward of its own, as with `NATS_EXAMPLE`. |
 //! | `name`, `kind`, `options` | Replace what follows from the field's name and type: see [`Declared`]. |
 //!
-//! `f` is a function's name, or a path or closure in parentheses; [`rules`](super::rules) has the usual ones. The field's
-//! type implements [`Value`]. `name: T as U` says that the option is written as a `U`, a tuple struct around `T`.
+//! `f` is a function's name, or a path or closure in parentheses; [`rules`](super::rules) has the usual ones.
+//! [`value`](super::value) has the usual types, and says how to add one. `name: T as U` says that the option is written
+//! as a `U`, a tuple struct around `T`.
 //! After a change, run `HOOKGATE_RENEW=1 cargo test -p hookgate-config default_file`.
 //!
 //! **New options go into a [`settings!`] struct.** The public structs can't get fields, because programs may build them
@@ -88,14 +89,24 @@ pub struct Fault {
     pub why: String,
 }
 
+impl Fault {
+    /// Names the faults of an inner table from the table around it.
+    pub(crate) fn within(table: &str, faults: Vec<Self>) -> impl Iterator<Item = Self> {
+        faults.into_iter().map(move |Self { option, why }| Self { option: format!("{table}.{option}"), why })
+    }
+}
+
 /// The values of secrets, by option. A reload compares them, because a value can change under the same reference.
 pub(crate) type SecretValues = BTreeMap<&'static str, Vec<Vec<u8>>>;
 
-/// A struct of declared options. The macros of this module implement it.
+/// A struct of declared options. The macros of this module implement it. The defaults are for a part without options.
 pub trait Group {
     fn declared() -> Vec<Declared>
     where
-        Self: Sized;
+        Self: Sized,
+    {
+        Vec::new()
+    }
 
     /// The text that introduces the group in the reference.
     fn doc() -> &'static [&'static str]
@@ -106,9 +117,13 @@ pub trait Group {
     }
 
     /// Runs each option's `check`.
-    fn faults(&self) -> Vec<Fault>;
+    fn faults(&self) -> Vec<Fault> {
+        Vec::new()
+    }
 
-    fn secret_values(&self) -> SecretValues;
+    fn secret_values(&self) -> SecretValues {
+        SecretValues::new()
+    }
 
     /// The options that the public struct lacks, and that have their default.
     fn unset(&self) -> Vec<&'static str> {
@@ -125,16 +140,10 @@ pub(crate) trait Read: Sized {
 #[derive(Debug, Clone, Serialize)]
 pub struct Nothing {}
 
-impl Group for Nothing {
-    fn declared() -> Vec<Declared> {
-        Vec::new()
-    }
+impl Group for Nothing {}
 
-    fn faults(&self) -> Vec<Fault> {
-        Vec::new()
-    }
-
-    fn secret_values(&self) -> SecretValues {
-        SecretValues::new()
+impl Read for Nothing {
+    fn read(_: &Table<'_>, _: &mut Reader<'_>) -> Result<Self, Stop> {
+        Ok(Self {})
     }
 }

@@ -36,33 +36,17 @@ pub(super) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<Duratio
     input.deserialize_any(TextVisitor { expected: "a duration in quotes with its unit, as in \"30s\"", parse })
 }
 
-/// Serde functions for a duration that may be left out.
-pub(super) mod optional {
-    use super::{Deserializer, Duration, Serialize, Serializer, show};
+/// A duration as it is written.
+#[derive(Serialize, Deserialize)]
+#[serde(transparent)]
+pub(super) struct Text(#[serde(with = "self")] pub(super) Duration);
 
-    pub(crate) fn serialize<S: Serializer>(duration: &Option<Duration>, out: S) -> Result<S::Ok, S::Error> {
-        duration.map(show).serialize(out)
-    }
-
-    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Duration>, D::Error> {
-        super::deserialize(input).map(Some)
-    }
+pub(super) fn optional<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Duration>, D::Error> {
+    deserialize(input).map(Some)
 }
 
-/// Serde functions for a list of durations.
-pub(super) mod list {
-    use super::{Deserialize, Deserializer, Duration, Serializer, show};
-
-    #[derive(Deserialize)]
-    struct Item(#[serde(deserialize_with = "super::deserialize")] Duration);
-
-    pub(crate) fn serialize<S: Serializer>(durations: &[Duration], out: S) -> Result<S::Ok, S::Error> {
-        out.collect_seq(durations.iter().map(|duration| show(*duration)))
-    }
-
-    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<Duration>, D::Error> {
-        Ok(Vec::<Item>::deserialize(input)?.into_iter().map(|one| one.0).collect())
-    }
+pub(super) fn list<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<Duration>, D::Error> {
+    Ok(Vec::<Text>::deserialize(input)?.into_iter().map(|Text(one)| one).collect())
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ mod catalog;
 
 use hookgate_providers::{Locate, Provider};
 
-use super::phrase::{distance, nearest};
+use super::phrase::nearest;
 use super::{Settings, Source};
 pub use catalog::current;
 use hookgate_base::condition::Pattern;
@@ -136,7 +136,8 @@ fn misspelt(names: &[String], pattern: &str, is_complete: bool, matches: &dyn Fn
     let candidates: Vec<&str> = candidates.iter().map(String::as_str).collect();
     let plain = |name: &str| name.to_lowercase().replace('/', "_");
     let same = candidates.iter().find(|known| plain(known) == plain(head)).copied();
-    let near = nearest(head, &candidates).filter(|known| distance(head, known) <= if is_complete { 2 } else { 1 });
+    let near =
+        nearest(head, &candidates).filter(|known| strsim::levenshtein(head, known) <= if is_complete { 2 } else { 1 });
     let meant = same.or(near)?;
     // If the corrected name is only a prefix of event types, such as `invoice`, suggest `invoice.*`.
     let rest = if star.is_empty() && !matches(meant) { ".*" } else { star };

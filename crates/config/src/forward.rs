@@ -20,29 +20,27 @@ mod transport;
 mod written;
 
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use http::{HeaderName, HeaderValue};
 use reqwest::Url;
 use serde::{Serialize, Serializer};
 
-use super::declare::{Declared, Fault, Group, Read, SecretValues, settings};
+use super::declare::{Read, settings};
 use super::policy::HandlerSettings;
-use super::reader::{Entry, Reader, Stop, Table};
+use super::reader::{Reader, Stop, Table};
 use super::secret::{Keyring, Reference, Secret, SecretLocation, WrittenSecret};
-use super::value::{Shown, Value, values};
+use super::value::{Shown, checked, shown, values};
 use super::{HandlerPolicy, Mode, Name, SourceSettings};
 use address::Addressed;
 pub use address::Login;
-use hookgate_base::condition::Pattern;
-use hookgate_base::condition::{Condition, HoldWhen};
+use hookgate_base::condition::{Condition, HoldWhen, Pattern};
 use hookgate_base::headers::HeaderPattern;
 pub use permanent::Permanent;
 use reserved::refuse_reserved;
 pub use reserved::{is_of_a_hop, is_ours};
 pub(crate) use retry_safety::allows_approval;
-pub use retry_safety::with_key;
-pub use retry_safety::{Method, Repeats};
+pub use retry_safety::{Method, Repeats, with_key};
 pub(crate) use rules::Form;
 pub use rules::Rules;
 pub use signing::Signing;
@@ -144,53 +142,34 @@ settings! {
         /// not set, the stream grows until its consumers trim it.
         #[option(example = 100000, check = (super::rules::at_least_one), only = ["redis"], apart = TRIMMED_EXAMPLE)]
         stream_max_length: Option<u32>,
-        /// Exists only in the tests of options that `Config` lacks.
-        #[option(default = "5s", check = (super::rules::above_zero), inherited)]
-        #[cfg(test)]
-        trial_wait: std::time::Duration,
-        /// Likewise.
-        #[option(example = "a", only = ["http"], check = (|tag| match tag {
-            Some(tag) if tag.len() > 8 => Err("is too long: use at most 8 characters".into()),
-            _ => Ok(()),
-        }))]
-        #[cfg(test)]
-        trial_tag: Option<HeaderValue>,
     }
 }
 
-pub(crate) const HOLD_EXAMPLE: &str =
+const HOLD_EXAMPLE: &str =
     "[[forward]]\nname = \"payouts\"\nfrom = \"stripe\"\nto = \"https://bank.example.com/payouts\"\nsign = \"none\"";
-pub(crate) const COMMAND_EXAMPLE: &str = "[[forward]]\nname = \"deploy\"\nfrom = \"@outbox\"";
-pub(crate) const COMMAND_ENV_EXAMPLE: &str =
-    "[[forward]]\nname = \"release\"\nfrom = \"@outbox\"\ncommand = [\"./release.sh\"]";
-pub(crate) const COMMAND_DIR_EXAMPLE: &str =
-    "[[forward]]\nname = \"pull\"\nfrom = \"@outbox\"\ncommand = [\"git\", \"pull\"]";
-pub(crate) const EXITS_EXAMPLE: &str =
-    "[[forward]]\nname = \"import\"\nfrom = \"@outbox\"\ncommand = [\"./import.py\"]";
-pub(crate) const TABLE_EXAMPLE: &str =
-    "[[forward]]\nname = \"rows\"\nfrom = \"@outbox\"\nto = \"postgres://db.internal/app\"";
-pub(crate) const OAUTH2_EXAMPLE: &str =
+const COMMAND_EXAMPLE: &str = "[[forward]]\nname = \"deploy\"\nfrom = \"@outbox\"";
+const COMMAND_ENV_EXAMPLE: &str = "[[forward]]\nname = \"release\"\nfrom = \"@outbox\"\ncommand = [\"./release.sh\"]";
+const COMMAND_DIR_EXAMPLE: &str = "[[forward]]\nname = \"pull\"\nfrom = \"@outbox\"\ncommand = [\"git\", \"pull\"]";
+const EXITS_EXAMPLE: &str = "[[forward]]\nname = \"import\"\nfrom = \"@outbox\"\ncommand = [\"./import.py\"]";
+const TABLE_EXAMPLE: &str = "[[forward]]\nname = \"rows\"\nfrom = \"@outbox\"\nto = \"postgres://db.internal/app\"";
+const OAUTH2_EXAMPLE: &str =
     "[[forward]]\nname = \"crm\"\nfrom = \"stripe\"\nto = \"https://crm.example.com/hooks\"\nsign = \"none\"";
-pub(crate) const BATCH_EXAMPLE: &str =
+const BATCH_EXAMPLE: &str =
     "[[forward]]\nname = \"warehouse\"\nfrom = \"stripe\"\nto = \"https://data.example.com/events\"\nsign = \"none\"";
-pub(crate) const AWS_EXAMPLE: &str =
+const AWS_EXAMPLE: &str =
     "[[forward]]\nname = \"orders\"\nfrom = \"stripe\"\nto = \"https://orders.example.com/hooks\"\nsign = \"none\"";
-pub(crate) const EXCHANGE_EXAMPLE: &str =
-    "[[forward]]\nname = \"exchange\"\nfrom = \"@outbox\"\nto = \"amqp://mq.internal\"";
-pub(crate) const QUEUE_EXAMPLE: &str =
-    "[[forward]]\nname = \"rabbitmq\"\nfrom = \"@outbox\"\nto = \"amqps://mq.internal/shop\"";
-pub(crate) const REDIS_EXAMPLE: &str =
-    "[[forward]]\nname = \"redis\"\nfrom = \"@outbox\"\nto = \"redis://redis.internal\"";
-pub(crate) const TRIMMED_EXAMPLE: &str =
+const EXCHANGE_EXAMPLE: &str = "[[forward]]\nname = \"exchange\"\nfrom = \"@outbox\"\nto = \"amqp://mq.internal\"";
+const QUEUE_EXAMPLE: &str = "[[forward]]\nname = \"rabbitmq\"\nfrom = \"@outbox\"\nto = \"amqps://mq.internal/shop\"";
+const REDIS_EXAMPLE: &str = "[[forward]]\nname = \"redis\"\nfrom = \"@outbox\"\nto = \"redis://redis.internal\"";
+const TRIMMED_EXAMPLE: &str =
     "[[forward]]\nname = \"recent\"\nfrom = \"@outbox\"\nto = \"rediss://redis.internal/1\"\nstream = \"hooks\"";
 const NATS_EXAMPLE: &str = "[[forward]]\nname = \"stream\"\nfrom = \"@outbox\"\nto = \"nats://nats.internal:4222\"";
-pub(crate) const KAFKA_EXAMPLE: &str =
-    "[[forward]]\nname = \"kafka\"\nfrom = \"@outbox\"\nto = \"kafka://a:9092,b:9092\"";
-pub(crate) const SASL_EXAMPLE: &str = "[[forward]]\nname = \"kafka-login\"\nfrom = \"@outbox\"\nto = \"kafka+tls://a:9093\"\n\
+const KAFKA_EXAMPLE: &str = "[[forward]]\nname = \"kafka\"\nfrom = \"@outbox\"\nto = \"kafka://a:9092,b:9092\"";
+const SASL_EXAMPLE: &str = "[[forward]]\nname = \"kafka-login\"\nfrom = \"@outbox\"\nto = \"kafka+tls://a:9093\"\n\
     topic = \"hooks\"\nauth = { basic = { user = \"hookgate\", password = { env = \"KAFKA_PASSWORD\" } } }";
-pub(crate) const NATS_CREDENTIALS_EXAMPLE: &str =
+const NATS_CREDENTIALS_EXAMPLE: &str =
     "[[forward]]\nname = \"cloud\"\nfrom = \"@outbox\"\nto = \"tls://nats.example.com\"\nsubject = \"hooks\"";
-pub(crate) const NKEY_EXAMPLE: &str =
+const NKEY_EXAMPLE: &str =
     "[[forward]]\nname = \"cluster\"\nfrom = \"@outbox\"\nto = \"nats://a.internal,b.internal\"\nsubject = \"hooks\"";
 
 /// The settings of a forward, the built-in handler that sends received events to a destination.
@@ -224,7 +203,7 @@ pub struct Forward {
     /// Whether the destination has a circuit breaker.
     pub breaker: bool,
     /// Credentials for the destination, sent in the `authorization` header.
-    #[serde(serialize_with = "as_shown", skip_serializing_if = "Option::is_none")]
+    #[serde(serialize_with = "crate::value::serialize", skip_serializing_if = "Option::is_none")]
     pub auth: Option<StaticHeader>,
     /// How the forward connects to its destination.
     #[serde(flatten)]
@@ -261,23 +240,13 @@ fn as_text<S: Serializer>(url: &Url, out: S) -> Result<S::Ok, S::Error> {
 }
 
 fn as_table<S: Serializer>(headers: &[StaticHeader], out: S) -> Result<S::Ok, S::Error> {
-    out.collect_map(headers.iter().map(|header| (header.name.as_str(), shown(header))))
+    out.collect_map(headers.iter().map(|header| (header.name.as_str(), header.shown())))
 }
 
-pub(super) fn as_shown<S: Serializer>(header: &Option<StaticHeader>, out: S) -> Result<S::Ok, S::Error> {
-    out.collect_str(&header.as_ref().map(shown).unwrap_or_default())
-}
-
-pub(super) fn as_optional_text<S: Serializer>(url: &Option<Url>, out: S) -> Result<S::Ok, S::Error> {
-    out.collect_str(url.as_ref().map_or("", Url::as_str))
-}
-
-fn shown(header: &StaticHeader) -> String {
-    match header.value.to_str() {
-        Ok(text) if !header.value.is_sensitive() => text.to_owned(),
-        _ => format!("{} (set, {} bytes)", header.reference, header.value.len()),
-    }
-}
+shown!(StaticHeader, |it| match it.value.to_str() {
+    Ok(text) if !it.value.is_sensitive() => text.to_owned(),
+    _ => format!("{} (set, {} bytes)", it.reference, it.value.len()),
+});
 
 impl ForwardSettings {
     pub(super) fn read(
@@ -296,53 +265,16 @@ impl ForwardSettings {
     }
 }
 
-impl Group for Forward {
-    fn declared() -> Vec<Declared> {
-        WrittenForward::declared()
-    }
-
-    fn faults(&self) -> Vec<Fault> {
-        self.policy.faults()
-    }
-
-    fn secret_values(&self) -> SecretValues {
-        let line = |header: &StaticHeader| [header.name.as_str().as_bytes(), b":", header.value.as_bytes()].concat();
-        let mut values = self.connection.secret_values();
-        values.extend([
-            ("to", vec![self.to.as_str().into()]),
-            ("headers", self.headers.iter().map(line).collect()),
-            ("auth", self.auth.secrets()),
-            ("proxy_auth", self.connection.proxy_auth.secrets()),
-        ]);
-        match &self.signing {
-            Signing::StandardWebhooks { secret } => values.extend([("secret", secret.secrets())]),
-            // Compare the provider's signing rules too. With provider "hmac", these rules come from the source's
-            // settings, so editing the source changes the forward's signatures.
-            Signing::Provider { provider, secret, .. } => {
-                values.extend([("secret", secret.secrets()), ("sign", vec![format!("{provider:?}").into_bytes()])]);
-            }
-            Signing::None => {}
-        }
-        values
-    }
-}
-
 values!(Permanent => "statuses", HeaderPattern => "header name");
 
-/// An HTTP URL without credentials.
-impl Value for Url {
-    const KIND: &'static str = "URL";
+// An HTTP URL without credentials.
+checked!(Url => "URL", from: |key, text: String, _| http_url_at(key, &text));
+shown!(Url, |it| it.as_str());
 
-    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
-        let (prefix, setting) = entry.key.rsplit_once('.').unwrap_or_default();
-        reader.accept(http_url(prefix, setting, &entry.deserialize::<String>()?))
-    }
-}
-
-impl Shown for Url {
-    fn shown(&self) -> Option<toml::Value> {
-        Some(self.as_str().into())
-    }
+/// Like [`http_url`], with the option's full key.
+pub(crate) fn http_url_at(key: &str, text: &str) -> Result<Url, String> {
+    let (prefix, setting) = key.rsplit_once('.').unwrap_or_default();
+    http_url(prefix, setting, text)
 }
 
 /// Parses a setting that holds an HTTP URL.
@@ -377,6 +309,12 @@ pub(crate) fn http_url(prefix: &str, setting: &str, text: &str) -> Result<Url, S
 /// Whether a URL holds a user name or a password.
 pub fn has_credentials(url: &Url) -> bool {
     !url.username().is_empty() || url.password().is_some()
+}
+
+/// Whether a URL names this machine, as `localhost` or by a loopback address.
+pub(crate) fn is_loopback(url: &Url) -> bool {
+    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 
 /// Refuses an IPv4 address that is not in dotted decimal form. For example, HTTP clients read `0x7f.1` and `2130706433`

@@ -1,13 +1,11 @@
 //! Methods of `hookgate`'s public types that are only for its own crates. They are in traits, which `hookgate` does not
 //! export, so users neither see them nor can call them.
 
-pub use crate::forward::retry_safety::InternalMethod;
-pub use crate::forward::retry_safety::InternalRepeats;
+pub use crate::forward::retry_safety::{InternalMethod, InternalRepeats};
 pub use crate::forward::shown::InternalForward;
 pub use crate::load::InternalLoadOptions;
 pub use crate::name::InternalName;
-pub use crate::policy::InternalHandlerPolicy;
-pub use crate::policy::InternalOrder;
+pub use crate::policy::{InternalHandlerPolicy, InternalOrder};
 pub use crate::sections::database::url::InternalDatabaseUrl;
 pub use crate::sections::secrets::InternalSecrets;
 pub use crate::sections::server_tls::InternalServerTls;

@@ -8,3 +8,23 @@ pub mod rabbitmq;
 pub mod redis;
 pub mod sqs;
 pub mod table;
+
+use reqwest::Url;
+
+/// Parses a server of a broker, and gives it the usual port if it has none. Errors do not quote the text, which may be a
+/// secret. The caller refuses a URL without a host, in its own words.
+fn server(prefix: &str, text: &str, example: &str, port: fn(&Url) -> u16) -> Result<Url, String> {
+    let mut url = Url::parse(text).map_err(|error| format!("`{prefix}.to` is not a URL ({error}): write {example}"))?;
+    crate::written_out(&format!("{prefix}.to"), text, &url)?;
+    let _ = url.set_port(url.port().or(Some(port(&url))));
+    Ok(url)
+}
+
+fn has_host(url: &Url) -> bool {
+    url.host_str().is_some_and(|host| !host.is_empty())
+}
+
+/// Whether a URL has a host, and nothing after its port.
+fn is_bare(url: &Url) -> bool {
+    has_host(url) && matches!(url.path(), "" | "/") && url.query().is_none() && url.fragment().is_none()
+}

@@ -48,21 +48,9 @@ impl<'t> Layers<'t> {
             self.error(at.map(|at| at + start), slip.unwrap_or_else(|| phrase::from_toml(error.message())))
         })?;
         for (key, value) in shift_table(parsed.into_inner(), start) {
-            self.yield_attempts(key.get_ref(), value.get_ref());
             merge(&mut self.table, key, value);
         }
         Ok(())
-    }
-
-    /// If the new layer sets a `retry` list but not `attempts`, removes the `attempts` of earlier layers. The list's
-    /// length then determines the number of attempts.
-    fn yield_attempts(&mut self, section: &str, laid: &DeValue<'t>) {
-        if let DeValue::Table(laid) = laid
-            && lists_waits(laid)
-            && let Some(DeValue::Table(below)) = self.table.get_mut(section).map(Spanned::get_mut)
-        {
-            below.remove("attempts");
-        }
     }
 
     /// Sets one value from an environment variable. If `text` is not a valid TOML value, it is used as a string.

@@ -10,8 +10,12 @@
 //! - Every build reads the same files, because the rules of all kinds of destination are here (`kinds/`).
 //!
 //! A gateway runs on [`Settings`], which has every option and private fields. [`Config`] is a view with public fields,
-//! for programs that read or change values in code. It gets no new fields, so it refuses a file that sets a newer
-//! option.
+//! for programs that read or change values in code. Such programs build its structs with literals, which a new field
+//! would break. So it gets none, and refuses a file that sets a newer option.
+//!
+//! An option is one field: `declare.rs` says how to add one. `layers.rs` merges the layers, `reader.rs` reads the
+//! options from them, and `check/` finds those that contradict each other. toml parses, and serde reads each single
+//! value. Tables are not left to serde, which stops at the first error and knows nothing of an option's documentation.
 
 #![allow(missing_docs, reason = "most items are public only to the other crates")]
 
@@ -69,8 +73,7 @@ use serde::Serialize;
 
 pub use bucket_url::BucketUrl;
 pub use changes::Changes;
-pub use check::{Problem, Severity};
-pub use check::{conditions_of_handler, events_of_handler, shared_event};
+pub use check::{Problem, Severity, conditions_of_handler, events_of_handler, shared_event};
 pub use declare::{Fault, Group};
 pub use encoding::{is_utf16, read_utf8};
 pub use error::ConfigError;
@@ -90,33 +93,27 @@ pub use forward::{ForwardSettings, Login, Rules, has_credentials, is_of_a_hop, i
 pub use load::Rereader;
 pub use load::one_source::{Interest, OneSource};
 pub use load::{DEFAULT_TOML, LoadOptions};
-pub use name::Name;
-pub use name::{OUTBOX, check_tenant, declared_name, is_endpoint, is_operation, is_plain_in_url, template_of};
+pub use name::{Name, OUTBOX, check_tenant, declared_name, is_endpoint, is_operation, is_plain_in_url, template_of};
 pub use phrase::{from_other_toml, is_near};
 pub(crate) use policy::UNBOUNDED;
-pub use policy::{Conflict, GIVE_UP_AFTER, bounds, listed};
-pub use policy::{HandlerPolicy, OnFailure, Order};
+pub use policy::{Conflict, GIVE_UP_AFTER, HandlerPolicy, OnFailure, Order, bounds, listed};
 pub use print::significant;
 pub use provider::endpoint_key;
 pub use proxy::{
     ApiProxySettings, Applied, Credentials, KeyField, RouteSettings, climbs, only_names_a_caller, plain_path,
 };
-pub use pull::Pull;
-pub use pull::PullSettings;
+pub use pull::{Pull, PullSettings};
 pub use rate::Rate;
 pub use repair::{RepairMethod, RepairRules, RepairSettings};
 pub use reply::Reply;
-pub use secret::fault;
-pub use secret::{Reference, Secret};
+pub use secret::{Reference, Secret, fault};
 pub use sections::breaker::Breaker;
 pub use sections::database::DatabaseSettings;
 pub(crate) use sections::database::ForwardDatabase;
-pub use sections::database::{Database, DatabaseUrl};
-pub use sections::database::{protection, target, user_files};
+pub use sections::database::{Database, DatabaseUrl, protection, target, user_files};
 pub use sections::intake::{Intake, IntakeLog};
 pub use sections::log::{Log, LogFormat};
-pub use sections::operator::TokenHash;
-pub use sections::operator::{Operator, Token, TokenRole};
+pub use sections::operator::{Operator, Token, TokenHash, TokenRole};
 pub use sections::outbound::Outbound;
 pub use sections::quarantine::Quarantine;
 pub use sections::recorder::Recorder;
@@ -124,16 +121,14 @@ pub use sections::registry::Registry;
 pub use sections::retention::{Retention, RetentionClass};
 pub use sections::s3::S3Settings;
 pub use sections::secrets::Secrets;
-pub use sections::server::ServerSettings;
-pub use sections::server::{ProcessRole, Server};
+pub use sections::server::{ProcessRole, Server, ServerSettings};
 pub use sections::server_tls::{PemFile, ServerTls};
 pub use sections::sign_in::{OidcSettings, ProxySettings};
 pub use sections::traces::Traces;
 pub use sections::worker::{Shares, Worker};
 pub use settings::Settings;
 pub use size::{parse as parse_size, show as show_size};
-pub use source::SourceSettings;
-pub use source::{OnConflict, ReplayGuard, Source};
+pub use source::{OnConflict, ReplayGuard, Source, SourceSettings};
 pub use tool::ToolSettings;
 pub use unused_database::DatabaseVariables;
 

@@ -8,14 +8,11 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use super::declare::Read;
 use super::error::{ConfigError, Errors};
 use super::layers::{Layers, adds_entry};
 use super::reader::{Reader, Stop, Table};
 use super::secret::Keyring;
-use super::{
-    Config, Database, DatabaseSettings, Mode, Server, ServerSettings, Settings, env_file, platform, read_utf8,
-};
+use super::{Config, DatabaseSettings, Mode, ServerSettings, Settings, env_file, platform, read_utf8};
 pub use again::Rereader;
 
 /// The text of `hookgate.default.toml`, which has every option with its default and a comment.
@@ -89,26 +86,18 @@ impl Settings {
 
     /// Reads only `[server]`, which needs no secrets.
     pub fn server_of(options: &LoadOptions) -> Result<ServerSettings, ConfigError> {
-        from_file(options, |root, reader| {
-            let table = root.table("server")?;
-            ServerSettings::extend(Server::read(&table, reader)?, &table, reader)
-        })
+        from_file(options, |root, reader| root.section("server", reader))
     }
 
     /// Reads only `[database]`, which needs no secrets of sources or forwards.
     pub fn database_of(options: &LoadOptions) -> Result<DatabaseSettings, ConfigError> {
-        from_file(options, read_database)
+        from_file(options, |root, reader| root.section("database", reader))
     }
 
     /// Reads only `[database]`, as the environment sets it without a file.
     pub fn database_of_variables(env: &BTreeMap<String, String>) -> Result<DatabaseSettings, ConfigError> {
-        from_text("", env, Mode::Serve, read_database)
+        from_text("", env, Mode::Serve, |root, reader| root.section("database", reader))
     }
-}
-
-fn read_database(root: &Table<'_>, reader: &mut Reader<'_>) -> Result<DatabaseSettings, Stop> {
-    let table = root.table("database")?;
-    DatabaseSettings::extend(Database::read(&table, reader)?, &table, reader)
 }
 
 impl Config {
@@ -144,8 +133,7 @@ impl TryFrom<Config> for Settings {
     type Error = ConfigError;
 
     fn try_from(config: Config) -> Result<Self, ConfigError> {
-        let keyring = Keyring { env: &BTreeMap::new(), mode: Mode::Serve, in_env_file: BTreeMap::new() };
-        read_layers(&Layers::default(), keyring, |_, reader| Self::extend(config, reader))
+        read_layers(&Layers::default(), Keyring::EMPTY, |_, reader| Self::extend(config, reader))
     }
 }
 

@@ -140,7 +140,7 @@ pub(super) fn nearest<'k>(found: &str, known: &[&'k str]) -> Option<&'k str> {
     let reach = (found.chars().count() / 3).clamp(1, 3);
     known
         .iter()
-        .map(|word| (distance(found, word), *word))
+        .map(|word| (strsim::levenshtein(found, word), *word))
         .filter(|(distance, _)| *distance <= reach)
         .min()
         .map(|(_, word)| word)
@@ -149,22 +149,6 @@ pub(super) fn nearest<'k>(found: &str, known: &[&'k str]) -> Option<&'k str> {
 /// Whether `found` is one of `known`, or differs from it by only a few letters.
 pub fn is_near(found: &str, known: &[&str]) -> bool {
     nearest(found, known).is_some()
-}
-
-/// How many letters must be added, dropped or changed to turn one word into the other.
-pub(super) fn distance(from: &str, to: &str) -> usize {
-    let to: Vec<char> = to.chars().collect();
-    let mut row: Vec<usize> = (0..=to.len()).collect();
-    for (i, a) in from.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, b) in to.iter().enumerate() {
-            let change = diagonal + usize::from(a != *b);
-            diagonal = row[j + 1];
-            row[j + 1] = change.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[to.len()]
 }
 
 #[cfg(test)]
@@ -208,15 +192,6 @@ mod tests {
         ];
         for (message, sentence) in table {
             assert_eq!(from_toml(message), sentence);
-        }
-    }
-
-    #[test]
-    fn distance_counts_slips() {
-        for (a, b, n) in
-            [("", "", 0), ("", "ab", 2), ("lease", "lease", 0), ("lese", "lease", 1), ("kitten", "sitting", 3)]
-        {
-            assert_eq!((distance(a, b), distance(b, a)), (n, n), "{a} {b}");
         }
     }
 }

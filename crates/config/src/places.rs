@@ -4,8 +4,7 @@
 use hookgate_providers::{Locate, OneOrMore};
 use serde::{Deserialize, Deserializer};
 
-use super::reader::{Entry, Reader, Stop};
-use super::value::{Value, values};
+use super::value::{checked, values};
 
 /// The maximum number of locations that may be listed for one value.
 const MOST: usize = 8;
@@ -13,17 +12,7 @@ const MOST: usize = 8;
 /// An optional setting of one location or a list of them.
 pub(super) struct Places(pub(super) Option<Vec<String>>);
 
-impl Value for Places {
-    const KIND: &'static str = OneOrMore::KIND;
-
-    fn read(entry: Entry<'_>, _: &mut Reader<'_>) -> Result<Self, Stop> {
-        entry.deserialize_with(deserialize).map(Self)
-    }
-
-    fn absent() -> Option<Self> {
-        Some(Self(None))
-    }
-}
+checked!(Places => OneOrMore::KIND, from: |_, places, _| Ok(Self(Some(listed(places)))), absent: Self(None));
 
 values!(hidden OneOrMore => "locations");
 

@@ -1,7 +1,6 @@
 //! `[handler_defaults]`: how handlers run. Each `[[forward]]` and `[[pull]]` can override these settings, and a Rust
 //! handler sets them in code. The checks here hold for all three.
 
-use std::collections::BTreeMap;
 use std::sync::LazyLock;
 use std::time::Duration;
 
@@ -10,11 +9,11 @@ use serde::{Deserialize, Serialize};
 use super::declare::{Group, Read, options, settings};
 use super::layers::Written;
 use super::places::{self, Places, readable};
-use super::reader::{Entry, Reader, Stop, Table};
+use super::reader::{Reader, Table};
 use super::rules::{Quantity, at_least_one, refuse_if};
 use super::secret::Keyring;
-use super::value::{Value, values};
-use super::{Mode, Rate, duration};
+use super::value::{checked, values};
+use super::{Rate, duration};
 
 /// How long a job is retried if neither `attempts` nor `give_up_after` is set. Providers stop retrying once hookgate
 /// returns 2xx, so hookgate retries for about as long as they would have.
@@ -78,13 +77,14 @@ options! {
         /// Fixed delays to use instead of the backoff, even above `backoff_cap`. Each gets up to 10% jitter. N delays
         /// allow N+1 attempts. If `attempts` is set too, it takes precedence, and the last delay repeats.
         #[option(default = [], example = ["5s", "1m", "10m", "1h"], reload)]
-        #[serde(with = "duration::list")]
+        #[serde(serialize_with = "crate::value::serialize", deserialize_with = "duration::list")]
         pub retry: Vec<Duration>,
         /// How long after its first failure a job is still retried. If the next retry would come later, the job is
         /// dead. A redrive restarts this period. If it is not set, it is three days, or unlimited if `attempts` or
         /// `retry` is set. With both limits, the first that is reached applies.
         #[option(example = "7d", check = allows_a_retry, reload)]
-        #[serde(default, with = "duration::optional", skip_serializing_if = "Option::is_none")]
+        #[serde(default, deserialize_with = "duration::optional")]
+        #[serde(serialize_with = "crate::value::serialize", skip_serializing_if = "Option::is_none")]
         pub give_up_after: Option<Duration>,
         /// How long a failing job blocks its lane before the lane continues without it. For `order = "lane"`.
         #[option(default = "15m", reload)]
@@ -157,15 +157,11 @@ impl HandlerPolicy {
 
 #[doc(hidden)]
 #[easy_ext::ext(InternalHandlerPolicy)]
-pub impl HandlerPolicy
-where
-    Self: Sized,
-{
+pub impl HandlerPolicy {
     /// The declared defaults. A Rust handler starts from these, whatever `[handler_defaults]` says.
     fn defaults() -> &'static Self {
         static DEFAULTS: LazyLock<HandlerPolicy> = LazyLock::new(|| {
-            let keyring = Keyring { env: &BTreeMap::new(), mode: Mode::Serve, in_env_file: BTreeMap::new() };
-            let mut reader = Reader::new(keyring, Written::default());
+            let mut reader = Reader::new(Keyring::EMPTY, Written::default());
             let read = HandlerPolicy::read(&Table::empty(String::new(), HandlerPolicy::declared()), &mut reader);
             read.unwrap_or_else(|_| unreachable!("each declared default has its option's type"))
         });
@@ -192,17 +188,7 @@ where
 /// `attempts` as it is written.
 struct Attempts(u32);
 
-impl Value for Attempts {
-    const KIND: &'static str = u32::KIND;
-
-    fn read(entry: Entry<'_>, _: &mut Reader<'_>) -> Result<Self, Stop> {
-        entry.deserialize().map(Self)
-    }
-
-    fn absent() -> Option<Self> {
-        Some(Self(UNBOUNDED))
-    }
-}
+checked!(Attempts => u32::KIND, from: |_, attempts, _| Ok(Self(attempts)), absent: Self(UNBOUNDED));
 
 values!(Order => "word", OnFailure => "word");
 

@@ -5,18 +5,16 @@ mod path;
 mod rekeying;
 mod route;
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use http::HeaderName;
 use reqwest::Url;
 
-use super::declare::{Group, Read, settings};
-use super::reader::{Entry, Reader, Stop, Table, unless_refused};
+use super::declare::settings;
 use super::rules::{above_zero, at_least_one, refuse_if};
-use super::value::{Shown, Size, Value};
-use super::{Connection, Name, is_of_a_hop};
+use super::value::{Size, checked, shown};
+use super::{Connection, is_of_a_hop};
 pub(crate) use credential::Credential;
 pub use credential::{Credentials, only_names_a_caller};
 pub use path::{climbs, plain_path};
@@ -85,17 +83,6 @@ fn without_query(to: &Url) -> Result<(), String> {
     refuse_if(to.query().is_some(), "has a query, but each request brings its own: remove it")
 }
 
-pub(super) fn read(root: &Table<'_>, reader: &mut Reader<'_>) -> Result<BTreeMap<Name, ApiProxySettings>, Stop> {
-    let mut proxies = BTreeMap::new();
-    for (name, entry) in root.entry("proxy").map_or(Ok(Vec::new()), Entry::named)? {
-        let name: Name = name.deserialize()?;
-        let table = entry.table(ApiProxySettings::declared())?;
-        let proxy = Connection::read(&table, reader).and_then(|it| ApiProxySettings::extend(it, &table, reader));
-        proxies.extend(unless_refused(proxy)?.map(|proxy| (name, proxy)));
-    }
-    Ok(proxies)
-}
-
 impl ApiProxySettings {
     /// The URL for a route's `lookup` or `put`, which is written in full or as a path after `to`.
     pub fn url_of(&self, written: &str) -> Result<Url, String> {
@@ -113,20 +100,11 @@ impl ApiProxySettings {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyHeader(pub HeaderName);
 
-impl Value for KeyHeader {
-    const KIND: &'static str = "header name";
-
-    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
-        const TAKEN: [&str; 4] = ["authorization", "cookie", "content-type", "content-encoding"];
-        let name = entry.deserialize::<String>()?.parse::<HeaderName>().ok();
-        let name = name.filter(|name| !is_of_a_hop(name.as_str()) && !TAKEN.contains(&name.as_str()));
-        let why = || format!("`{}` is no header that can hold a key: write a name such as \"request-id\"", entry.key);
-        reader.accept(name.map(Self).ok_or_else(why))
+checked!(KeyHeader => "header name", from: |key, name: String, _| {
+    const TAKEN: [&str; 4] = ["authorization", "cookie", "content-type", "content-encoding"];
+    match name.parse::<HeaderName>() {
+        Ok(name) if !is_of_a_hop(name.as_str()) && !TAKEN.contains(&name.as_str()) => Ok(Self(name)),
+        _ => Err(format!("`{key}` is no header that can hold a key: write a name such as \"request-id\"")),
     }
-}
-
-impl Shown for KeyHeader {
-    fn shown(&self) -> Option<toml::Value> {
-        Some(self.0.as_str().into())
-    }
-}
+});
+shown!(KeyHeader, |it| it.0.as_str());

@@ -9,8 +9,7 @@ use super::reader::{Entry, Reader, Stop};
 use super::rules::refuse_if;
 use super::value::Value;
 use super::{HandlerPolicy, Name};
-use hookgate_base::condition::Pattern;
-use hookgate_base::condition::{Condition, Filter, HoldWhen, When};
+use hookgate_base::condition::{Condition, Filter, HoldWhen, Pattern, When};
 
 settings! {
     /// A handler whose jobs are run by your own workers, which ask for them at the operator listener.

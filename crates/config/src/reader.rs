@@ -1,6 +1,6 @@
 //! Reads the merged layers option by option, as they are declared.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -8,7 +8,8 @@ use serde::de::DeserializeOwned;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue, ValueDeserializer};
 
-use super::declare::Declared;
+use super::Name;
+use super::declare::{Declared, Read};
 use super::error::{ConfigError, Errors};
 use super::layers::Written;
 use super::secret::Keyring;
@@ -71,14 +72,17 @@ pub struct Entry<'t> {
 
 impl<'t> Entry<'t> {
     pub(super) fn deserialize<T: DeserializeOwned>(&self) -> Result<T, Stop> {
-        self.deserialize_with(T::deserialize)
+        T::deserialize(ValueDeserializer::from(self.value.clone()))
+            .map_err(|error| malformed(&error, self.value.span()))
     }
 
-    pub(super) fn deserialize_with<T>(
+    /// Reads what is written with serde, and makes a value of it. See [`checked!`](super::value::checked).
+    pub(super) fn checked<W: DeserializeOwned, T>(
         &self,
-        deserialize: fn(ValueDeserializer<'t>) -> Result<T, toml::de::Error>,
+        reader: &mut Reader<'_>,
+        from: impl FnOnce(&str, W, &Keyring<'_>) -> Result<T, String>,
     ) -> Result<T, Stop> {
-        deserialize(self.value.clone().into()).map_err(|error| malformed(&error, self.value.span()))
+        reader.accept(from(&self.key, self.deserialize()?, &reader.keyring))
     }
 
     /// The elements of a list. Each has the list's key.
@@ -156,11 +160,48 @@ impl<'t> Table<'t> {
 
     /// Opens a table inside this one. If it is not written, it is empty.
     pub(super) fn table(&self, name: &str) -> Result<Self, Stop> {
-        let declared = self.declared(name).map(|table| (table.options)()).unwrap_or_default();
+        let declared = self.options_in(name);
         match self.entry(name) {
             Some(entry) => entry.table(declared),
             None => Ok(Self::empty(self.key(name), declared)),
         }
+    }
+
+    /// Reads the section `name`.
+    pub(super) fn section<G: Read>(&self, name: &str, reader: &mut Reader<'_>) -> Result<G, Stop> {
+        G::read(&self.table(name)?, reader)
+    }
+
+    /// Reads each `[kind.NAME]` that is not refused.
+    pub(super) fn each_named<G>(
+        &self,
+        kind: &str,
+        mut read: impl FnMut(&Name, &Self) -> Result<G, Stop>,
+    ) -> Result<BTreeMap<Name, G>, Stop> {
+        // A map that is collected at once has full nodes. Inserting one by one leaves half of each empty.
+        let mut all = Vec::new();
+        for (name, entry) in self.entry(kind).map_or(Ok(Vec::new()), Entry::named)? {
+            let name: Name = name.deserialize()?;
+            all.extend(unless_refused(read(&name, &entry.table(self.options_in(kind))?))?.map(|it| (name, it)));
+        }
+        Ok(all.into_iter().collect())
+    }
+
+    /// Reads each `[[kind]]` that is not refused.
+    pub(super) fn each_listed<T>(
+        &self,
+        kind: &str,
+        mut read: impl FnMut(&Self) -> Result<T, Stop>,
+    ) -> Result<Vec<T>, Stop> {
+        let mut all = Vec::new();
+        for entry in self.entry(kind).map_or(Ok(Vec::new()), Entry::list)? {
+            all.extend(unless_refused(read(&entry.table(self.options_in(kind))?.with_name()))?);
+        }
+        Ok(all)
+    }
+
+    fn options_in(&self, table: &str) -> Vec<Declared> {
+        self.declared(table).map(|table| (table.options)()).unwrap_or_default()
     }
 
     /// Reads an option, or else its default.
@@ -172,7 +213,6 @@ impl<'t> Table<'t> {
     }
 
     /// Reads an option that `Config` has no field for. Notes it in `unset` if it has its default, else in the reader.
-    #[allow(dead_code, reason = "unused as long as `Config` has every option")]
     pub(super) fn newer<T: Value + Shown>(
         &self,
         option: &'static str,

@@ -4,7 +4,6 @@ mod of_endpoint;
 pub mod providers;
 
 use std::fmt;
-use std::net::IpAddr;
 use std::ops::Deref;
 use std::time::Duration;
 
@@ -12,12 +11,12 @@ use reqwest::Url;
 use serde::{Deserialize, Serialize};
 
 use super::aws::KeyId;
-use super::declare::settings;
-use super::forward::{Proxy, ProxyLogin};
+use super::declare::{Declared, Fault, settings};
+use super::forward::{Proxy, ProxyLogin, http_url_at, is_loopback};
 use super::reader::{Entry, Reader, Stop};
 use super::rules::{Quantity, above_zero, refuse_if};
-use super::value::{Shown, Value, values};
-use super::{Connection, ForwardTls, Http2, Rate, Secret, has_credentials, http_url};
+use super::value::{Value, checked, shown, values};
+use super::{Connection, ForwardTls, Http2, Rate, Secret, has_credentials};
 use hookgate_base::condition::Pattern;
 
 const DAY: Duration = Duration::from_secs(86_400);
@@ -97,6 +96,29 @@ settings! {
         site: Option<String>,
     }
 }
+
+/// The table is large, and few sources have it.
+impl Value for Box<RepairSettings> {
+    const KIND: &'static str = RepairSettings::KIND;
+
+    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+        <RepairSettings as Value>::read(entry, reader).map(Box::new)
+    }
+
+    fn options() -> Vec<Declared> {
+        RepairSettings::options()
+    }
+
+    fn inner_faults(&self) -> Vec<Fault> {
+        RepairSettings::inner_faults(self)
+    }
+
+    fn secrets(&self) -> Vec<Vec<u8>> {
+        RepairSettings::secrets(self)
+    }
+}
+
+shown!(Box<RepairSettings>);
 
 impl RepairSettings {
     /// The options that every provider takes.
@@ -201,11 +223,7 @@ impl Value for ProviderId {
     }
 }
 
-impl Shown for ProviderId {
-    fn shown(&self) -> Option<toml::Value> {
-        self.0.shown()
-    }
-}
+shown!(ProviderId, |it| &it.0);
 
 /// An address that credentials may be sent to.
 #[derive(Debug, Clone)]
@@ -222,32 +240,18 @@ impl Deref for ApiUrl {
 impl ApiUrl {
     /// Errors do not quote the text, because it may contain credentials.
     fn parse(key: &str, text: &str) -> Result<Self, String> {
-        let (prefix, option) = key.rsplit_once('.').unwrap_or_default();
         if Url::parse(text).is_ok_and(|url| has_credentials(&url) || url.query().is_some()) {
             return Err(format!(
                 "`{key}` has credentials or a query in it, which end up in logs: write only https://host/path"
             ));
         }
-        let url = http_url(prefix, option, text)?;
-        let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-        let is_here = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
-        if url.scheme() == "http" && !is_here {
+        let url = http_url_at(key, text)?;
+        if url.scheme() == "http" && !is_loopback(&url) {
             return Err(format!("`{key}` begins with http://, so credentials would be sent unencrypted: use https://"));
         }
         Ok(Self(url))
     }
 }
 
-impl Value for ApiUrl {
-    const KIND: &'static str = "URL";
-
-    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
-        reader.accept(Self::parse(&entry.key, &entry.deserialize::<String>()?))
-    }
-}
-
-impl Shown for ApiUrl {
-    fn shown(&self) -> Option<toml::Value> {
-        self.0.shown()
-    }
-}
+checked!(ApiUrl => "URL", from: |key, text: String, _| Self::parse(key, &text));
+shown!(ApiUrl, |it| it.as_str());

@@ -3,8 +3,7 @@
 use http::HeaderValue;
 use serde::{Deserialize, Serialize};
 
-use super::reader::{Entry, Reader, Stop};
-use super::value::Value;
+use super::value::checked;
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const LARGEST_BODY: usize = 4096;
@@ -20,13 +19,7 @@ pub struct Reply {
     pub content_type: Option<String>,
 }
 
-impl Value for Reply {
-    const KIND: &'static str = "table";
-
-    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
-        reader.accept(entry.deserialize::<WrittenReply>()?.resolve(&entry.key))
-    }
-}
+checked!(Reply => "table", from: |key, written: WrittenReply, _| written.resolve(key));
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table with `status`, `body` and `content_type`")]

@@ -155,6 +155,10 @@ pub(super) struct Keyring<'a> {
 }
 
 impl Keyring<'_> {
+    /// For reading defaults, which have no secrets.
+    pub(super) const EMPTY: Keyring<'static> =
+        Keyring { env: &BTreeMap::new(), mode: Mode::Serve, in_env_file: BTreeMap::new() };
+
     /// Fetches a secret for `setting` (a key such as `source.stripe.secrets`). The error names the setting and the
     /// variable or file, and says what to do. The error never contains the secret's value.
     pub(super) fn fetch(&self, setting: &str, written: WrittenSecret) -> Result<Secret, String> {

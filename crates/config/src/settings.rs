@@ -9,27 +9,25 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use super::declare::{Declared, Group, Nothing, Read};
-use super::forward::ForwardSettings;
 use super::layers::Written;
 use super::policy::HandlerDefaults;
-use super::proxy::ApiProxySettings;
-use super::pull::PullSettings;
-use super::reader::{Entry, Reader, Stop, Table, unless_refused};
-use super::source::SourceSettings;
-use super::tool::ToolSettings;
-use super::{BucketUrl, Config, Name, Source, aws, sections};
+use super::reader::{Reader, Stop, Table};
+use super::{
+    ApiProxySettings, BucketUrl, Config, ForwardSettings, Name, PullSettings, Source, SourceSettings, ToolSettings,
+    aws, sections,
+};
 
 /// Declares [`Settings`] with a field for each section, and the code that goes through the sections.
 macro_rules! sections {
     (
         frozen { $($(#[$attribute:meta])? $frozen:ident: $frozen_type:ty,)* }
-        newer { $($(#[cfg($cfg:meta)])? $newer:ident: $newer_type:ty,)* }
+        newer { $($newer:ident: $newer_type:ty,)* }
     ) => {
         /// The configuration that a gateway runs on. Users get it inside a wrapper of the same name, which hides its fields.
         #[derive(Debug, Clone, Serialize)]
         pub struct Settings {
             $($(#[$attribute])? pub $frozen: $frozen_type,)*
-            $($(#[cfg($cfg)])? pub $newer: $newer_type,)*
+            $(pub $newer: $newer_type,)*
             #[serde(rename = "source")]
             pub sources: BTreeMap<Name, SourceSettings>,
             #[serde(rename = "forward")]
@@ -49,34 +47,31 @@ macro_rules! sections {
             pub(super) fn declared_sections() -> Vec<Declared> {
                 vec![
                     $(Declared::section::<$frozen_type>(stringify!($frozen)),)*
-                    $($(#[cfg($cfg)])? Declared::section::<$newer_type>(stringify!($newer)),)*
+                    $(Declared::section::<$newer_type>(stringify!($newer)),)*
                 ]
             }
 
             /// The sections that are written once, each with its declaration.
             pub(super) fn sections(&self) -> impl Iterator<Item = (Declared, &dyn Group)> {
-                let groups: Vec<&dyn Group> = vec![$(&self.$frozen,)* $($(#[cfg($cfg)])? &self.$newer,)*];
+                let groups: Vec<&dyn Group> = vec![$(&self.$frozen,)* $(&self.$newer,)*];
                 Self::declared_sections().into_iter().zip(groups)
             }
 
             pub(super) fn read(root: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
                 root.table("source_defaults")?.validate(reader)?;
                 root.table("forward_defaults")?.validate(reader)?;
-                let sources = sources(root, reader)?;
+                let sources = root.each_named("source", |name, table| {
+                    SourceSettings::extend(Source::read(name.clone(), table, reader)?, table, reader)
+                })?;
                 let read = Self {
-                    forwards: handlers::<ForwardSettings>(root, "forward", |table| ForwardSettings::read(table, &sources, reader))?,
-                    pulls: handlers(root, "pull", |table| {
-                        PullSettings::extend(Read::read(table, reader)?, table, reader)
-                    })?,
-                    tools: handlers::<ToolSettings>(root, "tool", |table| Read::read(table, reader))?,
+                    forwards: root.each_listed("forward", |table| ForwardSettings::read(table, &sources, reader))?,
+                    pulls: root.each_listed("pull", |table| Read::read(table, reader))?,
+                    tools: root.each_listed("tool", |table| Read::read(table, reader))?,
                     sources,
-                    proxies: super::proxy::read(root, reader)?,
+                    proxies: root.each_named("proxy", |_, table| Read::read(table, reader))?,
                     written: Arc::clone(&reader.written),
-                    $($frozen: {
-                        let table = root.table(stringify!($frozen))?;
-                        <$frozen_type>::extend(Read::read(&table, reader)?, &table, reader)?
-                    },)*
-                    $($(#[cfg($cfg)])? $newer: Read::read(&root.table(stringify!($newer))?, reader)?,)*
+                    $($frozen: root.section(stringify!($frozen), reader)?,)*
+                    $($newer: root.section(stringify!($newer), reader)?,)*
                 };
                 Ok(read.with_aws_variables(reader.keyring.env))
             }
@@ -87,7 +82,7 @@ macro_rules! sections {
                 let (source, forward, pull) = (root.table("source")?, root.table("forward")?, root.table("pull")?);
                 Ok(Self {
                     $($frozen: <$frozen_type>::extend(config.$frozen, &root.table(stringify!($frozen))?, reader)?,)*
-                    $($(#[cfg($cfg)])? $newer: Read::read(&root.table(stringify!($newer))?, reader)?,)*
+                    $($newer: root.section(stringify!($newer), reader)?,)*
                     written: Arc::default(),
                     tools: Vec::new(),
                     proxies: BTreeMap::new(),
@@ -139,8 +134,6 @@ sections! {
     newer {
         s3: sections::s3::S3Settings,
         archive: sections::archive::ArchiveSettings,
-        #[cfg(test)]
-        trial: tests::Trial,
     }
 }
 
@@ -186,29 +179,4 @@ impl Settings {
         let tools = self.tools.iter().map(|it| ("tool", &it.name, it as &dyn Group));
         sources.chain(forwards).chain(tools).chain(self.pulls.iter().map(|it| ("pull", &it.name, it as &dyn Group)))
     }
-}
-
-fn sources(root: &Table<'_>, reader: &mut Reader<'_>) -> Result<BTreeMap<Name, SourceSettings>, Stop> {
-    // A map that is collected at once has full nodes. Inserting one by one leaves half of each empty.
-    let mut sources = Vec::new();
-    for (name, entry) in root.entry("source").map_or(Ok(Vec::new()), Entry::named)? {
-        let name: Name = name.deserialize()?;
-        let table = entry.table(SourceSettings::declared())?;
-        let source =
-            Source::read(name.clone(), &table, reader).and_then(|it| SourceSettings::extend(it, &table, reader));
-        sources.extend(unless_refused(source)?.map(|source| (name, source)));
-    }
-    Ok(sources.into_iter().collect())
-}
-
-fn handlers<G: Group>(
-    root: &Table<'_>,
-    kind: &str,
-    mut read: impl FnMut(&Table<'_>) -> Result<G, Stop>,
-) -> Result<Vec<G>, Stop> {
-    let mut handlers = Vec::new();
-    for entry in root.entry(kind).map_or(Ok(Vec::new()), Entry::list)? {
-        handlers.extend(unless_refused(read(&entry.table(G::declared())?.with_name()))?);
-    }
-    Ok(handlers)
 }

@@ -1,22 +1,26 @@
 //! The types that an option can have: how each is read, named in the reference and shown by `hookgate check`.
+//!
+//! | a new type is | write |
+//! | --- | --- |
+//! | read and printed by serde | `values!(Order => "word")` |
+//! | made from what serde reads, with an error that names the option | [`checked!`], and [`shown!`] |
+//! | a table of options | [`settings!`](super::declare::settings) |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use http::HeaderValue;
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Serialize, Serializer};
 
-use super::declare::{Declared, Fault};
+use super::declare::{Declared, Fault, Group, Read};
 use super::reader::{Entry, Reader, Stop, unless_refused};
 use super::secret::{Secret, WrittenSecret};
 use super::{Name, Rate, duration, size};
-use hookgate_base::condition::Pattern;
-use hookgate_base::condition::{HoldWhen, When};
+use hookgate_base::condition::{HoldWhen, Pattern, When};
 use hookgate_base::outbound::Network;
 
-/// The type of an option. For a type that serde can read, [`values!`] implements this trait.
+/// The type of an option.
 pub trait Value: Sized {
     /// The type's name in the reference.
     const KIND: &'static str;
@@ -54,32 +58,61 @@ pub(crate) fn serialize<S: Serializer>(value: &impl Shown, out: S) -> Result<S::
     value.shown().serialize(out)
 }
 
+/// Implements [`Value`] for a type that `from` makes of the option's key, what serde has read, and the keyring. Its error
+/// is a whole sentence, after which loading goes on to find more.
+macro_rules! checked {
+    ($type:ty => $kind:expr, from: $from:expr $(, absent: $absent:expr)? $(, secrets: |$it:ident| $secrets:expr)?) => {
+        const _: () = {
+            use $crate::reader::{Entry, Reader, Stop};
+
+            impl $crate::value::Value for $type {
+                const KIND: &'static str = $kind;
+
+                fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+                    entry.checked(reader, $from)
+                }
+
+                $(fn absent() -> Option<Self> {
+                    Some($absent)
+                })?
+
+                $(fn secrets(&self) -> Vec<Vec<u8>> {
+                    let $it = self;
+                    $secrets
+                })?
+            }
+        };
+    };
+}
+
+/// Implements [`Shown`] by serialising the value, or what the closure makes of it.
+macro_rules! shown {
+    ($type:ty) => {
+        $crate::value::shown!($type, |it| it);
+    };
+    ($type:ty, |$it:ident| $shown:expr) => {
+        impl $crate::value::Shown for $type {
+            fn shown(&self) -> Option<toml::Value> {
+                let $it = self;
+                toml::Value::try_from($shown).ok()
+            }
+        }
+    };
+}
+
 /// Makes types with `Serialize` and `Deserialize` usable as options, each with its name in the reference. With
 /// `hidden`, the types need only `Deserialize`, and can't be printed.
 macro_rules! values {
-    (hidden $($type:ty => $kind:literal),* $(,)?) => {$(
-        impl $crate::value::Value for $type {
-            const KIND: &'static str = $kind;
-
-            fn read(
-                entry: $crate::reader::Entry<'_>,
-                _: &mut $crate::reader::Reader<'_>,
-            ) -> Result<Self, $crate::reader::Stop> {
-                entry.deserialize()
-            }
-        }
-    )*};
+    (hidden $($type:ty => $kind:literal),* $(,)?) => {
+        $($crate::value::checked!($type => $kind, from: |_, it, _| Ok(it));)*
+    };
     ($($type:ty => $kind:literal),* $(,)?) => {$(
         $crate::value::values!(hidden $type => $kind);
-
-        impl $crate::value::Shown for $type {
-            fn shown(&self) -> Option<toml::Value> {
-                toml::Value::try_from(self).ok()
-            }
-        }
+        $crate::value::shown!($type);
     )*};
 }
-pub(crate) use values;
+
+pub(crate) use {checked, shown, values};
 
 values! {
     bool => "boolean",
@@ -96,89 +129,51 @@ values! {
     Pattern => "pattern",
     Network => "network",
     Rate => "rate",
+    Size => "size",
     toml::Table => "table",
     BTreeSet<super::ProcessRole> => "list of words",
 }
 
 values!(hidden When => "conditions", WrittenSecret => "secret", BTreeMap<String, WrittenSecret> => "table");
 
-impl Value for HoldWhen {
-    const KIND: &'static str = When::KIND;
+checked!(HoldWhen => When::KIND, from: |key, written, _| Self::new(key, written));
+shown!(HoldWhen);
 
-    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
-        reader.accept(Self::new(&entry.key, entry.deserialize()?))
-    }
-}
+checked!(Duration => "duration", from: |_, duration::Text(it), _| Ok(it));
+shown!(Duration, |it| duration::Text(*it));
 
-impl Shown for HoldWhen {
-    fn shown(&self) -> Option<toml::Value> {
-        toml::Value::try_from(self).ok()
-    }
-}
-
-impl Value for Duration {
-    const KIND: &'static str = "duration";
-
-    fn read(entry: Entry<'_>, _: &mut Reader<'_>) -> Result<Self, Stop> {
-        entry.deserialize_with(duration::deserialize)
-    }
-}
-
-impl Shown for Duration {
-    fn shown(&self) -> Option<toml::Value> {
-        Some(duration::show(*self).into())
-    }
-}
+checked!(Secret => "secret", from: |key, it, keyring| keyring.fetch(key, it), secrets: |it| vec![it.expose().into()]);
+shown!(Secret);
 
 /// A number of bytes, written with its unit.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Size(pub usize);
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Size(#[serde(with = "size")] pub usize);
 
-impl Value for Size {
-    const KIND: &'static str = "size";
-
-    fn read(entry: Entry<'_>, _: &mut Reader<'_>) -> Result<Self, Stop> {
-        entry.deserialize_with(size::deserialize).map(Self)
-    }
+/// A table of declared options that is the value of an option.
+pub(crate) trait Inner: Group + Read {
+    /// Returns the option `name`, if messages call the table by it.
+    const NAME: Option<fn(&Self) -> &Name> = None;
 }
 
-impl Shown for Size {
-    fn shown(&self) -> Option<toml::Value> {
-        Some(size::show(self.0).into())
-    }
-}
-
-/// A text that can be sent in a header. It is printed, so a credential must be a [`Secret`] instead.
-impl Value for HeaderValue {
-    const KIND: &'static str = "string";
+impl<T: Inner> Value for T {
+    const KIND: &'static str = "table";
 
     fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
-        let value = entry.deserialize::<String>()?.parse().ok().filter(|value: &Self| value.to_str().is_ok());
-        reader.accept(value.ok_or_else(|| format!("`{}` can't be sent in a header: use printable ASCII", entry.key)))
+        let table = entry.table(T::declared())?;
+        Read::read(&if T::NAME.is_some() { table.with_name() } else { table }, reader)
     }
-}
 
-impl Shown for HeaderValue {
-    fn shown(&self) -> Option<toml::Value> {
-        self.to_str().ok().map(Into::into)
+    fn options() -> Vec<Declared> {
+        T::declared()
     }
-}
 
-impl Value for Secret {
-    const KIND: &'static str = "secret";
-
-    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
-        reader.accept(reader.keyring.fetch(&entry.key, entry.deserialize()?))
+    fn inner_faults(&self) -> Vec<Fault> {
+        T::NAME.map_or_else(|| self.faults(), |name| Fault::within(name(self).as_str(), self.faults()).collect())
     }
 
     fn secrets(&self) -> Vec<Vec<u8>> {
-        vec![self.expose().into()]
-    }
-}
-
-impl Shown for Secret {
-    fn shown(&self) -> Option<toml::Value> {
-        toml::Value::try_from(self).ok()
+        self.secret_values().into_values().flatten().collect()
     }
 }
 
@@ -210,34 +205,6 @@ impl<T: Value> Value for Option<T> {
 impl<T: Shown> Shown for Option<T> {
     fn shown(&self) -> Option<toml::Value> {
         self.as_ref()?.shown()
-    }
-}
-
-/// For a large table that few entries have.
-impl<T: Value> Value for Box<T> {
-    const KIND: &'static str = T::KIND;
-    const IS_LIST: bool = T::IS_LIST;
-
-    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
-        T::read(entry, reader).map(Box::new)
-    }
-
-    fn options() -> Vec<Declared> {
-        T::options()
-    }
-
-    fn inner_faults(&self) -> Vec<Fault> {
-        T::inner_faults(self)
-    }
-
-    fn secrets(&self) -> Vec<Vec<u8>> {
-        T::secrets(self)
-    }
-}
-
-impl<T: Shown> Shown for Box<T> {
-    fn shown(&self) -> Option<toml::Value> {
-        T::shown(self)
     }
 }
 

@@ -4,8 +4,7 @@ use hookgate_providers::{Provider, Request, Sample, document, element};
 
 use super::{Findings, Problem, Severity};
 use crate::{Settings, events};
-use hookgate_base::condition::Pattern;
-use hookgate_base::condition::{Condition, Filter};
+use hookgate_base::condition::{Condition, Filter, Pattern};
 
 pub(super) fn check(config: &Settings, found: &mut Findings) {
     let forwards = config.forwards.iter().map(|it| ("forward", &it.name, &it.from, &it.when));

@@ -1,8 +1,8 @@
 //! Checks how forwards get their credentials from AWS or an OAuth2 server. Nothing here asks either.
 
 use super::Findings;
-use super::destinations::{address, forbidden};
 use crate::aws::{Credentials, hosts};
+use crate::forward::is_loopback;
 use crate::{ForwardSettings, Order, Settings};
 
 pub(super) fn check(config: &Settings, found: &mut Findings) {
@@ -16,11 +16,8 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
 fn oauth2(forward: &ForwardSettings, config: &Settings, found: &mut Findings) {
     let Some(url) = forward.oauth2.as_ref().map(|oauth2| &oauth2.token_url.0) else { return };
     let option = format!("forward.{}.oauth2.token_url", forward.name);
-    if let Some(unexpected) = forbidden(url, config) {
-        found.error(format!("`{option}` {unexpected}"));
-    }
-    let is_here = url.host_str() == Some("localhost") || address(url).is_some_and(|address| address.is_loopback());
-    if url.scheme() == "http" && !is_here {
+    super::destinations::forbidden(&option, [url], config, found);
+    if url.scheme() == "http" && !is_loopback(url) {
         found.warning(format!(
             "`{option}` begins with http://, so the client's secret is sent unencrypted: use https://"
         ));

@@ -8,8 +8,7 @@ use super::Findings;
 use crate::internal::*;
 use crate::{ForwardSettings, Settings};
 use hookgate_base::internal::*;
-use hookgate_base::outbound::Network;
-use hookgate_base::outbound::{Controller, Unexpected, judge};
+use hookgate_base::outbound::{Controller, Network, judge};
 
 pub(super) fn check(config: &Settings, found: &mut Findings) {
     if config.outbound.allow.iter().any(Network::is_everybody) {
@@ -18,9 +17,7 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
              forward at any of your machines: list only the networks that your destinations are in",
         );
     }
-    if let Some(unexpected) = config.traces.otlp.as_ref().and_then(|url| forbidden(url, config)) {
-        found.error(format!("`traces.otlp` {unexpected}"));
-    }
+    forbidden("traces.otlp", &config.traces.otlp, config, found);
     config.traces.standard.warnings.iter().for_each(|sentence| found.warning(sentence));
     config.traces.standard.notes.iter().for_each(|sentence| found.note(sentence));
     for forward in &config.forwards {
@@ -31,20 +28,7 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
                  they were received: name the script"
             ));
         }
-        let proxy = forward.connection.proxy.iter().map(|proxy| ("proxy", proxy));
-        for (setting, url) in forward.servers().iter().map(|server| ("to", server)).chain(proxy) {
-            if let Some(unexpected) = forbidden(url, config) {
-                found.error(format!("`forward.{name}.{setting}` {unexpected}"));
-            }
-        }
-        if config.outbound.allow.is_empty()
-            && forward.servers().iter().filter_map(Url::host_str).any(is_usually_private)
-        {
-            found.note(format!(
-                "`forward.{name}.to` has a host name that is not reserved for private use, so it may resolve only to \
-                 public addresses: if the host is in your network, add that network to `outbound.allow`"
-            ));
-        }
+        reachable(&format!("forward.{name}"), forward.servers(), &forward.connection.proxy, config, found);
         for (option, place) in forward.places().filter(|(_, place)| has_unknown_placeholder(place, forward)) {
             found.warning(format!(
                 "`forward.{name}.{option}` is \"{place}\", and only {{event}} and {{source}} are replaced, so the \
@@ -70,20 +54,41 @@ fn has_unknown_placeholder(place: &str, forward: &ForwardSettings) -> bool {
     if forward.stream.is_some() { OF_EVENTS.iter().any(|it| rest.contains(it)) } else { rest.contains(['{', '}']) }
 }
 
-/// Says why the outbound rules forbid connecting to `url`. Only IP addresses are checked here. A host name is checked
+/// Reports an option whose URL the outbound rules forbid. Only IP addresses are checked here. A host name is checked
 /// each time it is resolved for a connection.
-pub(super) fn forbidden(url: &Url, config: &Settings) -> Option<Unexpected> {
-    judge(Controller::Operator, address(url)?, &config.outbound.allow).err()
+pub(super) fn forbidden<'u>(
+    option: &str,
+    urls: impl IntoIterator<Item = &'u Url>,
+    config: &Settings,
+    found: &mut Findings,
+) {
+    for address in urls.into_iter().filter_map(address) {
+        if let Err(unexpected) = judge(Controller::Operator, address, &config.outbound.allow) {
+            found.error(format!("`{option}` {unexpected}"));
+        }
+    }
+}
+
+/// Checks where a forward or a proxy connects to.
+pub(super) fn reachable(table: &str, to: &[Url], proxy: &Option<Url>, config: &Settings, found: &mut Findings) {
+    forbidden(&format!("{table}.to"), to, config, found);
+    forbidden(&format!("{table}.proxy"), proxy, config, found);
+    if config.outbound.allow.is_empty() && to.iter().filter_map(Url::host_str).any(is_usually_private) {
+        found.note(format!(
+            "`{table}.to` has a host name that is not reserved for private use, so it may resolve only to public \
+             addresses: if the host is in your network, add that network to `outbound.allow`"
+        ));
+    }
 }
 
 /// Whether `host` ends in a suffix such as `.lan`, which private networks commonly use although no standard reserves
 /// it.
-pub(super) fn is_usually_private(host: &str) -> bool {
+fn is_usually_private(host: &str) -> bool {
     const ENDINGS: [&str; 7] = ["lan", "home", "corp", "intranet", "private", "localdomain", "lab"];
     host.trim_end_matches('.').rsplit_once('.').is_some_and(|(_, last)| ENDINGS.contains(&last))
 }
 
-pub(super) fn address(url: &Url) -> Option<IpAddr> {
+fn address(url: &Url) -> Option<IpAddr> {
     // In a URL, an IPv6 address is in brackets.
     url.host_str()?.trim_start_matches('[').trim_end_matches(']').parse().ok()
 }

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use percent_encoding::percent_decode_str;
 
 use super::Findings;
-use super::destinations::{forbidden, is_usually_private, reaches};
+use super::destinations::{reachable, reaches};
 use super::wiring::overlap;
 use crate::{ApiProxySettings, KeyField, RouteSettings, Settings};
 use hookgate_base::fields;
@@ -34,7 +34,12 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
         if proxy.listen_tls && server.tls.is_none() {
             found.error(format!("`{table}.listen_tls` is on and `server.tls` is not set: name the certificate there"));
         }
-        destination(&table, proxy, config, found);
+        reachable(&table, std::slice::from_ref(&proxy.to), &proxy.proxy, config, found);
+        if proxy.tls.is_some() && proxy.to.scheme() != "https" {
+            found.error(format!(
+                "`{table}.tls` is set and `{table}.to` has no TLS: begin it with https://, or remove `tls`"
+            ));
+        }
         if proxy.key_ttl.is_some() && !proxy.idempotent && proxy.route.iter().all(|it| it.idempotent != Some(true)) {
             found.error(format!("`{table}.key_ttl` {KEY_TTL}"));
         }
@@ -72,25 +77,6 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
 }
 
 const KEY_TTL: &str = "is for an API that drops repeats by their key: add `idempotent = true`, or remove it";
-
-fn destination(table: &str, proxy: &ApiProxySettings, config: &Settings, found: &mut Findings) {
-    for (setting, url) in [("to", &proxy.to)].into_iter().chain(proxy.proxy.iter().map(|via| ("proxy", via))) {
-        if let Some(unexpected) = forbidden(url, config) {
-            found.error(format!("`{table}.{setting}` {unexpected}"));
-        }
-    }
-    if config.outbound.allow.is_empty() && proxy.to.host_str().is_some_and(is_usually_private) {
-        found.note(format!(
-            "`{table}.to` has a host name that is not reserved for private use, so it may resolve only to public \
-             addresses: if the host is in your network, add that network to `outbound.allow`"
-        ));
-    }
-    if proxy.tls.is_some() && proxy.to.scheme() != "https" {
-        found.error(format!(
-            "`{table}.tls` is set and `{table}.to` has no TLS: begin it with https://, or remove `tls`"
-        ));
-    }
-}
 
 /// What is wrong with a route: each option with the rest of a sentence.
 fn faults(proxy: &ApiProxySettings, route: &RouteSettings) -> Vec<(&'static str, String)> {

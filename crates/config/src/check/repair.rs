@@ -62,11 +62,8 @@ fn identity(table: &str, source: &SourceSettings, found: &mut Findings) {
 fn connection(table: &str, repair: &RepairSettings, config: &Settings, found: &mut Findings) {
     let api_url = repair.api_url.as_deref();
     let proxy = repair.proxy.as_ref().map(|proxy| &proxy.0);
-    for (option, url) in [("api_url", api_url), ("proxy", proxy)] {
-        if let Some(unexpected) = url.and_then(|url| forbidden(url, config)) {
-            found.error(format!("`{table}.{option}` {unexpected}"));
-        }
-    }
+    forbidden(&format!("{table}.api_url"), api_url, config, found);
+    forbidden(&format!("{table}.proxy"), proxy, config, found);
     if repair.proxy_auth.is_some() && proxy.is_none() {
         found.error(format!("`{table}.proxy_auth` has no `{table}.proxy` to go to: write both or none"));
     }

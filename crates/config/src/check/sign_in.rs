@@ -38,9 +38,7 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
              `openssl rand -base64 32`, and give every gateway the same",
         );
     }
-    if let Some(unexpected) = Url::parse(&oidc.issuer).ok().and_then(|url| forbidden(&url, config)) {
-        found.error(format!("`operator.oidc.issuer` {unexpected}"));
-    }
+    forbidden("operator.oidc.issuer", &Url::parse(&oidc.issuer), config, found);
     if oidc.proxy_auth.is_some() && oidc.proxy.is_none() {
         found.error("`operator.oidc.proxy_auth` has no `operator.oidc.proxy` to go to: write both or none");
     }

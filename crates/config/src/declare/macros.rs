@@ -1,7 +1,9 @@
 //! The macros that turn a struct of declared options into code. The parent module says how to use them.
 
-/// Declares a struct of options, and implements `Group`. `includes` lists other groups whose options are written in
-/// the same table, and `derived` lists fields that are no options.
+/// Declares a struct of options, and implements `Group`. [`options!`] and [`settings!`] add the reading.
+///
+/// The options of the groups in `extends` and `includes` are written in the same table, and are listed before and after
+/// the struct's own. `derived` has fields that are no options, and `group` more methods of `Group`.
 macro_rules! declare {
     (
         $(#[$meta:meta])*
@@ -13,30 +15,41 @@ macro_rules! declare {
                 $field_vis:vis $field:ident: $type:ty $(as $written:ty)?,
             )*
         }
+        $(extends { $($base:ident: $base_type:ty,)* })?
         $(includes { $($(#[$part_meta:meta])* $part_vis:vis $part:ident: $part_type:ty,)* })?
         $(derived { $($derived:tt)* })?
+        $(group { $($methods:tt)* })?
     ) => {
         $(#[$meta])*
         $vis struct $name {
+            $($(#[serde(flatten)] pub $base: $base_type,)*)?
             $($(#[doc = $doc])* $(#[$attribute])* $field_vis $field: $type,)*
             $($($(#[$part_meta])* $part_vis $part: $part_type,)*)?
             $($($derived)*)?
         }
 
+        #[allow(unused_imports, unused_mut, reason = "the struct may have no options of its own")]
         const _: () = {
             use $crate::declare::{Declared, Fault, Group, SecretValues, option};
+            use $crate::value::Value;
 
             impl Group for $name {
                 fn declared() -> Vec<Declared> {
-                    let own = vec![$(option!(declared $field: option!(type $($written,)? $type), [$($doc)*] $($key $(= $value)?),*)),*];
-                    [own, $($(<$part_type>::declared(),)*)?].into_iter().flatten().collect()
+                    let own = vec![$({
+                        let mut it = Declared::of::<option!(type $($written,)? $type)>(stringify!($field), &[$($doc),*]);
+                        $(option!(set it, $key $(= $value)?);)*
+                        it
+                    }),*];
+                    [$($(<$base_type>::declared(),)*)? own, $($(<$part_type>::declared(),)*)?].concat()
                 }
 
                 fn faults(&self) -> Vec<Fault> {
                     let mut faults = Vec::new();
+                    $($(faults.extend(self.$base.faults());)*)?
                     $(
                         $(option!(check faults, $field, &self.$field, $key $(= $value)?);)*
-                        option!(inner faults, $field, &self.$field $(, $written)?);
+                        let inner = option!(value $($written)?; self.$field.inner_faults());
+                        faults.extend(Fault::within(stringify!($field), inner));
                     )*
                     $($(faults.extend(self.$part.faults());)*)?
                     faults
@@ -44,28 +57,23 @@ macro_rules! declare {
 
                 fn secret_values(&self) -> SecretValues {
                     let mut values = SecretValues::new();
-                    $(option!(secrets values, $field, &self.$field $(, $written)?);)*
+                    $($(values.extend(self.$base.secret_values());)*)?
+                    $(values.insert(stringify!($field), option!(value $($written)?; self.$field.secrets()));)*
                     $($(values.extend(self.$part.secret_values());)*)?
                     values
                 }
+
+                $($($methods)*)?
             }
         };
     };
 }
 
-/// Like [`declare!`], and implements `Read` too. The function after `finish` adjusts the struct once it is read.
+/// Declares a struct that is read option by option. The method after `finish` adjusts it once it is read.
 macro_rules! options {
     (
         $(#[$meta:meta])*
-        $vis:vis struct $name:ident { $($fields:tt)* }
-        $(includes { $($parts:tt)* })?
-        $(finish $finish:ident)?
-    ) => {
-        $crate::declare::declare! { $(#[$meta])* $vis struct $name { $($fields)* } includes { $($($parts)*)? } }
-        $crate::declare::options! { @read $name { $($fields)* } { $($($parts)*)? } $($finish)? }
-    };
-    (
-        @read $name:ident {
+        $vis:vis struct $name:ident {
             $(
                 $(#[doc = $doc:literal])*
                 #[option($($key:ident $(= $value:tt)?),*)]
@@ -73,9 +81,17 @@ macro_rules! options {
                 $field_vis:vis $field:ident: $type:ty $(as $written:ty)?,
             )*
         }
-        { $($(#[$part_meta:meta])* $part_vis:vis $part:ident: $part_type:ty,)* }
-        $($finish:ident)?
+        $(includes { $($(#[$part_meta:meta])* $part_vis:vis $part:ident: $part_type:ty,)* })?
+        $(finish $finish:ident)?
     ) => {
+        $crate::declare::declare! {
+            $(#[$meta])*
+            $vis struct $name {
+                $($(#[doc = $doc])* #[option($($key $(= $value)?),*)] $(#[$attribute])* $field_vis $field: $type $(as $written)?,)*
+            }
+            $(includes { $($(#[$part_meta])* $part_vis $part: $part_type,)* })?
+        }
+
         const _: () = {
             use $crate::declare::{Read, option};
             use $crate::reader::{Reader, Stop, Table};
@@ -84,7 +100,7 @@ macro_rules! options {
                 fn read(table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
                     let read = Self {
                         $($field: option!(read table, reader, $field $(, $written)?),)*
-                        $($part: Read::read(table, reader)?,)*
+                        $($($part: Read::read(table, reader)?,)*)?
                     };
                     $($(option!(require table, reader, $field, &read.$field, $key $(= $value)?);)*)*
                     Ok(read$(.$finish(table))?)
@@ -95,82 +111,47 @@ macro_rules! options {
 }
 
 /// Declares a private struct of options, which may grow. With `extends`, it adds options to a public struct. Without,
-/// it is a new section, or a table that is the value of an option. Each field's type implements
-/// `Shown`.
+/// it is a new section, or a table that is the value of an option. Each field's type implements `Shown`.
 macro_rules! settings {
     ($(#[doc = $about:literal])* struct $name:ident { $($fields:tt)* }) => {
-        $crate::declare::settings! {
-            $(#[doc = $about])* struct $name extends $crate::declare::Nothing { $($fields)* }
-        }
-
-        const _: () = {
-            use $crate::declare::{Declared, Fault, Group, Nothing, Read};
-            use $crate::reader::{Entry, Reader, Stop, Table};
-
-            impl Read for $name {
-                fn read(table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
-                    Self::extend(Nothing {}, table, reader)
-                }
-            }
-
-            impl $crate::value::Shown for $name {
-                fn shown(&self) -> Option<toml::Value> {
-                    toml::Value::try_from(self).ok()
-                }
-            }
-
-            impl $crate::value::Value for $name {
-                const KIND: &'static str = "table";
-
-                fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
-                    Read::read(&entry.table(Self::declared())?, reader)
-                }
-
-                fn options() -> Vec<Declared> {
-                    Self::declared()
-                }
-
-                fn inner_faults(&self) -> Vec<Fault> {
-                    self.faults()
-                }
-
-                fn secrets(&self) -> Vec<Vec<u8>> {
-                    self.secret_values().into_values().flatten().collect()
-                }
-            }
-        };
+        $crate::declare::settings! { $(#[doc = $about])* struct $name extends $crate::declare::Nothing { $($fields)* } }
+        $crate::value::shown!($name);
+        impl $crate::value::Inner for $name {}
     };
     (
         $(#[doc = $about:literal])*
         struct $name:ident extends $frozen:ty $(, $part:ident: $part_type:ty)? {
-            $(
-                $(#[doc = $doc:literal])*
-                #[option($($key:ident $(= $value:tt)?),*)]
-                $(#[cfg($cfg:meta)])?
-                $field:ident: $type:ty,
-            )*
+            $($(#[doc = $doc:literal])* #[option($($key:ident $(= $value:tt)?),*)] $field:ident: $type:ty,)*
         }
     ) => {
-        $(#[doc = $about])*
-        #[derive(Debug, Clone, serde::Serialize)]
-        #[allow(unreachable_pub, reason = "most are used in other crates")]
-        pub struct $name {
-            #[serde(flatten)]
-            pub frozen: $frozen,
-            $(#[serde(flatten)] pub $part: $part_type,)?
-            $(
-                $(#[doc = $doc])*
-                $(#[cfg($cfg)])?
-                #[serde(serialize_with = "crate::value::serialize")]
-                pub $field: $type,
-            )*
-            #[serde(skip)]
-            unset: Vec<&'static str>,
+        $crate::declare::declare! {
+            $(#[doc = $about])*
+            #[derive(Debug, Clone, serde::Serialize)]
+            #[allow(unreachable_pub, reason = "most are used in other crates")]
+            pub struct $name {
+                $(
+                    $(#[doc = $doc])*
+                    #[option($($key $(= $value)?),*)]
+                    #[serde(serialize_with = "crate::value::serialize")]
+                    pub $field: $type,
+                )*
+            }
+            extends { frozen: $frozen, $($part: $part_type,)? }
+            derived { #[serde(skip)] unset: Vec<&'static str>, }
+            group {
+                fn doc() -> &'static [&'static str] {
+                    &[$($about),*]
+                }
+
+                fn unset(&self) -> Vec<&'static str> {
+                    [self.unset.clone(), $(self.$part.unset())?].concat()
+                }
+            }
         }
 
-        #[allow(unused_imports, unused_mut, unused_variables, reason = "the struct may have no options yet")]
+        #[allow(unused_imports, unused_mut, unused_variables, reason = "the struct may have no options of its own")]
         const _: () = {
-            use $crate::declare::{Declared, Fault, Group, Read, SecretValues, option};
+            use $crate::declare::{Read, option};
             use $crate::reader::{Reader, Stop, Table};
 
             impl $name {
@@ -180,47 +161,18 @@ macro_rules! settings {
                     let read = Self {
                         frozen,
                         $($part: Read::read(table, reader)?,)?
-                        $($(#[cfg($cfg)])? $field: table.newer(stringify!($field), reader, &mut unset)?,)*
+                        $($field: table.newer(stringify!($field), reader, &mut unset)?,)*
                         unset,
                     };
-                    $($(#[cfg($cfg)])? { $(option!(require table, reader, $field, &read.$field, $key $(= $value)?);)* })*
+                    $($(option!(require table, reader, $field, &read.$field, $key $(= $value)?);)*)*
                     Ok(read)
                 }
             }
 
-            impl Group for $name {
-                fn declared() -> Vec<Declared> {
-                    let mut all = <$frozen>::declared();
-                    $(all.extend(<$part_type>::declared());)?
-                    $($(#[cfg($cfg)])? all.push(option!(declared $field: $type, [$($doc)*] $($key $(= $value)?),*));)*
-                    all
-                }
-
-                fn doc() -> &'static [&'static str] {
-                    &[$($about),*]
-                }
-
-                fn faults(&self) -> Vec<Fault> {
-                    let mut faults = self.frozen.faults();
-                    $(faults.extend(self.$part.faults());)?
-                    $($(#[cfg($cfg)])? {
-                        $(option!(check faults, $field, &self.$field, $key $(= $value)?);)*
-                        option!(inner faults, $field, &self.$field);
-                    })*
-                    faults
-                }
-
-                fn secret_values(&self) -> SecretValues {
-                    let mut values = self.frozen.secret_values();
-                    $(values.extend(self.$part.secret_values());)?
-                    $($(#[cfg($cfg)])? { option!(secrets values, $field, &self.$field); })*
-                    values
-                }
-
-                fn unset(&self) -> Vec<&'static str> {
-                    let mut unset = self.unset.clone();
-                    $(unset.extend(self.$part.unset());)?
-                    unset
+            // With `for`, the bound may be false. It is for a source and a forward, which need more than their table.
+            impl Read for $name where for<'a> $frozen: Read {
+                fn read(table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+                    Self::extend(Read::read(table, reader)?, table, reader)
                 }
             }
 
@@ -245,12 +197,6 @@ macro_rules! settings {
 macro_rules! option {
     (type $first:ty $(, $second:ty)?) => { $first };
 
-    (declared $field:ident: $type:ty, [$($doc:literal)*] $($key:ident $(= $value:tt)?),*) => {{
-        #[allow(unused_mut, reason = "some attributes set nothing")]
-        let mut declared = $crate::declare::Declared::of::<$type>(stringify!($field), &[$($doc),*]);
-        $($crate::declare::option!(set declared, $key $(= $value)?);)*
-        declared
-    }};
     (set $it:ident, default = $toml:tt) => { $it.default = Some(stringify!($toml)) };
     (set $it:ident, example = $toml:tt) => { $it.example = Some(stringify!($toml)) };
     (set $it:ident, apart = $lines:tt) => { $it.apart = Some($lines) };
@@ -261,9 +207,11 @@ macro_rules! option {
     (set $it:ident, $flag:ident) => { $it.$flag = true };
 
     (read $table:ident, $reader:ident, $field:ident) => { $table.get(stringify!($field), $reader)? };
-    (read $table:ident, $reader:ident, $field:ident, $written:ty) => {
-        $table.get::<$written>(stringify!($field), $reader)?.0
-    };
+    (read $table:ident, $reader:ident, $field:ident, $written:ty) => { $table.get::<$written>(stringify!($field), $reader)?.0 };
+
+    // A field that is written as another type is no `Value` itself.
+    (value; $list:expr) => { $list };
+    (value $written:ty; $list:expr) => { Vec::new() };
 
     // Through `map_or`, a closure learns the type of its argument.
     (call ($check:expr), $it:expr) => { Some($it).map_or(Ok::<(), String>(()), $check) };
@@ -278,19 +226,6 @@ macro_rules! option {
         $faults.extend(option!(call $check, $it).err().map(|why| Fault { option: stringify!($field).to_owned(), why }))
     };
     (check $($other:tt)*) => {};
-
-    (inner $faults:ident, $field:ident, $it:expr) => {
-        $faults.extend($crate::value::Value::inner_faults($it).into_iter().map(|Fault { option, why }| Fault {
-            option: format!("{}.{option}", stringify!($field)),
-            why,
-        }))
-    };
-    (inner $($converted:tt)*) => {};
-
-    (secrets $values:ident, $field:ident, $it:expr) => {
-        $values.insert(stringify!($field), $crate::value::Value::secrets($it))
-    };
-    (secrets $($converted:tt)*) => {};
 }
 
 pub(crate) use {declare, option, options, settings};

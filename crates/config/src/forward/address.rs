@@ -8,7 +8,7 @@ use percent_encoding::percent_decode_str;
 use reqwest::Url;
 use serde::{Serialize, Serializer};
 
-use super::{Form, Forward, Rules, StaticHeader, auth_header, has_credentials};
+use super::{Form, Forward, Rules, Signing, StaticHeader, WrittenForward, auth_header, has_credentials};
 use crate::Mode;
 use crate::declare::{Declared, Fault, Group, SecretValues};
 use crate::reader::{Entry, Reader, Stop};
@@ -94,16 +94,31 @@ impl Serialize for Addressed {
 
 impl Group for Addressed {
     fn declared() -> Vec<Declared> {
-        Forward::declared()
+        WrittenForward::declared()
     }
 
     fn faults(&self) -> Vec<Fault> {
-        self.forward.faults()
+        self.policy.faults()
     }
 
     fn secret_values(&self) -> SecretValues {
-        let mut values = self.forward.secret_values();
-        values.entry("to").or_default().extend(self.written.secrets());
+        let line = |header: &StaticHeader| [header.name.as_str().as_bytes(), b":", header.value.as_bytes()].concat();
+        let mut values = self.connection.secret_values();
+        values.extend([
+            ("to", [vec![self.to.as_str().into()], self.written.secrets()].concat()),
+            ("headers", self.headers.iter().map(line).collect()),
+            ("auth", self.auth.secrets()),
+            ("proxy_auth", self.connection.proxy_auth.secrets()),
+        ]);
+        match &self.signing {
+            Signing::StandardWebhooks { secret } => values.extend([("secret", secret.secrets())]),
+            // Compare the provider's signing rules too. With provider "hmac", these rules come from the source's
+            // settings, so editing the source changes the forward's signatures.
+            Signing::Provider { provider, secret, .. } => {
+                values.extend([("secret", secret.secrets()), ("sign", vec![format!("{provider:?}").into_bytes()])]);
+            }
+            Signing::None => {}
+        }
         values
     }
 }

@@ -7,7 +7,7 @@ use crate::Secret;
 use crate::aws::{Access, KeyId, Variables, Written, hosts};
 use crate::declare::{Declared, Fault, Group, settings};
 use crate::reader::{Entry, Reader, Stop, Table};
-use crate::value::{Shown, Value};
+use crate::value::{Value, shown};
 
 settings! {
     /// How requests to AWS are signed.
@@ -70,11 +70,7 @@ impl Value for ForwardAws {
     }
 }
 
-impl Shown for ForwardAws {
-    fn shown(&self) -> Option<toml::Value> {
-        self.written.shown()
-    }
-}
+shown!(ForwardAws, |it| &it.written);
 
 /// Lets `to` be a queue's ARN or https URL. With `sign` or `secret` and without `aws`, that URL is an HTTP endpoint like
 /// any other.

@@ -5,12 +5,11 @@ use std::collections::BTreeMap;
 use reqwest::Url;
 use serde::{Deserialize, Serialize};
 
-use super::{ForwardTls, has_credentials, http_url};
+use super::{ForwardTls, has_credentials, http_url_at};
 use crate::Secret;
 use crate::aws::KeyId;
 use crate::declare::settings;
-use crate::reader::{Entry, Reader, Stop};
-use crate::value::{Shown, Value, values};
+use crate::value::{checked, shown, values};
 
 settings! {
     /// OAuth2 client credentials.
@@ -69,31 +68,16 @@ fn not_options(Params(params): &Params) -> Result<(), String> {
 #[derive(Debug, Clone)]
 pub struct TokenUrl(pub Url);
 
-impl Value for TokenUrl {
-    const KIND: &'static str = "URL";
+checked!(TokenUrl => "URL", from: |key, text: String, _| token_url(key, &text).map(Self));
+shown!(TokenUrl, |it| it.0.as_str());
 
-    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
-        let text: String = entry.deserialize()?;
-        let (prefix, option) = entry.key.rsplit_once('.').unwrap_or_default();
-        reader.accept(if Url::parse(&text).is_ok_and(|url| has_credentials(&url)) {
-            Err(format!(
-                "`{prefix}.{option}` has credentials in it, which end up in logs: put them in `{prefix}.client_id` and \
-                 `{prefix}.client_secret`"
-            ))
-        } else {
-            http_url(prefix, option, &text).map(Self)
-        })
+fn token_url(key: &str, text: &str) -> Result<Url, String> {
+    let (prefix, _) = key.rsplit_once('.').unwrap_or_default();
+    if Url::parse(text).is_ok_and(|url| has_credentials(&url)) {
+        return Err(format!(
+            "`{key}` has credentials in it, which end up in logs: put them in `{prefix}.client_id` and \
+             `{prefix}.client_secret`"
+        ));
     }
-}
-
-impl Shown for TokenUrl {
-    fn shown(&self) -> Option<toml::Value> {
-        self.0.shown()
-    }
-}
-
-impl Shown for ForwardTls {
-    fn shown(&self) -> Option<toml::Value> {
-        toml::Value::try_from(self).ok()
-    }
+    http_url_at(key, text)
 }

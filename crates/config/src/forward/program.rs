@@ -12,7 +12,7 @@ use super::ForwardSettings;
 use super::script::ScriptEnv;
 use crate::reader::{Entry, Reader, Stop};
 use crate::rules::refuse_if;
-use crate::value::{Shown, Value};
+use crate::value::{Value, shown};
 use crate::{is_utf16, user_files};
 
 /// Where programs are, besides the folders in the gateway's `PATH`.
@@ -44,11 +44,7 @@ impl Value for Program {
     }
 }
 
-impl Shown for Program {
-    fn shown(&self) -> Option<toml::Value> {
-        Some([&self.name].into_iter().chain(&self.arguments).map(String::as_str).collect::<Vec<_>>().into())
-    }
-}
+shown!(Program, |it| [&it.name].into_iter().chain(&it.arguments).collect::<Vec<_>>());
 
 /// Only the program's name, since an argument may be long.
 impl fmt::Display for Program {

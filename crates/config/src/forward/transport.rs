@@ -12,9 +12,9 @@ use super::auth_header::Basic;
 use super::{StaticHeader, has_credentials, written_out};
 use crate::declare::{Read, declare};
 use crate::duration;
-use crate::reader::{Entry, Reader, Stop, Table};
+use crate::reader::{Reader, Stop, Table};
 use crate::secret::{Keyring, Secret, SecretLocation, WrittenSecret};
-use crate::value::{Shown, Value, values};
+use crate::value::{Value, checked, shown, values};
 
 declare! {
     /// How a forward connects to its destination.
@@ -40,11 +40,11 @@ declare! {
         pub tls: Option<ForwardTls>,
         /// An http or https proxy. `HTTP_PROXY`, `NO_PROXY` and the like are never read. For HTTP and SQS.
         #[option(example = "http://proxy.internal:3128", only = ["http", "sqs"])]
-        #[serde(serialize_with = "super::as_optional_text", skip_serializing_if = "Option::is_none")]
+        #[serde(serialize_with = "crate::value::serialize", skip_serializing_if = "Option::is_none")]
         pub proxy: Option<Url>,
         /// Credentials for `proxy`.
         #[option(example = { user = "hookgate", password = { env = "PROXY_PASSWORD" } })]
-        #[serde(serialize_with = "super::as_shown", skip_serializing_if = "Option::is_none")]
+        #[serde(serialize_with = "crate::value::serialize", skip_serializing_if = "Option::is_none")]
         pub proxy_auth: Option<StaticHeader> as Option<Basic>,
     }
 }
@@ -112,18 +112,15 @@ struct WrittenTls {
     ca: Option<WrittenSecret>,
 }
 
-impl Value for ForwardTls {
-    const KIND: &'static str = "table";
-
-    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
-        let keys = ["ca", "client_cert", "client_key"].map(|name| format!("{}.{name}", entry.key));
-        reader.accept(entry.deserialize::<WrittenTls>()?.resolve(keys.each_ref().map(String::as_str), &reader.keyring))
-    }
-
-    fn secrets(&self) -> Vec<Vec<u8>> {
-        [&self.client_cert, &self.client_key, &self.ca].into_iter().flat_map(Value::secrets).collect()
-    }
-}
+checked!(
+    ForwardTls => "table",
+    from: |key, written: WrittenTls, keyring| {
+        let keys = ["ca", "client_cert", "client_key"].map(|name| format!("{key}.{name}"));
+        written.resolve(keys.each_ref().map(String::as_str), keyring)
+    },
+    secrets: |it| [&it.client_cert, &it.client_key, &it.ca].into_iter().flat_map(Value::secrets).collect()
+);
+shown!(ForwardTls);
 
 impl ForwardTls {
     /// Reads the CA, the client certificate and its key. Each has the name by which errors call it, and maybe a path.
@@ -174,43 +171,19 @@ fn has_certificates(pem: &[u8]) -> bool {
 #[derive(Debug, Clone)]
 pub struct Proxy(pub Url);
 
-impl Value for Proxy {
-    const KIND: &'static str = "URL";
-
-    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
-        let (prefix, _) = entry.key.rsplit_once('.').unwrap_or_default();
-        reader.accept(proxy(prefix, &entry.deserialize::<String>()?).map(Self))
-    }
-}
-
-impl Shown for Proxy {
-    fn shown(&self) -> Option<toml::Value> {
-        self.0.shown()
-    }
-}
+checked!(Proxy => "URL", from: |key, text: String, _| proxy(key.rsplit_once('.').unwrap_or_default().0, &text).map(Self));
+shown!(Proxy, |it| it.0.as_str());
 
 /// The option `proxy_auth` that goes with a [`Proxy`].
 #[derive(Debug, Clone)]
 pub struct ProxyLogin(pub StaticHeader);
 
-impl Value for ProxyLogin {
-    const KIND: &'static str = "table";
-
-    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
-        let login: Basic = entry.deserialize()?;
-        reader.accept(login.resolve(&entry.key, header::PROXY_AUTHORIZATION, &reader.keyring).map(Self))
-    }
-
-    fn secrets(&self) -> Vec<Vec<u8>> {
-        self.0.secrets()
-    }
-}
-
-impl Shown for ProxyLogin {
-    fn shown(&self) -> Option<toml::Value> {
-        Some(super::shown(&self.0).into())
-    }
-}
+checked!(
+    ProxyLogin => "table",
+    from: |key, login: Basic, keyring| login.resolve(key, header::PROXY_AUTHORIZATION, keyring).map(Self),
+    secrets: |it| it.0.secrets()
+);
+shown!(ProxyLogin, |it| it.0.shown());
 
 /// Parses the proxy's URL. Errors do not quote the URL, because it may contain credentials.
 fn proxy(prefix: &str, text: &str) -> Result<Url, String> {

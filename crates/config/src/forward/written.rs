@@ -12,8 +12,7 @@ use crate::reader::{Reader, Table};
 use crate::rules::refuse_if;
 use crate::secret::{SecretLocation, WrittenSecret};
 use crate::{HandlerPolicy, Name, SourceSettings};
-use hookgate_base::condition::Pattern;
-use hookgate_base::condition::{Filter, When};
+use hookgate_base::condition::{Filter, Pattern, When};
 
 options! {
     /// A forward as it is written. New options go into `ForwardSettings`.

@@ -2,7 +2,7 @@
 
 use reqwest::Url;
 
-use crate::{Form, ForwardSettings, Login, Rules, written_out};
+use crate::{Form, ForwardSettings, Login, Rules};
 
 pub const RULES: Rules = Rules {
     name: "Kafka",
@@ -21,11 +21,8 @@ pub const TLS_SCHEME: &str = "kafka+tls";
 pub const PORT: u16 = 9092;
 
 fn broker(prefix: &str, text: &str) -> Result<Url, String> {
-    let mut url =
-        Url::parse(text).map_err(|error| format!("`{prefix}.to` is not a URL ({error}): write kafka://host:9092"))?;
-    written_out(&format!("{prefix}.to"), text, &url)?;
-    let is_bare = matches!(url.path(), "" | "/") && url.query().is_none() && url.fragment().is_none();
-    if !is_bare || url.host_str().is_none_or(str::is_empty) || url.set_port(url.port().or(Some(PORT))).is_err() {
+    let url = super::server(prefix, text, RULES.example, |_| PORT)?;
+    if !super::is_bare(&url) {
         return Err(format!(
             "`{prefix}.to` is not a list of brokers: write kafka://a:9092,b:9092, and the topic into `{prefix}.topic`"
         ));

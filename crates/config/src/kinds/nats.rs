@@ -1,9 +1,8 @@
 //! Validates the settings of a `[[forward]]` that publishes to a JetStream subject on a NATS server.
 
-use async_nats::ConnectOptions;
 use reqwest::Url;
 
-use crate::{Form, ForwardSettings, Rules, Secret, written_out};
+use crate::{Form, ForwardSettings, Rules};
 
 pub const RULES: Rules = Rules {
     name: "NATS",
@@ -21,18 +20,11 @@ pub const PORT: u16 = 4222;
 
 /// Parses the NATS server's URL, and adds the default port if the URL has none.
 fn server(prefix: &str, text: &str) -> Result<Url, String> {
-    // These errors do not quote the URL, because it may contain credentials.
-    let mut url =
-        Url::parse(text).map_err(|error| format!("`{prefix}.to` is not a URL ({error}): write nats://host:4222"))?;
-    written_out(&format!("{prefix}.to"), text, &url)?;
-    let is_bare = matches!(url.path(), "" | "/") && url.query().is_none() && url.fragment().is_none();
-    if !is_bare || url.host_str().is_none_or(str::is_empty) {
+    let url = super::server(prefix, text, RULES.example, |_| PORT)?;
+    if !super::is_bare(&url) {
         return Err(format!(
             "`{prefix}.to` is not a NATS server: write nats://host:4222, and the subject into `{prefix}.subject`"
         ));
-    }
-    if url.port().is_none() {
-        url.set_port(Some(PORT)).map_err(|()| format!("`{prefix}.to` has no host: write nats://host:4222"))?;
     }
     Ok(url)
 }
@@ -69,7 +61,7 @@ fn login(prefix: &str, forward: &ForwardSettings) -> Result<(), String> {
             "`{prefix}` has several logins: keep one of `auth`, credentials in `to`, `nats_credentials` and `nkey`"
         ));
     }
-    if let Some(file) = nats_credentials.as_ref().filter(|it| credentials(it).is_err()) {
+    if let Some(file) = nats_credentials.as_ref().filter(|it| !has_jwt_and_seed(it.expose())) {
         return Err(format!(
             "`{prefix}.nats_credentials` ({}) does not hold a user's JWT and seed: use the whole file that \
              `nsc generate creds` writes, or put a seed alone into `{prefix}.nkey`",
@@ -86,9 +78,20 @@ fn login(prefix: &str, forward: &ForwardSettings) -> Result<(), String> {
     }
 }
 
-/// Reads a credentials file. The client needs the last line break, which a secret has lost.
-pub fn credentials(file: &Secret) -> std::io::Result<ConnectOptions> {
-    ConnectOptions::with_credentials(&format!("{}\n", file.expose()))
+/// Whether a credentials file has two values between rules of dashes, of which the second is a seed.
+/// <https://docs.nats.io/using-nats/developer/connecting/creds>
+fn has_jwt_and_seed(file: &str) -> bool {
+    let is_rule = |line: &str| line.strip_suffix("---").is_some_and(|rest| rest.contains("---"));
+    let is_value = |line: &str| !line.is_empty() && line.chars().all(|c| c.is_alphanumeric() || "_-.=".contains(c));
+    // A secret has lost its last line break, which the client gets back.
+    let file = format!("{file}\n");
+    let lines: Vec<&str> = file.lines().collect();
+    let is_block = |at: &usize| match lines[*at..] {
+        [above, value, below, ..] => is_rule(above) && is_value(value) && below.starts_with("---") && is_rule(below),
+        _ => false,
+    };
+    let block_from = |start: usize| (start..lines.len()).find(is_block);
+    block_from(0).and_then(|jwt| block_from(jwt + 3)).is_some_and(|seed| nkeys::decode_seed(lines[seed + 1]).is_ok())
 }
 
 /// Finds a user's seed. A file from `nk` or `nsc` may have other lines, such as the public key.
@@ -109,6 +112,19 @@ mod tests {
         assert_eq!(read("tls://nats.internal:4443").as_deref(), Ok("tls://nats.internal:4443"));
         for wrong in ["nats://", "nats://a/hooks", "nats://a?b"] {
             assert!(read(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_credentials_file_has_a_jwt_and_then_a_seed_with_its_checksum() {
+        let seed = nkeys::KeyPair::new_user().seed().unwrap();
+        let block = |name, value| format!("-----BEGIN {name}-----\n{value}\n------END {name}------");
+        let jwt = block("NATS USER JWT", "a.b.c");
+        let file = format!("{jwt}\n\n*** IMPORTANT ***\n\n{}", block("USER NKEY SEED", &seed));
+        assert!(has_jwt_and_seed(&file) && has_jwt_and_seed(&file.replace('\n', "\r\n")));
+        let mistyped = file.replace(&seed, &seed.replacen("SU", "SA", 1));
+        for wrong in [&jwt, &seed, &file.replace(&jwt, ""), &mistyped] {
+            assert!(!has_jwt_and_seed(wrong), "{wrong}");
         }
     }
 

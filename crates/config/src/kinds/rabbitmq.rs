@@ -3,7 +3,7 @@
 use percent_encoding::percent_decode_str;
 use reqwest::Url;
 
-use crate::{Form, ForwardSettings, Rules, written_out};
+use crate::{Form, ForwardSettings, Rules};
 
 pub const RULES: Rules = Rules {
     name: "RabbitMQ",
@@ -24,11 +24,9 @@ const HEARTBEAT: u16 = 60;
 
 /// Parses a broker's URL (<https://www.rabbitmq.com/docs/uri-spec>), and adds the default port if it has none.
 fn broker(prefix: &str, text: &str) -> Result<Url, String> {
-    // These errors do not quote the URL, because it may be a secret.
     let wrong = |why: &str| format!("`{prefix}.to` {why}: write {}", RULES.example);
-    let mut url = Url::parse(text).map_err(|error| wrong(&format!("is not a URL ({error})")))?;
-    written_out(&format!("{prefix}.to"), text, &url)?;
-    if url.host_str().is_none_or(str::is_empty) || url.fragment().is_some() {
+    let url = super::server(prefix, text, RULES.example, |url| if url.scheme() == "amqps" { 5671 } else { 5672 })?;
+    if !super::has_host(&url) || url.fragment().is_some() {
         return Err(wrong("is not a RabbitMQ broker"));
     }
     if vhost(&url).is_some_and(|vhost| vhost.len() > LONGEST_NAME) {
@@ -39,10 +37,6 @@ fn broker(prefix: &str, text: &str) -> Result<Url, String> {
             "`{prefix}.to` has a query other than ?heartbeat=SECONDS: remove it, and use `{prefix}.tls` for \
              certificates and `{prefix}.connect_timeout` for the time to connect"
         ));
-    }
-    if url.port().is_none() {
-        let port = if url.scheme() == "amqps" { 5671 } else { 5672 };
-        url.set_port(Some(port)).map_err(|()| wrong("has no host"))?;
     }
     Ok(url)
 }

@@ -2,7 +2,7 @@
 
 use reqwest::Url;
 
-use crate::{Form, ForwardSettings, Rules, written_out};
+use crate::{Form, ForwardSettings, Rules};
 
 pub const RULES: Rules = Rules {
     name: "Redis",
@@ -19,11 +19,9 @@ const PORT: u16 = 6379;
 
 /// Parses a server's URL, and adds the default port if it has none.
 fn server(prefix: &str, text: &str) -> Result<Url, String> {
-    // These errors do not quote the URL, because it may be a secret.
     let wrong = |why: &str| format!("`{prefix}.to` {why}: write {}", RULES.example);
-    let mut url = Url::parse(text).map_err(|error| wrong(&format!("is not a URL ({error})")))?;
-    written_out(&format!("{prefix}.to"), text, &url)?;
-    if url.host_str().is_none_or(str::is_empty) {
+    let url = super::server(prefix, text, RULES.example, |_| PORT)?;
+    if !super::has_host(&url) {
         return Err(wrong("has no host"));
     }
     if url.query().is_some() || url.fragment().is_some() {
@@ -36,9 +34,6 @@ fn server(prefix: &str, text: &str) -> Result<Url, String> {
         return Err(
             wrong("has a path that is not a database's number") + &format!(", and the stream in `{prefix}.stream`")
         );
-    }
-    if url.port().is_none() {
-        url.set_port(Some(PORT)).map_err(|()| wrong("has no host"))?;
     }
     Ok(url)
 }

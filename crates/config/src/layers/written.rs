@@ -138,7 +138,7 @@ impl Written {
             Some(section)
         };
         let Some(holder) = holder else { return format!("# {key} is set, but nothing inherits it\n") };
-        let mut value = holder.table(all).and_then(|table| printed(table, key)).unwrap_or_else(|| "(set)".into());
+        let mut value = holder.table(all).and_then(|table| table.get(key).cloned()).unwrap_or_else(|| "(set)".into());
         if let Some(table) = value.as_table_mut()
             && !option.inner.is_empty()
             && option.inner.iter().all(|key| table.contains_key(key))
@@ -157,16 +157,6 @@ fn standard_variables(all: &toml::Table) -> Option<String> {
     // `Debug` keeps a value on one line.
     let lines: String = used.filter_map(|(name, value)| Some(format!("# {name} = {:?}\n", value.as_str()?))).collect();
     (!lines.is_empty()).then(|| format!("{lines}\n"))
-}
-
-/// The printed value of an option. A forward's `secret` is printed inside its `sign`.
-fn printed(table: &toml::Value, key: &str) -> Option<toml::Value> {
-    let signing = table.get("sign").and_then(|sign| sign.as_table()?.iter().next());
-    match (key, signing) {
-        ("sign", Some((scheme, _))) => Some(scheme.as_str().into()),
-        ("secret", Some((_, inside))) => inside.get(key).cloned(),
-        _ => table.get(key).cloned(),
-    }
 }
 
 impl Section {

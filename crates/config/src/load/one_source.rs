@@ -9,10 +9,9 @@ use toml::Spanned;
 use toml::de::DeValue;
 
 use super::{merged, read_layers};
-use crate::declare::Group;
 use crate::reader::{Entry, Reader, Stop, Table};
 use crate::secret::{Keyring, SecretLocation, WrittenSecret};
-use crate::{ConfigError, ForwardSettings, Mode, PullSettings, Reference, Secret, Settings, SourceSettings, env_file};
+use crate::{ConfigError, Mode, Reference, Secret, Settings, SourceSettings, env_file};
 use hookgate_base::condition::Pattern;
 
 /// Takes the place of the source's secrets.
@@ -68,8 +67,8 @@ impl OneSource {
                      `hookgate endpoints put {name}.ID`"
                 ));
             }
-            let mut handlers = interests::<ForwardSettings>(root, "forward", reader)?;
-            handlers.extend(interests::<PullSettings>(root, "pull", reader)?);
+            let mut handlers = interests(root, "forward", reader)?;
+            handlers.extend(interests(root, "pull", reader)?);
             let mut one = Self { settings, source, secrets: Vec::new(), blanks: Vec::new(), handlers };
             written.into_iter().for_each(|secret| one.fetch(secret, reader));
             Ok(one)
@@ -98,14 +97,11 @@ impl OneSource {
     }
 }
 
-fn interests<G: Group>(root: &Table<'_>, kind: &str, reader: &mut Reader<'_>) -> Result<Vec<Interest>, Stop> {
-    let entries = root.entry(kind).map_or(Ok(Vec::new()), Entry::list)?;
-    let interest = |entry: Entry<'_>| {
-        let table = entry.table(G::declared())?.with_name();
-        let (handler, from) = (table.get("name", reader)?, table.get("from", reader)?);
-        Ok(Interest { handler, from, events: table.get("events", reader)? })
-    };
-    entries.into_iter().map(interest).collect()
+fn interests(root: &Table<'_>, kind: &str, reader: &mut Reader<'_>) -> Result<Vec<Interest>, Stop> {
+    root.each_listed(kind, |table| {
+        let handler = table.get("name", reader)?;
+        Ok(Interest { handler, from: table.get("from", reader)?, events: table.get("events", reader)? })
+    })
 }
 
 fn inside<'v, 't>(value: &'v mut Spanned<DeValue<'t>>, key: &str) -> Option<&'v mut Spanned<DeValue<'t>>> {

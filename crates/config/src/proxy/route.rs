@@ -6,11 +6,10 @@ use serde::{Deserialize, Serialize};
 
 use super::path::PathPattern;
 use super::{ApiProxySettings, KeyHeader};
-use crate::declare::{Declared, Fault, Group, Nothing, settings};
+use crate::declare::{Nothing, settings};
 use crate::internal::*;
-use crate::reader::{Entry, Reader, Stop};
 use crate::rules::above_zero;
-use crate::value::{Shown, Value, values};
+use crate::value::{Inner, shown, values};
 use crate::{Name, Repeats};
 use hookgate_base::condition::HoldWhen;
 use hookgate_providers::fields::Field;
@@ -70,28 +69,11 @@ settings! {
     }
 }
 
-impl Value for RouteSettings {
-    const KIND: &'static str = "table";
-
-    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
-        Self::extend(Nothing {}, &entry.table(Self::declared())?.with_name(), reader)
-    }
-
-    fn options() -> Vec<Declared> {
-        Self::declared()
-    }
-
-    fn inner_faults(&self) -> Vec<Fault> {
-        let named = |Fault { option, why }| Fault { option: format!("{}.{option}", self.name), why };
-        self.faults().into_iter().map(named).collect()
-    }
+impl Inner for RouteSettings {
+    const NAME: Option<fn(&Self) -> &Name> = Some(|route| &route.name);
 }
 
-impl Shown for RouteSettings {
-    fn shown(&self) -> Option<toml::Value> {
-        toml::Value::try_from(self).ok()
-    }
-}
+shown!(RouteSettings);
 
 impl RouteSettings {
     /// Whether the route promises something that a request without a key can't get.

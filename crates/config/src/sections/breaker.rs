@@ -12,12 +12,7 @@ settings! {
     /// Each forward has a circuit breaker, and so has each dependency that a Rust handler names. While the destination
     /// or the dependency fails, the breaker is open: no job starts and no attempt is used up. See
     /// `hookgate breakers list`.
-    struct BreakerSettings extends Breaker {
-        /// Exists only in the tests of options that `Config` lacks.
-        #[option(default = 3, check = at_least_one, reload)]
-        #[cfg(test)]
-        trial_count: u32,
-    }
+    struct BreakerSettings extends Breaker {}
 }
 
 options! {

@@ -12,9 +12,8 @@ use std::path::PathBuf;
 use serde::Serialize;
 
 use crate::declare::{options, settings};
-use crate::reader::{Entry, Reader, Stop};
 use crate::rules::at_least_one;
-use crate::value::Value;
+use crate::value::checked;
 pub use url::DatabaseUrl;
 pub(crate) use url::ForwardDatabase;
 
@@ -72,14 +71,8 @@ options! {
     }
 }
 
-impl Value for DatabaseUrl {
-    const KIND: &'static str = "URL or secret";
-
-    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
-        reader.accept(url::fetch(&reader.keyring, entry.deserialize()?))
-    }
-
-    fn secrets(&self) -> Vec<Vec<u8>> {
-        vec![self.expose().into(), self.fingerprint.into()]
-    }
-}
+checked!(
+    DatabaseUrl => "URL or secret",
+    from: |_, written, keyring| url::fetch(keyring, written),
+    secrets: |it| vec![it.expose().into(), it.fingerprint.into()]
+);

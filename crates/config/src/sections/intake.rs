@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize, Serializer, ser};
 
-use crate::declare::{Declared, Fault, Group, Read, SecretValues, options, settings};
-use crate::reader::{Entry, Reader, Stop, Table};
-use crate::value::{Size, Value};
+use crate::declare::{Group, Read, options, settings};
+use crate::reader::{Reader, Stop, Table};
+use crate::value::{Size, checked};
 use crate::{BucketUrl, size};
 
 settings! {
@@ -82,13 +82,9 @@ enum Word {
 /// `log` as far as [`IntakeLog`], which can't grow, holds it.
 struct Narrowed(IntakeLog);
 
-impl Value for Narrowed {
-    const KIND: &'static str = "word";
-
-    fn read(entry: Entry<'_>, _: &mut Reader<'_>) -> Result<Self, Stop> {
-        Ok(Self(if entry.deserialize::<Word>()? == Word::Local { IntakeLog::Local } else { IntakeLog::Off }))
-    }
-}
+checked!(Narrowed => "word", from: |_, word: Word, _| {
+    Ok(Self(if word == Word::Local { IntakeLog::Local } else { IntakeLog::Off }))
+});
 
 /// The rest of `log`.
 #[derive(Debug, Clone, Serialize)]
@@ -107,19 +103,7 @@ impl Read for Place {
     }
 }
 
-impl Group for Place {
-    fn declared() -> Vec<Declared> {
-        Vec::new()
-    }
-
-    fn faults(&self) -> Vec<Fault> {
-        Vec::new()
-    }
-
-    fn secret_values(&self) -> SecretValues {
-        SecretValues::new()
-    }
-}
+impl Group for Place {}
 
 /// Where requests are stored while the database is unreachable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,8 +9,8 @@ use sha2::{Digest, Sha256};
 use super::sign_in::{GroupsSettings, OidcSettings, ProxySettings};
 use crate::declare::{Declared, Group, Read, declare, settings};
 use crate::reader::{Entry, Reader, Stop, Table};
-use crate::secret::{Secret, SecretLocation, WrittenSecret};
-use crate::value::{Shown, Value, values};
+use crate::secret::{Keyring, Secret, SecretLocation, WrittenSecret};
+use crate::value::{Value, checked, shown, values};
 use crate::{Name, check_tenant};
 
 settings! {
@@ -67,32 +67,15 @@ fn confinable(role: &TokenRole) -> Result<(), String> {
 #[derive(Debug, Clone)]
 pub struct TokenSecret(pub Secret);
 
-impl TokenSecret {
-    fn fetch(setting: &str, secret: WrittenSecret, reader: &mut Reader<'_>) -> Result<Self, Stop> {
-        // A hash is not a secret, so it may be written in the configuration.
-        let is_hash = matches!(&secret.place, SecretLocation::Literal(text) if text.expose_secret().starts_with(TokenHash::PREFIX));
-        let keyring = &reader.keyring;
-        let secret = if is_hash { keyring.fetch_any(setting, secret) } else { keyring.fetch(setting, secret) };
-        reader.accept(secret.and_then(|secret| usable(setting, secret))).map(Self)
-    }
-}
+checked!(TokenSecret => Secret::KIND, from: token_secret, secrets: |it| it.0.secrets());
+shown!(TokenSecret, |it| &it.0);
 
-impl Value for TokenSecret {
-    const KIND: &'static str = Secret::KIND;
-
-    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
-        Self::fetch(&entry.key, entry.deserialize()?, reader)
-    }
-
-    fn secrets(&self) -> Vec<Vec<u8>> {
-        self.0.secrets()
-    }
-}
-
-impl Shown for TokenSecret {
-    fn shown(&self) -> Option<toml::Value> {
-        self.0.shown()
-    }
+fn token_secret(key: &str, secret: WrittenSecret, keyring: &Keyring<'_>) -> Result<TokenSecret, String> {
+    // A hash is not a secret, so it may be written in the configuration.
+    let is_hash =
+        matches!(&secret.place, SecretLocation::Literal(text) if text.expose_secret().starts_with(TokenHash::PREFIX));
+    let secret = if is_hash { keyring.fetch_any(key, secret) } else { keyring.fetch(key, secret) };
+    usable(key, secret?).map(TokenSecret)
 }
 
 impl OperatorSettings {
@@ -162,8 +145,7 @@ impl Value for Token {
         let table = entry.table(Self::declared())?.with_name();
         let name = table.get("name", reader)?;
         let role = table.get("role", reader)?;
-        let secret: WrittenSecret = table.get("secret", reader)?;
-        Ok(Self { name, role, secret: TokenSecret::fetch(&table.key("secret"), secret, reader)?.0 })
+        Ok(Self { name, role, secret: table.get::<TokenSecret>("secret", reader)?.0 })
     }
 
     fn options() -> Vec<Declared> {

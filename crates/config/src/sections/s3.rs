@@ -3,9 +3,8 @@
 use reqwest::Url;
 
 use crate::aws::{self, Access, KeyId, Variables, Written};
-use crate::declare::{Nothing, Read, settings};
-use crate::reader::{Entry, Reader, Stop, Table};
-use crate::value::{Shown, Value};
+use crate::declare::{Nothing, settings};
+use crate::value::{checked, shown};
 use crate::{BucketUrl, Secret};
 
 settings! {
@@ -44,12 +43,6 @@ settings! {
         /// For an `encryption` with KMS: the key's id or ARN, as the policy names it.
         #[option(example = "arn:aws:kms:eu-central-1:111122223333:key/hooks")]
         kms_key: Option<String>,
-    }
-}
-
-impl Read for S3Settings {
-    fn read(table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
-        Self::extend(Nothing {}, table, reader)
     }
 }
 
@@ -108,16 +101,5 @@ impl S3Settings {
 #[derive(Debug, Clone)]
 pub struct Endpoint(Url);
 
-impl Value for Endpoint {
-    const KIND: &'static str = "URL";
-
-    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
-        reader.accept(aws::endpoint(&format!("`{}`", entry.key), &entry.deserialize::<String>()?).map(Self))
-    }
-}
-
-impl Shown for Endpoint {
-    fn shown(&self) -> Option<toml::Value> {
-        Some(self.0.as_str().trim_end_matches('/').into())
-    }
-}
+checked!(Endpoint => "URL", from: |key, text: String, _| aws::endpoint(&format!("`{key}`"), &text).map(Self));
+shown!(Endpoint, |it| it.0.as_str().trim_end_matches('/'));

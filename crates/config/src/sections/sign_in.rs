@@ -1,6 +1,5 @@
 //! `[operator.oidc]`, `[operator.proxy]` and `[operator.groups]`: how people sign in, and which roles they get.
 
-use std::net::IpAddr;
 use std::time::Duration;
 
 use http::HeaderName;
@@ -8,7 +7,7 @@ use reqwest::Url;
 
 use crate::aws::KeyId;
 use crate::declare::settings;
-use crate::forward::{Proxy, ProxyLogin};
+use crate::forward::{Proxy, ProxyLogin, is_loopback};
 use crate::rules::refuse_if;
 use crate::{ClientAuth, Connection, ForwardTls, Http2, Secret, TokenRole, has_credentials};
 use hookgate_base::internal::*;
@@ -75,9 +74,7 @@ impl OidcSettings {
 
     /// Whether nobody else can read or change what is sent to this URL.
     pub fn is_protected(url: &Url) -> bool {
-        let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-        let is_here = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
-        !has_credentials(url) && (url.scheme() == "https" || url.scheme() == "http" && is_here)
+        !has_credentials(url) && (url.scheme() == "https" || url.scheme() == "http" && is_loopback(url))
     }
 }
 

@@ -1,26 +1,14 @@
-//! Follows options that `Config` lacks through loading, printing, checking, reloading and the reference. They exist only
-//! in this build: the section `[trial]`, `breaker.trial_count`, and a forward's `trial_wait` and `trial_tag`.
+//! Follows options that `Config` lacks through loading, printing, checking, reloading and the reference.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::declare::settings;
-use crate::value::Size;
-use crate::{Config, DEFAULT_TOML, Mode, Secret, Settings, reference};
-
-settings! {
-    /// A section on trial.
-    struct Trial {
-        /// A size on trial.
-        #[option(default = "1kB")]
-        size: Size,
-        /// A secret on trial.
-        #[option(example = { env = "TOKEN" })]
-        token: Option<Secret>,
-    }
-}
+use crate::{Config, DEFAULT_TOML, Mode, Settings, reference};
 
 const FORWARD: &str = "[[forward]]\nname = 'app'\nfrom = '@outbox'\nto = 'http://127.0.0.1:3000/'\nsign = 'none'\n";
+const LIMIT: &str = "transform_limits = { time = '7s' }\n";
+const LINKS: &str = "[operator]\npublic_url = 'https://example.com/'\n";
+const KEY: &str = "[s3]\nsecret_access_key = { env = 'KEY' }\n";
 
 fn load(more: &str, env: &[(&str, &str)]) -> Settings {
     let env = env.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
@@ -33,27 +21,28 @@ fn view(more: &str) -> Result<Config, String> {
 
 #[test]
 fn a_newer_option_comes_from_its_default_the_file_or_the_environment() {
-    let wait = |more, env| load(more, env).forwards[0].trial_wait;
-    assert_eq!(wait("", &[]), Duration::from_secs(5));
-    assert_eq!(wait("[forward_defaults]\ntrial_wait = '6s'", &[]), Duration::from_secs(6));
-    assert_eq!(wait("trial_wait = '7s'", &[]), Duration::from_secs(7));
-    assert_eq!(wait("trial_wait = '7s'", &[("HOOKGATE__FORWARD__APP__TRIAL_WAIT", "8s")]), Duration::from_secs(8));
-    let settings = load("[breaker]\ntrial_count = 4", &[("HOOKGATE__TRIAL__SIZE", "2kB")]);
-    assert_eq!((settings.breaker.trial_count, settings.trial.size), (4, Size(2048)));
+    let time = |more: &str, env: &[_]| load(more, env).forwards[0].transform_limits.time;
+    assert_eq!(time("", &[]), Duration::from_secs(1));
+    assert_eq!(time(&format!("[forward_defaults]\n{LIMIT}"), &[]), Duration::from_secs(7));
+    assert_eq!(time(LIMIT, &[]), Duration::from_secs(7));
+    assert_eq!(time(LIMIT, &[("HOOKGATE__FORWARD__APP__TRANSFORM_LIMITS__TIME", "8s")]), Duration::from_secs(8));
+    let settings = load(LINKS, &[("HOOKGATE__ARCHIVE__KEEP", "9s")]);
+    assert_eq!(settings.operator.public_url.as_deref(), Some("https://example.com/"));
+    assert_eq!(settings.archive.keep, Some(Duration::from_secs(9)));
 }
 
 #[test]
 fn the_frozen_view_refuses_a_newer_option_unless_it_has_its_default() {
     for (more, option) in [
-        ("trial_wait = '7s'", "forward.app.trial_wait"),
-        ("[forward_defaults]\ntrial_wait = '7s'", "forward.app.trial_wait"),
-        ("[breaker]\ntrial_count = 4", "breaker.trial_count"),
-        ("[trial]\nsize = '2kB'", "trial.size"),
+        (LIMIT, "forward.app.transform_limits"),
+        (&format!("[forward_defaults]\n{LIMIT}"), "forward.app.transform_limits"),
+        (LINKS, "operator.public_url"),
+        ("[archive]\nkeep = '9d'", "archive.keep"),
     ] {
         let refused = view(more).unwrap_err();
-        assert!(refused.starts_with(&format!("`{option}` is set")) && refused.contains("Settings::load"), "{refused}");
+        assert!(refused.contains(&format!("`{option}` is set")) && refused.contains("Settings::load"), "{refused}");
     }
-    view("trial_wait = '5000ms'\n[trial]\nsize = '1024B'").unwrap();
+    view("transform_limits = { time = '1000ms' }\n[s3]\nvirtual_hosted = false").unwrap();
     Config::from_toml(DEFAULT_TOML, &BTreeMap::new(), Mode::Serve).unwrap();
 }
 
@@ -68,52 +57,49 @@ fn a_changed_view_converts_with_its_change_and_the_defaults_of_newer_options() {
 fn a_newer_option_changes_the_fingerprint_only_if_it_is_set() {
     let before = view("").unwrap().fingerprint();
     assert_eq!(load("", &[]).fingerprint(), before);
-    assert_ne!(load("trial_wait = '7s'", &[]).fingerprint(), before);
+    assert_ne!(load(LIMIT, &[]).fingerprint(), before);
 }
 
 #[test]
 fn a_newer_option_is_printed_and_checked() {
-    let settings = load("trial_wait = '0s'\n[trial]\ntoken = { env = 'TOKEN' }", &[("TOKEN", "hunter2")]);
+    let settings = load(&format!("transform_limits = {{ time = '0s' }}\n{KEY}"), &[("KEY", "hunter2")]);
     let printed = settings.to_toml();
-    for line in ["trial_wait = \"0s\"", "trial_count = 3", "size = \"1kB\"", "token = \"env:TOKEN (set, 7 bytes)\""] {
+    for line in ["time = \"0s\"", "own_postgres = true", "secret_access_key = \"env:KEY (set, 7 bytes)\""] {
         assert!(printed.lines().any(|printed| printed == line), "{line}\n{printed}");
     }
     let refused = settings.refuse_contradictions().unwrap_err().to_string();
-    assert!(refused.starts_with("`forward.app.trial_wait` is 0"), "{refused}");
+    assert!(refused.starts_with("`forward.app.transform_limits.time` is 0"), "{refused}");
 }
 
 #[test]
 fn a_declaration_alone_refuses_a_wrong_type_a_wrong_value_and_another_kind_of_destination() {
-    assert_eq!(load("trial_tag = 'a b'", &[]).forwards[0].trial_tag.as_ref().unwrap(), "a b");
-    let refused = |text: String| {
-        let loaded = Settings::from_toml(&text, &BTreeMap::new(), Mode::Serve);
-        loaded.and_then(|settings| settings.refuse_contradictions()).unwrap_err().to_string()
-    };
-    let nats = FORWARD.replace("http://127.0.0.1:3000/", "nats://127.0.0.1") + "subject = 'a'\n";
-    for (forward, tag, why) in [
-        (FORWARD, "é", "can't be sent in a header"),
-        (FORWARD, "123456789", "is too long"),
-        (nats.as_str(), "a", "is for HTTP, and `forward.app.to` is a NATS server"),
+    let redis = FORWARD.replace("http://127.0.0.1:3000/", "redis://127.0.0.1") + "stream = 'a'\n";
+    for (forward, length, why) in [
+        (redis.as_str(), "'a'", "hookgate.toml:7: found a string, where a whole number belongs"),
+        (&redis, "0", "`forward.app.stream_max_length` is 0"),
+        (FORWARD, "1", "`forward.app.stream_max_length` is for Redis"),
     ] {
-        let refused = refused(format!("{forward}trial_tag = '{tag}'"));
-        assert!(refused.contains(&format!("`forward.app.trial_tag` {why}")), "{refused}");
+        let text = format!("{forward}stream_max_length = {length}");
+        let loaded = Settings::from_toml(&text, &BTreeMap::new(), Mode::Serve);
+        let refused = loaded.and_then(|settings| settings.refuse_contradictions()).unwrap_err().to_string();
+        assert!(refused.starts_with(why), "{refused}");
     }
 }
 
 #[test]
 fn a_reload_applies_a_newer_option_only_if_it_is_declared_so() {
-    let changes = load("", &[]).changes_to(&load("trial_wait = '7s'\n[breaker]\ntrial_count = 4", &[])).unwrap();
-    assert_eq!(changes.lines, ["~ forward app: trial_wait", "~ breaker: trial_count"]);
-    let with_token = |value| load("[trial]\ntoken = { env = 'TOKEN' }", &[("TOKEN", value)]);
-    let refused = with_token("first-1").changes_to(&with_token("other-2")).unwrap_err().to_string();
-    assert!(refused.starts_with("`trial.token` changed, which needs a restart"), "{refused}");
+    let changes = load("", &[]).changes_to(&load(&format!("{LIMIT}{LINKS}"), &[])).unwrap();
+    assert_eq!(changes.lines, ["~ forward app: transform_limits", "~ operator: public_url"]);
+    let with_key = |value| load(KEY, &[("KEY", value)]);
+    let refused = with_key("first-1").changes_to(&with_key("other-2")).unwrap_err().to_string();
+    assert!(refused.starts_with("`s3.secret_access_key` changed, which needs a restart"), "{refused}");
 }
 
 #[test]
 fn a_newer_option_is_in_the_reference_and_the_default_file() {
     let page = reference::page();
-    assert!(page.contains("| `size` | size | `\"1kB\"` | no | A size on trial. |"), "{page}");
-    assert!(page.contains("| `trial_wait` | duration | `\"5s\"` | yes |"), "{page}");
+    assert!(page.contains("| `own_postgres` | boolean | `true` | no | Whether hookgate runs its own"), "{page}");
+    assert!(page.contains("| `time` | duration | `\"1s\"` | yes |"), "{page}");
     let file = reference::default_file();
-    assert!(file.contains("# A section on trial.\n[trial]\n# A size on trial.\nsize = \"1kB\"\n"), "{file}");
+    assert!(file.contains("# into the path.\nvirtual_hosted = false\n"), "{file}");
 }

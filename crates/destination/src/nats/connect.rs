@@ -77,7 +77,8 @@ impl Servers {
 
     fn logged_in(&self) -> Result<ConnectOptions, BoxError> {
         if let Some(credentials) = &self.forward.nats_credentials {
-            return Ok(settings::credentials(credentials)?);
+            // The client needs the last line break, which a secret has lost.
+            return Ok(ConnectOptions::with_credentials(&format!("{}\n", credentials.expose()))?);
         }
         if let Some(seed) = self.forward.nkey.as_ref().and_then(|nkey| settings::seed(nkey.expose())) {
             return Ok(ConnectOptions::with_nkey(seed.to_owned()));

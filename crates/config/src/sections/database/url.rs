@@ -60,10 +60,7 @@ impl DatabaseUrl {
 
 #[doc(hidden)]
 #[easy_ext::ext(InternalDatabaseUrl)]
-pub impl DatabaseUrl
-where
-    Self: Sized,
-{
+pub impl DatabaseUrl {
     /// Builds a URL that identifies the database of an application-supplied pool. The URL has no credentials and is
     /// never used to connect.
     fn of_pool(options: &PgConnectOptions) -> Self {
