@@ -3,33 +3,30 @@
 mod api_sources;
 mod buckets;
 mod capacity;
-mod commands;
-mod conditions;
 mod coverage;
 mod credentials;
 mod destinations;
 mod handlers;
+mod kinds;
 mod providers;
 mod proxies;
 mod public_urls;
 mod repair;
 mod sign_in;
-mod tables;
+mod subscriptions;
 mod templates;
 mod times;
 mod tools;
-mod unmatched_patterns;
 mod wiring;
 
 use std::fmt;
 
-pub use conditions::suspicions as conditions_of_handler;
 pub use handlers::shared_event;
-pub use unmatched_patterns::of_handler as events_of_handler;
+pub use subscriptions::{of_handler as events_of_handler, suspicions as conditions_of_handler};
 
 use super::error::Errors;
 use super::{Config, ConfigError, Fault, HandlerPolicy, Name, Settings};
-use hookgate_base::condition::Pattern;
+use hookgate_base::condition::{Condition, Pattern};
 
 /// An error, warning or note about a combination of settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -93,10 +90,8 @@ impl Settings {
         buckets::check(self, &mut found);
         destinations::check(self, &mut found);
         credentials::check(self, &mut found);
-        commands::check(self, &mut found);
-        tables::check(self, &mut found);
-        unmatched_patterns::check(self, &mut found);
-        conditions::check(self, &mut found);
+        kinds::check(self, &mut found);
+        subscriptions::check(self, &mut found);
         handlers::check(self, &mut found);
         providers::check(self, &mut found);
         public_urls::check(self, &mut found);
@@ -132,19 +127,21 @@ struct ConfiguredHandler<'a> {
     name: &'a Name,
     from: &'a Pattern,
     events: &'a [Pattern],
+    when: &'a [Condition],
     policy: &'a HandlerPolicy,
 }
 
 impl Settings {
     /// All `[[forward]]` and `[[pull]]` handlers.
     fn handlers(&self) -> impl Iterator<Item = ConfiguredHandler<'_>> {
-        let forwards = self.forwards.iter().map(|it| ("forward", &it.name, &it.from, &it.events, &it.policy));
-        let pulls = self.pulls.iter().map(|it| ("pull", &it.name, &it.from, &it.events, &it.policy));
-        forwards.chain(pulls).map(|(kind, name, from, events, policy)| ConfiguredHandler {
+        let forwards = self.forwards.iter().map(|it| ("forward", &it.name, &it.from, &it.events, &it.when, &it.policy));
+        let pulls = self.pulls.iter().map(|it| ("pull", &it.name, &it.from, &it.events, &it.when, &it.policy));
+        forwards.chain(pulls).map(|(kind, name, from, events, when, policy)| ConfiguredHandler {
             section: format!("{kind}.{name}"),
             name,
             from,
             events,
+            when,
             policy,
         })
     }

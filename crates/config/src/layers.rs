@@ -54,16 +54,16 @@ impl<'t> Layers<'t> {
     }
 
     /// Sets one value from an environment variable. If `text` is not a valid TOML value, it is used as a string.
-    pub(super) fn add_variable(&mut self, variable: &str, path: &[String], text: &'t str) -> Result<(), ConfigError> {
+    pub(super) fn add_variable(&mut self, variable: &str, path: &[&str], text: &'t str) -> Result<(), ConfigError> {
         self.add_value(LayerOrigin::Variable(variable.to_owned()), path, text)
     }
 
     /// Sets an option's default.
-    pub(super) fn add_default(&mut self, path: &[String], text: &'t str) -> Result<(), ConfigError> {
+    pub(super) fn add_default(&mut self, path: &[&str], text: &'t str) -> Result<(), ConfigError> {
         self.add_value(LayerOrigin::Default, path, text)
     }
 
-    fn add_value(&mut self, origin: LayerOrigin, path: &[String], text: &'t str) -> Result<(), ConfigError> {
+    fn add_value(&mut self, origin: LayerOrigin, path: &[&str], text: &'t str) -> Result<(), ConfigError> {
         let start = self.add_piece(origin, text);
         let span = start..start + text.len();
         let value = match DeValue::parse(text) {
@@ -78,7 +78,7 @@ impl<'t> Layers<'t> {
     pub(super) fn add_derived(
         &mut self,
         variable: &str,
-        path: &[String],
+        path: &[&str],
         text: &'t str,
         value: String,
     ) -> Result<(), ConfigError> {
@@ -179,16 +179,16 @@ fn merge<'t>(below: &mut DeTable<'t>, key: Spanned<Cow<'t, str>>, above: Spanned
 const LISTS: [(&str, &str); 3] = [("forward", "from"), ("pull", "from"), ("token", "role")];
 
 /// Whether the variable with this path can add an entry to a list.
-pub(super) fn adds_entry(path: &[String]) -> bool {
-    matches!(path, [.., list, _, option] if LISTS.contains(&(list.as_str(), option.as_str())))
+pub(super) fn adds_entry(path: &[&str]) -> bool {
+    matches!(path, [.., list, _, option] if LISTS.contains(&(list, option)))
 }
 
 /// Adds the list and the entry that a variable with this path creates.
-fn prepare_list(root: &mut DeTable<'_>, path: &[String], span: &Range<usize>) {
+fn prepare_list(root: &mut DeTable<'_>, path: &[&str], span: &Range<usize>) {
     let spanned = |text: &str| Spanned::new(span.clone(), Cow::Owned(text.to_owned()));
-    let (table, list, name) = match path {
-        [list, name, _, ..] if list == "forward" || list == "pull" => (root, list, name),
-        [section, list, name, _, ..] if section == "operator" && list == "token" => {
+    let (table, list, name) = match *path {
+        [list @ ("forward" | "pull"), name, _, ..] => (root, list, name),
+        [section @ "operator", list @ "token", name, _, ..] => {
             let empty = || Spanned::new(span.clone(), DeValue::Table(DeTable::new()));
             let DeValue::Table(operator) = root.entry(spanned(section)).or_insert_with(empty).get_mut() else { return };
             (operator, list, name)
@@ -199,7 +199,7 @@ fn prepare_list(root: &mut DeTable<'_>, path: &[String], span: &Range<usize>) {
     let DeValue::Array(entries) = table.entry(spanned(list)).or_insert_with(empty).get_mut() else { return };
     if adds_entry(path) && !entries.iter().filter_map(|entry| entry.get_ref().as_table()).any(|it| is_named(it, name)) {
         let mut entry = DeTable::new();
-        entry.insert(spanned("name"), Spanned::new(span.clone(), DeValue::String(Cow::Owned(name.clone()))));
+        entry.insert(spanned("name"), Spanned::new(span.clone(), DeValue::String(name.to_owned().into())));
         entries.push(Spanned::new(span.clone(), DeValue::Table(entry)));
     }
 }
@@ -212,14 +212,14 @@ fn is_named(table: &DeTable<'_>, segment: &str) -> bool {
 /// selects the table with that `name`. Variable names can't contain `-`, so `_` in `path` also matches `-`.
 fn place<'t>(
     table: &mut DeTable<'t>,
-    path: &[String],
+    path: &[&str],
     value: Spanned<DeValue<'t>>,
     span: &Range<usize>,
 ) -> Result<(), String> {
-    let (segment, rest) =
+    let (&segment, rest) =
         path.split_first().ok_or("the variable's name is incomplete: append the name of a setting")?;
     let key = table.keys().map(Spanned::get_ref).find(|key| same_name(key, segment)).cloned();
-    let key = Spanned::new(span.clone(), key.unwrap_or_else(|| Cow::Owned(segment.clone())));
+    let key = Spanned::new(span.clone(), key.unwrap_or_else(|| segment.to_owned().into()));
     if rest.is_empty() {
         merge(table, key, value);
         return Ok(());
@@ -229,12 +229,12 @@ fn place<'t>(
         DeValue::Array(array) => {
             for element in array.iter_mut() {
                 if let DeValue::Table(inner) = element.get_mut()
-                    && is_named(inner, &rest[0])
+                    && is_named(inner, rest[0])
                 {
                     return place(inner, &rest[1..], value, span);
                 }
             }
-            let needed = LISTS.iter().find(|(list, _)| list == segment);
+            let needed = LISTS.iter().find(|(list, _)| *list == segment);
             let remedy =
                 needed.map(|(_, option)| format!(": correct the name, or add one by setting its `{option}` too"));
             let remedy = remedy.unwrap_or_default();

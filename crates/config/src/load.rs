@@ -224,7 +224,7 @@ fn merged_for<'t>(
     for section in Settings::declared_sections().into_iter().filter(|section| section.name != "traces") {
         for option in (section.options)() {
             if let Some(default) = option.default {
-                layers.add_default(&[section.name.into(), option.name.into()], default)?;
+                layers.add_default(&[section.name, option.name], default)?;
             }
         }
     }
@@ -239,12 +239,13 @@ fn merged_for<'t>(
         platform::add_port(&mut layers, env)?;
     }
     if let Some(folder) = variable(env, "HOOKGATE_PG_BIN")? {
-        layers.add_variable("HOOKGATE_PG_BIN", &["database".into(), "pg_bin".into()], folder)?;
+        layers.add_variable("HOOKGATE_PG_BIN", &["database", "pg_bin"], folder)?;
     }
     Errors(env_file::errors(env, PREFIX)).none_or(())?;
-    let path = |name: &str| Some(name.strip_prefix(PREFIX)?.split("__").map(str::to_ascii_lowercase).collect());
-    let mut variables: Vec<(_, Vec<String>, _)> =
-        env.iter().filter_map(|(name, text)| Some((name, path(name)?, text))).collect();
+    let key = |name: &str| Some(name.strip_prefix(PREFIX)?.to_ascii_lowercase());
+    let keys: Vec<_> = env.iter().filter_map(|(name, text)| Some((name, key(name)?, text))).collect();
+    let mut variables: Vec<(_, Vec<_>, _)> =
+        keys.iter().map(|(name, key, text)| (*name, key.split("__").collect(), *text)).collect();
     // A list or an entry must be there before anything inside it is set.
     variables.sort_by_key(|(_, path, _)| (path.len(), !adds_entry(path)));
     for (variable, path, text) in variables {

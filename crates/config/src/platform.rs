@@ -35,7 +35,7 @@ pub(super) fn add_switches(layers: &mut Layers<'_>, env: &BTreeMap<String, Strin
             Some("0" | "false" | "no" | "off") => "false",
             Some(_) => return Err(refused(variable, "set it to 1 or 0")),
         };
-        layers.add_variable(variable, &option.map(String::from), value)?;
+        layers.add_variable(variable, &option, value)?;
     }
     Ok(())
 }
@@ -45,14 +45,14 @@ pub(super) fn is_on(layers: &Layers<'_>) -> bool {
 }
 
 pub(super) fn add_defaults(layers: &mut Layers<'_>) -> Result<(), ConfigError> {
-    DEFAULTS.into_iter().try_for_each(|(option, text)| layers.add_variable(PLATFORM, &option.map(String::from), text))
+    DEFAULTS.into_iter().try_for_each(|(option, text)| layers.add_variable(PLATFORM, &option, text))
 }
 
 /// Lets `PORT` replace the file's `server.ingest`, because the platform's router knows no other port.
 pub(super) fn add_port<'t>(layers: &mut Layers<'t>, env: &'t BTreeMap<String, String>) -> Result<(), ConfigError> {
     let Some(text) = filled(env, "PORT")? else { return Ok(()) };
     let port: u16 = text.parse().map_err(|_| refused("PORT", "set it to the number of a port, such as 8080"))?;
-    layers.add_derived("PORT", &["server", "ingest"].map(String::from), text, format!("0.0.0.0:{port}"))
+    layers.add_derived("PORT", &["server", "ingest"], text, format!("0.0.0.0:{port}"))
 }
 
 /// Uses `DATABASE_URL`, unless the configuration names a database itself.
@@ -60,7 +60,7 @@ pub(super) fn add_database(layers: &mut Layers<'_>, env: &BTreeMap<String, Strin
     if layers.value("database", "url").is_some() || filled(env, "DATABASE_URL")?.is_none() {
         return Ok(());
     }
-    layers.add_variable("DATABASE_URL", &["database", "url"].map(String::from), r#"{ env = "DATABASE_URL" }"#)
+    layers.add_variable("DATABASE_URL", &["database", "url"], r#"{ env = "DATABASE_URL" }"#)
 }
 
 /// A variable's value, unless it is blank. In some platforms' forms, that is the way to unset it.

@@ -226,7 +226,7 @@ pub enum Order {
 #[easy_ext::ext(InternalOrder)]
 pub impl Order
 where
-    Self: Sized,
+    Self: Copy,
 {
     /// The name used in the configuration, the database and the API.
     fn as_str(self) -> &'static str {

@@ -89,7 +89,7 @@ fn oddity(path: &[&str], text: &str, in_file: bool) -> Option<String> {
     let instead = match path.last() {
         Some(&"env") => "write only the name".to_owned(),
         Some(&"file") => "write the whole path".to_owned(),
-        // A shell among the arguments does replace it. `check::commands` looks at the whole list.
+        // A shell among the arguments does replace it. `check::kinds` looks at the whole list.
         _ if option.name == "command" => return None,
         _ if !in_file || option.name.starts_with("command_") => "write the value itself".to_owned(),
         _ if option.kind.contains("secret") || option.name == "headers" => {

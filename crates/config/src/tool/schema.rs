@@ -8,8 +8,7 @@ use regex::Regex;
 use serde::Deserialize;
 use serde_json::{Map, Number, Value};
 
-use crate::reader::{Entry, Reader, Stop};
-use crate::value;
+use crate::value::{checked, shown};
 
 /// Keywords that only describe, so there is nothing to enforce.
 const ANNOTATIONS: [&str; 8] =
@@ -160,16 +159,5 @@ impl InputSchema {
     }
 }
 
-impl value::Value for InputSchema {
-    const KIND: &'static str = "table";
-
-    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
-        reader.accept(Self::of(entry.deserialize()?).map_err(|why| format!("`{}` {why}", entry.key)))
-    }
-}
-
-impl value::Shown for InputSchema {
-    fn shown(&self) -> Option<toml::Value> {
-        Some(self.written.clone())
-    }
-}
+checked!(InputSchema => "table", from: |key, written, _| Self::of(written).map_err(|why| format!("`{key}` {why}")));
+shown!(InputSchema, |it| &it.written);

@@ -9,7 +9,7 @@ use reqwest::Url;
 use serde::{Serialize, Serializer};
 
 use super::variables::{Variables, pairs};
-use crate::declare::{Declared, Fault, Group, Read, SecretValues};
+use crate::declare::{Group, Read, SecretValues};
 use crate::reader::{Reader, Stop, Table};
 use crate::secret::Keyring;
 use crate::{ForwardTls, has_credentials, is_of_a_hop};
@@ -257,14 +257,6 @@ impl Serialize for Standard {
 }
 
 impl Group for Standard {
-    fn declared() -> Vec<Declared> {
-        Vec::new()
-    }
-
-    fn faults(&self) -> Vec<Fault> {
-        Vec::new()
-    }
-
     fn secret_values(&self) -> SecretValues {
         let lines = self.headers.iter().map(|(name, value)| [name.as_str().as_bytes(), value.as_bytes()].join(&b':'));
         SecretValues::from([("OTEL_EXPORTER_OTLP_HEADERS", lines.collect())])

@@ -1,4 +1,4 @@
-//! Checks that the program of each local command can be run.
+//! Checks that the program of each local command can be run, and passes on what has no effect in the URL of a table.
 
 use super::Findings;
 use crate::secret::has_reference;
@@ -19,6 +19,11 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
                 "`forward.{name}.command` has a $NAME, which {program} gets as it is, because no shell is involved: \
                  read the variable in the program"
             ));
+        }
+    }
+    for forward in config.forwards.iter().filter(|forward| forward.table.is_some()) {
+        for remark in forward.database().map(|database| database.remarks).unwrap_or_default() {
+            found.warning(format!("`forward.{}.to` {remark}", forward.name));
         }
     }
 }
