@@ -16,7 +16,7 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
 fn oauth2(forward: &ForwardSettings, config: &Settings, found: &mut Findings) {
     let Some(url) = forward.oauth2.as_ref().map(|oauth2| &oauth2.token_url.0) else { return };
     let option = format!("forward.{}.oauth2.token_url", forward.name);
-    super::destinations::forbidden(&option, [url], config, found);
+    super::destinations::refuse_forbidden(&option, [url], config, found);
     if url.scheme() == "http" && !is_loopback(url) {
         found.warning(format!(
             "`{option}` begins with http://, so the client's secret is sent unencrypted: use https://"

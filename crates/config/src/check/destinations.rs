@@ -8,7 +8,7 @@ use super::Findings;
 use crate::internal::*;
 use crate::{ForwardSettings, Settings};
 use hookgate_base::internal::*;
-use hookgate_base::outbound::{Controller, Network, judge};
+use hookgate_base::outbound::{Controller, Network, Unexpected, judge};
 
 pub(super) fn check(config: &Settings, found: &mut Findings) {
     if config.outbound.allow.iter().any(Network::is_everybody) {
@@ -17,7 +17,9 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
              forward at any of your machines: list only the networks that your destinations are in",
         );
     }
-    forbidden("traces.otlp", &config.traces.otlp, config, found);
+    if let Some(unexpected) = config.traces.otlp.as_ref().and_then(|url| forbidden(url, config)) {
+        found.error(format!("`traces.otlp` {unexpected}"));
+    }
     config.traces.standard.warnings.iter().for_each(|sentence| found.warning(sentence));
     config.traces.standard.notes.iter().for_each(|sentence| found.note(sentence));
     for forward in &config.forwards {
@@ -54,25 +56,28 @@ fn has_unknown_placeholder(place: &str, forward: &ForwardSettings) -> bool {
     if forward.stream.is_some() { OF_EVENTS.iter().any(|it| rest.contains(it)) } else { rest.contains(['{', '}']) }
 }
 
-/// Reports an option whose URL the outbound rules forbid. Only IP addresses are checked here. A host name is checked
+/// Says why the outbound rules forbid connecting to `url`. Only IP addresses are checked here. A host name is checked
 /// each time it is resolved for a connection.
-pub(super) fn forbidden<'u>(
+pub(super) fn forbidden(url: &Url, config: &Settings) -> Option<Unexpected> {
+    judge(Controller::Operator, address(url)?, &config.outbound.allow).err()
+}
+
+/// Reports each URL of an option that is [`forbidden`].
+pub(super) fn refuse_forbidden<'u>(
     option: &str,
     urls: impl IntoIterator<Item = &'u Url>,
     config: &Settings,
     found: &mut Findings,
 ) {
-    for address in urls.into_iter().filter_map(address) {
-        if let Err(unexpected) = judge(Controller::Operator, address, &config.outbound.allow) {
-            found.error(format!("`{option}` {unexpected}"));
-        }
+    for unexpected in urls.into_iter().filter_map(|url| forbidden(url, config)) {
+        found.error(format!("`{option}` {unexpected}"));
     }
 }
 
 /// Checks where a forward or a proxy connects to.
 pub(super) fn reachable(table: &str, to: &[Url], proxy: &Option<Url>, config: &Settings, found: &mut Findings) {
-    forbidden(&format!("{table}.to"), to, config, found);
-    forbidden(&format!("{table}.proxy"), proxy, config, found);
+    refuse_forbidden(&format!("{table}.to"), to, config, found);
+    refuse_forbidden(&format!("{table}.proxy"), proxy, config, found);
     if config.outbound.allow.is_empty() && to.iter().filter_map(Url::host_str).any(is_usually_private) {
         found.note(format!(
             "`{table}.to` has a host name that is not reserved for private use, so it may resolve only to public \

@@ -3,7 +3,7 @@
 use hookgate_providers::find;
 
 use super::Findings;
-use super::destinations::forbidden;
+use super::destinations::refuse_forbidden;
 use crate::{Group, RepairRules, RepairSettings, Settings, SourceSettings};
 
 pub(super) fn check(config: &Settings, found: &mut Findings) {
@@ -62,8 +62,8 @@ fn identity(table: &str, source: &SourceSettings, found: &mut Findings) {
 fn connection(table: &str, repair: &RepairSettings, config: &Settings, found: &mut Findings) {
     let api_url = repair.api_url.as_deref();
     let proxy = repair.proxy.as_ref().map(|proxy| &proxy.0);
-    forbidden(&format!("{table}.api_url"), api_url, config, found);
-    forbidden(&format!("{table}.proxy"), proxy, config, found);
+    refuse_forbidden(&format!("{table}.api_url"), api_url, config, found);
+    refuse_forbidden(&format!("{table}.proxy"), proxy, config, found);
     if repair.proxy_auth.is_some() && proxy.is_none() {
         found.error(format!("`{table}.proxy_auth` has no `{table}.proxy` to go to: write both or none"));
     }

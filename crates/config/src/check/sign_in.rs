@@ -3,7 +3,7 @@
 use reqwest::Url;
 
 use super::Findings;
-use super::destinations::forbidden;
+use super::destinations::refuse_forbidden;
 use crate::Settings;
 
 pub(super) fn check(config: &Settings, found: &mut Findings) {
@@ -38,7 +38,7 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
              `openssl rand -base64 32`, and give every gateway the same",
         );
     }
-    forbidden("operator.oidc.issuer", &Url::parse(&oidc.issuer), config, found);
+    refuse_forbidden("operator.oidc.issuer", &Url::parse(&oidc.issuer), config, found);
     if oidc.proxy_auth.is_some() && oidc.proxy.is_none() {
         found.error("`operator.oidc.proxy_auth` has no `operator.oidc.proxy` to go to: write both or none");
     }
