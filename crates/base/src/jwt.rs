@@ -1,10 +1,13 @@
-//! Signs JSON Web Tokens with RS256: <https://www.rfc-editor.org/rfc/rfc7518#section-3.3>. This module does no I/O.
+//! The key that signs JSON Web Tokens with RS256: <https://www.rfc-editor.org/rfc/rfc7518#section-3.3>. The tokens
+//! themselves are read, verified and written by `hookgate-providers`. This module does no I/O.
 
 use base64::Engine;
-use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
+use base64::prelude::BASE64_STANDARD;
 use ring::rand::SystemRandom;
 use ring::signature::{RSA_PKCS1_SHA256, RsaKeyPair};
 use serde_json::{Value, json};
+
+pub use hookgate_providers::scheme::jwt::token::{Token, Unverified};
 
 const NO_KEY: &str = "`private_key` is not an RSA private key in PEM: use the whole .pem file, as it was downloaded";
 
@@ -24,11 +27,11 @@ impl Key {
     }
 
     pub fn sign(&self, claims: &Value) -> Result<String, &'static str> {
-        let parts = [json!({ "alg": "RS256", "typ": "JWT" }).to_string(), claims.to_string()];
-        let signed = parts.map(|part| BASE64_URL_SAFE_NO_PAD.encode(part)).join(".");
-        let mut signature = vec![0; self.0.public().modulus_len()];
-        self.0.sign(&RSA_PKCS1_SHA256, &SystemRandom::new(), signed.as_bytes(), &mut signature).map_err(|_| NO_KEY)?;
-        Ok(format!("{signed}.{}", BASE64_URL_SAFE_NO_PAD.encode(signature)))
+        Token::write(&json!({ "alg": "RS256", "typ": "JWT" }), claims, |signed| {
+            let mut signature = vec![0; self.0.public().modulus_len()];
+            self.0.sign(&RSA_PKCS1_SHA256, &SystemRandom::new(), signed, &mut signature).map_err(|_| NO_KEY)?;
+            Ok(signature)
+        })
     }
 }
 

@@ -3,12 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use base64::Engine;
-use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use serde::Deserialize;
 use zeroize::Zeroizing;
 
 use super::certificate::Certificate;
+use super::jwt::token::padded;
 use super::public_key::{Key, PublicKey};
 use super::{JwtAlgorithm, pem};
 use crate::{Reject, SignError};
@@ -195,20 +194,19 @@ impl Jwk {
     }
 
     fn read(&self, kind: PublicKey) -> Option<Key> {
-        let bytes = |text: &str| BASE64_URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).ok();
-        let number = |text: &str| Some(rsa::BoxedUint::from_be_slice_vartime(&bytes(text)?));
+        let number = |text: &str| Some(rsa::BoxedUint::from_be_slice_vartime(&padded(text)?));
         match (self.kty.as_str(), self.crv.as_deref(), kind) {
             ("RSA", None, PublicKey::Rsa(_) | PublicKey::RsaPss(_)) => {
                 rsa::PublicKey::new(number(&self.n)?, number(&self.e)?).ok().map(Key::Rsa)
             }
             ("EC", Some("P-256"), PublicKey::EcdsaP256 | PublicKey::EcdsaP256Jose | PublicKey::EcdsaP256Sha1) => {
-                let (x, y) = (bytes(&self.x)?, bytes(&self.y)?);
+                let (x, y) = (padded(&self.x)?, padded(&self.y)?);
                 if (x.len(), y.len()) != (32, 32) {
                     return None;
                 }
                 p256::ecdsa::VerifyingKey::from_sec1_bytes(&[&[4], &x[..], &y[..]].concat()).ok().map(Key::P256)
             }
-            ("OKP", Some("Ed25519"), PublicKey::Ed25519) => kind.key(&bytes(&self.x)?).ok(),
+            ("OKP", Some("Ed25519"), PublicKey::Ed25519) => kind.key(&padded(&self.x)?).ok(),
             _ => None,
         }
     }
@@ -216,7 +214,8 @@ impl Jwk {
 
 #[cfg(test)]
 mod tests {
-    use base64::prelude::BASE64_STANDARD;
+    use base64::Engine;
+    use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
 
     use super::*;
     use crate::scheme::Hash;

@@ -5,13 +5,15 @@
 
 mod claims;
 mod signer;
+#[doc(hidden)]
+pub mod token;
 
 pub use signer::Signer;
 pub(crate) use signer::{credentials, is_plain_kid};
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use serde_json::{Map, Value, json};
+use serde_json::json;
 use subtle::ConstantTimeEq;
 
 use super::key_set::Use;
@@ -19,6 +21,7 @@ use super::message::text;
 use super::provider_key::{Held, Stop, matching};
 use super::{Clock, Encoding, Hash, KeyForm, PublicKey};
 use crate::{Headers, Keys, Reject, Request, Secret, SecretError, SignError, Unsigned};
+use token::Token;
 
 /// The rules for verifying a provider's JSON Web Tokens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -94,14 +97,6 @@ pub enum UrlClaim {
     WithoutQuery,
 }
 
-struct Parts<'t> {
-    signed: &'t str,
-    kid: Option<String>,
-    algorithm: JwtAlgorithm,
-    claims: Map<String, Value>,
-    signature: Vec<u8>,
-}
-
 impl Jwt {
     /// An HS256 token.
     pub const fn hs256(at: TokenPlace) -> Self {
@@ -125,15 +120,15 @@ impl Jwt {
     }
 
     pub(super) fn check(&self, request: &Request<'_>, secrets: &[Secret], clock: Clock) -> Result<usize, Reject> {
-        let parts = self.parts(self.token(request)?)?;
+        let (token, algorithm) = self.parse(self.token(request)?)?;
         let mut refused = Reject::SecretUnusable;
         for (index, secret) in secrets.iter().enumerate() {
-            let Ok((matches, name)) = self.verifies(secret, &parts) else { continue };
+            let Ok((matches, name)) = self.verifies(secret, &token, algorithm) else { continue };
             if !matches {
                 refused = Reject::SignatureMismatch;
                 continue;
             }
-            return self.check_claims(&parts.claims, name.as_deref(), request, clock).map(|()| index);
+            return self.check_claims(&token.claims, name.as_deref(), request, clock).map(|()| index);
         }
         Err(refused)
     }
@@ -150,17 +145,17 @@ impl Jwt {
         if self.signer == Signer::Secrets {
             return Ok(self.check(request, secrets, clock)?);
         }
-        let parts = self.parts(self.token(request)?)?;
-        self.check_subject(&parts.claims, None, request)?;
-        let kid = parts.kid.as_deref();
-        let kind = parts.algorithm.public_key();
-        let usage = Use { kind, algorithm: Some(parts.algorithm), domains: &[], now: clock.now };
+        let (token, algorithm) = self.parse(self.token(request)?)?;
+        self.check_subject(&token.claims, None, request)?;
+        let kid = token.in_header("kid");
+        let kind = algorithm.public_key();
+        let usage = Use { kind, algorithm: Some(algorithm), domains: &[], now: clock.now };
         matching(
             secrets,
-            |meant| self.signer.means(meant, &parts.claims, request),
+            |meant| self.signer.means(meant, &token.claims, request),
             |meant| self.signer.keys(meant, kid, request, keys),
-            |_, keys| keys.verifies(kid, &usage, parts.signed.as_bytes(), &parts.signature),
-            self.check_times(&parts.claims, clock),
+            |_, keys| keys.verifies(kid, &usage, token.signed.as_bytes(), &token.signature),
+            self.check_times(&token.claims, clock),
         )
     }
 
@@ -178,39 +173,32 @@ impl Jwt {
         }
     }
 
-    fn parts<'t>(&self, token: &'t str) -> Result<Parts<'t>, Reject> {
-        let (signed, signature) = token.rsplit_once('.').ok_or(Reject::SignatureMalformed)?;
-        let (header, claims) = signed.split_once('.').ok_or(Reject::SignatureMalformed)?;
-        let bytes = |text: &str| BASE64_URL_SAFE_NO_PAD.decode(text).map_err(|_| Reject::SignatureMalformed);
-        let object = |text: &str| -> Result<Map<String, Value>, Reject> {
-            serde_json::from_slice(&bytes(text)?).map_err(|_| Reject::SignatureMalformed)
-        };
-        let header = object(header)?;
+    fn parse<'t>(&self, text: &'t str) -> Result<(Token<'t>, JwtAlgorithm), Reject> {
+        let token = Token::parse(text).ok_or(Reject::SignatureMalformed)?;
         // The `crit` header lists extensions that a verifier must understand, because they may change the meaning of
         // the signature. hookgate supports none, so it refuses tokens with `crit`.
-        let named = header.get("alg").filter(|_| !header.contains_key("crit")).and_then(Value::as_str);
+        let named = token.in_header("alg").filter(|_| !token.header.contains_key("crit"));
         let algorithm = self.algorithms.iter().find(|algorithm| Some(algorithm.name()) == named);
-        Ok(Parts {
-            signed,
-            kid: header.get("kid").and_then(Value::as_str).map(str::to_owned),
-            algorithm: *algorithm.ok_or(Reject::SignatureMalformed)?,
-            claims: object(claims)?,
-            signature: bytes(signature)?,
-        })
+        Ok((token, *algorithm.ok_or(Reject::SignatureMalformed)?))
     }
 
     /// Returns whether the signature is valid under `secret`, and the key's name if it has one.
-    fn verifies(&self, secret: &Secret, parts: &Parts<'_>) -> Result<(bool, Option<String>), SecretError> {
-        let message = parts.signed.as_bytes();
-        match parts.algorithm.hash() {
+    fn verifies(
+        &self,
+        secret: &Secret,
+        token: &Token<'_>,
+        algorithm: JwtAlgorithm,
+    ) -> Result<(bool, Option<String>), SecretError> {
+        let message = token.signed.as_bytes();
+        match algorithm.hash() {
             Some(hash) => {
                 let key = self.key.of(secret)?;
                 let expected = hash.hmac(&key.bytes, &[message.into()]);
-                Ok((parts.signature.ct_eq(&expected).into(), key.name))
+                Ok((token.signature.ct_eq(&expected).into(), key.name))
             }
             None => {
-                let signature = std::iter::once(&parts.signature[..]);
-                Ok((parts.algorithm.public_key().verifies(secret, message, signature)?, None))
+                let signature = std::iter::once(&token.signature[..]);
+                Ok((algorithm.public_key().verifies(secret, message, signature)?, None))
             }
         }
     }
@@ -248,21 +236,18 @@ impl Jwt {
         if let Some((name, url)) = self.url {
             claims[name] = url.of(unsigned.url).into();
         }
-        let encode = |value: &Value| BASE64_URL_SAFE_NO_PAD.encode(value.to_string());
         let mut head = json!({"alg": algorithm.name(), "typ": "JWT"});
         if held.is_some() {
             head["kid"] = "hookgate".into();
         }
-        let signed = format!("{}.{}", encode(&head), encode(&claims));
-        let signature = match algorithm.hash() {
+        let token = Token::write(&head, &claims, |signed| match algorithm.hash() {
             None if let Some(held) = held => {
-                held.keys.ok_or(SignError::NotSignable)?.sign(algorithm.public_key(), signed.as_bytes())?
+                held.keys.ok_or(SignError::NotSignable)?.sign(algorithm.public_key(), signed)
             }
-            Some(hash) => hash.hmac(&key.bytes, &[signed.as_bytes().into()]).into_vec(),
-            None => algorithm.public_key().sign(secret, signed.as_bytes())?,
-        };
-        let token = format!("{prefix}{signed}.{}", BASE64_URL_SAFE_NO_PAD.encode(signature));
-        Ok([(header, token)].into_iter().collect())
+            Some(hash) => Ok(hash.hmac(&key.bytes, &[signed.into()]).into_vec()),
+            None => algorithm.public_key().sign(secret, signed),
+        })?;
+        Ok([(header, format!("{prefix}{token}"))].into_iter().collect())
     }
 
     pub(super) fn check_secret(&self, secret: &Secret) -> Result<(), SecretError> {
