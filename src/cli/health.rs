@@ -2,11 +2,16 @@
 
 use std::time::Duration;
 
-use reqwest::{Response, Url};
+use bytes::Bytes;
+use http::{Method, Response};
+use reqwest::Url;
 use serde_json::{Value, json};
 
 use hookgate_base::error::with_causes;
 use hookgate_config::{ServerSettings, Settings};
+use hookgate_net::dialer::Dialer;
+use hookgate_net::http::caller::{Limits, request};
+use hookgate_operations::terminal::client::caller;
 use hookgate_operations::terminal::exit::{Exit, Failure};
 use hookgate_operations::terminal::table::sanitize;
 use hookgate_operations::terminal::{Invocation, local_url};
@@ -26,7 +31,7 @@ pub(super) struct Args {
 
 pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure> {
     let (path, state) = if args.live { ("/healthz", "alive") } else { ("/readyz", "ready") };
-    let asked = async { judge(ask(&listeners(&Settings::server_of(&invocation.options)?), path).await?).await };
+    let asked = async { ask(&listeners(&Settings::server_of(&invocation.options)?), path).await };
     let verdict = asked.await;
     invocation.screen.value(&json!({ "ok": verdict.is_ok() }));
     verdict?;
@@ -49,20 +54,18 @@ fn listeners(server: &ServerSettings) -> Vec<Url> {
     server.operator_listener().map(local_url).into_iter().chain(public).collect()
 }
 
-async fn ask(listeners: &[Url], path: &str) -> Result<Response, Failure> {
+async fn ask(listeners: &[Url], path: &str) -> Result<(), Failure> {
     // The certificate is for the public name, not for loopback. The request holds no secret.
-    let http = reqwest::Client::builder().no_proxy().tls_danger_accept_invalid_certs(true).timeout(TIME_LIMIT);
-    let http = http.redirect(reqwest::redirect::Policy::none()).build();
-    let http =
-        http.map_err(|error| Failure::no(format!("the HTTP client can't be created: {}", with_causes(&error))))?;
+    let dialer = Dialer::trusting_anybody();
     for listener in listeners {
         let mut url = listener.clone();
         url.set_path(path);
-        match http.get(url).send().await {
-            Ok(response) => return Ok(response),
-            Err(error) if error.is_connect() && !error.is_timeout() => {}
+        let http = caller(&url, Limits::within(TIME_LIMIT), &dialer)?;
+        match async { http.call(request(Method::GET, &url).body(())?).await }.await {
+            Ok(response) => return judge(&url, &response),
+            Err(error) if error.is_connect() => {}
             Err(error) => {
-                let cause = with_causes(&error.without_url());
+                let cause = with_causes(&error);
                 return Err(Failure::no(format!("the gateway at {listener} does not answer: {cause}"))
                     .advise("it may still be starting: see its log"));
             }
@@ -77,10 +80,9 @@ async fn ask(listeners: &[Url], path: &str) -> Result<Response, Failure> {
     ))
 }
 
-async fn judge(response: Response) -> Result<(), Failure> {
-    let url = response.url().clone();
+fn judge(url: &Url, response: &Response<Bytes>) -> Result<(), Failure> {
     let status = response.status();
-    let answer: Value = response.json().await.unwrap_or_default();
+    let answer: Value = serde_json::from_slice(response.body()).unwrap_or_default();
     if status.is_success() && (answer["ready"] == true || answer["status"] == "ok") {
         return Ok(());
     }

@@ -8,6 +8,7 @@ use std::time::Instant;
 
 use chrono::{TimeDelta, Utc};
 use hookgate_providers::{Headers, Provider, Secret, Unsigned, find, resign};
+use http::Method;
 use reqwest::Url;
 use serde_json::json;
 use uuid::Uuid;
@@ -18,6 +19,7 @@ use hookgate_base::error::with_causes;
 use hookgate_base::headers::{HeaderPattern, is_kept};
 use hookgate_config::internal::*;
 use hookgate_config::{Name, is_of_a_hop, parse_duration};
+use hookgate_net::http::caller::{Caller, request};
 use hookgate_operations::api::masking::HeaderLine;
 use hookgate_operations::features::deliveries::api::{Delivery, DeliveryState};
 use hookgate_operations::features::sources::api::SourceDetail;
@@ -70,7 +72,7 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
     let source = api.get::<SourceDetail>(&format!("sources/{}", args.source), &[]).await?;
     let listener = Listener {
         api,
-        http: client::http()?,
+        http: client::http(&args.to)?,
         to: args.to.clone(),
         signer: signer(invocation, args, &source)?,
         keep: args.keep_header.clone(),
@@ -121,7 +123,7 @@ fn signer(invocation: &Invocation, args: &Args, detail: &SourceDetail) -> Result
 
 struct Listener {
     api: Client,
-    http: reqwest::Client,
+    http: Caller,
     to: Url,
     signer: Option<(Provider, Secret)>,
     keep: Vec<HeaderPattern>,
@@ -169,15 +171,15 @@ impl Listener {
         }
         let mut is_told = false;
         loop {
-            let mut request = self.http.post(self.to.clone()).body(body.clone());
+            let mut request = request(Method::POST, &self.to);
             for (name, value) in headers.iter() {
                 request = request.header(name, value);
             }
             let begun = Instant::now();
-            let answer = request.send().await;
+            let answer = async { self.http.status(request.body(body.clone())?).await }.await;
             let took = begun.elapsed().as_secs_f64() * 1000.0;
             match answer {
-                Ok(answer) => return Ok((Some(answer.status().as_u16()), took)),
+                Ok(status) => return Ok((Some(status.as_u16()), took)),
                 Err(error) if error.is_connect() => {
                     if !is_told {
                         print_stderr(format!("nothing listens at {}; retrying until it accepts connections", self.to));
@@ -185,7 +187,7 @@ impl Listener {
                     is_told = true;
                 }
                 Err(error) => {
-                    print_stderr(format!("{} gave no answer to {id}: {}", self.to, with_causes(&error.without_url())));
+                    print_stderr(format!("{} gave no answer to {id}: {}", self.to, with_causes(&error)));
                     return Ok((None, took));
                 }
             }

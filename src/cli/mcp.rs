@@ -4,10 +4,11 @@
 //! of standard output. <https://modelcontextprotocol.io/specification/2026-07-28/basic/transports>
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
-use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use reqwest::Url;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
@@ -16,6 +17,9 @@ use tokio::time::Instant;
 
 use hookgate_base::backoff::Backoff;
 use hookgate_base::error::with_causes;
+use hookgate_net::dialer::Dialer;
+use hookgate_net::http::caller::{CallError, Caller, Limits, request};
+use hookgate_operations::terminal::client::caller;
 use hookgate_operations::terminal::exit::{Exit, Failure};
 use hookgate_operations::terminal::{Invocation, print_stderr};
 
@@ -49,7 +53,7 @@ pub(super) struct Args {
 }
 
 pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure> {
-    let gateway = Gateway { http: client(invocation, args)?, url: args.url.clone() };
+    let gateway = gateway(invocation, args)?;
     let mut lines = BufReader::new(tokio::io::stdin()).split(b'\n');
     let mut output = tokio::io::stdout();
     let mut relays: JoinSet<(String, Value)> = JoinSet::new();
@@ -100,7 +104,7 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
     Ok(Exit::Done)
 }
 
-fn client(invocation: &Invocation, args: &Args) -> Result<reqwest::Client, Failure> {
+fn gateway(invocation: &Invocation, args: &Args) -> Result<Gateway, Failure> {
     if !matches!(args.url.scheme(), "http" | "https") {
         return Err(Failure::usage(
             "the URL must begin with http:// or https://, as in http://127.0.0.1:8080/mcp/payments",
@@ -128,15 +132,16 @@ fn client(invocation: &Invocation, args: &Args) -> Result<reqwest::Client, Failu
     }
     headers.insert(ACCEPT, HeaderValue::from_static("application/json, text/event-stream"));
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    let http = reqwest::Client::builder().default_headers(headers).no_proxy().timeout(TIME_LIMIT);
-    let http = http.connect_timeout(Duration::from_secs(5)).redirect(reqwest::redirect::Policy::none()).build();
-    http.map_err(|error| Failure::no(format!("the HTTP client can't be created: {}", with_causes(&error))))
+    let limits = Limits { connecting: Duration::from_secs(5), ..Limits::within(TIME_LIMIT) };
+    Ok(Gateway { http: Arc::new(caller(&args.url, limits, &Dialer::direct())?), url: args.url.clone(), headers })
 }
 
 #[derive(Clone)]
 struct Gateway {
-    http: reqwest::Client,
+    http: Arc<Caller>,
     url: Url,
+    /// Those of every request.
+    headers: HeaderMap,
 }
 
 impl Gateway {
@@ -145,7 +150,7 @@ impl Gateway {
         let params = &message["params"];
         let method = message["method"].as_str();
         let version = params["_meta"][VERSION].as_str().or(agreed.as_deref()).filter(|_| method != Some("initialize"));
-        let mut headers = HeaderMap::new();
+        let mut headers = self.headers.clone();
         for (header, text) in
             [("mcp-protocol-version", version), ("mcp-method", method), ("mcp-name", params["name"].as_str())]
         {
@@ -165,7 +170,7 @@ impl Gateway {
                     format!("it answers {status}")
                 }
                 Ok((status, None)) => break refusal(status),
-                Err(error) => with_causes(&error.without_url()),
+                Err(error) => with_causes(&error),
             };
             let pause = PAUSES.delay(pauses);
             if Instant::now() + pause > end {
@@ -182,11 +187,12 @@ impl Gateway {
     }
 
     /// Returns the status, and the body if it is a message of JSON-RPC.
-    async fn post(&self, headers: HeaderMap, line: Vec<u8>) -> reqwest::Result<(StatusCode, Option<Value>)> {
-        let response = self.http.post(self.url.clone()).headers(headers).body(line).send().await?;
-        let status = response.status();
-        let answer = serde_json::from_slice::<Value>(&response.bytes().await?).ok();
-        Ok((status, answer.filter(|answer| answer["jsonrpc"] == "2.0")))
+    async fn post(&self, headers: HeaderMap, line: Vec<u8>) -> Result<(StatusCode, Option<Value>), CallError> {
+        let mut request = request(Method::POST, &self.url).body(line)?;
+        request.headers_mut().extend(headers);
+        let response = self.http.call(request).await?;
+        let answer = serde_json::from_slice::<Value>(response.body()).ok();
+        Ok((response.status(), answer.filter(|answer| answer["jsonrpc"] == "2.0")))
     }
 }
 

@@ -63,7 +63,7 @@ impl Program {
     }
 
     pub(super) fn proxies(&self, config: &Settings) -> Result<BTreeMap<Name, Arc<Proxy>>, Error> {
-        let dialer = Dialer::new(Resolver::of_operators(&config.outbound.allow, self.names.clone()));
+        let dialer = Dialer::of(&config.outbound, Resolver::of_operators(&config.outbound.allow, self.names.clone()));
         proxy::configured(config, &dialer).map_err(Error::contradiction)
     }
 
@@ -83,7 +83,7 @@ impl Program {
     /// same name.
     fn all_handlers(&self, config: &Settings, remarks: &mut Vec<Problem>) -> Result<Vec<Handler>, Error> {
         let mut handlers = self.handlers.clone();
-        let dialer = Dialer::new(Resolver::of_operators(&config.outbound.allow, self.names.clone()));
+        let dialer = Dialer::of(&config.outbound, Resolver::of_operators(&config.outbound.allow, self.names.clone()));
         let schemes = forward::OwnSchemes::of(config);
         for forward in &config.forwards {
             handlers.push(

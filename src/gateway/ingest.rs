@@ -178,7 +178,7 @@ async fn ingest(
         quarantine,
         answers: Arc::clone(answers),
         commands,
-        keys: KeyStore::new(Outbound::new(test_server)),
+        keys: KeyStore::new(Outbound::new(&config.outbound, test_server)),
         circles: hops::Alarm::default(),
         uses: Arc::default(),
         tracer: tracer.clone(),

@@ -123,11 +123,11 @@ pub(super) async fn start(
     let sources = Arc::new(Sources::new(&config));
     let resolver = Resolver::of_operators(&config.outbound.allow, program.names.clone());
     let repair = Arc::new(Scheduler::new(pools.operator.clone(), &config, &resolver));
-    let tracer =
-        Tracer::new(&config.traces, &hookgate_net::dialer::Dialer::new(resolver.clone())).map(|(tracer, sending)| {
-            running.at_once(sending);
-            tracer
-        });
+    let dialer = hookgate_net::dialer::Dialer::of(&config.outbound, resolver);
+    let tracer = Tracer::new(&config.traces, &dialer).map(|(tracer, sending)| {
+        running.at_once(sending);
+        tracer
+    });
     let process = Arc::new(ProcessState {
         #[cfg(feature = "mcp")]
         tools: Arc::new(hookgate_proxy::mcp::Tools::new(&config)),

@@ -55,7 +55,7 @@ fn of_bucket_log(url: &BucketUrl, pools: &Pools) -> std::sync::Arc<Ownership> {
 }
 
 fn open(url: &BucketUrl, config: &Settings) -> Result<Bucket, Error> {
-    Bucket::open(url, &config.s3).map_err(|why| Error::contradiction(format!("`intake.url`: {why}")))
+    Bucket::open(url, &config.s3, &config.outbound).map_err(|why| Error::contradiction(format!("`intake.url`: {why}")))
 }
 
 /// Opens the bucket of the intake log, if there is one.

@@ -11,13 +11,12 @@ mod variables;
 use std::path::Path;
 
 use reqwest::Url;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
 
+use super::forward::has_certificates;
 use super::reader::{Entry, Reader, Stop};
 use super::value::{Shown, Value};
-use super::{Secret, has_credentials, read_utf8};
-pub use chain::{Authorization, Credentials, Keys};
+use super::{ForwardTls, Secret, has_credentials, read_utf8, trusting};
+pub use chain::{Authorization, Credentials, Keys, Role};
 pub use profile::Profile;
 pub(crate) use variables::Variables;
 
@@ -42,7 +41,7 @@ pub struct Access {
     pub region: String,
     pub credentials: Credentials,
     /// The authorities that replace the system's.
-    pub authorities: Option<Vec<CertificateDer<'static>>>,
+    pub authorities: Option<ForwardTls>,
 }
 
 /// A setting's value, and how a message calls the place where it is set.
@@ -139,12 +138,12 @@ fn content((path, place): Found) -> Result<Found, String> {
     }
 }
 
-fn certificates((pem, place): Found) -> Result<Vec<CertificateDer<'static>>, String> {
-    let all: Result<Vec<_>, _> =
-        CertificateDer::pem_slice_iter(pem.trim_start_matches('\u{feff}').as_bytes()).collect();
-    all.ok()
-        .filter(|all| !all.is_empty())
-        .ok_or_else(|| format!("{place} is not a PEM certificate: it must begin with -----BEGIN CERTIFICATE-----"))
+fn certificates((pem, place): Found) -> Result<ForwardTls, String> {
+    let pem = pem.trim_start_matches('\u{feff}');
+    if !has_certificates(pem.as_bytes()) {
+        return Err(format!("{place} is not a PEM certificate: it must begin with -----BEGIN CERTIFICATE-----"));
+    }
+    Ok(trusting(pem.to_owned()))
 }
 
 /// The id of an access key, or of an OAuth2 client. It is no secret, so it may be written in the file. It is hidden

@@ -44,8 +44,8 @@ pub use retry_safety::{Method, Repeats, with_key};
 pub(crate) use rules::Form;
 pub use rules::Rules;
 pub use signing::Signing;
-pub use transport::{Connection, ForwardTls, Http2};
-pub(super) use transport::{Proxy, ProxyLogin};
+pub use transport::{Connection, ForwardTls, Http2, trusting};
+pub(super) use transport::{Proxy, ProxyLogin, has_certificates};
 use written::WrittenForward;
 
 settings! {

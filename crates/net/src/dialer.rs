@@ -1,4 +1,4 @@
-//! What all forwards share to make connections: the resolver, and the trust for TLS.
+//! What all outgoing connections share: the resolver, the trust for TLS, and the defaults of `[outbound]`.
 //!
 //! `openssl req -x509` marks a self-signed certificate as a CA. The standard verifier rejects a CA certificate as a
 //! server certificate, even if it is explicitly trusted. This verifier accepts such a certificate if it is listed in
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::CryptoProvider;
+use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
@@ -23,7 +23,7 @@ use tokio_rustls::TlsConnector;
 
 use crate::failure::{BoxError, left};
 use hookgate_base::outbound::Resolver;
-use hookgate_config::{Connection, ForwardTls};
+use hookgate_config::{Connection, ForwardTls, OutboundSettings};
 
 /// The interval between TCP keepalive probes on an idle connection, so that firewalls keep the connection open and a
 /// dead peer is noticed.
@@ -36,19 +36,40 @@ impl<S: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for S {}
 
 /// The forwards of one configuration share a dialer. A reload makes a new one, and so reads the system's certificates
 /// again.
+#[derive(Debug, Clone)]
 pub struct Dialer {
     /// Resolves a destination's name, and refuses addresses that are not allowed.
     pub resolver: Resolver,
+    pub(crate) outbound: Option<Arc<OutboundSettings>>,
     provider: Arc<CryptoProvider>,
     /// Trusts the system's root certificates. They are read on first use, because a system may have none.
-    system: OnceLock<Arc<dyn ServerCertVerifier>>,
+    system: Arc<OnceLock<Arc<dyn ServerCertVerifier>>>,
 }
 
 impl Dialer {
-    pub fn new(resolver: Resolver) -> Arc<Self> {
+    /// The dialer for a gateway's calls, which heed the proxy and the certificates of `outbound`.
+    pub fn of(outbound: &OutboundSettings, resolver: Resolver) -> Arc<Self> {
+        Arc::new(Self { resolver, outbound: Some(Arc::new(outbound.clone())), ..Self::direct() })
+    }
+
+    /// A dialer that heeds nothing of `[outbound]`: for commands, and for the metadata services of this machine.
+    pub fn direct() -> Self {
         let provider = CryptoProvider::get_default().cloned();
         let provider = provider.unwrap_or_else(|| Arc::new(rustls::crypto::ring::default_provider()));
-        Arc::new(Self { resolver, provider, system: OnceLock::new() })
+        Self { resolver: Resolver::unrestricted(), outbound: None, provider, system: Arc::default() }
+    }
+
+    /// Like [`Self::direct`], but accepts every certificate. Only for requests that hold no secret.
+    pub fn trusting_anybody() -> Self {
+        let dialer = Self::direct();
+        let algorithms = dialer.provider.signature_verification_algorithms;
+        dialer.system.get_or_init(|| Arc::new(OwnAuthority { usual: None, named: Vec::new(), algorithms }));
+        dialer
+    }
+
+    /// The dialer for buckets and for AWS's services that hand out credentials.
+    pub(crate) fn for_aws(&self) -> Self {
+        Self { resolver: self.resolver.with_private(), ..self.clone() }
     }
 
     /// The addresses of `host` that `outbound` allows: at least one. `host` is a name or an address, as in a URL.
@@ -79,8 +100,9 @@ impl Dialer {
     }
 
     /// Builds a forward's TLS configuration. If `ca` is set, it replaces the system's root certificates, so that only
-    /// the operator's own CA can vouch for the destination.
+    /// the operator's own CA can vouch for the destination. Without `tls`, `outbound.tls` applies.
     pub fn tls(&self, tls: Option<&ForwardTls>) -> Result<ClientConfig, BoxError> {
+        let tls = tls.or_else(|| self.outbound.as_ref()?.tls.as_ref());
         let verifier = match tls.and_then(|tls| tls.ca.as_ref()) {
             Some(ca) => Arc::new(OwnAuthority::new(ca.expose().as_bytes(), &self.provider)?),
             None => self.system()?,
@@ -127,8 +149,10 @@ async fn reach(addresses: Vec<SocketAddr>, deadline: Instant) -> Result<TcpStrea
 
 #[derive(Debug)]
 struct OwnAuthority {
-    usual: Arc<WebPkiServerVerifier>,
+    /// `None` accepts every certificate.
+    usual: Option<Arc<WebPkiServerVerifier>>,
     named: Vec<CertificateDer<'static>>,
+    algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl OwnAuthority {
@@ -139,7 +163,7 @@ impl OwnAuthority {
             roots.add(certificate.clone())?;
         }
         let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider)).build()?;
-        Ok(Self { usual, named })
+        Ok(Self { usual: Some(usual), named, algorithms: provider.signature_verification_algorithms })
     }
 }
 
@@ -152,8 +176,8 @@ impl ServerCertVerifier for OwnAuthority {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let judged = self.usual.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);
-        match judged {
+        let Some(usual) = &self.usual else { return Ok(ServerCertVerified::assertion()) };
+        match usual.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now) {
             // Accept a CA certificate as the server's certificate if `tls.ca` lists it. The standard verifier has
             // already checked the dates, so only the host name is left to check.
             Err(Error::InvalidCertificate(CertificateError::Other(why)))
@@ -173,7 +197,7 @@ impl ServerCertVerifier for OwnAuthority {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.usual.verify_tls12_signature(message, certificate, signed)
+        rustls::crypto::verify_tls12_signature(message, certificate, signed, &self.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -182,10 +206,10 @@ impl ServerCertVerifier for OwnAuthority {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.usual.verify_tls13_signature(message, certificate, signed)
+        rustls::crypto::verify_tls13_signature(message, certificate, signed, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.usual.supported_verify_schemes()
+        self.algorithms.supported_schemes()
     }
 }

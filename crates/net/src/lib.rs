@@ -2,8 +2,8 @@
 //!
 //! Promises:
 //!
-//! - A destination is reached only at addresses that `outbound` allows, and only through the proxy in the
-//!   configuration.
+//! - Every HTTP request of a gateway is sent by one client. A server is reached only at addresses that `outbound`
+//!   allows, and only through the proxy in the configuration.
 //! - A request that may have reached a destination is not sent again here, and no redirect is followed.
 //! - A failure says whether anything may have been sent, so that the caller knows whether a retry is safe.
 

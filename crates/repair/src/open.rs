@@ -29,7 +29,12 @@ pub fn check(source: &SourceSettings, settings: &Settings, resolver: Resolver) -
         return open(source, settings, resolver).map(drop);
     };
     let url = repair.api_url.as_ref().map_or("https://unknown.invalid", |url| url.as_str());
-    Client::new(Url::parse(url).map_err(|why| why.to_string())?, repair.connection(), &Dialer::new(resolver)).map(drop)
+    Client::new(
+        Url::parse(url).map_err(|why| why.to_string())?,
+        repair.connection(),
+        &Dialer::of(&settings.outbound, resolver),
+    )
+    .map(drop)
 }
 
 /// Makes no request, and needs no database. The result keeps to the provider's rates, or to `repair.rate`, and holds
@@ -49,7 +54,7 @@ pub fn open(source: &SourceSettings, settings: &Settings, resolver: Resolver) ->
         judge(Controller::Operator, address, &settings.outbound.allow)
             .map_err(|unexpected| format!("`repair.api_url` {unexpected}"))?;
     }
-    let client = Client::new(url, repair.connection(), &Dialer::new(resolver))?;
+    let client = Client::new(url, repair.connection(), &Dialer::of(&settings.outbound, resolver))?;
     let api = (kind.open)(repair, client.clone());
     let mut abilities = api.abilities();
     let lacks = match repair.method {

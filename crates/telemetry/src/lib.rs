@@ -63,8 +63,21 @@ pub enum TelemetryError {
 /// Crates whose `debug` and `trace` logs are suppressed, because those logs may contain request data. Some of these
 /// crates log no such data today. They are listed because another dependency in the build could select a version or
 /// feature that logs it.
-const CARRIERS: [&str; 10] =
-    ["axum", "h2", "hyper", "hyper_rustls", "hyper_util", "reqwest", "rustls", "sqlx", "tokio_rustls", "tower"];
+const CARRIERS: [&str; 13] = [
+    "axum",
+    "h2",
+    "hyper",
+    "hyper_rustls",
+    "hyper_util",
+    "reqsign_aws_core",
+    "reqsign_aws_v4",
+    "reqsign_core",
+    "reqwest",
+    "rustls",
+    "sqlx",
+    "tokio_rustls",
+    "tower",
+];
 /// The log target of notices from database triggers and functions. These notices may contain row data.
 const NOTICES: &str = "sqlx::postgres::notice";
 /// The NATS client's log target. Its lines are suppressed, because a job's failed attempt already records the

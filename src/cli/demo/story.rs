@@ -15,6 +15,7 @@ use super::stand_in::StandIn;
 use super::verdict::{Repair, RequestKind, Sent};
 use crate::cli::sample::{Signed, Wish, signed};
 use crate::cli::send;
+use hookgate_net::http::caller::Caller;
 use hookgate_operations::features::deliveries::api::{Attempt, AttemptOutcome, Delivery, DeliveryState};
 use hookgate_operations::features::quarantine::api::RecentRefusals;
 use hookgate_operations::terminal::client::{self, Client};
@@ -36,7 +37,7 @@ const ASK_AGAIN: Duration = Duration::from_secs(2);
 /// Sends the demo's webhooks and prints a live timeline, built from the gateway's responses and the operator API.
 pub(super) struct Story {
     screen: Screen,
-    http: reqwest::Client,
+    http: Caller,
     ingest: Url,
     api: Client,
     begun: DateTime<Utc>,
@@ -46,7 +47,7 @@ pub(super) struct Story {
 
 impl Story {
     pub(super) fn new(screen: Screen, ingest: Url, api: Client) -> Result<Self, Failure> {
-        let http = client::http()?;
+        let http = client::http(&ingest)?;
         Ok(Self { screen, http, ingest, api, begun: Utc::now(), sent: Vec::new(), told: HashSet::new() })
     }
 
@@ -218,6 +219,7 @@ fn describe_attempt(attempt: &Attempt) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use hookgate_net::http::caller::Caller;
     use hookgate_operations::features::deliveries::samples;
 
     #[test]

@@ -7,7 +7,8 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use hookgate_providers::{Provider, Secret as Key, SignError};
-use reqwest::{StatusCode, Url};
+use http::{Method, StatusCode};
+use reqwest::Url;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -15,6 +16,7 @@ use super::sample::{Signed, Wish, signed};
 use super::{named_source, providers};
 use hookgate_base::error::with_causes;
 use hookgate_config::{Mode, Settings, SourceSettings, declared_name, is_endpoint};
+use hookgate_net::http::caller::{self, CallError, Caller};
 use hookgate_operations::features::endpoints::api::EndpointShown;
 use hookgate_operations::terminal::client::{Api, Client};
 use hookgate_operations::terminal::exit::{Exit, Failure};
@@ -123,7 +125,7 @@ struct Plan<'a> {
 
 impl Plan<'_> {
     async fn carry_out(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let http = client::http()?;
+        let http = client::http(&self.to)?;
         let mut shown = Vec::new();
         let mut as_told = true;
         let (mut id, mut request) = self.request()?;
@@ -173,7 +175,7 @@ impl Plan<'_> {
     }
 
     async fn shake_hands(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let http = client::http()?;
+        let http = client::http(&self.to)?;
         let verify_token = self.source.secrets.iter().find_map(|secret| secret.expose().strip_prefix("verify:"));
         let wish = handshake_requests::Wish {
             provider: &self.source.provider,
@@ -214,26 +216,26 @@ fn below(base: &Url, path: &str) -> Result<Url, Failure> {
 }
 
 /// Sends the request as it is and waits for the answer.
-pub(super) async fn post(http: &reqwest::Client, to: &Url, request: Signed) -> Result<GatewayResponse, Failure> {
-    let lost = |error: reqwest::Error| {
-        Failure::new(Exit::Unreachable, format!("{} does not answer: {}", host(to), with_causes(&error.without_url())))
+pub(super) async fn post(http: &Caller, to: &Url, request: Signed) -> Result<GatewayResponse, Failure> {
+    let lost = |error: CallError| {
+        Failure::new(Exit::Unreachable, format!("{} does not answer: {}", host(to), with_causes(&error)))
             .advise("start the gateway with `hookgate dev`, or say where to post with --to URL")
     };
-    let method = reqwest::Method::from_bytes(request.method.as_bytes()).unwrap_or(reqwest::Method::POST);
-    let mut to = to.clone();
+    let method = Method::from_bytes(request.method.as_bytes()).unwrap_or(Method::POST);
+    let mut url = to.clone();
     if let Some(query) = request.query.strip_prefix('?') {
-        to.set_query(Some(query));
+        url.set_query(Some(query));
     }
-    let mut post = http.request(method, to).body(request.body);
+    let mut post = caller::request(method, &url);
     for (name, value) in request.headers.iter() {
         post = post.header(name, value);
     }
     let begun = Instant::now();
-    let response = post.send().await.map_err(lost)?;
+    let response = async { http.call(post.body(request.body)?).await }.await.map_err(lost)?;
     let status = response.status();
     let delivery = response.headers().get("hookgate-delivery-id");
     let delivery = delivery.and_then(|id| id.to_str().ok()).map(str::to_owned);
-    let body = response.text().await.map_err(lost)?;
+    let body = String::from_utf8_lossy(response.body()).into_owned();
     Ok(GatewayResponse { status, body, delivery, took: begun.elapsed() })
 }
 

@@ -40,7 +40,7 @@ pub mod work;
 
 use std::path::Path;
 
-pub use hookgate_testkit::{postgres, s3, skipped};
+pub use hookgate_testkit::{postgres, s3, skipped, tunnel};
 
 /// The top folder of the repository.
 pub fn repository() -> &'static Path {

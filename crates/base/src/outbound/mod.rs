@@ -14,9 +14,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use reqwest::dns::{Addrs, Name, Resolve, Resolving};
-
-pub use moves::{FollowingClient, RECHECK, Renewable, is_address};
+pub use moves::{RECHECK, Renewable, is_address};
 pub use network::Network;
 use place::HostKind;
 
@@ -89,18 +87,41 @@ pub struct Resolver {
     controller: fn(&str) -> Controller,
     allow: Arc<[Network]>,
     names: Option<Names>,
+    /// Where every name leads in a test, whatever the rules say.
+    always: Option<SocketAddr>,
 }
 
 impl Resolver {
     /// Creates a resolver for destinations that the operator configured.
     pub fn of_operators(allow: &[Network], names: Option<Names>) -> Self {
-        Self { controller: Controller::of, allow: allow.into(), names }
+        Self { controller: Controller::of, allow: allow.into(), names, always: None }
     }
 
     /// Creates a resolver for outgoing requests that a webhook's sender can trigger, such as key fetches. The resolver
     /// allows only public addresses.
     pub fn of_strangers() -> Self {
-        Self { controller: |_| Controller::Owner, allow: Arc::default(), names: None }
+        Self { controller: |_| Controller::Owner, ..Self::of_operators(&[], None) }
+    }
+
+    /// Creates a resolver that refuses nothing: for what a user types after a command, and for metadata services.
+    pub fn unrestricted() -> Self {
+        let everybody: Vec<Network> = ["0.0.0.0/0", "::/0"].iter().filter_map(|all| all.parse().ok()).collect();
+        Self::of_operators(&everybody, None)
+    }
+
+    /// Creates a resolver for tests, which leads every name to one address and port.
+    pub fn always(at: SocketAddr) -> Self {
+        Self { always: Some(at), ..Self::of_strangers() }
+    }
+
+    /// Also lets any name lead to a private address, as those of AWS's services do behind a VPC endpoint.
+    pub fn with_private(&self) -> Self {
+        Self { controller: |_| Controller::Operator, ..self.clone() }
+    }
+
+    /// The resolver for a proxy. The operator has named it, whoever has chosen the address behind it.
+    pub fn of_proxy(&self, allow: &[Network]) -> Self {
+        Self::of_operators(allow, self.names.clone())
     }
 
     async fn look_up(&self, name: &str) -> io::Result<Vec<SocketAddr>> {
@@ -124,6 +145,9 @@ impl Resolver {
         &self,
         name: &str,
     ) -> Result<Vec<SocketAddr>, Box<dyn std::error::Error + Send + Sync>> {
+        if let Some(at) = self.always {
+            return Ok(vec![at]);
+        }
         let mut why: Box<dyn std::error::Error + Send + Sync> = "the name has no address".into();
         let mut right = Vec::new();
         for address in self.look_up(name).await? {
@@ -133,13 +157,6 @@ impl Resolver {
             }
         }
         if right.is_empty() { Err(why) } else { Ok(right) }
-    }
-}
-
-impl Resolve for Resolver {
-    fn resolve(&self, name: Name) -> Resolving {
-        let resolver = self.clone();
-        Box::pin(async move { Ok(Box::new(resolver.right_addresses(name.as_str()).await?.into_iter()) as Addrs) })
     }
 }
 

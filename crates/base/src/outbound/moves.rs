@@ -8,7 +8,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use reqwest::{Client, Response};
 use tokio::time::Instant;
 
 use super::Resolver;
@@ -78,37 +77,6 @@ impl<T: Send + Sync + 'static> Renewable<T> {
                 this.current.store(Arc::new(new));
             }
             *locked(&this.due) = Some(Instant::now() + this.recheck);
-        });
-    }
-}
-
-/// A reqwest client for one host, which follows the host's name.
-#[derive(Clone)]
-pub struct FollowingClient {
-    client: Arc<Renewable<Client>>,
-    resolver: Resolver,
-    build: Arc<dyn Fn() -> reqwest::Result<Client> + Send + Sync>,
-}
-
-impl FollowingClient {
-    pub fn new(
-        resolver: Resolver,
-        build: impl Fn() -> reqwest::Result<Client> + Send + Sync + 'static,
-    ) -> reqwest::Result<Self> {
-        Ok(Self { client: Renewable::new(build()?, &resolver), resolver, build: Arc::new(build) })
-    }
-
-    pub fn current(&self) -> Arc<Client> {
-        self.client.current()
-    }
-
-    /// Call this with each response, which shows the address that is in use.
-    pub fn answered(&self, response: &Response) {
-        self.client.check_if_due(|| {
-            let this = self.clone();
-            let host = response.url().host_str().unwrap_or_default().to_owned();
-            let used = response.remote_addr().map(|peer| peer.ip());
-            async move { this.resolver.has_moved(&host, used.as_slice()).await.then(|| (this.build)().ok()).flatten() }
         });
     }
 }

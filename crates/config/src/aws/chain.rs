@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use reqwest::Url;
 use secrecy::SecretString;
 
-use super::{KeyId, Profile, Surroundings, Written, endpoint, host};
+use super::{KeyId, Profile, Surroundings, Variables, Written, endpoint, host};
 use crate::Secret;
 
 /// An access key.
@@ -45,14 +45,31 @@ pub enum Credentials {
         keys: Keys,
     },
     Variables(Keys),
-    /// <https://docs.aws.amazon.com/sdkref/latest/guide/feature-assume-role-credentials.html>
     WebIdentity {
-        role: String,
+        role: Role,
         token_file: String,
-        session: String,
-        sts: Url,
     },
     Profile(Profile),
+    /// A role that is assumed with the credentials of `source`.
+    Assumed {
+        role: Role,
+        source: Box<Self>,
+        external_id: Option<String>,
+        seconds: Option<u32>,
+    },
+    /// <https://docs.aws.amazon.com/sdkref/latest/guide/feature-sso-credentials.html>. The URLs replace Amazon's.
+    Sso {
+        profile: Profile,
+        home: PathBuf,
+        portal: Option<Url>,
+        oidc: Option<Url>,
+    },
+    /// <https://docs.aws.amazon.com/sdkref/latest/guide/feature-process-credentials.html>
+    Process {
+        profile: Profile,
+        command: SecretString,
+        variables: Variables,
+    },
     /// <https://docs.aws.amazon.com/sdkref/latest/guide/feature-container-credentials.html>
     Container {
         url: Url,
@@ -60,6 +77,26 @@ pub enum Credentials {
     },
     /// <https://docs.aws.amazon.com/sdkref/latest/guide/feature-imds-credentials.html>
     Instance(Url),
+}
+
+/// <https://docs.aws.amazon.com/sdkref/latest/guide/feature-assume-role-credentials.html>
+#[derive(Debug, Clone)]
+pub struct Role {
+    pub arn: String,
+    pub session: String,
+    pub sts: Url,
+}
+
+impl Role {
+    fn new(arn: &str, profile: Option<&Profile>, around: &Surroundings<'_>, region: &str) -> Result<Self, String> {
+        let session = around.variables.get("AWS_ROLE_SESSION_NAME")?.or_else(|| profile?.get("role_session_name"));
+        let amazon = || endpoint("the region", &format!("https://{}", host("sts", region)));
+        Ok(Self {
+            arn: arn.to_owned(),
+            session: session.unwrap_or("hookgate").to_owned(),
+            sts: around.endpoint("sts")?.map_or_else(amazon, Ok)?,
+        })
+    }
 }
 
 /// The value of the header `Authorization` for a container's agent.
@@ -74,17 +111,16 @@ impl fmt::Display for Credentials {
         match self {
             Self::Options { section, .. } => write!(f, "`{section}.access_key_id` and `{section}.secret_access_key`"),
             Self::Variables(_) => f.write_str("AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"),
-            Self::WebIdentity { role, .. } => write!(f, "the web identity for the role {role}"),
+            Self::WebIdentity { role, .. } => write!(f, "the web identity for the role {}", role.arn),
             Self::Profile(profile) => write!(f, "{profile}"),
+            Self::Assumed { role, source, .. } => write!(f, "the role {} (assumed with {source})", role.arn),
+            Self::Sso { profile, .. } => write!(f, "the SSO login of {profile}"),
+            Self::Process { profile, .. } => write!(f, "the `credential_process` of {profile}"),
             Self::Container { .. } => f.write_str("the container's role"),
             Self::Instance(_) => f.write_str("the EC2 instance's role"),
         }
     }
 }
-
-/// The settings by which a profile gets credentials in a way that hookgate lacks. Going on to the next source would
-/// act as somebody else.
-const UNSUPPORTED: [&str; 5] = ["role_arn", "sso_session", "sso_start_url", "login_session", "credential_process"];
 
 impl Credentials {
     pub(super) fn choose(written: &Written<'_>, around: &Surroundings<'_>, region: &str) -> Result<Self, String> {
@@ -106,8 +142,7 @@ impl Credentials {
         if let Some(keys) = Keys::of(keys)? {
             return Ok(Self::Variables(keys));
         }
-        let of_profile =
-            || around.profile.as_ref().map_or(Ok(None), |it| Self::of_profile(it, around, region, &advice));
+        let of_profile = || around.profile.as_ref().map_or(Ok(None), |it| Self::of_profile(it, around, region, &[]));
         if around.profile.as_ref().is_some_and(|profile| profile.is_chosen)
             && let Some(chosen) = of_profile()?
         {
@@ -116,7 +151,8 @@ impl Credentials {
         if let Some(token_file) = variables.get("AWS_WEB_IDENTITY_TOKEN_FILE")? {
             let role = variables.get("AWS_ROLE_ARN")?;
             let role = role.ok_or("AWS_WEB_IDENTITY_TOKEN_FILE is set and AWS_ROLE_ARN is not: set both or neither")?;
-            return Self::web_identity(role, token_file, around, region);
+            let role = Role::new(role, around.profile.as_ref(), around, region)?;
+            return Ok(Self::WebIdentity { role, token_file: token_file.to_owned() });
         }
         if let Some(found) = of_profile()? {
             return Ok(found);
@@ -124,45 +160,94 @@ impl Credentials {
         if let Some(container) = Self::container(around)? {
             return Ok(container);
         }
-        if around.is_on("AWS_EC2_METADATA_DISABLED", "")? {
-            return Err(format!("`[{section}]` has no credentials, and AWS_EC2_METADATA_DISABLED is on: {advice}"));
-        }
-        let found = around.find(&["AWS_EC2_METADATA_SERVICE_ENDPOINT"], "ec2_metadata_service_endpoint")?;
-        let (text, place) = found.unwrap_or_else(|| ("http://169.254.169.254".to_owned(), String::new()));
-        endpoint(&place, &text).map(Self::Instance)
+        Self::instance(around)?
+            .ok_or_else(|| format!("`[{section}]` has no credentials, and AWS_EC2_METADATA_DISABLED is on: {advice}"))
     }
 
+    /// `above` names the profiles whose roles are assumed with this one's credentials.
     fn of_profile(
         profile: &Profile,
         around: &Surroundings<'_>,
         region: &str,
-        advice: &str,
+        above: &[&str],
     ) -> Result<Option<Self>, String> {
-        if let Some((role, token_file)) = profile.get("role_arn").zip(profile.get("web_identity_token_file")) {
-            return Self::web_identity(role, token_file, around, region).map(Some);
-        }
+        let arn = profile.get("role_arn");
         // Keys beside a role are only the means to assume it. Beside the others, a login tool has put them there.
-        if profile.get("role_arn").is_none() && profile.keys()?.is_some() {
+        if (arn.is_none() || !above.is_empty()) && profile.keys()?.is_some() {
             return Ok(Some(Self::Profile(profile.clone())));
         }
-        match UNSUPPORTED.into_iter().find(|setting| profile.get(setting).is_some()) {
-            Some(setting) => Err(format!(
-                "{profile} gets its credentials through `{setting}`, which hookgate does not support: {advice}; \
-                 `aws configure export-credentials --format env` prints temporary ones"
-            )),
-            None => Ok(None),
+        if let Some(arn) = arn {
+            let role = Role::new(arn, Some(profile), around, region)?;
+            if let Some(token_file) = profile.get("web_identity_token_file") {
+                return Ok(Some(Self::WebIdentity { role, token_file: token_file.to_owned() }));
+            }
+            refuse(profile, "mfa_serial")?;
+            let seconds = profile.get("duration_seconds").map(|text| {
+                let seconds = text.parse().ok().filter(|seconds| (900..=43_200).contains(seconds));
+                seconds.ok_or_else(|| {
+                    format!("`duration_seconds` of {profile} is not a number from 900 to 43200: correct it")
+                })
+            });
+            return Ok(Some(Self::Assumed {
+                role,
+                source: Box::new(Self::source_of(profile, around, region, above)?),
+                external_id: profile.get("external_id").map(str::to_owned),
+                seconds: seconds.transpose()?,
+            }));
         }
+        if profile.get("sso_session").or(profile.get("sso_start_url")).is_some() {
+            return Self::sso(profile, around).map(Some);
+        }
+        refuse(profile, "login_session")?;
+        Ok(profile.get("credential_process").map(|command| Self::Process {
+            profile: profile.clone(),
+            command: command.into(),
+            variables: around.variables.clone(),
+        }))
     }
 
-    fn web_identity(role: &str, token_file: &str, around: &Surroundings<'_>, region: &str) -> Result<Self, String> {
-        let session = around.find(&["AWS_ROLE_SESSION_NAME"], "role_session_name")?;
-        let amazon = || endpoint("the region", &format!("https://{}", host("sts", region)));
-        Ok(Self::WebIdentity {
-            role: role.to_owned(),
-            token_file: token_file.to_owned(),
-            session: session.map_or_else(|| "hookgate".to_owned(), |(name, _)| name),
-            sts: around.endpoint("sts")?.map_or_else(amazon, Ok)?,
+    /// The credentials with which a profile's role is assumed.
+    fn source_of(profile: &Profile, around: &Surroundings<'_>, region: &str, above: &[&str]) -> Result<Self, String> {
+        if above.contains(&profile.name.as_str()) {
+            return Err(format!("`source_profile` of {profile} leads back to it: let it lead to a profile with keys"));
+        }
+        let (setting, found) = match (profile.get("source_profile"), profile.get("credential_source")) {
+            (Some(name), None) => {
+                let above = [above, &[profile.name.as_str()]].concat();
+                let source = profile.other(name).map(|source| Self::of_profile(&source, around, region, &above));
+                ("source_profile", source.transpose()?.flatten())
+            }
+            (None, Some("EcsContainer")) => ("credential_source", Self::container(around)?),
+            (None, Some("Ec2InstanceMetadata")) => ("credential_source", Self::instance(around)?),
+            // With `Environment`, keys in the variables would have come before the profile.
+            (None, Some(_)) => ("credential_source", None),
+            _ => return Err(format!("`role_arn` of {profile} needs `source_profile` or `credential_source`: set one")),
+        };
+        found.ok_or_else(|| {
+            format!("`{setting}` of {profile} leads to no credentials: set them up there, or correct it")
         })
+    }
+
+    fn sso(profile: &Profile, around: &Surroundings<'_>) -> Result<Self, String> {
+        if let Some(missing) = ["sso_account_id", "sso_role_name"].into_iter().find(|it| profile.get(it).is_none()) {
+            return Err(format!("{profile} uses SSO and has no `{missing}`: run `aws configure sso`"));
+        }
+        let home = around.variables.get("HOME")?;
+        Ok(Self::Sso {
+            home: home.ok_or_else(|| format!("{profile} uses SSO, whose login is in HOME: set that variable"))?.into(),
+            profile: profile.clone(),
+            portal: around.endpoint("sso")?,
+            oidc: around.endpoint("sso_oidc")?,
+        })
+    }
+
+    fn instance(around: &Surroundings<'_>) -> Result<Option<Self>, String> {
+        if around.is_on("AWS_EC2_METADATA_DISABLED", "")? {
+            return Ok(None);
+        }
+        let found = around.find(&["AWS_EC2_METADATA_SERVICE_ENDPOINT"], "ec2_metadata_service_endpoint")?;
+        let (text, place) = found.unwrap_or_else(|| ("http://169.254.169.254".to_owned(), String::new()));
+        Ok(Some(Self::Instance(endpoint(&place, &text)?)))
     }
 
     fn container(around: &Surroundings<'_>) -> Result<Option<Self>, String> {
@@ -182,6 +267,16 @@ impl Credentials {
         let text = variables.get("AWS_CONTAINER_AUTHORIZATION_TOKEN")?.map(|text| Authorization::Text(text.into()));
         Ok(Some(Self::Container { url, authorization: file.or(text) }))
     }
+}
+
+/// Fails if the profile has this setting. Going on to the next source would act as somebody else.
+fn refuse(profile: &Profile, setting: &str) -> Result<(), String> {
+    profile.get(setting).map_or(Ok(()), |_| {
+        Err(format!(
+            "{profile} gets its credentials through `{setting}`, which hookgate does not support: set AWS_ACCESS_KEY_ID \
+             and AWS_SECRET_ACCESS_KEY; `aws configure export-credentials --format env` prints temporary ones"
+        ))
+    })
 }
 
 /// Without TLS, credentials may come only from this machine, or from the agents of ECS and EKS.

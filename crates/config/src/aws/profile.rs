@@ -14,10 +14,10 @@ type Section = BTreeMap<String, SecretString>;
 /// A profile's settings from both files. A setting that is nested under `s3` is named like `s3.endpoint_url`.
 #[derive(Debug, Clone)]
 pub struct Profile {
-    name: String,
+    pub name: String,
     /// Whether a variable names the profile.
     pub(super) is_chosen: bool,
-    config: Option<PathBuf>,
+    pub config: Option<PathBuf>,
     credentials: Option<PathBuf>,
     settings: Section,
 }
@@ -47,6 +47,12 @@ impl Profile {
             }
         }
         Ok(Some(profile))
+    }
+
+    /// Another profile of the same files.
+    pub(super) fn other(&self, name: &str) -> Option<Self> {
+        let other = Self { name: name.to_owned(), ..self.clone() };
+        Some(Self { settings: other.read()?, ..other })
     }
 
     pub(super) fn get(&self, setting: &str) -> Option<&str> {

@@ -10,7 +10,7 @@ use crate::env_file;
 use crate::reader::{Reader, Stop, Table};
 
 /// Every variable that is read: <https://docs.aws.amazon.com/sdkref/latest/guide/settings-reference.html#EVarSettings>.
-const NAMES: [&str; 24] = [
+const NAMES: [&str; 26] = [
     "AWS_ACCESS_KEY_ID",
     "AWS_CA_BUNDLE",
     "AWS_CONFIG_FILE",
@@ -24,6 +24,8 @@ const NAMES: [&str; 24] = [
     "AWS_EC2_METADATA_SERVICE_ENDPOINT",
     "AWS_ENDPOINT_URL",
     "AWS_ENDPOINT_URL_S3",
+    "AWS_ENDPOINT_URL_SSO",
+    "AWS_ENDPOINT_URL_SSO_OIDC",
     "AWS_ENDPOINT_URL_STS",
     "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS",
     "AWS_PROFILE",
@@ -52,6 +54,11 @@ impl Variables {
             Some((name, text.transpose()?.map(SecretString::from)))
         };
         Self { set: NAMES.into_iter().filter_map(value).collect() }
+    }
+
+    /// Those that are set and can be read.
+    pub fn each(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        self.set.iter().filter_map(|(name, value)| Some((*name, value.as_ref().ok()?.expose_secret())))
     }
 
     pub(super) fn get(&self, name: &str) -> Result<Option<&str>, String> {

@@ -1,6 +1,7 @@
 //! Checks that `[intake]`, `[archive]` and `[s3]` fit together. Nothing here asks the store.
 
 use super::Findings;
+use super::destinations::refuse_forbidden;
 use crate::aws::Credentials;
 use crate::{S3Settings, Settings, show_duration as show};
 
@@ -73,6 +74,7 @@ fn store(config: &Settings, found: &mut Findings) {
     if let Some(why) = config.buckets().find_map(|bucket| s3.address(&access, bucket).err()) {
         return found.error(why);
     }
+    refuse_forbidden("s3.endpoint", &access.endpoint, config, found);
     // What the file does not show.
     if let Some(caveat) = S3Settings::keeps_deleted(&access) {
         found.note(caveat);

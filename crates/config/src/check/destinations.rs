@@ -17,6 +17,11 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
              forward at any of your machines: list only the networks that your destinations are in",
         );
     }
+    let proxy = config.outbound.proxy.as_ref().map(|proxy| &proxy.0);
+    refuse_forbidden("outbound.proxy", proxy, config, found);
+    if config.outbound.proxy_auth.is_some() && proxy.is_none() {
+        found.error("`outbound.proxy_auth` has no `outbound.proxy` to go to: write both or none");
+    }
     if let Some(unexpected) = config.traces.otlp.as_ref().and_then(|url| forbidden(url, config)) {
         found.error(format!("`traces.otlp` {unexpected}"));
     }

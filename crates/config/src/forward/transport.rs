@@ -104,6 +104,11 @@ pub struct ForwardTls {
     pub ca: Option<Secret>,
 }
 
+/// The `tls` that has only these authorities, which are PEM text.
+pub fn trusting(authorities: String) -> ForwardTls {
+    ForwardTls { client_cert: None, client_key: None, ca: Some(Secret::of_program(authorities)) }
+}
+
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table of `client_cert`, `client_key` and `ca`")]
 struct WrittenTls {
@@ -162,7 +167,7 @@ impl WrittenTls {
     }
 }
 
-fn has_certificates(pem: &[u8]) -> bool {
+pub(crate) fn has_certificates(pem: &[u8]) -> bool {
     let mut found = CertificateDer::pem_slice_iter(pem).peekable();
     found.peek().is_some() && found.all(|one| one.is_ok())
 }

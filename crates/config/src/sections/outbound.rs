@@ -1,15 +1,52 @@
-//! `[outbound]`: the addresses that forwards may connect to.
+//! `[outbound]`: the addresses that hookgate may connect to, and the proxy and certificates of all its calls.
 
+use reqwest::Url;
 use serde::{Deserialize, Serialize};
 
+use crate::ForwardTls;
 use crate::declare::{options, settings};
-use hookgate_base::outbound::Network;
+use crate::forward::{Proxy, ProxyLogin};
+use crate::rules::refuse_if;
+use hookgate_base::outbound::{Network, is_public};
 
 settings! {
-    /// Where forwards may connect to. An address written in `to` may be private. A name may resolve to a private
+    /// Where hookgate may connect to, and how. An address written in `to` may be private. A name may resolve to a private
     /// address if it has no dot, or ends in .localhost, .local, .internal, .test, .svc or .home.arpa. Any other name
     /// must resolve to a public address, or to a network in `allow`.
-    struct OutboundSettings extends Outbound {}
+    struct OutboundSettings extends Outbound {
+        /// An http or https proxy for every HTTP request that has no `proxy` of its own. It is not used for this
+        /// machine, for private and link-local addresses, or for the names above. `HTTP_PROXY` and the like are never
+        /// read.
+        #[option(example = "http://proxy.internal:3128")]
+        proxy: Option<Proxy>,
+        /// Credentials for `proxy`.
+        #[option(example = { user = "hookgate", password = { env = "PROXY_PASSWORD" } })]
+        proxy_auth: Option<ProxyLogin>,
+        /// Further hosts that are called without `proxy`, each with the names below it, such as `["corp.example.com"]`.
+        #[option(default = [], check = hosts)]
+        no_proxy: Vec<String>,
+        /// Certificates as in a forward's `tls`, for `proxy` and for every call that has none of its own. `ca` replaces
+        /// the system's authorities.
+        #[option(example = { ca = { file = "/run/secrets/ledger_ca.crt" } })]
+        tls: Option<ForwardTls>,
+    }
+}
+
+impl OutboundSettings {
+    /// The proxy for a request to `host` that has none of its own. Only what can be on the internet goes through it.
+    pub fn proxy_for(&self, host: &str) -> Option<&Url> {
+        let dotted = format!(".{}", host.trim_end_matches('.').to_ascii_lowercase());
+        let is_exempt = self.no_proxy.iter().any(|name| dotted.ends_with(&format!(".{}", name.to_ascii_lowercase())));
+        self.proxy.as_ref().filter(|_| is_public(host) && !is_exempt).map(|proxy| &proxy.0)
+    }
+}
+
+fn hosts(all: &[String]) -> Result<(), String> {
+    let is_label = |text: &str| !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
+    refuse_if(
+        !all.iter().all(|host| host.split('.').all(is_label)),
+        "has an entry that is no host: write each like \"corp.example.com\", without `*`, a port or a dot in front",
+    )
 }
 
 options! {
@@ -21,5 +58,40 @@ options! {
         /// metadata endpoints, must always be listed.
         #[option(default = [], reload)]
         pub allow: Vec<Network>,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{Mode, Settings};
+
+    #[test]
+    fn only_what_can_be_on_the_internet_and_is_not_exempt_goes_through_the_proxy() {
+        let text = "[outbound]\nproxy = 'http://proxy.internal:3128'\nno_proxy = ['Corp.example.com', '1.1.1.1']";
+        let outbound = Settings::from_toml(text, &Default::default(), Mode::Dev).unwrap().outbound;
+        for host in ["example.com", "notcorp.example.com", "8.8.8.8", "[2606:4700::1111]"] {
+            assert!(outbound.proxy_for(host).is_some(), "{host}");
+        }
+        let near =
+            ["localhost", "127.0.0.1", "[::1]", "10.0.0.1", "169.254.170.2", "[fd00:ec2::254]", "app", "a.b.svc"];
+        for host in near.into_iter().chain(["corp.example.com", "app.corp.example.com.", "1.1.1.1"]) {
+            assert!(outbound.proxy_for(host).is_none(), "{host}");
+        }
+    }
+
+    #[test]
+    fn a_slip_is_named() {
+        for (line, words) in [
+            ("proxy = 'http://169.254.1.1'", "`outbound.proxy` leads to 169.254.1.1"),
+            (
+                "proxy_auth = { user = 'a', password = { literal = 'b' } }",
+                "`outbound.proxy_auth` has no `outbound.proxy`",
+            ),
+            ("no_proxy = ['*.example.com']", "`outbound.no_proxy` has an entry that is no host"),
+        ] {
+            let settings = Settings::from_toml(&format!("[outbound]\n{line}"), &Default::default(), Mode::Dev).unwrap();
+            let refused = settings.refuse_contradictions().unwrap_err().to_string();
+            assert!(refused.contains(words), "{refused}");
+        }
     }
 }

@@ -30,7 +30,7 @@ impl Credentials {
             Some(oauth2) => Source::OAuth2(Tokens::new(oauth2, forward, dialer)?),
             None if forward.signs_for_aws() => {
                 let (service, access) = forward.aws_access()?;
-                Source::Aws(Signer::new(service, &access)?)
+                Source::Aws(Signer::new(service, &access, dialer))
             }
             None => Source::Fixed,
         }))

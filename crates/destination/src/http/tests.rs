@@ -11,7 +11,6 @@ use uuid::Uuid;
 use super::*;
 use crate::forward::Forwarder;
 use crate::testing::{UNSIGNED, settings};
-use hookgate_base::outbound::Resolver;
 use hookgate_deliver::handler::{Context, ContextParts, Delivery, Journal, Run, SharedState, sample};
 use hookgate_deliver::internal::*;
 use hookgate_store::job::Outcome;
@@ -55,7 +54,7 @@ async fn request(connection: &mut tokio::net::TcpStream) -> io::Result<Option<Ve
 }
 
 fn forwarder(settings: &ForwardSettings) -> Result<Forwarder, BoxError> {
-    Forwarder::new(settings, &Dialer::new(Resolver::of_operators(&[], None)))
+    Forwarder::new(settings, &Dialer::direct())
 }
 
 fn forward_to(address: SocketAddr) -> Forwarder {

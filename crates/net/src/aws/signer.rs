@@ -12,7 +12,8 @@ use object_store::client::HttpRequestBody;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 use reqwest::Url;
 
-use super::credentials::{Renewing, renewing};
+use super::credentials::Renewing;
+use crate::dialer::Dialer;
 use hookgate_config::aws::{Access, Credentials};
 
 /// All but the unreserved characters of RFC 3986.
@@ -27,8 +28,8 @@ pub struct Signer {
 
 impl Signer {
     /// Asks nobody until the first request is signed.
-    pub fn new(service: &str, access: &Access) -> Result<Self, String> {
-        Ok(Self { service: service.to_owned(), region: access.region.clone(), credentials: renewing(access)? })
+    pub fn new(service: &str, access: &Access, dialer: &Dialer) -> Self {
+        Self { service: service.to_owned(), region: access.region.clone(), credentials: Renewing::new(access, dialer) }
     }
 
     /// Adds the signature to `headers`, and rewrites `url` to the form that it covers. Waits at most `limit` for
@@ -43,7 +44,7 @@ impl Signer {
     ) -> Result<(), String> {
         let credential = match tokio::time::timeout(limit, self.credentials.current()).await {
             Ok(credential) => credential.map_err(|error| error.to_string())?,
-            Err(_) => return Err(format!("{} gave no credentials in time", self.credentials.from)),
+            Err(_) => return Err(format!("{} gave no credentials in time", self.credentials.from())),
         };
         self.sign_with(&credential, method, url, headers, body).map_err(|error| format!("signing failed: {error}"))
     }
@@ -94,7 +95,7 @@ impl Signer {
     /// Says what to do about a rejection. Expired credentials are dropped, so that the next request asks for new ones.
     pub fn rejected(&self, rejection: Rejection) -> String {
         let Self { service, region, credentials } = self;
-        let from = &credentials.from;
+        let from = credentials.from();
         match rejection {
             Rejection::Expired if matches!(from, Credentials::Options { .. } | Credentials::Variables(_)) => {
                 format!("the credentials from {from} have expired: replace them and reload, or use a role")

@@ -1,25 +1,26 @@
-//! Sends the requests that `object_store` builds. Its own client would follow `HTTP_PROXY` and redirects, and its errors
-//! hide the service's error code.
+//! Sends the requests that `object_store` and `reqsign` build. The former's own client would follow `HTTP_PROXY` and
+//! redirects, and its errors hide the service's error code.
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use axum::body::Body;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use http::{Response, StatusCode};
+use http::{Response, StatusCode, header};
+use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
-use object_store::{ClientOptions, RetryConfig};
-use reqwest::{Certificate, Client, redirect};
-use rustls::pki_types::CertificateDer;
+use reqwest::Url;
 
-use super::cause;
-use hookgate_base::error::with_causes;
+use crate::dialer::Dialer;
+use crate::failure::cause;
+use crate::http::caller::{CallError, Caller, Limits, USER_AGENT};
+use hookgate_config::ForwardTls;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Shorter than the time for which servers keep an idle connection.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(8);
 /// A request that fails within this time is sent once more. That covers a stale connection and a stray 500.
 const RETRY_WITHIN: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(25);
@@ -54,19 +55,19 @@ impl Failure {
         }
     }
 
-    fn of_connection(error: &HttpError) -> Self {
+    fn of_connection(error: &CallError) -> Self {
         let root = std::iter::successors(Some(error as &dyn std::error::Error), |&error| error.source()).last();
-        match cause::<rustls::Error>(error) {
-            Some(tls) => Self::Tls(tls.to_string()),
-            None if error.kind() == HttpErrorKind::Timeout => Self::Unreachable("no answer in time".to_owned()),
-            None => Self::Unreachable(root.map(ToString::to_string).unwrap_or_default()),
+        let root = root.map(ToString::to_string).unwrap_or_default();
+        match (cause::<rustls::Error>(error), error) {
+            (Some(tls), _) => Self::Tls(tls.to_string()),
+            (None, CallError::Sending { through, .. }) => Self::Unreachable(root + through),
+            (None, _) => Self::Unreachable(root),
         }
     }
 
     /// Takes only these elements of the body, because others repeat the request with its session token.
     fn of_response(response: &Response<Bytes>) -> Self {
         let body = String::from_utf8_lossy(response.body());
-        let printable = |text: &str| text.chars().filter(|c| !c.is_control()).take(LONGEST_MESSAGE).collect::<String>();
         let region = response.headers().get("x-amz-bucket-region").and_then(|region| region.to_str().ok());
         Self::Refused {
             status: response.status(),
@@ -92,6 +93,11 @@ impl fmt::Display for Failure {
 
 impl std::error::Error for Failure {}
 
+/// The beginning of another program's message, as one line.
+pub(super) fn printable(text: &str) -> String {
+    text.chars().filter(|c| !c.is_control()).take(LONGEST_MESSAGE).collect()
+}
+
 /// The text of the first XML element with this name, still escaped.
 pub fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
     Some(xml.split_once(&format!("<{name}>"))?.1.split_once('<')?.0)
@@ -101,52 +107,26 @@ pub fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
 type Amend = fn(&HttpRequest, Bytes) -> Result<Bytes, Failure>;
 
 /// Connections to one service. Every request must be idempotent.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(crate) struct Transport {
-    client: HttpClient,
+    caller: Arc<Caller>,
     amend: Amend,
 }
 
 impl Transport {
     /// `timeout` limits each request with its answer.
     pub(crate) fn new(
-        url: &str,
-        authorities: Option<&[CertificateDer<'static>]>,
+        url: &Url,
+        tls: Option<&ForwardTls>,
         timeout: Duration,
-    ) -> Result<Self, String> {
-        // An error means that the program has already installed a crypto provider, which is then used.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        let builder = Client::builder()
-            .user_agent(concat!("hookgate/", env!("CARGO_PKG_VERSION")))
-            .redirect(redirect::Policy::none())
-            .no_proxy()
-            .http1_only()
-            .connect_timeout(CONNECT_TIMEOUT)
-            .timeout(timeout)
-            .pool_idle_timeout(IDLE_TIMEOUT)
-            // Another crate of the user's program may have turned these on.
-            .no_gzip()
-            .no_brotli()
-            .no_zstd()
-            .no_deflate();
-        let client = match authorities {
-            // Plain HTTP must work on a machine without CA certificates, so don't load them.
-            _ if url.starts_with("http:") => builder.tls_certs_only([]).build(),
-            Some(all) => (all.iter().map(|der| Certificate::from_der(der)).collect::<Result<Vec<_>, _>>())
-                .and_then(|all| builder.tls_certs_only(all).build()),
-            None => builder.build(),
-        };
-        let client = client.map_err(|error| format!("the certificates can't be loaded: {}", with_causes(&error)))?;
-        Ok(Self { client: HttpClient::new(client), amend: |_, body| Ok(body) })
+        dialer: &Dialer,
+    ) -> Result<Self, CallError> {
+        let limits = Limits { connecting: CONNECT_TIMEOUT, ..Limits::within(timeout) };
+        Ok(Self { caller: Arc::new(Caller::new(url, tls, limits, dialer)?), amend: |_, body| Ok(body) })
     }
 
     pub(crate) fn amending(self, amend: Amend) -> Self {
         Self { amend, ..self }
-    }
-
-    /// For a client of `object_store` on this transport, which does the retrying.
-    pub(crate) fn no_retries() -> RetryConfig {
-        RetryConfig { max_retries: 0, ..RetryConfig::default() }
     }
 
     /// Returns a successful answer with its whole body.
@@ -162,13 +142,19 @@ impl Transport {
     }
 
     async fn send_once(&self, request: &HttpRequest) -> Result<Response<Bytes>, Failure> {
-        let response = self.client.execute(request.clone()).await.map_err(|error| Failure::of_connection(&error))?;
-        let (head, body) = response.into_parts();
-        let body = body.bytes().await.map_err(|error| Failure::of_connection(&error))?;
+        let mut copy = request.clone().map(Body::new);
+        copy.headers_mut().insert(header::USER_AGENT, USER_AGENT);
+        let (head, body) = self.caller.call(copy).await.map_err(|error| Failure::of_connection(&error))?.into_parts();
         if !head.status.is_success() {
             return Err(Failure::of_response(&Response::from_parts(head, body)));
         }
         Ok(Response::from_parts(head, (self.amend)(request, body)?))
+    }
+}
+
+impl fmt::Debug for Transport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Transport")
     }
 }
 

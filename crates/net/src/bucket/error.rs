@@ -3,7 +3,8 @@
 
 use http::StatusCode;
 
-use crate::aws::{Failure, NoCredentials, cause};
+use crate::aws::{Failure, NoCredentials};
+use crate::failure::cause;
 use hookgate_base::error::with_causes;
 use hookgate_config::BucketUrl;
 

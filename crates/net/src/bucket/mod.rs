@@ -20,12 +20,16 @@ use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
 use object_store::aws::AmazonS3Builder;
 use object_store::path::Path;
-use object_store::{ObjectStore, ObjectStoreExt};
+use object_store::{ObjectStore, ObjectStoreExt, RetryConfig};
+use reqwest::Url;
 
 use crate::aws::{self, Transport};
+use crate::dialer::Dialer;
 pub use error::BucketError;
 use error::{Action, Place};
-use hookgate_config::{BucketUrl, S3Settings};
+use hookgate_base::error::with_causes;
+use hookgate_base::outbound::Resolver;
+use hookgate_config::{BucketUrl, OutboundSettings, S3Settings};
 pub use probe::Probe;
 pub use standing::{DEED, Standing};
 
@@ -53,11 +57,14 @@ pub struct Listed {
 
 impl Bucket {
     /// Opens no connection.
-    pub fn open(url: &BucketUrl, settings: &S3Settings) -> Result<Self, BucketError> {
+    pub fn open(url: &BucketUrl, settings: &S3Settings, outbound: &OutboundSettings) -> Result<Self, BucketError> {
         let unusable = |why: String| BucketError::fault(format!("the bucket {url} can't be used: {why}"));
         let access = settings.access().map_err(unusable)?;
         let address = settings.address(&access, url).map_err(unusable)?;
-        let transport = Transport::new(&address, access.authorities.as_deref(), TIMEOUT).map_err(unusable)?;
+        let server = Url::parse(&address).map_err(|error| unusable(format!("{address} is not a URL: {error}")))?;
+        let dialer = Dialer::of(outbound, Resolver::of_operators(&outbound.allow, None)).for_aws();
+        let transport = Transport::new(&server, access.authorities.as_ref(), TIMEOUT, &dialer)
+            .map_err(|error| unusable(with_causes(&error)))?;
         let mut builder = AmazonS3Builder::new();
         // The type of these keys is not exported.
         let encryption =
@@ -71,9 +78,10 @@ impl Bucket {
             // With this, the endpoint is taken as it is.
             .with_virtual_hosted_style_request(true)
             .with_endpoint(&address)
-            .with_credentials(aws::provider(&access).map_err(unusable)?)
+            .with_credentials(aws::provider(&access, &dialer))
             .with_http_connector(transport.amending(listing::amend))
-            .with_retry(Transport::no_retries())
+            // The transport does the retrying.
+            .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
             .with_disable_bulk_delete(true)
             .build()
             .map_err(|error| unusable(error.to_string()))?;

@@ -1,6 +1,8 @@
 //! Tests the client against servers on loopback. Every test names its endpoint and its source of credentials.
 
 mod credentials;
+mod outbound;
+mod profiles;
 
 use std::collections::BTreeMap;
 
@@ -17,7 +19,7 @@ use hookgate_testkit::s3::{Action, Fault, Quirk, S3, Seaweed};
 fn open_with(section: &str, url: &str, env: &[(&str, &str)]) -> Bucket {
     let env: BTreeMap<_, _> = env.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
     let settings = Settings::from_toml(&format!("{section}\n[archive]\nurl = '{url}'"), &env, Mode::Dev).unwrap();
-    Bucket::open(settings.archive.url.as_ref().unwrap(), &settings.s3).unwrap()
+    Bucket::open(settings.archive.url.as_ref().unwrap(), &settings.s3, &settings.outbound).unwrap()
 }
 
 fn open(section: &str) -> Bucket {
@@ -35,6 +37,28 @@ async fn serve(routes: axum::Router) -> String {
     let url = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(async move { axum::serve(listener, routes).await });
     url
+}
+
+/// Puts TLS with a self-signed certificate for `host` in front of the server at `url`. Returns the certificate too.
+async fn secured(host: &str, url: &str) -> (std::net::SocketAddr, String) {
+    let own = rcgen::generate_simple_self_signed(vec![host.to_owned()]).unwrap();
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let key = rustls::pki_types::PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
+    let tls = rustls::ServerConfig::builder().with_no_client_auth().with_single_cert(vec![own.cert.der().clone()], key);
+    let tls = tokio_rustls::TlsAcceptor::from(std::sync::Arc::new(tls.unwrap()));
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let front = listener.local_addr().unwrap();
+    let behind = url.replace("http://", "");
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            let (handshake, behind) = (tls.accept(stream), behind.clone());
+            tokio::spawn(async move {
+                let mut store = tokio::net::TcpStream::connect(behind).await?;
+                tokio::io::copy_bidirectional(&mut handshake.await?, &mut store).await
+            });
+        }
+    });
+    (front, own.cert.pem())
 }
 
 async fn names(bucket: &Bucket, folder: &str, after: Option<&str>) -> Vec<String> {
@@ -175,26 +199,11 @@ async fn a_store_that_is_stopped_overloaded_or_frozen_is_an_outage() {
 #[tokio::test]
 async fn a_certificate_must_come_from_the_authority_that_is_named() {
     let s3 = S3::start().await;
-    let issue = || rcgen::generate_simple_self_signed(vec!["127.0.0.1".to_owned()]).unwrap();
-    let (own, other) = (issue(), issue());
-    let _ = rustls::crypto::ring::default_provider().install_default();
-    let key = rustls::pki_types::PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
-    let tls = rustls::ServerConfig::builder().with_no_client_auth().with_single_cert(vec![own.cert.der().clone()], key);
-    let tls = tokio_rustls::TlsAcceptor::from(std::sync::Arc::new(tls.unwrap()));
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let section = section(&format!("https://{}", listener.local_addr().unwrap()), "test-key", "secret");
-    let behind = s3.endpoint().replace("http://", "");
-    tokio::spawn(async move {
-        while let Ok((stream, _)) = listener.accept().await {
-            let (handshake, behind) = (tls.accept(stream), behind.clone());
-            tokio::spawn(async move {
-                let mut store = tokio::net::TcpStream::connect(behind).await?;
-                tokio::io::copy_bidirectional(&mut handshake.await?, &mut store).await
-            });
-        }
-    });
+    let (front, own) = secured("127.0.0.1", &s3.endpoint()).await;
+    let other = rcgen::generate_simple_self_signed(vec!["127.0.0.1".to_owned()]).unwrap();
+    let section = section(&format!("https://{front}"), "test-key", "secret");
     let bundle = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&bundle, own.cert.pem()).unwrap();
+    std::fs::write(&bundle, own).unwrap();
     let env = [("AWS_CA_BUNDLE", bundle.path().to_str().unwrap())];
     open_with(&section, "s3://hooks", &env).examine().await.unwrap();
     assert_fault(&open_with(&format!("{section}ca = '''{}'''", other.cert.pem()), "s3://hooks", &env), "`s3.ca`").await;

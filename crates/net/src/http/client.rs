@@ -1,4 +1,4 @@
-//! Sends one forward's HTTP requests, with a minimal client.
+//! Sends the HTTP requests to one server, with a minimal client.
 //!
 //! The client uses hyper directly, because reqwest gives no access to the underlying connections. hookgate needs that
 //! access to report invalid responses, and to read responses that arrive before the request is fully sent. See
@@ -13,6 +13,7 @@ use http::uri::Scheme;
 use http::{Method, Request, Uri};
 use hyper_util::client::legacy::{self, ResponseFuture};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
+use reqwest::Url;
 
 use super::connect::{Connector, Via};
 use super::pool::Pool;
@@ -29,6 +30,8 @@ pub(super) const IDLE: Duration = Duration::from_secs(4);
 /// is used. HTTP_PROXY and NO_PROXY are ignored, so they can't change where payloads go.
 pub(super) struct Client {
     pool: Pool,
+    /// The proxy that is in use: the connection's own, or that of `[outbound]`.
+    pub(super) proxy: Option<Url>,
     /// Proxy credentials to add to each plain HTTP request. For HTTPS, the connector sends the credentials when it
     /// opens the tunnel.
     proxy_auth: Option<HeaderValue>,
@@ -37,17 +40,22 @@ pub(super) struct Client {
 impl Client {
     /// Builds a client for the destination `to`. The client has no request timeout, so the caller must enforce one.
     pub(super) fn new(to: &Uri, connection: &Connection, idle: Duration, dialer: &Dialer) -> Result<Self, BoxError> {
-        let via = match &connection.proxy {
-            Some(proxy) => Some(Via {
-                proxy: proxy.as_str().parse()?,
-                auth: connection.proxy_auth.as_ref().map(|auth| auth.value.clone()),
-            }),
-            None => None,
+        let outbound = dialer.outbound.as_deref();
+        let via = match (&connection.proxy, outbound.and_then(|it| it.proxy_for(to.host()?))) {
+            (Some(own), _) => Some(Via::new(own, connection.proxy_auth.as_ref(), connection.tls.as_ref(), dialer)?),
+            (None, Some(shared)) => {
+                let login = outbound.and_then(|it| it.proxy_auth.as_ref());
+                Some(Via::new(shared, login.map(|login| &login.0), None, dialer)?)
+            }
+            (None, None) => None,
         };
-        let secure = |uri: &Uri| uri.scheme() == Some(&Scheme::HTTPS);
-        let needs_tls = secure(to) || via.as_ref().is_some_and(|via| secure(&via.proxy));
+        let resolver = match outbound.filter(|_| via.is_some()) {
+            Some(outbound) => dialer.resolver.of_proxy(&outbound.allow),
+            None => dialer.resolver.clone(),
+        };
+        let is_secure = to.scheme() == Some(&Scheme::HTTPS);
         // Set up TLS only if needed, so that plain HTTP works on systems without CA certificates.
-        let mut tls = needs_tls.then(|| dialer.tls(connection.tls.as_ref())).transpose()?;
+        let mut tls = is_secure.then(|| dialer.tls(connection.tls.as_ref())).transpose()?;
         if let Some(tls) = &mut tls {
             let spoken: &[&[u8]] = match connection.http2 {
                 Http2::Auto => &[b"h2", b"http/1.1"],
@@ -56,15 +64,16 @@ impl Client {
             };
             tls.alpn_protocols = spoken.iter().map(|protocol| protocol.to_vec()).collect();
         }
-        let proxy_auth = via.as_ref().filter(|_| !secure(to)).and_then(|via| via.auth.clone());
-        let connector = Connector::new(dialer.resolver.clone(), tls, via, connection.connect_timeout);
+        let proxy_auth = via.as_ref().filter(|_| !is_secure).and_then(|via| via.auth.clone());
+        let proxy = via.as_ref().map(|via| via.url.clone());
+        let connector = Connector::new(resolver.clone(), tls, via, connection.connect_timeout);
         let mut builder = legacy::Client::builder(TokioExecutor::new());
         builder
             .timer(TokioTimer::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(idle)
             .http2_only(connection.http2 == Http2::PriorKnowledge);
-        Ok(Self { pool: Pool::new(to.clone(), builder, connector, &dialer.resolver), proxy_auth })
+        Ok(Self { pool: Pool::new(to.clone(), builder, connector, &resolver), proxy, proxy_auth })
     }
 
     /// Sends one request. hyper retries on another connection only if no byte of the request has been written yet.

@@ -1,4 +1,4 @@
-//! Connects a forward to its destination: directly or through a proxy, with TLS or without.
+//! Connects to a server: directly or through a proxy, with TLS or without.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -13,6 +13,7 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::dns::Name;
 use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::rt::TokioIo;
+use reqwest::Url;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -20,10 +21,11 @@ use tokio_rustls::TlsConnector;
 use tower::{Service, ServiceExt as _};
 
 use super::wire::{Speaks, Wire};
-use crate::dialer::{PROBE, PROBES};
+use crate::dialer::{Dialer, PROBE, PROBES};
 use crate::failure::BoxError;
 use hookgate_base::lock::locked;
 use hookgate_base::outbound::{Resolver, is_address};
+use hookgate_config::{ForwardTls, StaticHeader};
 
 /// A connection's byte stream, with or without TLS.
 pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -31,21 +33,40 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 type Io = TokioIo<Box<dyn Stream>>;
 
-/// The proxy that a forward goes through.
+/// The proxy that requests go through.
 #[derive(Debug, Clone)]
 pub(super) struct Via {
-    pub(super) proxy: Uri,
+    pub(super) url: Url,
+    proxy: Uri,
     pub(super) auth: Option<HeaderValue>,
+    /// For a proxy that uses TLS. It has no ALPN, because the configured protocols apply only to the destination.
+    tls: Option<Arc<ClientConfig>>,
 }
 
-/// Makes the connections of one forward.
+impl Via {
+    pub(super) fn new(
+        url: &Url,
+        auth: Option<&StaticHeader>,
+        tls: Option<&ForwardTls>,
+        dialer: &Dialer,
+    ) -> Result<Self, BoxError> {
+        Ok(Self {
+            url: url.clone(),
+            proxy: url.as_str().parse()?,
+            auth: auth.map(|auth| auth.value.clone()),
+            tls: (url.scheme() == "https").then(|| dialer.tls(tls)).transpose()?.map(Arc::new),
+        })
+    }
+}
+
+/// Makes the connections to one server.
 #[derive(Clone)]
 pub(super) struct Connector {
     tcp: HttpConnector<Names>,
     resolver: Resolver,
     /// The addresses that this connector and its clones have connected to.
     used: Arc<Mutex<Vec<IpAddr>>>,
-    /// The TLS configuration. `None` if neither the destination nor the proxy uses TLS.
+    /// The TLS configuration. `None` if the destination does not use TLS.
     tls: Option<Arc<ClientConfig>>,
     via: Option<Via>,
     /// How long connecting may take, including the proxy and the TLS handshakes.
@@ -105,6 +126,10 @@ impl Connector {
     }
 
     async fn reach(&self, to: &Uri) -> Result<Box<dyn Stream>, BoxError> {
+        // hyper asks the resolver only about names.
+        if let Some(address) = to.host().filter(|host| is_address(host)) {
+            self.resolver.addresses_of(address).await?;
+        }
         let tcp = self.tcp.clone().oneshot(to.clone()).await?.into_inner();
         let mut used = locked(&self.used);
         let new = tcp.peer_addr().ok().map(|peer| peer.ip()).filter(|address| !used.contains(address));
@@ -114,25 +139,16 @@ impl Connector {
 
     async fn reach_proxy(self, proxy: Uri) -> Result<Io, BoxError> {
         let tcp = self.reach(&proxy).await?;
-        if proxy.scheme() != Some(&Scheme::HTTPS) {
-            return Ok(TokioIo::new(tcp));
-        }
-        // Disable ALPN for the handshake with the proxy, because the configured protocols apply only to the
-        // destination.
-        let mut tls = self.tls()?.as_ref().clone();
-        tls.alpn_protocols.clear();
-        let stream = TlsConnector::from(Arc::new(tls)).connect(name(&proxy)?, tcp).await?;
+        let Some(tls) = self.via.and_then(|via| via.tls) else { return Ok(TokioIo::new(tcp)) };
+        let stream = TlsConnector::from(tls).connect(name(&proxy)?, tcp).await?;
         Ok(TokioIo::new(Box::new(stream)))
     }
 
     async fn secure(&self, tcp: Box<dyn Stream>, to: &Uri) -> Result<Wire, BoxError> {
-        let stream = TlsConnector::from(self.tls()?).connect(name(to)?, tcp).await?;
+        let tls = self.tls.clone().ok_or("there is no TLS configuration")?;
+        let stream = TlsConnector::from(tls).connect(name(to)?, tcp).await?;
         let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
         Ok(Wire::new(Box::new(stream), if is_http2 { Speaks::Http2 } else { Speaks::Http1 }))
-    }
-
-    fn tls(&self) -> Result<Arc<ClientConfig>, BoxError> {
-        self.tls.clone().ok_or_else(|| "there is no TLS configuration".into())
     }
 }
 

@@ -14,6 +14,7 @@ use super::echoed_secrets::MaskedSecrets;
 use super::endpoint::{Endpoint, Wording};
 use super::response::Excerpt;
 use super::wire::Heard;
+use crate::failure::cause;
 use hookgate_base::outbound::Unexpected;
 
 type DynError = dyn Error + 'static;
@@ -23,7 +24,7 @@ pub(super) const QUOTE: &str = ". It sent: ";
 
 /// Builds the error message for an attempt's record. `secrets` are masked in any text quoted from the destination.
 pub(super) fn attempt_error(error: &legacy::Error, endpoint: &Endpoint, secrets: &MaskedSecrets) -> String {
-    let host = called(&endpoint.url, endpoint.connection.proxy.as_ref());
+    let host = format!("{}{}", host_and_port(&endpoint.url), through(endpoint.client.proxy.as_ref()));
     let chain: Vec<&DynError> = std::iter::successors(error.source(), |error: &&DynError| (*error).source()).collect();
     if let Some(unexpected) = chain.iter().find_map(|error| error.downcast_ref::<Unexpected>()) {
         return format!("{host} was not called, since its name {unexpected}");
@@ -43,16 +44,17 @@ pub(super) fn attempt_error(error: &legacy::Error, endpoint: &Endpoint, secrets:
     told
 }
 
-/// Formats the hosts of the destination and the proxy. Paths and queries are omitted, because they may contain tokens.
-fn called(to: &Url, proxy: Option<&Url>) -> String {
-    let host = |url: &Url| match (url.host_str(), url.port_or_known_default()) {
+/// The path and the query are omitted, because they may contain tokens.
+fn host_and_port(url: &Url) -> String {
+    match (url.host_str(), url.port_or_known_default()) {
         (Some(host), Some(port)) => format!("{host}:{port}"),
         (host, _) => host.unwrap_or("nobody").to_owned(),
-    };
-    match proxy {
-        Some(proxy) => format!("{} (through the proxy {})", host(to), host(proxy)),
-        None => host(to),
     }
+}
+
+/// What a message adds if a proxy is in use.
+pub(super) fn through(proxy: Option<&Url>) -> String {
+    proxy.map(|proxy| format!(" (through the proxy {})", host_and_port(proxy))).unwrap_or_default()
 }
 
 /// The first bytes that the destination sent instead of a complete answer.
@@ -87,7 +89,7 @@ fn other_protocol(heard: &[u8], Wording { url, secure, .. }: &Wording) -> String
 /// Says what went wrong with `host`, and what to check.
 fn advice(error: &legacy::Error, chain: &[&DynError], host: &str, heard: &[u8], endpoint: &Endpoint) -> String {
     let Wording { url, plain, tls: option, .. } = endpoint.wording;
-    let tls = chain.iter().find_map(|error| tls_error(*error));
+    let tls = cause::<rustls::Error>(error);
     let is_io = |kind| chain.iter().any(|error| error.downcast_ref::<io::Error>().is_some_and(|io| io.kind() == kind));
     // Only the text can be checked of a TLS error that the `h2` crate has converted, and of the errors of hyper-util's
     // connector, whose types are not exported.
@@ -140,10 +142,4 @@ fn unanswered(chain: &[&DynError], host: &str, heard: &[u8], endpoint: &Endpoint
             if endpoint.url.scheme() == "https" && !is_identified { why + &hint } else { why }
         }
     }
-}
-
-/// Finds the rustls error inside nested I/O errors. This needs `get_ref`, because `io::Error::source` skips the wrapped
-/// error.
-fn tls_error(error: &DynError) -> Option<&rustls::Error> {
-    error.downcast_ref().or_else(|| tls_error(error.downcast_ref::<io::Error>()?.get_ref()?))
 }

@@ -49,7 +49,7 @@ pub struct Endpoint {
     pub url: Url,
     pub(super) connection: Connection,
     pub(super) wording: &'static Wording,
-    client: Client,
+    pub(super) client: Client,
 }
 
 impl Endpoint {

@@ -1,5 +1,6 @@
-//! The HTTP client. It follows no redirects, and knows whether a request that failed was sent.
+//! The one HTTP client. It follows no redirects, and knows whether a request that failed was sent.
 
+pub mod caller;
 pub(crate) mod client;
 pub(crate) mod connect;
 pub(crate) mod diagnosis;

@@ -28,7 +28,7 @@ use hookgate_base::internal::*;
 use hookgate_base::lock::locked;
 use hookgate_base::sealing::SealingKeys;
 use hookgate_config::internal::*;
-use hookgate_config::{BucketUrl, S3Settings, Settings};
+use hookgate_config::{BucketUrl, OutboundSettings, S3Settings, Settings};
 use hookgate_net::bucket::{Bucket, BucketError};
 use hookgate_receive::ownership::Stores;
 use hookgate_store::database::{query, single};
@@ -52,6 +52,7 @@ const DELETED: i64 = 250;
 pub struct Archive {
     bucket: Bucket,
     s3: S3Settings,
+    outbound: OutboundSettings,
     earlier: Arc<Mutex<BTreeMap<String, Bucket>>>,
     sealing: SealingKeys,
     /// The token of the pass that has the lease on archiving, if the objects are written by one.
@@ -69,9 +70,16 @@ impl Archive {
     /// The archive that the file names, if any. Sends no request.
     pub fn of(settings: &Settings) -> Result<Option<Self>, BucketError> {
         let Some(url) = &settings.archive.url else { return Ok(None) };
-        let bucket = Bucket::open(url, &settings.s3)?;
+        let bucket = Bucket::open(url, &settings.s3, &settings.outbound)?;
         let sealing = settings.secrets.keys().clone();
-        Ok(Some(Self { bucket, s3: settings.s3.clone(), earlier: Arc::default(), sealing, pass: None }))
+        Ok(Some(Self {
+            bucket,
+            s3: settings.s3.clone(),
+            outbound: settings.outbound.clone(),
+            earlier: Arc::default(),
+            sealing,
+            pass: None,
+        }))
     }
 
     /// The archive for the pass that has the lease. Its [`Self::settle`] clears away what earlier passes left unfinished.
@@ -119,7 +127,10 @@ impl Archive {
             let mut earlier = locked(&self.earlier);
             if !earlier.contains_key(url) {
                 let parsed: BucketUrl = url.parse().map_err(|_| ArchiveError::Url(url.to_owned()))?;
-                earlier.insert(url.to_owned(), Bucket::open(&parsed, &self.s3)?.guarded_like(&self.bucket));
+                earlier.insert(
+                    url.to_owned(),
+                    Bucket::open(&parsed, &self.s3, &self.outbound)?.guarded_like(&self.bucket),
+                );
             }
             places.extend(earlier.get(url).cloned());
         }

@@ -3,9 +3,13 @@
 mod api_url;
 
 use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
 
-use reqwest::header::{CONTENT_TYPE, LOCATION, WWW_AUTHENTICATE};
-use reqwest::{Method, RequestBuilder, Response, StatusCode, Url};
+use bytes::Bytes;
+use http::header::{AUTHORIZATION, CONTENT_TYPE, LOCATION, WWW_AUTHENTICATE};
+use http::{Method, Response, StatusCode};
+use reqwest::Url;
 use serde::de::{DeserializeOwned, Error as _, IgnoredAny};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
@@ -16,8 +20,9 @@ use super::table::sanitize;
 use crate::api::cursor::Page;
 use api_url::ApiUrl;
 use hookgate_base::error::with_causes;
-use hookgate_base::outbound::{FollowingClient, Resolver};
 use hookgate_config::{Settings, env_file, fault};
+use hookgate_net::dialer::Dialer;
+use hookgate_net::http::caller::{CallError, Caller, Limits, request};
 
 /// The default environment variable for the bearer token. `--token-env` overrides this name.
 const TOKEN: &str = "HOOKGATE_TOKEN";
@@ -78,8 +83,7 @@ impl<'de, T: DeserializeOwned> Deserialize<'de> for ApiResponse<T> {
 /// A client of one gateway's operator API.
 #[derive(Clone)]
 pub struct Client {
-    /// `tail` and `listen` keep a connection open for hours.
-    http: FollowingClient,
+    http: Arc<Caller>,
     base: ApiUrl,
     token: Option<String>,
 }
@@ -91,8 +95,7 @@ impl Client {
             return Err(Failure::usage("--api has a user or password, but the token needs the Authorization header")
                 .advise(PAST_BASIC));
         }
-        let http = FollowingClient::new(Resolver::of_operators(&[], None), build).map_err(not_built)?;
-        Ok(Self { http, base, token })
+        Ok(Self { http: Arc::new(http(&base.of("")?)?), base, token })
     }
 
     /// Builds the client from the command line, the environment and the configuration.
@@ -117,12 +120,12 @@ impl Client {
         path: &str,
         query: &[(&str, String)],
     ) -> Result<ApiResponse<T>, Failure> {
-        json(self.send(self.request(Method::GET, path)?, query).await?).await
+        json(&self.send(path, query, None).await?)
     }
 
     /// Fetches the items of a list that has only one page.
     pub async fn all<T: DeserializeOwned>(&self, path: &str) -> Result<Vec<ApiResponse<T>>, Failure> {
-        Ok(json::<Page<ApiResponse<T>>>(self.send(self.request(Method::GET, path)?, &[]).await?).await?.items)
+        Ok(json::<Page<ApiResponse<T>>>(&self.send(path, &[], None).await?)?.items)
     }
 
     /// Fetches up to `most` items of a paginated list. Returns the items and, if more may exist, the next page's
@@ -151,7 +154,7 @@ impl Client {
             let mut query = filters.to_vec();
             query.push(("limit", PAGE.min(most - items.len()).to_string()));
             query.extend(next.take().map(|cursor: String| ("cursor", cursor)));
-            let page: Page<ApiResponse<T>> = json(self.send(self.request(Method::GET, path)?, &query).await?).await?;
+            let page: Page<ApiResponse<T>> = json(&self.send(path, &query, None).await?)?;
             items.extend(page.items);
             next = page.next;
             if next.is_none() || items.len() >= most || !goes_on() {
@@ -165,62 +168,59 @@ impl Client {
         path: &str,
         body: &impl Serialize,
     ) -> Result<ApiResponse<T>, Failure> {
-        json(self.send(self.request(Method::POST, path)?.json(body), &[]).await?).await
+        let body = serde_json::to_vec(body).map_err(|error| broken(&error))?;
+        json(&self.send(path, &[], Some(body)).await?)
     }
 
     pub async fn bytes(&self, path: &str) -> Result<Vec<u8>, Failure> {
-        let response = self.send(self.request(Method::GET, path)?, &[]).await?;
-        response.bytes().await.map(|bytes| bytes.to_vec()).map_err(broken)
+        Ok(self.send(path, &[], None).await?.into())
     }
 
-    /// Builds a request to the operator API. `path` is relative to `/api/v1/`.
-    fn request(&self, method: Method, path: &str) -> Result<RequestBuilder, Failure> {
-        let request = self.http.current().request(method, self.base.of(path)?);
-        Ok(match &self.token {
-            Some(token) => request.bearer_auth(token),
-            None => request,
+    /// Gets `path`, which is relative to `/api/v1/`, or posts `json` to it. Returns the body of a successful answer.
+    async fn send(&self, path: &str, query: &[(&str, String)], json: Option<Vec<u8>>) -> Result<Bytes, Failure> {
+        let mut url = self.base.of(path)?;
+        if !query.is_empty() {
+            url.query_pairs_mut().extend_pairs(query);
+        }
+        let mut request = match json {
+            Some(_) => request(Method::POST, &url).header(CONTENT_TYPE, "application/json"),
+            None => request(Method::GET, &url),
+        };
+        if let Some(token) = &self.token {
+            request = request.header(AUTHORIZATION, format!("Bearer {token}"));
+        }
+        let request = request.body(json.unwrap_or_default()).map_err(|error| broken(&error))?;
+        let response = self.http.call(request).await.map_err(|error| match error {
+            CallError::BrokenOff(_) => broken(&error),
+            _ => {
+                Failure::new(Exit::Unreachable, format!("no gateway answers at {}: {}", self.base, with_causes(&error)))
+                    .advise("start one with `hookgate dev` or `hookgate serve`, or name another with --api URL")
+            }
+        })?;
+        let status = response.status();
+        if status.is_success() {
+            return Ok(response.into_body());
+        }
+        let mut failure = refused(status, serde_json::from_slice(response.body()).unwrap_or_default());
+        if status == StatusCode::UNAUTHORIZED
+            && self.token.is_none()
+            && let Some(file) = env_file::beside(None).get(TOKEN)
+        {
+            failure = failure.advise(format!("{file} has {TOKEN}: add `--env-file {file}`"));
+        }
+        Err(match self.refused_on_the_way(&url, &response) {
+            Some((sentence, advice)) => Failure::new(failure.exit, sentence).advise(advice),
+            None => failure,
         })
     }
 
-    async fn send(&self, request: RequestBuilder, query: &[(&str, String)]) -> Result<Response, Failure> {
-        let mut request = request.build().map_err(broken)?;
-        if !query.is_empty() {
-            request.url_mut().query_pairs_mut().extend_pairs(query);
-        }
-        let response = self.http.current().execute(request).await.map_err(|error| {
-            Failure::new(
-                Exit::Unreachable,
-                format!("no gateway answers at {}: {}", self.base, with_causes(&error.without_url())),
-            )
-            .advise("start one with `hookgate dev` or `hookgate serve`, or name another with --api URL")
-        })?;
-        self.http.answered(&response);
-        match response.status() {
-            status if status.is_success() => Ok(response),
-            status => {
-                let of_proxy = self.refused_on_the_way(&response);
-                let mut failure = refused(status, response.json().await.unwrap_or_default());
-                if status == StatusCode::UNAUTHORIZED
-                    && self.token.is_none()
-                    && let Some(file) = env_file::beside(None).get(TOKEN)
-                {
-                    failure = failure.advise(format!("{file} has {TOKEN}: add `--env-file {file}`"));
-                }
-                Err(match of_proxy {
-                    Some((sentence, advice)) => Failure::new(failure.exit, sentence).advise(advice),
-                    None => failure,
-                })
-            }
-        }
-    }
-
     /// What happened and what to do, if the refusal is not the gateway's.
-    fn refused_on_the_way(&self, response: &Response) -> Option<(String, &'static str)> {
+    fn refused_on_the_way(&self, url: &Url, response: &Response<Bytes>) -> Option<(String, &'static str)> {
         let base = &self.base;
         let status = response.status();
         let header = |name| response.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
         if status.is_redirection() {
-            let target = response.url().join(header(LOCATION)).ok();
+            let target = url.join(header(LOCATION)).ok();
             let target = target.map(|url| format!(" to {}{}", url.origin().ascii_serialization(), url.path()));
             let sentence = format!("{base} redirects{}, and the token does not follow", target.unwrap_or_default());
             Some((sentence, "if the gateway is there, name its address with --api URL"))
@@ -259,21 +259,14 @@ fn default_address(invocation: &Invocation) -> Result<Url, Failure> {
     Ok(super::local_url(address))
 }
 
-/// An HTTP client that follows no redirects, so that a token reaches only the gateway it was meant for.
-pub fn http() -> Result<reqwest::Client, Failure> {
-    build().map_err(not_built)
+/// A command's client for the server of `url`. It follows no redirects, so that a token reaches only the gateway it was
+/// meant for. The user has named the server, so `[outbound]` does not apply.
+pub fn http(url: &Url) -> Result<Caller, Failure> {
+    caller(url, Limits::within(Duration::from_secs(60)), &Dialer::direct())
 }
 
-fn build() -> reqwest::Result<reqwest::Client> {
-    reqwest::Client::builder()
-        .redirect(reqwest::redirect::Policy::none())
-        .no_proxy()
-        .timeout(std::time::Duration::from_secs(60))
-        .build()
-}
-
-fn not_built(error: reqwest::Error) -> Failure {
-    Failure::no(format!("the HTTP client can't be created: {}", with_causes(&error)))
+pub fn caller(url: &Url, limits: Limits, dialer: &Dialer) -> Result<Caller, Failure> {
+    Caller::new(url, None, limits, dialer).map_err(|error| Failure::no(with_causes(&error)))
 }
 
 /// Turns a problem document (RFC 9457) into a failure.
@@ -308,16 +301,16 @@ fn without_http(action: &str) -> Option<String> {
     (!kept.is_empty()).then(|| kept.trim_end().to_owned())
 }
 
-async fn json<T: DeserializeOwned>(response: Response) -> Result<T, Failure> {
-    let value: Value = response.json().await.map_err(broken)?;
+fn json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
+    let value: Value = serde_json::from_slice(body).map_err(|error| broken(&error))?;
     serde_json::from_value(value).map_err(|error| {
         unreadable(&sanitize(&error.to_string()))
             .advise("check that --api is the operator listener of a hookgate, of the same release as this program")
     })
 }
 
-fn broken(error: reqwest::Error) -> Failure {
-    unreadable(&with_causes(&error.without_url()))
+fn broken(error: &dyn std::error::Error) -> Failure {
+    unreadable(&with_causes(error))
         .advise("check that --api is the operator listener of a hookgate, not its ingest listener")
 }
 

@@ -5,7 +5,8 @@
 //!
 //! - Each key has at most one fetch under way, shared by all requests that need it. A fetch has a timeout of a few
 //!   seconds and a size limit.
-//! - Only public hosts are contacted, over https and without redirects.
+//! - Only public hosts are contacted, over https and without redirects. Behind `outbound.proxy`, the proxy resolves
+//!   their names.
 //! - If a key's host fails, the stale key stays in use for up to a day, unless the provider sets a shorter limit.
 //! - Memory is bounded. A failed fetch never evicts a cached key.
 //!

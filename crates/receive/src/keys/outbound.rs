@@ -2,16 +2,17 @@
 //! Connects only to hosts that `hookgate-providers` allows.
 
 use std::net::SocketAddr;
-use std::sync::OnceLock;
+use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::BytesMut;
 use hookgate_providers::KeyRequest;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
-use reqwest::dns::{Addrs, Name, Resolve, Resolving};
-use reqwest::{Certificate, Client, Url, redirect, retry};
+use reqwest::Url;
 
 use hookgate_base::outbound::Resolver;
+use hookgate_config::{ForwardTls, OutboundSettings, trusting};
+use hookgate_net::dialer::Dialer;
+use hookgate_net::http::caller::{CallError, Caller, Limits, USER_AGENT, request};
 
 /// The timeout for a whole fetch, from the DNS lookup to the last byte. It is short, because the webhook's sender waits
 /// during the fetch.
@@ -53,18 +54,12 @@ pub(crate) enum FetchError {
     /// The URL is invalid or not allowed.
     #[error("not an https URL of a named host, without port, credentials and fragment")]
     Url,
-    /// The client could not be created.
-    #[error("the HTTPS client could not be created; are CA certificates installed?")]
-    Client(#[source] reqwest::Error),
-    /// The connection failed or the request timed out.
-    #[error("the host can't be reached")]
-    Unreachable(#[source] reqwest::Error),
+    /// No whole answer came in time, or it exceeds the size limit for keys.
+    #[error("the call to the host failed")]
+    Call(#[from] CallError),
     /// The status was not 200.
     #[error("the host answered {0}")]
     Status(StatusCode),
-    /// The response exceeds the size limit for keys.
-    #[error("the answer is too large")]
-    TooLarge,
     /// The limit of simultaneous fetches is reached.
     #[error("too many fetches at once")]
     Busy,
@@ -79,74 +74,36 @@ pub struct TestServer {
     pub root: Vec<u8>,
 }
 
-/// The HTTP client, created on first use. Most gateways never fetch a key, and the client can't be created on a machine
-/// without CA certificates.
+/// Makes the fetches.
 #[derive(Debug)]
 pub struct Outbound {
-    test_server: Option<TestServer>,
-    client: OnceLock<Client>,
+    dialer: Arc<Dialer>,
+    /// Trusts a test's server.
+    tls: Option<ForwardTls>,
 }
 
 impl Outbound {
-    pub fn new(test_server: Option<TestServer>) -> Self {
-        Self { test_server, client: OnceLock::new() }
-    }
-
-    fn client(&self) -> Result<&Client, FetchError> {
-        if let Some(client) = self.client.get() {
-            return Ok(client);
-        }
-        let client = self.build().map_err(FetchError::Client)?;
-        Ok(self.client.get_or_init(|| client))
-    }
-
-    fn build(&self) -> reqwest::Result<Client> {
-        // An error means that the program has already installed a crypto provider, which is then used.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        let client = Client::builder()
-            .https_only(true)
-            .timeout(TIMEOUT)
-            .redirect(redirect::Policy::none())
-            .no_proxy()
-            .retry(retry::never())
-            .referer(false)
-            .user_agent(concat!("hookgate/", env!("CARGO_PKG_VERSION")))
-            // Keys are cached, so fetches are rare. With a connection for each, they follow a name that has moved.
-            .pool_max_idle_per_host(0)
-            // Disable automatic decompression, which would bypass the response size limit. reqwest decompresses by
-            // default if any crate in the user's program enables its compression features.
-            .no_gzip()
-            .no_brotli()
-            .no_zstd()
-            .no_deflate();
-        let client = match &self.test_server {
-            None => client.dns_resolver(Resolver::of_strangers()),
-            Some(test_server) => {
-                client.dns_resolver(Always(test_server.at)).tls_certs_only([Certificate::from_pem(&test_server.root)?])
-            }
-        };
-        client.build()
+    pub fn new(outbound: &OutboundSettings, test_server: Option<TestServer>) -> Self {
+        let resolver = test_server.as_ref().map_or_else(Resolver::of_strangers, |server| Resolver::always(server.at));
+        let tls = test_server.map(|server| trusting(String::from_utf8_lossy(&server.root).into_owned()));
+        Self { dialer: Dialer::of(outbound, resolver), tls }
     }
 
     pub(super) async fn fetch(&self, wanted: &KeyServerRequest) -> Result<Fetched, FetchError> {
         let url = callable(&wanted.url)?;
-        let unreachable = |error: reqwest::Error| FetchError::Unreachable(error.without_url());
-        let request = self.client()?.request(wanted.method.clone(), url).headers(wanted.headers.clone());
-        let request = if wanted.body.is_empty() { request } else { request.body(wanted.body.clone()) };
-        let mut answer = request.send().await.map_err(unreachable)?;
+        let limits = Limits { bytes: LARGEST, ..Limits::within(TIMEOUT) };
+        // Keys are cached, so fetches are rare. With a connection for each, they follow a name that has moved.
+        let caller = Caller::new(&url, self.tls.as_ref(), limits, &self.dialer)?;
+        let request = request(wanted.method.clone(), &url).header(header::USER_AGENT, USER_AGENT);
+        let mut request = request.body(wanted.body.clone()).map_err(CallError::from)?;
+        request.headers_mut().extend(wanted.headers.clone());
+        let answer = caller.call(request).await?;
         if answer.status() != StatusCode::OK {
             return Err(FetchError::Status(answer.status()));
         }
         let cache_control = answer.headers().get(header::CACHE_CONTROL).and_then(|value| value.to_str().ok());
         let fresh_for = fresh_for(cache_control).min(wanted.keep_for / 2);
-        let mut bytes = BytesMut::new();
-        while let Some(chunk) = answer.chunk().await.map_err(unreachable)? {
-            if bytes.len() + chunk.len() > LARGEST {
-                return Err(FetchError::TooLarge);
-            }
-            bytes.extend_from_slice(&chunk);
-        }
-        Ok(Fetched { bytes: bytes.to_vec(), fresh_for, usable_for: (fresh_for + STALE).min(wanted.keep_for) })
+        Ok(Fetched { bytes: answer.body().to_vec(), fresh_for, usable_for: (fresh_for + STALE).min(wanted.keep_for) })
     }
 }
 
@@ -203,16 +160,6 @@ pub(super) fn fresh_for(cache_control: Option<&str>) -> Duration {
     age.map_or(DEFAULT_LIFETIME, Duration::from_secs).clamp(SHORTEST, LONGEST)
 }
 
-/// Resolves every name to one address.
-struct Always(SocketAddr);
-
-impl Resolve for Always {
-    fn resolve(&self, _: Name) -> Resolving {
-        let at = self.0;
-        Box::pin(async move { Ok(Box::new(std::iter::once(at)) as Addrs) })
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -241,10 +188,16 @@ mod tests {
 
     #[tokio::test]
     async fn a_name_of_this_machine_is_not_reached() {
-        let outbound = Outbound::new(None);
+        // Neither the list of networks nor the proxy is a way there.
+        let proxy = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let text =
+            format!("[outbound]\nallow = ['127.0.0.0/8', '::1']\nproxy = 'http://{}'", proxy.local_addr().unwrap());
+        let settings = hookgate_config::Settings::from_toml(&text, &Default::default(), hookgate_config::Mode::Dev);
+        let outbound = Outbound::new(&settings.unwrap().outbound, None);
         // RFC 6761: names below localhost resolve to loopback, or not at all.
         let wanted = KeyServerRequest::get("k".into(), "https://keys.localhost/".into());
-        assert!(matches!(outbound.fetch(&wanted).await, Err(FetchError::Unreachable(_))));
+        let why = hookgate_base::error::with_causes(&outbound.fetch(&wanted).await.err().unwrap());
+        assert!(why.contains("dns error") && !why.contains("proxy"), "{why}");
     }
 
     #[test]

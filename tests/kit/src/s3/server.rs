@@ -20,7 +20,7 @@ use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
 pub(super) const BUCKET: &str = "hooks";
-/// Every id that begins with this one is accepted.
+/// Every id that begins with this one is accepted. It may have `_` for `-`, which STS's ids never have.
 pub(super) const KEY_ID: &str = "test-key";
 pub(super) const SECRET_KEY: &str = "q7Zr1kPw0vXn4TgB9sLd2HyM6cJf8aUe";
 pub(super) const REGION: &str = "us-east-1";
@@ -234,7 +234,7 @@ async fn answer(
     let scope = header("authorization").and_then(|text| text.split_once("Credential=")).unwrap_or_default().1;
     let scope: Vec<&str> = scope.split('/').collect();
     let (action, name) = match (&head.method, name) {
-        _ if !scope[0].starts_with(KEY_ID) => return Ok(refusal(403, "InvalidAccessKeyId", "")),
+        _ if !scope[0].replace('_', "-").starts_with(KEY_ID) => return Ok(refusal(403, "InvalidAccessKeyId", "")),
         _ if scope.get(2) != Some(&REGION) => {
             return Ok(refusal(400, "AuthorizationHeaderMalformed", &format!("<Region>{REGION}</Region>")));
         }

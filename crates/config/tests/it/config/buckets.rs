@@ -98,6 +98,7 @@ fn a_slip_in_a_url_or_in_the_store_s_options_is_named() {
         ("endpoint = 'https://store/hooks/'", "has the bucket's name in it"),
         ("endpoint = 'https://hooks.s3.example.com'", "has the bucket's name in it"),
         ("endpoint = 'http://127.0.0.1:9000'\nvirtual_hosted = true", "is an IP address"),
+        ("endpoint = 'http://169.254.1.1'", "`s3.endpoint` leads to 169.254.1.1"),
         ("region = 'EU (Frankfurt)'", "`s3.region` is not the code of a region"),
         ("ca = { env = 'S3_SECRET' }", "`s3.ca` is not a PEM certificate"),
     ] {
@@ -112,6 +113,13 @@ const CONFIG: &str = "\u{feff}[default]\r\nregion = eu-west-1 # Ireland\r\n\
     [services local]\r\nsts =\r\n  endpoint_url = http://sts.test\r\ns3 =\r\n  endpoint_url = http://lab.test\r\n\
     [profile sso]\r\nsso_session = company\r\n\
     [profile assuming]\r\nrole_arn = arn:other\r\nsource_profile = default\r\n\
+    [profile asking]\r\nrole_arn = arn:other\r\nsource_profile = default\r\nmfa_serial = arn:mfa\r\n\
+    [profile circle]\r\nrole_arn = arn:other\r\nsource_profile = circle\r\n\
+    [profile lost]\r\nrole_arn = arn:other\r\nsource_profile = missing\r\n\
+    [profile alone]\r\nrole_arn = arn:other\r\n\
+    [profile machine]\r\nrole_arn = arn:other\r\ncredential_source = Ec2InstanceMetadata\r\n\
+    [profile login]\r\nlogin_session = arn:me\r\n\
+    [profile tool]\r\ncredential_process = vault hunter2\r\n\
     [profile pod]\r\nrole_arn = arn:pod\r\nweb_identity_token_file = /token\r\n";
 const CREDENTIALS: &str = "; written by a tool\n[default]\naws_access_key_id = a\naws_secret_access_key = hunter2\n\
     [lab]\nAWS_ACCESS_KEY_ID=b\nAWS_SECRET_ACCESS_KEY=hunter2\n[half]\naws_secret_access_key = hunter2\n";
@@ -147,6 +155,19 @@ fn the_first_source_that_is_set_up_gives_the_credentials() {
 }
 
 #[test]
+fn a_profile_may_assume_a_role_or_run_a_program() {
+    let home = home();
+    for (profile, source) in [
+        ("assuming", "the role arn:other (assumed with the AWS profile \"default\")"),
+        ("machine", "the role arn:other (assumed with the EC2 instance's role)"),
+        ("tool", "the `credential_process` of the AWS profile \"tool\""),
+    ] {
+        let note = said(ARCHIVE, &[("HOME", home.path().to_str().unwrap()), ("AWS_PROFILE", profile)]).unwrap();
+        assert!(note.ends_with(&format!("with credentials from {source}")), "{note}");
+    }
+}
+
+#[test]
 fn an_option_wins_over_a_variable_and_a_variable_over_the_profile() {
     let home = home();
     let (home, lab) = (("HOME", home.path().to_str().unwrap()), ("AWS_PROFILE", "lab"));
@@ -172,9 +193,14 @@ fn an_option_wins_over_a_variable_and_a_variable_over_the_profile() {
 fn a_source_that_is_half_set_up_or_unsupported_is_named_and_not_passed_over() {
     let home = home();
     let (home, profile) = (("HOME", home.path().to_str().unwrap()), |name| ("AWS_PROFILE", name));
-    let table: [(Variables, &str); 11] = [
-        (&[home, profile("sso")], "through `sso_session`, which hookgate does not support"),
-        (&[home, profile("assuming")], "through `role_arn`"),
+    let table: [(Variables, &str); 16] = [
+        (&[home, profile("sso")], "uses SSO and has no `sso_account_id`"),
+        (&[home, profile("asking")], "through `mfa_serial`, which hookgate does not support"),
+        (&[home, profile("login")], "through `login_session`"),
+        (&[home, profile("circle")], "`source_profile` of the AWS profile \"circle\" leads back to it"),
+        (&[home, profile("lost")], "`source_profile` of the AWS profile \"lost\" leads to no credentials"),
+        (&[home, profile("alone")], "needs `source_profile` or `credential_source`"),
+        (&[home, profile("machine"), ("AWS_EC2_METADATA_DISABLED", "true")], "`credential_source` of the AWS profile"),
         (&[home, profile("half")], "`aws_access_key_id` of the AWS profile \"half\" is not"),
         (&[home, profile("missing")], "AWS_PROFILE names the AWS profile \"missing\""),
         (&[("AWS_SECRET_ACCESS_KEY", "hunter2")], "AWS_ACCESS_KEY_ID is not"),

@@ -2,32 +2,33 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use axum::extract::Query;
 use axum::routing::{get, post, put};
 use axum::{Json, Router};
 use chrono::{TimeDelta, Utc};
 use http::{HeaderMap, StatusCode};
 use serde_json::{Value, json};
 
-use super::{BTreeMap, Bucket, assert_fault, open_with, serve};
+use super::{Bucket, assert_fault, open_with, serve};
 use hookgate_testkit::s3::S3;
 
 /// `AWS_EC2_METADATA_DISABLED` keeps a broken chain from falling through to the real address.
-fn open(s3: &S3, env: &[(&str, &str)]) -> Bucket {
+pub(super) fn open(s3: &S3, env: &[(&str, &str)]) -> Bucket {
     let endpoint = s3.endpoint();
     let env = [&[("AWS_ENDPOINT_URL_S3", endpoint.as_str()), ("AWS_EC2_METADATA_DISABLED", "true")], env].concat();
     open_with("", "s3://hooks", &env)
 }
 
 /// The key id and the session token of a request.
-async fn signer(s3: &S3, bucket: &Bucket) -> String {
+pub(super) async fn signer(s3: &S3, bucket: &Bucket) -> String {
     bucket.get("a").await.unwrap();
     let request = s3.requests().pop().unwrap();
     format!("{} {}", request.key_id, request.session_token.unwrap_or_default())
 }
 
 fn handed_out(id: &str, lasts: TimeDelta) -> Json<Value> {
-    Json(json!({"AccessKeyId": id, "SecretAccessKey": "secret", "Token": "token", "Expiration": Utc::now() + lasts}))
+    Json(
+        json!({"Code": "Success", "AccessKeyId": id, "SecretAccessKey": "secret", "Token": "token", "Expiration": Utc::now() + lasts}),
+    )
 }
 
 #[tokio::test]
@@ -71,8 +72,8 @@ async fn a_container_agent_is_asked_again_only_for_expired_credentials() {
 
 #[tokio::test]
 async fn a_web_identity_is_exchanged_and_its_token_is_never_shown() {
-    let sts = post(async |Query(query): Query<BTreeMap<String, String>>| {
-        if (query["WebIdentityToken"].as_str(), query["RoleArn"].as_str()) != ("the-token", "arn:role") {
+    let sts = post(async |form: String| {
+        if !form.contains("&RoleArn=arn%3Arole&WebIdentityToken=the-token&") {
             return (StatusCode::BAD_REQUEST, "<Error><Code>InvalidIdentityToken</Code></Error>");
         }
         let answer = "<Response><AssumeRoleWithWebIdentityResult><Credentials><AccessKeyId>test-key-pod</AccessKeyId>\

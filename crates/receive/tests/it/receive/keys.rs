@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
-use hookgate::config::ProcessRole;
+use hookgate::config::{Mode, ProcessRole, Settings};
 use hookgate::{Gateway, Running, testing};
 use hookgate_providers::Headers;
 use rcgen::{CertificateParams, KeyPair, PKCS_RSA_SHA256};
@@ -15,11 +15,13 @@ use ring::signature::{RSA_PKCS1_SHA256, RsaKeyPair};
 use serde_json::{Value, json};
 
 use super::call::{Call, source_with};
-use crate::support::gateway::config;
+use crate::support::eventually::eventually;
+use crate::support::gateway::{config, toml};
 use crate::support::key_host::KeyHost;
 use crate::support::metric;
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::rows::{count, every_count};
+use crate::support::tunnel::Tunnel;
 
 const RSA: &str = include_str!("../../../../../providers/tests/keys/rsa_1.pem");
 const P256: &str = include_str!("../../../../../providers/tests/keys/p256_1.pem");
@@ -84,6 +86,34 @@ async fn a_key_is_fetched_once_for_all_who_wait_and_then_kept() {
     assert_eq!(pushed("g", 9, EMAIL).send(to).await.status, 202);
     assert_eq!(host.asked(), [format!("GET www.googleapis.com {GOOGLE}")]);
     gateway.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_key_fetch_a_forward_and_traces_share_the_proxy_and_the_authority_of_outbound() {
+    let (database, host) = (database().await, KeyHost::start().await);
+    let targets = ["api.ebay.com:443", "api.paypal.com:443", "www.googleapis.com:443"];
+    let tunnel = Tunnel::start(&targets.map(|target| (target, host.addr))).await;
+    let more = format!(
+        "{}tls.ca = '''{}'''\n[traces]\notlp = 'https://api.paypal.com'\n\
+         [[forward]]\nname = 'app'\nfrom = 'g'\nto = 'https://api.ebay.com/hooks'\nsign = 'none'\n{}",
+        tunnel.section(),
+        String::from_utf8_lossy(&host.root_pem),
+        google("g")
+    );
+    let text = toml(&database, &more).replace("[server]", &format!("[server]\npublic_url = '{BASE}'"));
+    let builder = Gateway::builder().settings(Settings::from_toml(&text, &Default::default(), Mode::Dev).unwrap());
+    // Even without the proxy, no name leads away from this machine.
+    let builder = testing::with_key_hosts(testing::with_names(builder, |_| Vec::new()), host.addr, &host.root_pem);
+    let gateway = builder.start().await.unwrap();
+    for (path, body) in [(GOOGLE, key_set("hookgate")), ("/hooks", String::new()), ("/v1/traces", String::new())] {
+        host.publish(path, body);
+    }
+    assert_eq!(pushed("g", 1, EMAIL).send(gateway.ingest_addr().unwrap()).await.status, 202);
+    let has_seen = |request: &str| host.asked().iter().any(|asked| asked == request);
+    eventually("the forward", true, async || has_seen("POST api.ebay.com /hooks")).await;
+    gateway.shutdown().await;
+    assert!(has_seen("POST api.paypal.com /v1/traces"), "{:?}", host.asked());
+    assert_eq!(tunnel.asked(), targets);
 }
 
 #[tokio::test]

@@ -65,7 +65,7 @@ struct Session {
 
 impl Oidc {
     pub(super) fn new(settings: &OidcSettings, config: &config::Settings) -> Self {
-        Self { provider: Provider::new(settings.clone(), &config.outbound.allow), keys: config.secrets.keys().clone() }
+        Self { provider: Provider::new(settings.clone(), &config.outbound), keys: config.secrets.keys().clone() }
     }
 
     pub(super) fn settings(&self) -> &OidcSettings {

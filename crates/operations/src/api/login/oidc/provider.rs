@@ -15,8 +15,9 @@ use crate::api::error::ApiError;
 use hookgate_base::outbound::Network;
 use hookgate_base::outbound::{Controller, Resolver, judge};
 use hookgate_base::percent::{IN_CREDENTIAL, percent_encoded};
-use hookgate_config::{ClientAuth, OidcSettings};
+use hookgate_config::{ClientAuth, OidcSettings, OutboundSettings};
 use hookgate_net::dialer::Dialer;
+use hookgate_net::http::caller::USER_AGENT;
 use hookgate_net::http::endpoint::Wording;
 use hookgate_net::http::service::{Echoes, Service};
 
@@ -79,9 +80,15 @@ impl std::fmt::Debug for Provider {
 
 impl Provider {
     /// Asks nobody yet, so that a gateway starts while the provider is away.
-    pub(super) fn new(settings: OidcSettings, allow: &[Network]) -> Self {
-        let dialer = Dialer::new(Resolver::of_operators(allow, None));
-        Self { settings, allow: allow.to_vec(), dialer, described: Mutex::default(), requests: Semaphore::new(AT_ONCE) }
+    pub(super) fn new(settings: OidcSettings, outbound: &OutboundSettings) -> Self {
+        let dialer = Dialer::of(outbound, Resolver::of_operators(&outbound.allow, None));
+        Self {
+            settings,
+            allow: outbound.allow.clone(),
+            dialer,
+            described: Mutex::default(),
+            requests: Semaphore::new(AT_ONCE),
+        }
     }
 
     pub(super) async fn endpoints(&self) -> Described {
@@ -161,7 +168,7 @@ impl Provider {
     async fn ask(&self, what: &str, url: &Url, login: Option<String>, form: Option<String>) -> Result<Value, Fault> {
         let mut headers = HeaderMap::from_iter([
             (header::ACCEPT, HeaderValue::from_static("application/json")),
-            (header::USER_AGENT, HeaderValue::from_static(concat!("hookgate/", env!("CARGO_PKG_VERSION")))),
+            (header::USER_AGENT, USER_AGENT),
         ]);
         if let Some(mut login) = login.and_then(|login| HeaderValue::try_from(login).ok()) {
             login.set_sensitive(true);

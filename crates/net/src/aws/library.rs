@@ -1,0 +1,123 @@
+//! Gives `reqsign` what it needs of the world: our HTTP client, files, programs and `ring`. It sees no variable of the
+//! process.
+
+use std::process::Stdio;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{Request, Response};
+use reqsign_core::crypto::CryptoProvider;
+use reqsign_core::{CommandExecute, CommandOutput, Context, Error, FileRead, HttpSend, Result};
+use reqwest::Url;
+use ring::{digest, hmac};
+use secrecy::{ExposeSecret, SecretString};
+
+use super::transport::{Failure, Transport, printable};
+use crate::dialer::Dialer;
+use hookgate_base::lock::locked;
+use hookgate_config::ForwardTls;
+
+/// How long a `credential_process` may run. Some wait for a person.
+const PROCESS_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Sends the requests of one renewal.
+#[derive(Debug, Clone)]
+pub(super) struct Http {
+    dialer: Dialer,
+    tls: Option<ForwardTls>,
+    timeout: Duration,
+    /// Replaces Amazon's URL for refreshing an SSO login, for which the library has no setting.
+    pub(super) refresh_at: Option<String>,
+    /// The library drops most causes.
+    failure: Arc<Mutex<Option<Failure>>>,
+}
+
+impl Http {
+    pub(super) fn new(dialer: Dialer, tls: Option<ForwardTls>, timeout: Duration) -> Self {
+        Self { dialer, tls, timeout, refresh_at: None, failure: Arc::default() }
+    }
+
+    pub(super) fn context(&self) -> Context {
+        Context::new().with_http_send(self.clone()).with_file_read(Files).with_crypto(Ring)
+    }
+
+    /// Why a request has failed, if one has.
+    pub(super) fn failure(&self) -> Option<Failure> {
+        locked(&self.failure).take()
+    }
+}
+
+impl HttpSend for Http {
+    async fn http_send(&self, mut request: Request<Bytes>) -> Result<Response<Bytes>> {
+        if let Some(url) = self.refresh_at.as_ref().filter(|_| request.uri().path() == "/token") {
+            *request.uri_mut() = url.parse().map_err(http::Error::from)?;
+        }
+        let url = Url::parse(&request.uri().to_string()).map_err(unexpected)?;
+        let transport = Transport::new(&url, self.tls.as_ref(), self.timeout, &self.dialer).map_err(unexpected)?;
+        transport.send(&request.map(Into::into)).await.map_err(|failure| {
+            *locked(&self.failure) = Some(failure.clone());
+            unexpected(failure)
+        })
+    }
+}
+
+fn unexpected(error: impl std::error::Error + Send + Sync + 'static) -> Error {
+    Error::unexpected(error.to_string()).with_source(error)
+}
+
+#[derive(Debug)]
+struct Files;
+
+impl FileRead for Files {
+    async fn file_read(&self, path: &str) -> Result<Vec<u8>> {
+        let unreadable = |error| Error::unexpected(format!("{path} cannot be read")).with_source(error);
+        tokio::fs::read(path).await.map_err(unreadable)
+    }
+}
+
+/// Runs a `credential_process`, and adds these variables to its environment.
+#[derive(Debug)]
+pub(super) struct Programs(pub(super) Vec<(&'static str, SecretString)>);
+
+impl CommandExecute for Programs {
+    async fn command_execute(&self, program: &str, args: &[&str]) -> Result<CommandOutput> {
+        let mut command = tokio::process::Command::new(program);
+        command.args(args).envs(self.0.iter().map(|(name, value)| (name, value.expose_secret())));
+        let running = command.stdin(Stdio::null()).kill_on_drop(true).output();
+        let output = (tokio::time::timeout(PROCESS_TIMEOUT, running).await)
+            .map_err(|_| Error::unexpected(format!("{program} did not end within a minute")))?
+            .map_err(|error| Error::unexpected(format!("{program} can't be started")).with_source(error))?;
+        // The library's message could quote a secret.
+        if output.status.success() && !output.stdout.trim_ascii_start().starts_with(b"{") {
+            return Err(Error::unexpected(format!("{program} printed no JSON object")));
+        }
+        let stderr = printable(&String::from_utf8_lossy(&output.stderr).trim().replace('\n', " ")).into();
+        Ok(CommandOutput { status: output.status.code().unwrap_or(-1), stdout: output.stdout, stderr })
+    }
+}
+
+#[derive(Debug)]
+struct Ring;
+
+impl CryptoProvider for Ring {
+    fn sha1(&self, input: &[u8]) -> Result<[u8; 20]> {
+        sized(digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, input))
+    }
+
+    fn sha256(&self, input: &[u8]) -> Result<[u8; 32]> {
+        sized(digest::digest(&digest::SHA256, input))
+    }
+
+    fn hmac_sha1(&self, key: &[u8], input: &[u8]) -> Result<[u8; 20]> {
+        sized(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, key), input))
+    }
+
+    fn hmac_sha256(&self, key: &[u8], input: &[u8]) -> Result<[u8; 32]> {
+        sized(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), input))
+    }
+}
+
+fn sized<const N: usize>(hash: impl AsRef<[u8]>) -> Result<[u8; N]> {
+    hash.as_ref().try_into().map_err(unexpected)
+}

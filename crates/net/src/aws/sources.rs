@@ -1,0 +1,191 @@
+//! Asks one source for credentials. `reqsign` speaks the protocols. Its own chain is not used, because that goes on to
+//! the next identity when a source fails, and can't tell `check` which source it will take.
+
+use std::time::Duration;
+
+use chrono::{DateTime, Utc};
+use http::{Method, header};
+use object_store::aws::AwsCredential;
+use object_store::client::HttpRequestBody;
+use reqsign_aws_v4::{
+    AssumeRoleCredentialProvider, AssumeRoleWithWebIdentityCredentialProvider, Credential, IMDSv2CredentialProvider,
+    ProcessCredentialProvider, RequestSigner, SSOCredentialProvider, StaticCredentialProvider,
+};
+use reqsign_core::{ProvideCredential, Signer, StaticEnv};
+use reqwest::Url;
+use secrecy::ExposeSecret;
+use serde::Deserialize;
+
+use super::credentials::{NoCredentials, RENEW_AFTER};
+use super::library::{Http, Programs};
+use super::{Failure, Transport};
+use crate::dialer::Dialer;
+use crate::failure::{BoxError, cause};
+use crate::http::caller::request;
+use hookgate_base::error::with_causes;
+use hookgate_config::aws::{Access, Authorization, Credentials, Keys};
+
+/// The time limit for a request to a service that hands out credentials.
+const TIMEOUT: Duration = Duration::from_secs(3);
+/// The same for an instance's metadata service. It is near, or not there at all.
+const INSTANCE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Credentials, and when they expire.
+type Expiring = (AwsCredential, DateTime<Utc>);
+
+#[derive(Debug)]
+pub(super) struct Asker {
+    pub(super) access: Access,
+    pub(super) dialer: Dialer,
+    /// It and its clones remember a login that they have refreshed.
+    pub(super) sso: SSOCredentialProvider,
+}
+
+impl Asker {
+    pub(super) async fn ask(&self, from: &Credentials) -> Result<Expiring, NoCredentials> {
+        self.fetch(from).await.map_err(|error| match error.downcast::<NoCredentials>() {
+            Ok(of_source) => *of_source,
+            Err(error) => explain(from, &*error),
+        })
+    }
+
+    async fn fetch(&self, from: &Credentials) -> Result<Expiring, BoxError> {
+        let Access { region, authorities, .. } = &self.access;
+        let mut http = Http::new(self.dialer.clone(), authorities.clone(), TIMEOUT);
+        let provided = match from {
+            Credentials::Options { keys, .. } | Credentials::Variables(keys) => return Ok(lasting(keys, None)),
+            Credentials::Profile(profile) => {
+                return Ok(lasting(&profile.current_keys()?, Some(Utc::now() + RENEW_AFTER * 2)));
+            }
+            Credentials::Container { url, authorization } => {
+                let transport = Transport::new(url, authorities.as_ref(), TIMEOUT, &Dialer::direct())?;
+                return ask_agent(&transport, url, authorization.as_ref()).await;
+            }
+            Credentials::Instance(url) => {
+                http = Http::new(Dialer::direct(), authorities.clone(), INSTANCE_TIMEOUT);
+                let provider = IMDSv2CredentialProvider::new().with_endpoint(below(url, ""));
+                provider.provide_credential(&http.context()).await
+            }
+            Credentials::WebIdentity { role, token_file } => {
+                let provider =
+                    AssumeRoleWithWebIdentityCredentialProvider::with_config(role.arn.clone(), token_file.into())
+                        .with_role_session_name(role.session.clone())
+                        .with_sts_endpoint(role.sts.as_str());
+                provider.provide_credential(&http.context()).await
+            }
+            Credentials::Assumed { role, source, external_id, seconds } => {
+                let (source, _) = Box::pin(self.ask(source)).await?;
+                let mut keys = StaticCredentialProvider::new(&source.key_id, &source.secret_key);
+                if let Some(token) = &source.token {
+                    keys = keys.with_session_token(token);
+                }
+                let signer = Signer::new(http.context(), keys, RequestSigner::new("sts", region));
+                let mut provider = AssumeRoleCredentialProvider::new(role.arn.clone(), signer)
+                    .with_role_session_name(role.session.clone())
+                    .with_duration_seconds(seconds.unwrap_or(3600))
+                    .with_region(region.clone())
+                    .with_sts_endpoint(role.sts.as_str());
+                if let Some(id) = external_id {
+                    provider = provider.with_external_id(id.clone());
+                }
+                provider.provide_credential(&http.context()).await
+            }
+            Credentials::Sso { profile, home, portal, oidc } => {
+                http.refresh_at = oidc.as_ref().map(|oidc| below(oidc, "/token"));
+                let mut provider = self.sso.clone().with_profile(&profile.name);
+                if let Some(portal) = portal {
+                    provider = provider.with_endpoint(below(portal, "/federation/credentials"));
+                }
+                let file = profile.config.iter().map(|path| ("AWS_CONFIG_FILE".to_owned(), path.display().to_string()));
+                let env = StaticEnv { home_dir: Some(home.clone()), envs: file.collect() };
+                provider.provide_credential(&http.context().with_env(env)).await
+            }
+            Credentials::Process { command, variables, .. } => {
+                let programs = Programs(variables.each().map(|(name, value)| (name, value.into())).collect());
+                let provider = ProcessCredentialProvider::new().with_command(command.expose_secret());
+                provider.provide_credential(&http.context().with_command_execute(programs)).await
+            }
+        };
+        let provided =
+            provided.map_err(|error| http.failure().map_or_else(|| BoxError::from(error), BoxError::from))?;
+        let Credential { access_key_id, secret_access_key, session_token, expires_in } = provided.ok_or(NONE)?;
+        let expires = expires_in.map(|time| time.as_system_time().into());
+        handed_out(&access_key_id, &secret_access_key, session_token.as_deref(), expires)
+    }
+}
+
+const NONE: &str = "its answer holds none";
+
+fn explain(from: &Credentials, error: &(dyn std::error::Error + 'static)) -> NoCredentials {
+    let failure = cause::<Failure>(error);
+    let mut why = failure.map_or_else(|| with_causes(error), ToString::to_string);
+    let is_passing = failure.is_some_and(Failure::is_passing);
+    // The instance is the last resort, so its silence most likely means that this machine is none.
+    let is_unset = !is_passing || matches!(failure, Some(Failure::Unreachable(_)));
+    match (from, failure) {
+        (Credentials::Instance(_), _) if is_unset => {
+            let text = format!(
+                "no keys are set, and no EC2 instance's role was found ({why}): set `access_key_id` and \
+                 `secret_access_key`, or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give the machine a role"
+            );
+            return NoCredentials { text, is_passing: false };
+        }
+        (Credentials::Sso { .. }, Some(Failure::Refused { .. })) if !is_passing => {
+            why.push_str(": run `aws sso login`, and check `sso_account_id` and `sso_role_name`");
+        }
+        _ => {}
+    }
+    NoCredentials { text: format!("{from} gave no credentials: {why}"), is_passing }
+}
+
+fn below(endpoint: &Url, path: &str) -> String {
+    format!("{}{path}", endpoint.as_str().trim_end_matches('/'))
+}
+
+fn lasting(keys: &Keys, until: Option<DateTime<Utc>>) -> Expiring {
+    let credential = AwsCredential {
+        key_id: keys.id.expose_secret().to_owned(),
+        secret_key: keys.secret.expose_secret().to_owned(),
+        token: keys.token.as_ref().map(|token| token.expose_secret().to_owned()),
+    };
+    (credential, until.unwrap_or(DateTime::<Utc>::MAX_UTC))
+}
+
+/// Checks what a source has answered.
+fn handed_out(id: &str, secret: &str, token: Option<&str>, until: Option<DateTime<Utc>>) -> Result<Expiring, BoxError> {
+    if id.is_empty() || secret.is_empty() {
+        return Err(NONE.into());
+    }
+    let parts = [Some(id), Some(secret), token.filter(|it| !it.is_empty())].map(|part| (part, "its answer".to_owned()));
+    Ok(lasting(&Keys::of(parts)?.ok_or(NONE)?, until))
+}
+
+/// `reqsign` refuses an agent's answer without a token or an expiry.
+async fn ask_agent(
+    transport: &Transport,
+    url: &Url,
+    authorization: Option<&Authorization>,
+) -> Result<Expiring, BoxError> {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct Answer {
+        access_key_id: String,
+        secret_access_key: String,
+        token: Option<String>,
+        expiration: Option<DateTime<Utc>>,
+    }
+    let mut request = request(Method::GET, url);
+    if let Some(authorization) = authorization {
+        let text = match authorization {
+            Authorization::Text(text) => text.expose_secret().to_owned(),
+            Authorization::File(path) => (tokio::fs::read_to_string(path).await)
+                .map_err(|error| format!("its token in {} cannot be read: {error}", path.display()))?,
+        };
+        request = request.header(header::AUTHORIZATION, text.trim());
+    }
+    let request = request.body(HttpRequestBody::empty())?;
+    let response = transport.send(&request).await?;
+    // serde's message could quote a secret.
+    let answer: Answer = serde_json::from_slice(response.body()).map_err(|_| NONE)?;
+    handed_out(&answer.access_key_id, &answer.secret_access_key, answer.token.as_deref(), answer.expiration)
+}
