@@ -11,6 +11,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use http::HeaderValue;
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::declare::{Declared, Fault, Group, Read};
@@ -145,6 +146,13 @@ shown!(Duration, |it| duration::Text(*it));
 checked!(Secret => "secret", from: |key, it, keyring| keyring.fetch(key, it), secrets: |it| vec![it.expose().into()]);
 shown!(Secret);
 
+// A text that can be sent in a header. It is printed, so a credential must be a `Secret` instead.
+checked!(HeaderValue => "string", from: |key, text: String, _| {
+    let value = text.parse().ok().filter(|value: &Self| value.to_str().is_ok());
+    value.ok_or_else(|| format!("`{key}` can't be sent in a header: use printable ASCII"))
+});
+shown!(HeaderValue, |it| it.to_str().ok());
+
 /// A number of bytes, written with its unit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -232,5 +240,22 @@ impl<T: Value> Value for Vec<T> {
 impl<T: Shown> Shown for Vec<T> {
     fn shown(&self) -> Option<toml::Value> {
         Some(toml::Value::Array(self.iter().filter_map(T::shown).collect()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use toml::de::DeValue;
+
+    use super::*;
+    use crate::secret::Keyring;
+
+    #[test]
+    fn a_header_value_is_printable_ascii() {
+        let mut reader = Reader::new(Keyring::EMPTY, Default::default());
+        let entry = |text| Entry { key: "team".to_owned(), value: DeValue::parse(text).unwrap() };
+        assert_eq!(HeaderValue::read(entry("'a b'"), &mut reader).ok().shown(), Some("a b".into()));
+        assert!(HeaderValue::read(entry("'é'"), &mut reader).is_err());
+        assert!(reader.refusal().to_string().starts_with("`team` can't be sent in a header"));
     }
 }
