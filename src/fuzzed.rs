@@ -22,7 +22,7 @@ use hookgate_receive::arrival::{Arrival, RawRequest, Verification};
 use hookgate_store::registry::RoutingTable;
 use hookgate_store::sql::deliveries::Stored;
 use hookgate_store::sql::jobs::Job;
-use hookgate_store::sql::record::{Batch, NewJob};
+use hookgate_store::sql::record::{NewJob, NewRows};
 use hookgate_store::sql::registry::{Snapshot, SubscriptionRow};
 
 const NOW: i64 = 1_764_500_000;
@@ -149,7 +149,7 @@ pub fn receive_any(bytes: &[u8]) -> bool {
     arrival.find_custom_keys(table);
     arrival.apply_conditions(table);
     let Some(source) = table.source("x") else { return false };
-    arrival.push_into(&mut Batch::default(), source, table);
+    arrival.push_into(&mut NewRows::default(), source, table);
 
     let row = arrival.row(source);
     let texts = [Some(row.target), row.content_type, row.provider_id, row.event_type, row.ordering_key];

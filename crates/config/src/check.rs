@@ -60,13 +60,13 @@ impl fmt::Display for Problem {
 }
 
 impl Config {
-    /// Like [`Settings::contradictions`].
+    /// Like [`Settings::contradictions`](struct.Settings.html#method.contradictions).
     pub fn contradictions(&self) -> Vec<Problem> {
         let refused = |error: ConfigError| vec![Problem { severity: Severity::Error, sentence: error.to_string() }];
         Settings::try_from(self.clone()).map_or_else(refused, |settings| settings.contradictions())
     }
 
-    /// Like [`Settings::refuse_contradictions`].
+    /// Like [`Settings::refuse_contradictions`](struct.Settings.html#method.refuse_contradictions).
     pub fn refuse_contradictions(&self) -> Result<Vec<Problem>, ConfigError> {
         Settings::try_from(self.clone())?.refuse_contradictions()
     }

@@ -100,6 +100,7 @@ impl Fault {
 pub(crate) type SecretValues = BTreeMap<&'static str, Vec<Vec<u8>>>;
 
 /// A struct of declared options. The macros of this module implement it. The defaults are for a part without options.
+#[doc(hidden)]
 pub trait Group {
     fn declared() -> Vec<Declared>
     where

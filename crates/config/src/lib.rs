@@ -133,9 +133,11 @@ pub use source::{OnConflict, ReplayGuard, Source, SourceSettings};
 pub use tool::ToolSettings;
 pub use unused_database::DatabaseVariables;
 
-/// A view of [`Settings`] whose fields a program can read and change. Serialising it hides the secrets.
+/// A view of [`Settings`](struct.Settings.html) whose fields a program can read and change. Serialising it
+/// hides the secrets.
 ///
-/// This type and those of its fields never grow. Newer options are available only through [`Settings`].
+/// This type and those of its fields never grow. Newer options are available only through
+/// [`Settings`](struct.Settings.html).
 #[derive(Debug, Clone, Serialize)]
 pub struct Config {
     /// Listeners and request limits.

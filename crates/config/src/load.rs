@@ -101,7 +101,8 @@ impl Settings {
 }
 
 impl Config {
-    /// Like [`Settings::load`]. Fails if the file or the environment sets an option that `Config` has no field for.
+    /// Like [`Settings::load`](struct.Settings.html#method.load). Fails if the file or the environment sets an option
+    /// that `Config` has no field for.
     pub fn load(options: &LoadOptions) -> Result<Self, ConfigError> {
         from_file(options, Self::read)
     }

@@ -224,12 +224,9 @@ pub enum Order {
 
 #[doc(hidden)]
 #[easy_ext::ext(InternalOrder)]
-pub impl Order
-where
-    Self: Copy,
-{
+pub impl Order {
     /// The name used in the configuration, the database and the API.
-    fn as_str(self) -> &'static str {
+    fn as_str(&self) -> &'static str {
         match self {
             Self::None => "none",
             Self::Lane => "lane",

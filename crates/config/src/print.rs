@@ -61,17 +61,17 @@ impl Settings {
 }
 
 impl Config {
-    /// Like [`Settings::to_toml`].
+    /// Like [`Settings::to_toml`](struct.Settings.html#method.to_toml).
     pub fn to_toml(&self) -> String {
         toml(self)
     }
 
-    /// Like [`Settings::to_json`].
+    /// Like [`Settings::to_json`](struct.Settings.html#method.to_json).
     pub fn to_json(&self) -> Value {
         json(self)
     }
 
-    /// The same as [`Settings::fingerprint`].
+    /// The same as [`Settings::fingerprint`](struct.Settings.html#method.fingerprint).
     pub fn fingerprint(&self) -> String {
         fingerprint(self.to_json())
     }

@@ -22,6 +22,7 @@ use hookgate_base::condition::{HoldWhen, Pattern, When};
 use hookgate_base::outbound::Network;
 
 /// The type of an option.
+#[doc(hidden)]
 pub trait Value: Sized {
     /// The type's name in the reference.
     const KIND: &'static str;

@@ -9,10 +9,10 @@ use crate::internal::*;
 use hookgate_base::headers;
 use hookgate_store::envelope::Envelope;
 use hookgate_store::registry::{Placement, RequestParts};
-use hookgate_store::sql::batch_events;
 use hookgate_store::sql::deliveries::Stored;
 use hookgate_store::sql::jobs::Job;
 use hookgate_store::sql::receipts::origins;
+use hookgate_store::sql::request_events;
 
 /// The handler's input, or the error with which the attempt ends before the handler is called.
 pub(super) fn for_handler(payload: Payload, job: &Job, handler: &Handler) -> Result<Delivery, HandlerError> {
@@ -40,7 +40,7 @@ pub fn placed_delivery(stored: Stored, job: &Job, placement: Option<&Placement>)
     let mut version = stored.version;
     let mut element = None;
     let mut indexes = Vec::new();
-    if let Some(event) = batch_events::nth(stored.batch.as_ref(), job.event).cloned() {
+    if let Some(event) = request_events::nth(stored.batch.as_ref(), job.event).cloned() {
         event_id = event.id;
         event_type = event.event_type;
         ordering_key = event.key;
@@ -58,7 +58,7 @@ pub fn placed_delivery(stored: Stored, job: &Job, placement: Option<&Placement>)
         let placed = received.place_one(&stored.provider, element.as_deref(), placement);
         (ordering_key, version) = (placed.ordering_key.or(ordering_key), placed.version.or(version));
     }
-    let type_of = |index: &i32| batch_events::nth(stored.batch.as_ref(), *index)?.event_type.clone();
+    let type_of = |index: &i32| request_events::nth(stored.batch.as_ref(), *index)?.event_type.clone();
     Delivery::of(DeliveryFacts {
         types: indexes.iter().map(type_of).collect(),
         asks_approval: stored.sender.as_ref().is_some_and(|sender| sender.asks_approval),

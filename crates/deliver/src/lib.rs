@@ -45,7 +45,7 @@ mod streaks;
 mod survey;
 mod suspects;
 pub mod unclaim;
-mod update_batches;
+mod update_queues;
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -67,7 +67,7 @@ use hookgate_store::database::{Continuity, HandlersPool, Pools, Replication};
 use hookgate_store::registry::RoutingTable;
 use hookgate_store::wake::Wake;
 use hookgate_telemetry::traces::Tracer;
-use update_batches::UpdateBatches;
+use update_queues::UpdateQueues;
 
 pub use attempt::AttemptResult;
 pub use event::delivery;
@@ -156,7 +156,7 @@ pub struct Worker {
     streaks: streaks::Streaks,
     /// Wakes the scout when a search has skipped the front of a queue.
     front_skipped: Notify,
-    update_batches: UpdateBatches,
+    update_queues: UpdateQueues,
     memory: payload::Memory,
     /// Held while a payload is read with a separate query, so that only one such query runs at a time.
     reading_payload: tokio::sync::Mutex<()>,
@@ -187,7 +187,7 @@ impl Worker {
         let worker = Self {
             id: Uuid::new_v4(),
             breakers: Breakers::new(pools.operator.clone(), settings.breaker, Arc::clone(&wake), abort.clone()).into(),
-            update_batches: UpdateBatches::start(&pools.engine, timeout),
+            update_queues: UpdateQueues::start(&pools.engine, timeout),
             memory: payload::Memory::new(settings.memory),
             reading_payload: tokio::sync::Mutex::default(),
             heartbeats: heartbeat::Heartbeats::new(settings.lease),

@@ -18,7 +18,7 @@ pub(super) struct Rotation {
     /// The weights of first attempts, retries and replays.
     classes: [f64; 3],
     members: HashMap<i32, Member>,
-    line: BTreeSet<Place>,
+    line: BTreeSet<Rank>,
     /// The sum of the members' weights.
     weight: f64,
     /// The counter of a source that has always had exactly its share. A source that becomes busy starts here, so it
@@ -30,14 +30,14 @@ pub(super) struct Rotation {
 
 /// The bits of a member's counter, when it took its place, and its subscription. Counters are never negative, so their
 /// bits have their order.
-type Place = (u64, u64, i32);
+type Rank = (u64, u64, i32);
 
 /// A busy subscription.
 #[derive(Debug)]
 struct Member {
     weight: f64,
     is_endpoint: bool,
-    place: Place,
+    place: Rank,
     queues: Vec<Account>,
 }
 

@@ -13,7 +13,7 @@ use http_body_util::{BodyExt as _, Limited};
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
-use super::{Answer, Outcome, Proxy, Silence, message, outcome, stream};
+use super::{Answer, Proxy, RequestOutcome, Silence, message, outcome, stream};
 use crate::keys::Claimed;
 use hookgate_base::fields;
 use hookgate_base::lookup_wait;
@@ -121,16 +121,19 @@ impl Attempt<'_> {
         };
         match verdict(response.status(), response.headers(), is_in_doubt) {
             Verdict::Final => match stream::gathered(response, longest, deadline).await {
-                Some(response) => (Outcome::Sent, claimed.finish(response, longest).await),
+                Some(response) => (RequestOutcome::Sent, claimed.finish(response, longest).await),
                 None => self.lost(claimed, Silence::Broken).await,
             },
             Verdict::NotNow => {
                 claimed.release().await;
-                (if is_in_doubt { Outcome::Uncertain } else { Outcome::Declined }, response.map(Body::new))
+                (
+                    if is_in_doubt { RequestOutcome::Uncertain } else { RequestOutcome::Declined },
+                    response.map(Body::new),
+                )
             }
             Verdict::Unclear => {
                 self.doubt(claimed, &format!("the API answered {}", response.status().as_u16())).await;
-                (Outcome::Uncertain, response.map(Body::new))
+                (RequestOutcome::Uncertain, response.map(Body::new))
             }
         }
     }
@@ -139,7 +142,7 @@ impl Attempt<'_> {
         self.doubt(claimed, silence.why()).await;
         let settles_itself = self.applied.key_ttl.is_some()
             || self.route.is_some_and(|route| route.lookup.is_some() || route.put.is_some());
-        outcome::no_answer(Outcome::Uncertain, settles_itself)
+        outcome::no_answer(RequestOutcome::Uncertain, settles_itself)
     }
 
     async fn doubt(&self, claimed: Claimed, why: &str) {
@@ -156,7 +159,7 @@ impl Attempt<'_> {
             Ok(Some(found)) => {
                 let mut response = claimed.finish(found, self.proxy.settings.max_response.0).await;
                 response.headers_mut().insert(REPLAYED, HeaderValue::from_static("true"));
-                return (Outcome::Found, response);
+                return (RequestOutcome::Found, response);
             }
             Ok(None) => match lookup_wait::left(self.applied.lookup_wait, ago.as_secs_f64()) {
                 None => return self.send(claimed, false).await,

@@ -16,7 +16,7 @@ use sha2::{Digest, Sha256};
 
 use super::attempt::Attempt;
 use super::caller::{self, Caller};
-use super::{Answer, AskApproval, DerivedKey, Matched, Outcome, Proxy, Shared, message, outcome};
+use super::{Answer, AskApproval, DerivedKey, Matched, Proxy, RequestOutcome, Shared, message, outcome};
 use crate::keys::{Found, Request, Resend};
 use hookgate_base::fields;
 use hookgate_base::unpack::{Packed, polled_aside};
@@ -62,7 +62,7 @@ pub(super) async fn answer(
             Err(refused) => *refused,
         }
     });
-    running.await.unwrap_or_else(|_| (Outcome::Uncertain, Problem::Uncertain.into_response()))
+    running.await.unwrap_or_else(|_| (RequestOutcome::Uncertain, Problem::Uncertain.into_response()))
 }
 
 async fn claim(shared: &Shared, request: &Request, attempt: Attempt<'_>) -> Answer {
@@ -74,16 +74,16 @@ async fn claim(shared: &Shared, request: &Request, attempt: Attempt<'_>) -> Answ
         Found::Doubt(claimed, ago) => return attempt.look_up(claimed, ago).await,
         Found::Taken(taken) => {
             let outcome = match taken {
-                Taken::Replay(_) => Outcome::Replayed,
-                Taken::Running => Outcome::Running,
-                Taken::Uncertain => Outcome::Uncertain,
-                Taken::Reused => Outcome::Reused,
-                Taken::Gone { .. } => Outcome::Gone,
+                Taken::Replay(_) => RequestOutcome::Replayed,
+                Taken::Running => RequestOutcome::Running,
+                Taken::Uncertain => RequestOutcome::Uncertain,
+                Taken::Reused => RequestOutcome::Reused,
+                Taken::Gone { .. } => RequestOutcome::Gone,
             };
             return (outcome, taken.into_response());
         }
-        Found::Held(hold) => (Outcome::Held(hold), Problem::Held { hold }),
-        Found::Rejected => (Outcome::Rejected, Problem::Rejected),
+        Found::Held(hold) => (RequestOutcome::Held(hold), Problem::Held { hold }),
+        Found::Rejected => (RequestOutcome::Rejected, Problem::Rejected),
         Found::OtherCaller => {
             if attempt.proxy.other_caller.take_turn() {
                 tracing::warn!(
@@ -93,9 +93,9 @@ async fn claim(shared: &Shared, request: &Request, attempt: Attempt<'_>) -> Answ
                      of those that counted changes between tries, list the others in `credentials`"
                 );
             }
-            (Outcome::OtherCaller, Problem::OtherCaller)
+            (RequestOutcome::OtherCaller, Problem::OtherCaller)
         }
-        Found::Unavailable => (Outcome::Unavailable, Problem::Unavailable),
+        Found::Unavailable => (RequestOutcome::Unavailable, Problem::Unavailable),
     };
     (outcome, problem.into_response())
 }
@@ -129,7 +129,7 @@ fn prepare<'a>(
         Some(key) => key,
         None => named_key(&parts.headers, settings.key_header.0.as_str())
             .and_then(|key| key.ok_or(Problem::KeyMissing))
-            .map_err(|problem| Box::new((Outcome::Invalid, problem.into_response())))?,
+            .map_err(|problem| Box::new((RequestOutcome::Invalid, problem.into_response())))?,
     };
     let asked = parts.extensions.get::<AskApproval>();
     let Caller { hash, forms, secrets, parameters, names, is_guessed } = Caller::of(settings, parts);

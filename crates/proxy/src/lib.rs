@@ -50,7 +50,7 @@ use hookgate_net::http::upstream::Upstream;
 use hookgate_receive::body::BodyLimits;
 use hookgate_receive::serve::Line;
 use hookgate_telemetry as telemetry;
-pub(crate) use outcome::Outcome;
+pub(crate) use outcome::RequestOutcome;
 
 /// The least time between two log lines of one kind about one proxy.
 const BETWEEN_WARNINGS: Duration = Duration::from_secs(60);
@@ -134,7 +134,7 @@ pub struct Shared {
     pub stop: CancellationToken,
 }
 
-/// Takes every request. Each response has its [`Outcome`] as an extension.
+/// Takes every request. Each response has its [`RequestOutcome`] as an extension.
 pub fn router(current: Arc<ArcSwap<Proxy>>, shared: Arc<Shared>) -> Router {
     Router::new().fallback_service(tower::service_fn(move |request: Request| {
         let proxy = current.load_full();
@@ -160,7 +160,7 @@ pub fn router(current: Arc<ArcSwap<Proxy>>, shared: Arc<Shared>) -> Router {
     }))
 }
 
-type Answer = (Outcome, Response);
+type Answer = (RequestOutcome, Response);
 
 /// A request's route: its place in the proxy's list, and the values of the names in its path.
 type Matched = (usize, Vec<String>);
@@ -193,20 +193,20 @@ impl Proxy {
             return outcome::too_long();
         };
         match self.send(request, timeout).await {
-            Ok(response) => (Outcome::Passed, response.map(Body::new)),
+            Ok(response) => (RequestOutcome::Passed, response.map(Body::new)),
             Err(Silence::Unreachable) => outcome::unreachable(),
-            Err(_) if changes => outcome::no_answer(Outcome::Unanswered, false),
+            Err(_) if changes => outcome::no_answer(RequestOutcome::Unanswered, false),
             Err(_) => outcome::read_unanswered(),
         }
     }
 
-    fn count(&self, outcome: Outcome) {
+    fn count(&self, outcome: RequestOutcome) {
         let counter = || {
             let name = self.name.to_string();
             metrics::counter!(telemetry::PROXY_REQUESTS, "proxy" => name, "outcome" => outcome.as_str())
         };
         match outcome {
-            Outcome::Passed => self.passed.get_or_init(counter).increment(1),
+            RequestOutcome::Passed => self.passed.get_or_init(counter).increment(1),
             _ => counter().increment(1),
         }
     }

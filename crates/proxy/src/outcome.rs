@@ -12,7 +12,7 @@ use hookgate_receive::body::BodyError;
 
 /// What became of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Outcome {
+pub(crate) enum RequestOutcome {
     /// A read, or a request without a key. The response is the API's.
     Passed,
     /// The response is the API's, and is stored.
@@ -38,7 +38,7 @@ pub(crate) enum Outcome {
     Invalid,
 }
 
-impl Outcome {
+impl RequestOutcome {
     pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::Passed => "passed",
@@ -62,7 +62,7 @@ impl Outcome {
 }
 
 pub(super) fn invalid(why: &str) -> Answer {
-    (Outcome::Invalid, refusal(StatusCode::BAD_REQUEST, "request-invalid", "The request is invalid", why, false))
+    (RequestOutcome::Invalid, refusal(StatusCode::BAD_REQUEST, "request-invalid", "The request is invalid", why, false))
 }
 
 pub(super) fn too_long() -> Answer {
@@ -70,7 +70,7 @@ pub(super) fn too_long() -> Answer {
 }
 
 pub(super) fn key_missing(why: &str) -> Answer {
-    (Outcome::Invalid, refusal(StatusCode::BAD_REQUEST, "key-missing", "The key is missing", why, false))
+    (RequestOutcome::Invalid, refusal(StatusCode::BAD_REQUEST, "key-missing", "The key is missing", why, false))
 }
 
 pub(super) fn unread(why: BodyError, limit: usize) -> Answer {
@@ -78,11 +78,11 @@ pub(super) fn unread(why: BodyError, limit: usize) -> Answer {
         BodyError::TooLarge => {
             let why = format!("the body is longer than {limit} bytes: send a shorter one, or raise `server.max_body`");
             let status = StatusCode::PAYLOAD_TOO_LARGE;
-            return (Outcome::Invalid, refusal(status, "body-too-large", "The body is too large", &why, false));
+            return (RequestOutcome::Invalid, refusal(status, "body-too-large", "The body is too large", &why, false));
         }
-        BodyError::TooSlow => (Outcome::Invalid, StatusCode::REQUEST_TIMEOUT, "the body came too slowly"),
-        BodyError::Broken => (Outcome::Invalid, StatusCode::BAD_REQUEST, "the body is incomplete"),
-        BodyError::NoMemory => (Outcome::Unavailable, StatusCode::SERVICE_UNAVAILABLE, "the proxy is busy"),
+        BodyError::TooSlow => (RequestOutcome::Invalid, StatusCode::REQUEST_TIMEOUT, "the body came too slowly"),
+        BodyError::Broken => (RequestOutcome::Invalid, StatusCode::BAD_REQUEST, "the body is incomplete"),
+        BodyError::NoMemory => (RequestOutcome::Unavailable, StatusCode::SERVICE_UNAVAILABLE, "the proxy is busy"),
     };
     let why = format!("{why}, and nothing was sent: send the same request again");
     (outcome, refusal(status, "body-unread", "The body was not read", &why, true))
@@ -90,21 +90,21 @@ pub(super) fn unread(why: BodyError, limit: usize) -> Answer {
 
 pub(super) fn circle() -> Answer {
     let why = "the request has passed too many gateways: check that the proxy's `to` does not lead back to it";
-    (Outcome::Invalid, refusal(StatusCode::LOOP_DETECTED, "circle", "The request runs in a circle", why, false))
+    (RequestOutcome::Invalid, refusal(StatusCode::LOOP_DETECTED, "circle", "The request runs in a circle", why, false))
 }
 
 pub(super) fn unreachable() -> Answer {
-    (Outcome::Unreachable, Refusal::unreachable().into_response())
+    (RequestOutcome::Unreachable, Refusal::unreachable().into_response())
 }
 
 /// `can_settle` says whether a repeat is safe, and finds out what happened.
-pub(super) fn no_answer(outcome: Outcome, can_settle: bool) -> Answer {
+pub(super) fn no_answer(outcome: RequestOutcome, can_settle: bool) -> Answer {
     (outcome, Refusal::no_answer(can_settle).into_response())
 }
 
 pub(super) fn read_unanswered() -> Answer {
     let detail = Some("the API did not answer: send the request again".to_owned());
-    (Outcome::Unanswered, Refusal { detail, ..Refusal::no_answer(true) }.into_response())
+    (RequestOutcome::Unanswered, Refusal { detail, ..Refusal::no_answer(true) }.into_response())
 }
 
 /// For a repeat that could not find out what happened, although a later one may.
@@ -114,7 +114,7 @@ pub(super) fn unsettled(why: &str, wait: Option<Duration>) -> Answer {
     if let Some(wait) = wait {
         response.headers_mut().insert(RETRY_AFTER, HeaderValue::from(wait.as_secs().saturating_add(1)));
     }
-    (Outcome::Uncertain, response)
+    (RequestOutcome::Uncertain, response)
 }
 
 /// The origin of a page's request, if the API has admitted that in a preflight. A browser makes one before it sends a key

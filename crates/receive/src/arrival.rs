@@ -27,10 +27,10 @@ use hookgate_base::sealing::{DataKeys, SealedRequest, TooLarge};
 use hookgate_store::envelope::Envelope;
 use hookgate_store::hashes::READABLE;
 use hookgate_store::registry::{Placement, RoutingTable};
-use hookgate_store::sql::batch_events::BatchEvents;
 use hookgate_store::sql::deliveries::Sender;
 use hookgate_store::sql::place::Place;
 use hookgate_store::sql::repeats::Guard;
+use hookgate_store::sql::request_events::RequestEvents;
 use hookgate_store::sql::sources::OwnIds;
 use hookgate_store::sql::storable;
 pub(super) use late::doubt_old_places;
@@ -61,7 +61,7 @@ pub struct Arrival {
     happened_at: Option<DateTime<Utc>>,
     content_type: Option<String>,
     events: Vec<ArrivedEvent>,
-    batch: Option<BatchEvents>,
+    batch: Option<RequestEvents>,
     provider: Provider,
     /// For a command that is a form, the fingerprint of its fields. Unlike the event's, it is the same in every retry.
     form: Option<[u8; 16]>,

@@ -30,7 +30,7 @@ pub struct Directory {
     sources: Arc<Sources>,
     writer: Arc<Writer>,
     keys: SealingKeys,
-    entries: Mutex<HashMap<Box<str>, Box<Entry>>>,
+    entries: Mutex<HashMap<Box<str>, Box<CachedEndpoint>>>,
     follower: Follower,
 }
 
@@ -46,7 +46,7 @@ pub(super) enum Absent {
 }
 
 #[derive(Debug)]
-struct Entry {
+struct CachedEndpoint {
     stored: Stored,
     /// Tells the rows that the latest reading of all endpoints has found from those that are gone.
     pass: u32,
@@ -114,7 +114,7 @@ impl Directory {
             return Some("all get 503, because this process has not been able to read them from the database");
         }
         let entries = locked(&self.entries);
-        let is_locked = |entry: &Entry| self.keys.age_of(&entry.stored.key_id) == KeyAge::Missing;
+        let is_locked = |entry: &CachedEndpoint| self.keys.age_of(&entry.stored.key_id) == KeyAge::Missing;
         (!entries.is_empty() && entries.values().all(|entry| is_locked(entry)))
             .then_some("all get 503, because this process lacks their key: correct `secrets.sealing_key`")
     }
@@ -158,7 +158,7 @@ impl Directory {
                 Some(entry) if entry.stored == stored => entry.pass = pass,
                 Some(entry) => (entry.stored, entry.pass, entry.state) = (stored, pass, State::Unopened),
                 None => {
-                    let entry = Entry { stored, pass, source: None, state: State::Unopened };
+                    let entry = CachedEndpoint { stored, pass, source: None, state: State::Unopened };
                     entries.insert(row.name.into(), Box::new(entry));
                 }
             }
@@ -173,7 +173,7 @@ impl Directory {
     }
 }
 
-impl Entry {
+impl CachedEndpoint {
     fn source(
         &mut self,
         name: &str,

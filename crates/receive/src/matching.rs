@@ -12,8 +12,8 @@ use hookgate_base::condition::{Filter, Miss, Subject};
 use hookgate_base::headers;
 use hookgate_providers::fields::Fields;
 use hookgate_store::registry::{RequestParts, Subscription};
-use hookgate_store::sql::batch_events;
 use hookgate_store::sql::deliveries::Stored;
+use hookgate_store::sql::request_events;
 
 /// For each event, the subscriptions that take its type but whose condition filters it out. `array` is the pointer
 /// to a batch's array, or `None` if the request is one event.
@@ -45,7 +45,7 @@ pub fn filtered(
 pub fn misses(provider: &Provider, stored: &Stored, asked: &[(i32, &Filter)]) -> Vec<Option<Vec<Miss>>> {
     let Stored { method, target, headers, body, batch, .. } = stored;
     let read = RequestParts { method, target, headers, body };
-    let array = batch_events::nth(batch.as_ref(), 0).and_then(|event| event.pointer.as_deref()?.rsplit_once('/'));
+    let array = request_events::nth(batch.as_ref(), 0).and_then(|event| event.pointer.as_deref()?.rsplit_once('/'));
     let events = asked.iter().map(|(event, _)| (usize::try_from(*event).unwrap_or_default(), type_of(stored, *event)));
     let mut filters = asked.iter().map(|(_, filter)| *filter);
     judge(provider, read, array.map(|(array, _)| array), filters.clone(), events, |_, subject| {
@@ -55,7 +55,7 @@ pub fn misses(provider: &Provider, stored: &Stored, asked: &[(i32, &Filter)]) ->
 
 /// The type of a stored request's event.
 pub fn type_of(stored: &Stored, event: i32) -> Option<&str> {
-    batch_events::nth(stored.batch.as_ref(), event).map_or(&stored.event_type, |event| &event.event_type).as_deref()
+    request_events::nth(stored.batch.as_ref(), event).map_or(&stored.event_type, |event| &event.event_type).as_deref()
 }
 
 /// Calls `decide` with each of `events`, an index and a type, once it has read what `filters` test in it.

@@ -140,7 +140,7 @@ impl Relay {
             arrival.prepare(table, &self.data_keys).map_err(|why| sqlx::Error::Encode(why.into()))?;
             arrivals.push(arrival);
         }
-        let mut batch = record::Batch::default();
+        let mut batch = record::NewRows::default();
         for arrival in &arrivals {
             arrival.push_into(&mut batch, source, table);
         }

@@ -13,13 +13,13 @@ use super::reply::Status;
 use super::write::Writer;
 use hookgate_config::declared_name;
 use hookgate_store::registry::{RoutedSource, RoutingTable};
-use hookgate_store::sql::record::RecordedBatch;
+use hookgate_store::sql::record::RecordedRows;
 use hookgate_store::sql::repeats::Repeat;
 use hookgate_telemetry as telemetry;
 
 /// Responds at once to the requests that were recorded as new. Possible duplicates are checked in the background
 /// while the next batch is written.
-pub(super) fn report(writer: &Arc<Writer>, batch: Vec<Pending>, written: &RecordedBatch) {
+pub(super) fn report(writer: &Arc<Writer>, batch: Vec<Pending>, written: &RecordedRows) {
     let table = writer.routing_table();
     // This includes the deliveries without events.
     let stored: HashSet<Uuid> = written.stored.iter().copied().collect();
@@ -64,7 +64,7 @@ pub(super) fn report(writer: &Arc<Writer>, batch: Vec<Pending>, written: &Record
 }
 
 /// Counts the new events that handlers' conditions filtered out.
-fn count_filtered(arrival: &Arrival, source: &RoutedSource, table: &RoutingTable, written: &RecordedBatch) {
+fn count_filtered(arrival: &Arrival, source: &RoutedSource, table: &RoutingTable, written: &RecordedRows) {
     if arrival.kept_from(|_| true).next().is_none() {
         return;
     }

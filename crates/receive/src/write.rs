@@ -26,7 +26,7 @@ use hookgate_store::database::{Continuity, Replication, acquire, partition_creat
 use hookgate_store::outage;
 use hookgate_store::registry::{self, RoutingTable};
 use hookgate_store::sql::receipts::of_objects;
-use hookgate_store::sql::record::{self as store, Batch, RecordedBatch};
+use hookgate_store::sql::record::{self as store, NewRows, RecordedRows};
 use hookgate_store::sql::scope;
 use hookgate_store::wake::Wake;
 use hookgate_telemetry as telemetry;
@@ -198,7 +198,7 @@ impl Writer {
 
     /// Writes one batch of requests. If the cached registry turns out to be outdated, reloads it and writes the batch
     /// again.
-    async fn try_write(&self, pending: &mut Vec<Pending>, tries: Tries) -> sqlx::Result<RecordedBatch> {
+    async fn try_write(&self, pending: &mut Vec<Pending>, tries: Tries) -> sqlx::Result<RecordedRows> {
         loop {
             let mut conn = if tries.again { self.writable_connection().await? } else { acquire(&self.pool).await? };
             // Acquiring a connection may have taken seconds. Skip requests that timed out meanwhile. Their senders got
@@ -207,7 +207,7 @@ impl Writer {
             pending.retain(|pending| !pending.has_timed_out());
             let table = self.routing_table();
             let placed = with_ingest_timeout(self.look_up(&mut conn, pending, &table)).await;
-            let mut batch = Batch::default();
+            let mut batch = NewRows::default();
             let mut former = Vec::new();
             for pending in &mut *pending {
                 pending.arrival.apply_conditions(&table);

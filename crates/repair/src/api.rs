@@ -75,13 +75,13 @@ pub trait ProviderApi: Send + Sync {
     }
 
     /// Asks the provider to send the webhook again.
-    fn resend<'a>(&'a self, _: &'a Endpoint, _: &'a Listed) -> Answer<'a, Outcome<()>> {
-        Box::pin(async { Ok(Outcome::Never("the provider can't send an event again".into())) })
+    fn resend<'a>(&'a self, _: &'a Endpoint, _: &'a Listed) -> Answer<'a, Asked<()>> {
+        Box::pin(async { Ok(Asked::Never("the provider can't send an event again".into())) })
     }
 
     /// Gets an event whose `webhook` was not listed, or not kept.
-    fn fetch<'a>(&'a self, _: &'a Endpoint, _: &'a Listed) -> Answer<'a, Outcome<Webhook>> {
-        Box::pin(async { Ok(Outcome::Never("the provider's API does not give the event as it was sent".into())) })
+    fn fetch<'a>(&'a self, _: &'a Endpoint, _: &'a Listed) -> Answer<'a, Asked<Webhook>> {
+        Box::pin(async { Ok(Asked::Never("the provider's API does not give the event as it was sent".into())) })
     }
 
     /// Creates an endpoint, or brings `existing` in line. `None` if hookgate can't do that at this provider.
@@ -172,7 +172,7 @@ pub struct Webhook {
 }
 
 /// What came of asking for one event. A fault that concerns all events is an [`ApiError`].
-pub enum Outcome<T> {
+pub enum Asked<T> {
     Done(T),
     /// Not yet, for this reason. For example, the provider is still trying to deliver it.
     Later(String),

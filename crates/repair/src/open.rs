@@ -7,7 +7,7 @@ use chrono::{DateTime, Utc};
 use reqwest::Url;
 
 use super::api::{
-    Abilities, Answer, Endpoint, Kind, Listed, Listing, Outcome, Page, Pause, ProviderApi, Registered, Remark, Wanted,
+    Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, Pause, ProviderApi, Registered, Remark, Wanted,
     Webhook,
 };
 use super::client::Client;
@@ -113,14 +113,14 @@ impl ProviderApi for Paced {
         self.client.resend_wait().max(self.api.resend_wait())
     }
 
-    fn resend<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Outcome<()>> {
+    fn resend<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Asked<()>> {
         Box::pin(async move {
             self.client.turn_to_resend().await?;
             self.api.resend(endpoint, event).await
         })
     }
 
-    fn fetch<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Outcome<Webhook>> {
+    fn fetch<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Asked<Webhook>> {
         self.api.fetch(endpoint, event)
     }
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use sqlx::PgConnection;
 
-use super::api::{Endpoint, Listed, Outcome, Webhook};
+use super::api::{Asked, Endpoint, Listed, Webhook};
 use super::client::{ApiError, ErrorKind};
 use super::sql::missing::{self, Due, Found, Postponed};
 use super::sql::{gaps, passes, sources};
@@ -217,9 +217,9 @@ impl Turn<'_> {
 
     async fn resend(&mut self, endpoint: &Endpoint, event: &Found, may_fetch: bool) -> Result<Tried, Trouble> {
         let error = match self.api()?.resend(endpoint, &listed(event)).await {
-            Ok(Outcome::Done(())) => return Ok(Tried::Resent(None)),
-            Ok(Outcome::Later(why)) => return Ok(Tried::Later(why)),
-            Ok(Outcome::Never(why)) => return Ok(Tried::Never(why)),
+            Ok(Asked::Done(())) => return Ok(Tried::Resent(None)),
+            Ok(Asked::Later(why)) => return Ok(Tried::Later(why)),
+            Ok(Asked::Never(why)) => return Ok(Tried::Never(why)),
             Err(error) => error,
         };
         match error.kind() {
@@ -237,13 +237,13 @@ impl Turn<'_> {
 
     async fn fetch(&mut self, endpoint: &Endpoint, event: &Found) -> Result<Tried, Trouble> {
         let answer = match self.recovery.take(&event.key) {
-            Some(webhook) => Ok(Outcome::Done(webhook)),
+            Some(webhook) => Ok(Asked::Done(webhook)),
             None => self.api()?.fetch(endpoint, &listed(event)).await,
         };
         let Webhook { headers, body } = match answer {
-            Ok(Outcome::Done(webhook)) => webhook,
-            Ok(Outcome::Later(why)) => return Ok(Tried::Later(why)),
-            Ok(Outcome::Never(why)) => return Ok(Tried::Never(why)),
+            Ok(Asked::Done(webhook)) => webhook,
+            Ok(Asked::Later(why)) => return Ok(Tried::Later(why)),
+            Ok(Asked::Never(why)) => return Ok(Tried::Never(why)),
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Refused | ErrorKind::Unreadable) => {
                 return Ok(Tried::Later(error.to_string()));
             }

@@ -8,7 +8,7 @@ use std::sync::Mutex;
 
 use chrono::{DateTime, TimeDelta, Utc};
 
-use super::api::{Endpoint, Listed, Listing, Outcome, ProviderApi, Webhook};
+use super::api::{Asked, Endpoint, Listed, Listing, ProviderApi, Webhook};
 use super::client::ApiError;
 use hookgate_base::lock::locked;
 
@@ -35,13 +35,13 @@ impl Relisting {
         api: &dyn ProviderApi,
         endpoint: &Endpoint,
         event: &Listed,
-    ) -> Result<Outcome<Webhook>, ApiError> {
+    ) -> Result<Asked<Webhook>, ApiError> {
         let earlier = locked(&self.0).take().filter(|reading| reading.endpoint == endpoint.id);
         if let Some(mut reading) = earlier {
             // If reading on fails, the provider's cursor may have expired. Any other fault comes again below.
             if let Ok(Some(webhook)) = reading.find(api, endpoint, event).await {
                 *locked(&self.0) = Some(reading);
-                return Ok(Outcome::Done(webhook));
+                return Ok(Asked::Done(webhook));
             }
         }
         let mut reading = Reading {
@@ -54,7 +54,7 @@ impl Relisting {
         reading.read_page(api, endpoint).await?;
         let found = reading.find(api, endpoint, event).await?;
         *locked(&self.0) = Some(reading);
-        Ok(found.map_or_else(|| Outcome::Later("the provider no longer lists the event".into()), Outcome::Done))
+        Ok(found.map_or_else(|| Asked::Later("the provider no longer lists the event".into()), Asked::Done))
     }
 
     /// Drops the payloads that nobody asked for.

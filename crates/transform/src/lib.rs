@@ -43,7 +43,7 @@ pub struct Script {
 }
 
 /// The result of a run, and the lines that it logged.
-pub type Outcome = (Result<Option<Output>, ScriptError>, Vec<String>);
+pub type ScriptRun = (Result<Option<Output>, ScriptError>, Vec<String>);
 
 impl Script {
     /// Checks the syntax, runs the top level within the limits, and finds the function. It blocks meanwhile.
@@ -57,7 +57,7 @@ impl Script {
     }
 
     /// Like [`Self::run`], and returns the first lines that the script wrote to `console`, without secrets.
-    pub async fn run_logged(&self, input: Input) -> Outcome {
+    pub async fn run_logged(&self, input: Input) -> ScriptRun {
         self.threads.run(input, true).await
     }
 }

@@ -1,6 +1,6 @@
 //! Takes the engine's place in a build without it, and refuses every script.
 
-use super::{Input, Limits, Outcome, ScriptError};
+use super::{Input, Limits, ScriptError, ScriptRun};
 use hookgate_config::ScriptSource;
 
 pub(super) enum Threads {}
@@ -12,7 +12,7 @@ impl Threads {
         Err(ScriptError { text, is_transient: false })
     }
 
-    pub(super) async fn run(&self, _: Input, _: bool) -> Outcome {
+    pub(super) async fn run(&self, _: Input, _: bool) -> ScriptRun {
         match *self {}
     }
 }

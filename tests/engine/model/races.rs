@@ -10,7 +10,7 @@ use hookgate_operations::features::lanes::LaneAction;
 use hookgate_receive::arrival::Arrival;
 use hookgate_receive::reply::Status;
 use hookgate_store::registry::RoutingTable;
-use hookgate_store::sql::record::{self, Batch};
+use hookgate_store::sql::record::{self, NewRows};
 use sqlx::PgConnection;
 
 /// Blocks any transaction that records the attempt of a running job, by inserting conflicting rows without committing
@@ -364,7 +364,7 @@ impl World<'_> {
 /// Stores these events and their jobs, using the transaction that is open on `conn`.
 async fn write(conn: &mut PgConnection, table: &RoutingTable, arrivals: &[Arrival]) -> Result<(), Violation> {
     let source = table.source("s").ok_or("the source is gone")?;
-    let mut batch = Batch::default();
+    let mut batch = NewRows::default();
     for arrival in arrivals {
         arrival.push_into(&mut batch, source, table);
     }

@@ -92,9 +92,9 @@ impl Program {
     }
 
     /// Where this forward looks for the program, and runs it.
-    pub fn place<'a>(&'a self, forward: &'a ForwardSettings) -> Place<'a> {
+    pub fn place<'a>(&'a self, forward: &'a ForwardSettings) -> Launch<'a> {
         let own_path = forward.command_env.entries().find(|(name, ..)| *name == "PATH");
-        Place {
+        Launch {
             program: self,
             path: own_path.map_or(self.path.as_str(), |(_, path, _)| path),
             folder: forward.command_dir.as_ref().map_or_else(|| self.base.clone(), |folder| self.base.join(folder)),
@@ -103,14 +103,14 @@ impl Program {
 }
 
 /// The methods look at the files as they are now, since a deploy may replace them. An error is a whole sentence.
-pub struct Place<'a> {
+pub struct Launch<'a> {
     program: &'a Program,
     path: &'a str,
     /// The working directory.
     pub folder: PathBuf,
 }
 
-impl Place<'_> {
+impl Launch<'_> {
     /// The program's file. As in a shell, a name without a slash is looked for in `PATH`.
     pub fn file(&self) -> Result<PathBuf, String> {
         let Program { name, base, .. } = self.program;

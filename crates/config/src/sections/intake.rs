@@ -12,7 +12,7 @@ use crate::{BucketUrl, size};
 settings! {
     /// What happens to verified requests while the database is unreachable. Some providers, such as GitHub, never send
     /// again.
-    struct IntakeSettings extends Intake, place: Place {
+    struct IntakeSettings extends Intake, place: LogLocation {
         /// For `"s3"`: the bucket and prefix of the log, the same for all gateways of a database. `[s3]` says how to
         /// reach it.
         #[option(example = "s3://hooks/intake")]
@@ -88,12 +88,12 @@ checked!(Narrowed => "word", from: |_, word: Word, _| {
 
 /// The rest of `log`.
 #[derive(Debug, Clone, Serialize)]
-pub struct Place {
+pub struct LogLocation {
     #[serde(skip)]
     is_bucket: bool,
 }
 
-impl Read for Place {
+impl Read for LogLocation {
     fn read(table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
         let is_bucket = table.entry("log").map(|log| log.deserialize()).transpose()? == Some(Word::S3);
         if is_bucket {
@@ -103,7 +103,7 @@ impl Read for Place {
     }
 }
 
-impl Group for Place {}
+impl Group for LogLocation {}
 
 /// Where requests are stored while the database is unreachable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

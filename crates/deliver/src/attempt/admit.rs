@@ -74,7 +74,7 @@ pub(super) async fn requeue(worker: &Worker, claim: &Claim, job: &Job, wait: Dur
     }
     let reason = UnclaimReason::NotStarted(wait);
     let update = reason.update(claim.target, claim.token, Some(job.key()));
-    if !matches!(worker.update_batches.store(update).await, Ok(Some(_))) {
+    if !matches!(worker.update_queues.store(update).await, Ok(Some(_))) {
         unclaim(worker, claim.target, claim.token, reason).await;
     }
 }

@@ -20,7 +20,7 @@ use hookgate_store::sql::deliveries::{self, Stored};
 use hookgate_store::sql::jobs::{self, Job};
 use hookgate_store::sql::record::NewJob;
 use hookgate_store::sql::replays::{self, Queued};
-use hookgate_store::sql::{attempts, batch_events, lanes, registry};
+use hookgate_store::sql::{attempts, lanes, registry, request_events};
 
 /// The retry delay if the jobs could not be written.
 const UNWRITTEN: Duration = Duration::from_secs(1);
@@ -89,7 +89,7 @@ impl Attempt<'_> {
 /// The jobs for the events after the first, as they would have been made at the batch's arrival.
 fn others(stored: &Stored, job: &Job, handler: &Handler) -> Vec<NewJob> {
     let indexes = job.elements.iter().flatten().copied().filter(|index| *index != job.event);
-    let events: Vec<_> = indexes.map(|index| (index, batch_events::nth(stored.batch.as_ref(), index))).collect();
+    let events: Vec<_> = indexes.map(|index| (index, request_events::nth(stored.batch.as_ref(), index))).collect();
     let pointers: Vec<_> = events.iter().map(|(_, event)| event.and_then(|event| event.pointer.as_deref())).collect();
     let request =
         RequestParts { method: &stored.method, target: &stored.target, headers: &stored.headers, body: &stored.body };

@@ -1,7 +1,7 @@
 //! Stores a job's result, records the attempt and starts the lane's next job, all in one transaction. Nothing is stored
 //! unless the claim's token still matches. Log events and metrics call this *settle*.
 //!
-//! Most results are stored in batches (`update_batches.rs`). A job commits separately if its handler opened a
+//! Most results are stored in batches (`update_queues.rs`). A job commits separately if its handler opened a
 //! transaction, or if there is an answer, an approval request or a compensation to store.
 
 use std::sync::Arc;
@@ -150,7 +150,7 @@ impl Attempt<'_> {
             other => matches!(other, Transition::Hold { .. }),
         };
         let is_batched = transaction.is_none() && !has_more_writes;
-        let batched = if is_batched { worker.update_batches.store(update.clone()).await? } else { None };
+        let batched = if is_batched { worker.update_queues.store(update.clone()).await? } else { None };
         let (applied, has_answer) = match batched {
             Some(applied) => (applied, false),
             None => {

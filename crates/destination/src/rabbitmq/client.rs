@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use reqwest::Url;
 use tokio::time::Instant;
 
-use super::connection::{Connection, Outcome};
+use super::connection::{Confirmation, Connection};
 use super::handshake::{Socket, Wishes};
 use super::properties;
 use super::wire::{Publication, Reason, Short};
@@ -100,32 +100,32 @@ impl RabbitMq {
         Ok(Publication::new(exchange, key, properties::of(message, &self.forward.headers), message.body.clone()))
     }
 
-    fn judge(&self, outcome: Outcome, key: &str, size: usize) -> Result<(), Failure> {
+    fn judge(&self, outcome: Confirmation, key: &str, size: usize) -> Result<(), Failure> {
         let exchange = settings::exchange(&self.forward).escape_debug();
         let key = key.escape_debug();
         let refused = |status, why| Failure::refused(status, why, &self.forward.permanent);
         Err(match outcome {
-            Outcome::Confirmed => return Ok(()),
+            Confirmation::Confirmed => return Ok(()),
             // This concerns one routing key, so it must not open the breaker for the others.
-            Outcome::Returned if settings::exchange(&self.forward).is_empty() => refused(
+            Confirmation::Returned if settings::exchange(&self.forward).is_empty() => refused(
                 404,
                 format!(
                     "the message is unroutable: the default exchange has no queue `{key}`: declare it, or correct \
                      `routing_key`"
                 ),
             ),
-            Outcome::Returned => refused(
+            Confirmation::Returned => refused(
                 404,
                 format!(
                     "the message is unroutable: the exchange `{exchange}` has no queue for the routing key `{key}`: \
                      bind one"
                 ),
             ),
-            Outcome::Nacked => perhaps_taken(format!(
+            Confirmation::Nacked => perhaps_taken(format!(
                 "a queue for the routing key `{key}` refused the message (nack), because it is full or unavailable: \
                  see to its consumers, its length limit and its node"
             )),
-            Outcome::Rejected(Reason { code, text }) => match (code, size_limit(&text)) {
+            Confirmation::Rejected(Reason { code, text }) => match (code, size_limit(&text)) {
                 (PRECONDITION_FAILED, Some(limit)) => {
                     Failure::too_large(size, limit, "the broker's `max_message_size`")
                 }
@@ -142,10 +142,12 @@ impl RabbitMq {
                 ),
                 _ => refused(400, format!("the broker refused the message ({text})")),
             },
-            Outcome::Lost { why, was_sent: true } => {
+            Confirmation::Lost { why, was_sent: true } => {
                 Failure::Unanswered(format!("the broker did not confirm the message: {why}"))
             }
-            Outcome::Lost { why, was_sent: false } => Failure::Unreachable(format!("the message was not sent: {why}")),
+            Confirmation::Lost { why, was_sent: false } => {
+                Failure::Unreachable(format!("the message was not sent: {why}"))
+            }
         })
     }
 }
@@ -153,7 +155,7 @@ impl RabbitMq {
 /// During an alarm, the broker does not read from publishers. New messages then fail at once. One that is on its way
 /// gets half of its time, and fails without a timeout, so that the connection stays: each new one would be blocked too,
 /// with copies that arrive when the alarm ends.
-async fn publish(connection: &Connection, message: Publication, deadline: Instant) -> Result<Outcome, Failure> {
+async fn publish(connection: &Connection, message: Publication, deadline: Instant) -> Result<Confirmation, Failure> {
     let size = message.header.frame_size();
     if size > connection.frame_max {
         let limit = connection.frame_max;

@@ -29,7 +29,7 @@ const READ: usize = 4096;
 
 /// What became of a message.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Outcome {
+pub(super) enum Confirmation {
     /// All its queues have it.
     Confirmed,
     /// It has no queue.
@@ -52,7 +52,7 @@ pub(super) struct Connection {
 
 struct Request {
     message: Publication,
-    reply: oneshot::Sender<Outcome>,
+    reply: oneshot::Sender<Confirmation>,
 }
 
 impl Connection {
@@ -67,8 +67,8 @@ impl Connection {
         !self.requests.is_closed()
     }
 
-    pub(super) async fn publish(&self, message: Publication) -> Outcome {
-        let lost = |was_sent| Outcome::Lost { why: "the connection has ended".to_owned(), was_sent };
+    pub(super) async fn publish(&self, message: Publication) -> Confirmation {
+        let lost = |was_sent| Confirmation::Lost { why: "the connection has ended".to_owned(), was_sent };
         let (reply, outcome) = oneshot::channel();
         if self.requests.send(Request { message, reply }).is_err() {
             return lost(false);
@@ -169,7 +169,7 @@ struct Channels {
 }
 
 struct Sent {
-    reply: oneshot::Sender<Outcome>,
+    reply: oneshot::Sender<Confirmation>,
     is_returned: bool,
 }
 
@@ -228,9 +228,9 @@ impl Channels {
                 let Some(Sent { reply, is_returned }) = self.sent.remove(&channel) else { return Ok(()) };
                 self.idle.push(channel);
                 let _ = reply.send(match frame {
-                    Incoming::Ack if is_returned => Outcome::Returned,
-                    Incoming::Ack => Outcome::Confirmed,
-                    _ => Outcome::Nacked,
+                    Incoming::Ack if is_returned => Confirmation::Returned,
+                    Incoming::Ack => Confirmation::Confirmed,
+                    _ => Confirmation::Nacked,
                 });
             }
             Incoming::ChannelClose(reason) => {
@@ -239,7 +239,7 @@ impl Channels {
                     return Err(format!("the broker closed a channel without a message ({})", reason.text));
                 };
                 self.closed.push(channel);
-                let _ = reply.send(Outcome::Rejected(reason));
+                let _ = reply.send(Confirmation::Rejected(reason));
             }
             Incoming::Close(Reason { text, .. }) => {
                 self.output.method(0, &wire::close_ok());
@@ -258,7 +258,7 @@ impl Channels {
     fn end(self, why: &str) -> Outgoing {
         let sent = self.sent.into_values().map(|sent| (sent.reply, true));
         for (reply, was_sent) in sent.chain(self.waiting.into_iter().map(|request| (request.reply, false))) {
-            let _ = reply.send(Outcome::Lost { why: why.to_owned(), was_sent });
+            let _ = reply.send(Confirmation::Lost { why: why.to_owned(), was_sent });
         }
         self.output
     }

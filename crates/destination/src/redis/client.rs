@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use redis::{Cmd, Value};
 
 use super::KIND;
-use super::entry::Entry;
+use super::entry::StreamEntry;
 use super::link::{Complaint, Link, TOO_LONG, refuses_size};
 use crate::kept::Kept;
 use crate::rotation::Rotation;
@@ -54,7 +54,7 @@ impl Destination for Redis {
                     "the stream's name is empty: correct `stream` or `transform`".to_owned(),
                 ));
             }
-            let entry = &Entry::new(&message, stream, forward.stream_max_length);
+            let entry = &StreamEntry::new(&message, stream, forward.stream_max_length);
             // One try more than there are servers, because a name may lead to the new primary by now.
             let mut other_tries = forward.servers().len();
             loop {
@@ -76,7 +76,7 @@ fn is_wrong_server(complaint: &Complaint) -> bool {
 }
 
 impl Redis {
-    async fn add_or_leave(&self, link: &Link, entry: &Entry<'_>) -> Result<Result<(), Complaint>, Failure> {
+    async fn add_or_leave(&self, link: &Link, entry: &StreamEntry<'_>) -> Result<Result<(), Complaint>, Failure> {
         let added =
             if entry.size() > ALWAYS_FITS { self.add_large(link, entry).await } else { self.add(link, entry).await }?;
         if added.as_ref().is_err_and(is_wrong_server) && link.leave() {
@@ -86,7 +86,7 @@ impl Redis {
     }
 
     /// The server closes a connection on which a command is too large, so such an entry gets one of its own.
-    async fn add_large(&self, shared: &Link, entry: &Entry<'_>) -> Result<Result<(), Complaint>, Failure> {
+    async fn add_large(&self, shared: &Link, entry: &StreamEntry<'_>) -> Result<Result<(), Complaint>, Failure> {
         for (name, size) in [(BULK_LIMIT, entry.body.len()), (QUERY_LIMIT, entry.size())] {
             if let Some(limit) = shared.limit(name).await.filter(|limit| size > *limit) {
                 return Err(Failure::too_large(size, limit, &format!("the server's `{name}`")));
@@ -109,7 +109,7 @@ impl Redis {
 
     /// Adds the entry with the script that discards repeats. If the server does not run that, a plain `XADD` follows,
     /// unless the forward relies on the script.
-    async fn add(&self, link: &Link, entry: &Entry<'_>) -> Result<Result<(), Complaint>, Failure> {
+    async fn add(&self, link: &Link, entry: &StreamEntry<'_>) -> Result<Result<(), Complaint>, Failure> {
         if link.lacks_script.load(Ordering::Relaxed) {
             return Ok(ask(link, &entry.add()).await?.map(drop));
         }
@@ -141,7 +141,7 @@ impl Redis {
         }
     }
 
-    fn judge(&self, complaint: Complaint, entry: &Entry<'_>) -> Failure {
+    fn judge(&self, complaint: Complaint, entry: &StreamEntry<'_>) -> Failure {
         let Complaint { code, text } = &complaint;
         let (status, remedy) = match code.as_str() {
             "WRONGTYPE" => (409, "the key holds something else than a stream: delete it, or choose another `stream`"),

@@ -22,7 +22,7 @@ return redis.pcall('SET', KEYS[2], 1, 'PX', ARGV[1]).err and 0 or 1";
 const BODY: &str = "body";
 
 /// An event as the entry of a stream.
-pub(super) struct Entry<'a> {
+pub(super) struct StreamEntry<'a> {
     pub(super) stream: String,
     pub(super) body: &'a [u8],
     id: &'a str,
@@ -30,7 +30,7 @@ pub(super) struct Entry<'a> {
     max_length: Option<u32>,
 }
 
-impl<'a> Entry<'a> {
+impl<'a> StreamEntry<'a> {
     pub(super) fn new(message: &'a Message<'_>, stream: String, max_length: Option<u32>) -> Self {
         // Clients read an entry into a map, where the last of two fields with one name would win.
         let mut headers = message.joined_attributes();

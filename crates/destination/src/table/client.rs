@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout};
 
 use super::failure::Fault;
 use super::row::Row;
-use super::writer::{Place, Writer};
+use super::writer::{TargetTable, Writer};
 use crate::{Accepted, Destination, Message};
 use hookgate_base::batcher::{self, Batcher, Batches, UNLIMITED};
 use hookgate_base::error::with_causes;
@@ -35,7 +35,7 @@ const IDLE: Duration = Duration::from_secs(60);
 const PART: f64 = 0.9;
 
 struct Table {
-    place: Arc<Place>,
+    place: Arc<TargetTable>,
     dialer: Arc<Dialer>,
     /// The writers start with the first event, and end when this is dropped.
     queue: OnceCell<Batcher<Waiting>>,
@@ -51,7 +51,7 @@ pub(super) fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Resu
     let table = forward.table.clone().ok_or("`table` is missing: write it in the configuration")?;
     let target = forward.database().map_err(|why| format!("`to` {why}"))?.target;
     Route::check_files_of(&target).map_err(|why| format!("`to` can't be used: {why}"))?;
-    let place = Arc::new(Place { forward: Arc::clone(forward), table, target });
+    let place = Arc::new(TargetTable { forward: Arc::clone(forward), table, target });
     Ok(Box::new(Table { place, dialer: Arc::clone(dialer), queue: OnceCell::new() }))
 }
 

@@ -24,14 +24,14 @@ const LIFETIME: Duration = Duration::from_secs(300);
 const ANEW: usize = 3;
 
 /// Where a forward writes.
-pub(super) struct Place {
+pub(super) struct TargetTable {
     pub(super) forward: Arc<ForwardSettings>,
     pub(super) table: TableName,
     pub(super) target: Arc<Target>,
 }
 
 pub(super) struct Writer {
-    place: Arc<Place>,
+    place: Arc<TargetTable>,
     options: PgConnectOptions,
     /// The table, with its schema once that is known.
     table: TableName,
@@ -49,7 +49,7 @@ struct Session {
 }
 
 impl Writer {
-    pub(super) fn new(place: Arc<Place>, options: &PgConnectOptions) -> Self {
+    pub(super) fn new(place: Arc<TargetTable>, options: &PgConnectOptions) -> Self {
         // Poolers refuse `extra_float_digits`.
         let options = options.clone().application_name("hookgate table").extra_float_digits(None);
         let options = options.disable_statement_logging();

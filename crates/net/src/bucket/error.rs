@@ -68,7 +68,7 @@ pub(super) fn is_missing(error: &object_store::Error) -> bool {
 }
 
 /// What messages say about a bucket.
-pub(super) struct Place {
+pub(super) struct BucketLabel {
     pub(super) url: BucketUrl,
     pub(super) address: String,
     pub(super) region: String,
@@ -78,7 +78,7 @@ pub(super) struct Place {
     pub(super) asks_for_encryption: bool,
 }
 
-impl Place {
+impl BucketLabel {
     pub(super) fn away(&self, why: &dyn std::fmt::Display) -> BucketError {
         let Self { url, address, .. } = self;
         BucketError::outage(format!("the bucket {url} is unavailable ({why}): check the store at {address}"))

@@ -26,7 +26,7 @@ use reqwest::Url;
 use crate::aws::{self, Transport};
 use crate::dialer::Dialer;
 pub use error::BucketError;
-use error::{Action, Place};
+use error::{Action, BucketLabel};
 use hookgate_base::error::with_causes;
 use hookgate_base::outbound::Resolver;
 use hookgate_config::{BucketUrl, OutboundSettings, S3Settings};
@@ -42,7 +42,7 @@ const DELETES_AT_ONCE: usize = 16;
 #[derive(Clone)]
 pub struct Bucket {
     store: Arc<dyn ObjectStore>,
-    place: Arc<Place>,
+    place: Arc<BucketLabel>,
     guard: Option<standing::Guard>,
 }
 
@@ -85,7 +85,7 @@ impl Bucket {
             .with_disable_bulk_delete(true)
             .build()
             .map_err(|error| unusable(error.to_string()))?;
-        let place = Place {
+        let place = BucketLabel {
             url: url.clone(),
             address,
             region: access.region,
@@ -98,7 +98,7 @@ impl Bucket {
     #[cfg(test)]
     pub(crate) fn in_memory() -> Self {
         let url = "s3://hooks/memory".parse().unwrap();
-        let place = Place {
+        let place = BucketLabel {
             url,
             address: "memory".to_owned(),
             region: String::new(),

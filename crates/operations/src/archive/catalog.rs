@@ -9,7 +9,7 @@ use chrono::{DateTime, NaiveDate, Utc};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::{Contents, Manifest, Place, Replacement};
+use super::{Contents, Manifest, Provenance, Replacement};
 use hookgate_base::sealing::DataKey;
 use hookgate_store::sql::scope::may_be_held;
 use hookgate_store::sql::statement::{Statement, sql};
@@ -25,7 +25,7 @@ pub struct Object {
     pub url: String,
     pub name: String,
     #[sqlx(flatten)]
-    pub(crate) place: Place,
+    pub(crate) place: Provenance,
     #[sqlx(flatten)]
     pub(crate) contents: Contents,
 }
@@ -40,7 +40,7 @@ fn with_contents(statement: Statement, contents: &Contents) -> Statement {
 async fn insert(
     conn: &mut PgConnection,
     (url, name): (&str, &str),
-    place: &Place,
+    place: &Provenance,
     contents: &Contents,
     (state, pass): (&str, Option<Uuid>),
 ) -> sqlx::Result<Option<i64>> {
@@ -58,7 +58,7 @@ async fn insert(
 pub(super) async fn begin(
     conn: &mut PgConnection,
     url: String,
-    place: Place,
+    place: Provenance,
     pass: Option<Uuid>,
 ) -> sqlx::Result<Object> {
     let name = place.new_name();
@@ -180,7 +180,7 @@ pub(super) async fn forget(conn: &mut PgConnection, ids: &[i64]) -> sqlx::Result
 /// The objects that may have deliveries with ids from `first` to `last`.
 pub(crate) async fn between(
     conn: &mut PgConnection,
-    place: &Place,
+    place: &Provenance,
     (first, last): (Uuid, Uuid),
 ) -> sqlx::Result<Vec<Object>> {
     let query = format!(

@@ -24,7 +24,7 @@ pub(crate) struct Manifest {
     /// The object's name, relative to `archive.url`.
     pub(crate) object: String,
     #[serde(flatten)]
-    pub(crate) place: Place,
+    pub(crate) place: Provenance,
     #[serde(flatten)]
     pub(crate) contents: Contents,
     pub(crate) written_at: Stamp,
@@ -44,7 +44,7 @@ pub(crate) struct Proof {
 
 /// Whose deliveries an object has.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, FromRow)]
-pub struct Place {
+pub struct Provenance {
     pub source: String,
     pub retention: String,
     pub(crate) day: NaiveDate,
@@ -100,7 +100,7 @@ impl Manifest {
 
     /// What the proof covers. The checksum stands for the object's content.
     fn statements(&self) -> String {
-        let (Place { source, retention, day }, all) = (&self.place, &self.contents);
+        let (Provenance { source, retention, day }, all) = (&self.place, &self.contents);
         let keys: Vec<_> = self.data_keys.iter().map(|key| (key.number, &key.sealed)).collect();
         let names = (self.format, self.deployment, &self.object, &self.replaces, source, retention, day);
         let counts = (all.first_id, all.last_id, all.deliveries, all.attempts, all.erased, all.bytes, &all.sha256);
@@ -113,7 +113,7 @@ impl Manifest {
     }
 }
 
-impl Place {
+impl Provenance {
     /// A name that no deployment has used before, so that no object is ever overwritten.
     pub(super) fn new_name(&self) -> String {
         format!("{}/{}/{}{OBJECT_SUFFIX}", self.source, self.day, Uuid::now_v7())

@@ -35,7 +35,7 @@ use hookgate_store::database::{query, single};
 use hookgate_store::outage;
 use hookgate_store::sql::search::Stamp;
 pub(crate) use lines::{Packed, Reader, Writer};
-pub(crate) use manifest::{Contents, MANIFEST_SUFFIX, Manifest, OBJECT_SUFFIX, Place};
+pub(crate) use manifest::{Contents, MANIFEST_SUFFIX, Manifest, OBJECT_SUFFIX, Provenance};
 pub(crate) use record::Record;
 
 /// How long a start waits for a slow bucket. One that does not answer at all is noticed sooner.
@@ -165,7 +165,7 @@ impl Archive {
     }
 
     /// Lists a new object in the catalog. Commit that before [`Self::upload`].
-    pub async fn begin(&self, conn: &mut PgConnection, place: Place) -> sqlx::Result<Object> {
+    pub async fn begin(&self, conn: &mut PgConnection, place: Provenance) -> sqlx::Result<Object> {
         catalog::begin(conn, self.bucket.url().to_string(), place, self.pass).await
     }
 

@@ -7,8 +7,8 @@
 pub mod approval;
 pub mod archive;
 pub(crate) mod audit;
-mod batch;
 pub(crate) mod breakers;
+mod bulk;
 pub mod bulk_replay;
 pub(crate) mod configuration;
 pub mod deliveries;

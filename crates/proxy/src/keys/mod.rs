@@ -15,7 +15,7 @@ use hookgate_idempotency::contract::{Patience, Taken};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-use crate::sql::proxy_keys::{Claim, Outcome};
+use crate::sql::proxy_keys::{Claim, ClaimRow};
 use claimed::Before;
 pub(crate) use claimed::Claimed;
 use hookgate_base::sealing::DataKeys;
@@ -92,8 +92,8 @@ impl ProxyKeys {
         }
     }
 
-    async fn found(&self, request: &Request, claim: &Claim, outcome: Outcome) -> Found {
-        let Outcome { state, status, answer, location, downstream, hold, was_owner, was_until, ago } = outcome;
+    async fn found(&self, request: &Request, claim: &Claim, outcome: ClaimRow) -> Found {
+        let ClaimRow { state, status, answer, location, downstream, hold, was_owner, was_until, ago } = outcome;
         let claimed = |before| Claimed {
             keys: self.clone(),
             attempt: claim.attempt,

@@ -9,7 +9,7 @@ use sqlx::pool::PoolConnection;
 use sqlx::{PgConnection, PgPool, Postgres};
 use tokio::sync::{Mutex as AsyncMutex, oneshot};
 
-use crate::sql::proxy_keys::{self as store, Attempt, Claim, Outcome};
+use crate::sql::proxy_keys::{self as store, Attempt, Claim, ClaimRow};
 use hookgate_base::backoff::Backoff;
 use hookgate_base::batcher::{self, Awaited, Batcher, Batches, UNLIMITED};
 use hookgate_base::lock::locked;
@@ -43,7 +43,7 @@ type KnownRetention = Arc<Mutex<Option<(Instant, Retention)>>>;
 #[derive(Debug)]
 pub(super) struct Writers {
     pool: PgPool,
-    claims: Batcher<Awaited<(Arc<Claim>, Instant), Outcome>>,
+    claims: Batcher<Awaited<(Arc<Claim>, Instant), ClaimRow>>,
     ends: Batcher<Awaited<End, ()>>,
 }
 
@@ -66,7 +66,7 @@ impl Writers {
     }
 
     /// Returns `None` if the database failed.
-    pub(super) async fn claim(&self, claim: Arc<Claim>) -> Option<Outcome> {
+    pub(super) async fn claim(&self, claim: Arc<Claim>) -> Option<ClaimRow> {
         self.claims.submit((claim, Instant::now())).ok()?.await.ok()
     }
 
@@ -79,7 +79,7 @@ impl Writers {
     }
 }
 
-async fn write_claims(mut session: Session, queue: Queue<(Arc<Claim>, Instant), Outcome>) {
+async fn write_claims(mut session: Session, queue: Queue<(Arc<Claim>, Instant), ClaimRow>) {
     while let Some(mut batch) = session.next(&queue).await {
         batch.retain(|((_, since), reply)| !reply.is_closed() && since.elapsed() < QUEUED);
         batch.sort_by_key(|((claim, _), _)| claim.attempt.key);
@@ -154,7 +154,7 @@ enum Write<'a> {
 }
 
 impl Write<'_> {
-    async fn run(self, conn: &mut PgConnection) -> sqlx::Result<Vec<Outcome>> {
+    async fn run(self, conn: &mut PgConnection) -> sqlx::Result<Vec<ClaimRow>> {
         let (ends, known) = match self {
             Self::Claims(claims) => return store::claim(conn, claims).await,
             Self::Ends(ends, known) => (ends, known),
@@ -206,7 +206,7 @@ impl Session {
 
     /// Commits one statement, and waits for a standby if the database must be replicated. Returns `None` after a
     /// failure, when the statement may have committed or not.
-    async fn write(&mut self, write: Write<'_>) -> Option<Vec<Outcome>> {
+    async fn write(&mut self, write: Write<'_>) -> Option<Vec<ClaimRow>> {
         let mut conn = self.conn.take()?;
         let written = polled(async {
             let mut session = single_on(&self.pool, &mut conn).await?;

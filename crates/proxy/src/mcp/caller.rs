@@ -7,7 +7,7 @@ use axum::extract::{ConnectInfo, Request};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 
-use super::key::Place;
+use super::key::TaskStep;
 use super::{STEP, TASK};
 
 #[derive(Clone)]
@@ -24,7 +24,7 @@ impl Caller {
     }
 
     /// `None` if `target` is no valid request target.
-    pub(super) fn request(&self, method: Method, target: &str, place: &Place) -> Option<Request> {
+    pub(super) fn request(&self, method: Method, target: &str, place: &TaskStep) -> Option<Request> {
         let mut request = Request::new(Body::empty());
         *request.method_mut() = method;
         *request.uri_mut() = target.parse().ok()?;

@@ -15,8 +15,8 @@ use serde_json::value::RawValue;
 use tower::ServiceExt;
 
 use super::caller::Caller;
-use super::key::Place;
-use super::outcome::{IN_BASE64, NOT_KEPT, Outcome, State};
+use super::key::TaskStep;
+use super::outcome::{IN_BASE64, NOT_KEPT, State, ToolResult};
 use super::server::Call;
 use hookgate_config::ToolSettings;
 use hookgate_receive::command::{Admitted, AskApproval, ForTool, NoState};
@@ -41,20 +41,20 @@ impl Source {
 
     /// Returns the limit on the size of a body if the source knows the caller, and otherwise the source's refusal.
     pub(super) async fn admit(&self) -> Result<usize, Box<Response>> {
-        let request = self.caller.request(Method::GET, &self.path, &Place::default());
+        let request = self.caller.request(Method::GET, &self.path, &TaskStep::default());
         let response = self.route(request, ForTool::Admit).await;
         let admitted = response.extensions().get::<Admitted>().map(|admitted| admitted.max_body);
         admitted.ok_or_else(|| Box::new(response))
     }
 
-    pub(super) async fn log_refusal(&self, tool: &ToolSettings, place: &Place, why: &'static str) {
+    pub(super) async fn log_refusal(&self, tool: &ToolSettings, place: &TaskStep, why: &'static str) {
         let request = self.caller.request(Method::GET, &format!("{}/{}", self.path, tool.operation()), place);
         self.route(request, ForTool::Refused(tool.name.to_string(), why)).await;
     }
 
     /// A command's key stays used, also if its handlers refuse it. An operator may replay that command, so a corrected
     /// one beside it could be a second effect.
-    pub(super) async fn send(&self, call: &Call<'_>) -> Outcome {
+    pub(super) async fn send(&self, call: &Call<'_>) -> ToolResult {
         let (parts, body) =
             self.route(self.command(call), ForTool::Call(call.tool.name.to_string())).await.into_parts();
         let mut outcome = read(parts.status, &to_bytes(body, usize::MAX).await.unwrap_or_default());
@@ -107,21 +107,21 @@ struct HandlerResult {
     body: Option<Box<RawValue>>,
 }
 
-fn read(status: StatusCode, body: &[u8]) -> Outcome {
+fn read(status: StatusCode, body: &[u8]) -> ToolResult {
     match status {
-        StatusCode::OK => serde_json::from_slice(body).map_or_else(|_| Outcome::new(State::Pending), settled),
-        StatusCode::ACCEPTED => Outcome::new(State::Pending),
-        StatusCode::UNPROCESSABLE_ENTITY => Outcome::new(State::KeyReused),
-        StatusCode::PAYLOAD_TOO_LARGE => Outcome::new(State::Invalid).because("the arguments are too large"),
-        StatusCode::TOO_MANY_REQUESTS => Outcome::new(State::Unavailable).because("there are too many calls"),
+        StatusCode::OK => serde_json::from_slice(body).map_or_else(|_| ToolResult::new(State::Pending), settled),
+        StatusCode::ACCEPTED => ToolResult::new(State::Pending),
+        StatusCode::UNPROCESSABLE_ENTITY => ToolResult::new(State::KeyReused),
+        StatusCode::PAYLOAD_TOO_LARGE => ToolResult::new(State::Invalid).because("the arguments are too large"),
+        StatusCode::TOO_MANY_REQUESTS => ToolResult::new(State::Unavailable).because("there are too many calls"),
         status if status.is_client_error() || status == StatusCode::LOOP_DETECTED => {
-            Outcome::new(State::Refused).because(format!("the gateway answered {status}"))
+            ToolResult::new(State::Refused).because(format!("the gateway answered {status}"))
         }
-        _ => Outcome::new(State::Unavailable),
+        _ => ToolResult::new(State::Unavailable),
     }
 }
 
-fn settled(Status { state, results }: Status) -> Outcome {
+fn settled(Status { state, results }: Status) -> ToolResult {
     let is_unapproved = |result: &HandlerResult| matches!(result.decision.as_deref(), Some("rejected" | "expired"));
     let state = match state.as_str() {
         "completed" => State::Completed,
@@ -150,5 +150,5 @@ fn settled(Status { state, results }: Status) -> Outcome {
         _ => None,
     };
     let detail = detail.or_else(|| results.iter().find_map(note).map(str::to_owned));
-    Outcome { result, detail, ..Outcome::new(state) }
+    ToolResult { result, detail, ..ToolResult::new(state) }
 }

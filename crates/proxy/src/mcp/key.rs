@@ -17,12 +17,12 @@ use super::{STEP, TASK};
 
 /// The task and step that the agent's program named.
 #[derive(Debug, Default)]
-pub(super) struct Place {
+pub(super) struct TaskStep {
     pub(super) task: Option<String>,
     pub(super) step: Option<String>,
 }
 
-impl Place {
+impl TaskStep {
     /// A call's `_meta` wins over the headers, which a client sets once for all its calls.
     pub(super) fn of(meta: &Map<String, Value>, headers: &HeaderMap) -> Result<Self, String> {
         let named = |header: &str| {

@@ -31,7 +31,7 @@ pub(super) enum State {
 }
 
 #[derive(Debug)]
-pub(super) struct Outcome {
+pub(super) struct ToolResult {
     pub(super) state: State,
     /// Whether an earlier call had the same key and arguments.
     pub(super) is_repeated: bool,
@@ -42,7 +42,7 @@ pub(super) struct Outcome {
     pub(super) result: Option<String>,
 }
 
-impl Outcome {
+impl ToolResult {
     pub(super) fn new(state: State) -> Self {
         Self { state, is_repeated: false, id: None, detail: None, result: None }
     }

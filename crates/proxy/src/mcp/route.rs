@@ -13,11 +13,11 @@ use serde_json::{Value, json};
 use tower::ServiceExt;
 
 use super::caller::Caller;
-use super::key::{self, Place};
-use super::outcome::{IN_BASE64, NOT_KEPT, Outcome, State};
+use super::key::{self, TaskStep};
+use super::outcome::{IN_BASE64, NOT_KEPT, State, ToolResult};
 use super::server::Call;
 use super::{Tool, encoding};
-use crate::{AskApproval, DerivedKey, Outcome as Proxied};
+use crate::{AskApproval, DerivedKey, RequestOutcome as Proxied};
 use hookgate_config::{ApiProxySettings, RouteSettings};
 use hookgate_receive::Ingest;
 use hookgate_receive::command::ProxiedCall;
@@ -71,7 +71,7 @@ pub(super) struct Proxy {
 }
 
 impl Proxy {
-    pub(super) async fn send(&self, call: &Call<'_>, route: &Route) -> Outcome {
+    pub(super) async fn send(&self, call: &Call<'_>, route: &Route) -> ToolResult {
         // All routes of a proxy share their keys, and to charge an order is not to refund it.
         let scoped = |key: &String| key::hashed(&json!([route.method().as_str(), route.settings.path.shape(), key]));
         let key = call.key.as_ref().map(scoped);
@@ -79,7 +79,7 @@ impl Proxy {
             Ok(request) => request,
             Err(why) => {
                 self.log(call.tool, call.place, Logged::refused("arguments_invalid")).await;
-                return Outcome::new(State::Invalid).because(why);
+                return ToolResult::new(State::Invalid).because(why);
             }
         };
         let Ok(response) = self.router.clone().oneshot(request).await;
@@ -100,7 +100,7 @@ impl Proxy {
         let query = if has_body { String::new() } else { encoding::form(&rest) };
         let target = if query.is_empty() { path } else { format!("{path}?{query}") };
         let mut request =
-            self.caller.request(method, &target, &Place::default()).ok_or("the arguments are too long")?;
+            self.caller.request(method, &target, &TaskStep::default()).ok_or("the arguments are too long")?;
         let headers = request.headers_mut();
         headers.remove(&route.key_header);
         if let Some(key) = key.and_then(|key| HeaderValue::from_str(key).ok()) {
@@ -121,7 +121,7 @@ impl Proxy {
         Ok(request)
     }
 
-    pub(super) async fn log(&self, tool: &Tool, place: &Place, Logged { key, outcome, status, hold }: Logged) {
+    pub(super) async fn log(&self, tool: &Tool, place: &TaskStep, Logged { key, outcome, status, hold }: Logged) {
         let Some(ingest) = self.ingest.upgrade() else { return };
         let (task, step) = (place.task.as_deref(), place.step.as_deref());
         let proxy = self.name.as_str();
@@ -132,7 +132,7 @@ impl Proxy {
 }
 
 /// `body` is `None` if it was too large, or broke off.
-fn read(proxied: Proxied, status: StatusCode, body: Option<Bytes>) -> Outcome {
+fn read(proxied: Proxied, status: StatusCode, body: Option<Bytes>) -> ToolResult {
     let answered = |state| {
         let detail = match (&body, state) {
             (None, _) => Some(format!("the API answered {status}, and {NOT_KEPT}")),
@@ -142,7 +142,7 @@ fn read(proxied: Proxied, status: StatusCode, body: Option<Bytes>) -> Outcome {
             (_, State::Completed) => None,
             _ => Some(format!("the API answered {status}")),
         };
-        Outcome { detail, result: body.as_deref().and_then(as_json), ..Outcome::new(state) }
+        ToolResult { detail, result: body.as_deref().and_then(as_json), ..ToolResult::new(state) }
     };
     let is_refused_login = matches!(status.as_u16(), 401 | 403 | 407);
     match proxied {
@@ -161,22 +161,22 @@ fn read(proxied: Proxied, status: StatusCode, body: Option<Bytes>) -> Outcome {
                 408..=410 | 500.. => State::Uncertain,
                 _ => State::Failed,
             };
-            Outcome { is_repeated: proxied != Proxied::Sent, ..answered(state) }
+            ToolResult { is_repeated: proxied != Proxied::Sent, ..answered(state) }
         }
-        Proxied::Held(hold) => Outcome { id: Some(hold.to_string()), ..Outcome::new(State::Held) }
+        Proxied::Held(hold) => ToolResult { id: Some(hold.to_string()), ..ToolResult::new(State::Held) }
             .because("it is carried out only when this call is repeated after the approval"),
-        Proxied::Rejected => Outcome::new(State::Rejected),
-        Proxied::Running => Outcome { is_repeated: true, ..Outcome::new(State::Pending) },
-        Proxied::Uncertain => Outcome::new(State::Uncertain),
-        Proxied::OtherCaller => Outcome::new(State::Refused).because(
+        Proxied::Rejected => ToolResult::new(State::Rejected),
+        Proxied::Running => ToolResult { is_repeated: true, ..ToolResult::new(State::Pending) },
+        Proxied::Uncertain => ToolResult::new(State::Uncertain),
+        Proxied::OtherCaller => ToolResult::new(State::Refused).because(
             "an earlier call with other credentials had the same key, and may have taken effect. Only those get its result",
         ),
-        Proxied::Reused => Outcome::new(State::KeyReused),
-        Proxied::Gone => Outcome { is_repeated: true, ..Outcome::new(State::Gone) },
-        Proxied::Unavailable | Proxied::Unreachable | Proxied::Unanswered => Outcome::new(State::Unavailable),
+        Proxied::Reused => ToolResult::new(State::KeyReused),
+        Proxied::Gone => ToolResult { is_repeated: true, ..ToolResult::new(State::Gone) },
+        Proxied::Unavailable | Proxied::Unreachable | Proxied::Unanswered => ToolResult::new(State::Unavailable),
         Proxied::Invalid => {
             let problem: Value = body.and_then(|body| serde_json::from_slice(&body).ok()).unwrap_or_default();
-            Outcome::new(State::Invalid).because(problem["detail"].as_str().unwrap_or("the request is invalid"))
+            ToolResult::new(State::Invalid).because(problem["detail"].as_str().unwrap_or("the request is invalid"))
         }
     }
 }

@@ -17,8 +17,8 @@ use super::Tool;
 use super::arguments::Arguments;
 use super::caller::Caller;
 use super::command::Source;
-use super::key::{self, Place};
-use super::outcome::{Outcome, State};
+use super::key::{self, TaskStep};
+use super::outcome::{State, ToolResult};
 use super::route::{Logged, Proxy};
 use hookgate_base::fields;
 
@@ -63,7 +63,7 @@ impl Keyed {
 /// A call that can be sent.
 pub(super) struct Call<'a> {
     pub(super) tool: &'a Tool,
-    pub(super) place: &'a Place,
+    pub(super) place: &'a TaskStep,
     pub(super) arguments: Arguments,
     /// `None` if the route makes the key, or needs none.
     pub(super) key: Option<String>,
@@ -73,7 +73,7 @@ pub(super) struct Call<'a> {
 type Refusal = (&'static str, State, String);
 
 impl<'a> Call<'a> {
-    fn of(tool: &'a Tool, place: &'a Place, given: Map<String, Value>) -> Result<Self, Refusal> {
+    fn of(tool: &'a Tool, place: &'a TaskStep, given: Map<String, Value>) -> Result<Self, Refusal> {
         const NO_STEP: &str = "this tool needs a task and a step, which the agent's program must send as hookgate/task \
             and hookgate/step in the call's _meta, or in the headers Hookgate-Task and Hookgate-Step";
         let invalid = |faults: String| ("arguments_invalid", State::Invalid, faults);
@@ -98,25 +98,25 @@ impl<'a> Call<'a> {
 }
 
 impl Server {
-    async fn call(&self, tool: &Tool, given: Map<String, Value>, place: Result<Place, String>) -> Outcome {
+    async fn call(&self, tool: &Tool, given: Map<String, Value>, place: Result<TaskStep, String>) -> ToolResult {
         let place = match place {
             Ok(place) => place,
-            Err(why) => return self.refuse(tool, &Place::default(), ("key_invalid", State::Refused, why)).await,
+            Err(why) => return self.refuse(tool, &TaskStep::default(), ("key_invalid", State::Refused, why)).await,
         };
         match (Call::of(tool, &place, given), &self.target, &tool.route) {
             (Err(refusal), ..) => self.refuse(tool, &place, refusal).await,
             (Ok(call), Target::Source(source), _) => source.send(&call).await,
             (Ok(call), Target::Proxy(proxy), Some(route)) => proxy.send(&call, route).await,
-            (Ok(_), Target::Proxy(_), None) => Outcome::new(State::Refused).because("the tool has no route"),
+            (Ok(_), Target::Proxy(_), None) => ToolResult::new(State::Refused).because("the tool has no route"),
         }
     }
 
-    async fn refuse(&self, tool: &Tool, place: &Place, (word, state, why): Refusal) -> Outcome {
+    async fn refuse(&self, tool: &Tool, place: &TaskStep, (word, state, why): Refusal) -> ToolResult {
         match &self.target {
             Target::Source(source) => source.log_refusal(tool, place, word).await,
             Target::Proxy(proxy) => proxy.log(tool, place, Logged::refused(word)).await,
         }
-        Outcome::new(state).because(why)
+        ToolResult::new(state).because(why)
     }
 }
 
@@ -152,7 +152,7 @@ impl ServerHandler for Server {
             return Err(ErrorData::invalid_params(format!("there is no such tool: use {}", names.join(" or ")), None));
         };
         let headers = context.extensions.get::<Parts>().map(|parts| parts.headers.clone()).unwrap_or_default();
-        let place = Place::of(&context.meta.0.0, &headers);
+        let place = TaskStep::of(&context.meta.0.0, &headers);
         let outcome = self.call(tool, request.arguments.unwrap_or_default(), place).await;
         let same = match Keyed::of(tool) {
             Keyed::ByArguments => format!("`{}`", tool.key.join("` and `")),

@@ -45,7 +45,7 @@ pub(crate) struct Claim {
 
 /// The result of `claim_proxied`. `Debug` is not implemented, because it may hold a response.
 #[derive(FromRow)]
-pub(crate) struct Outcome {
+pub(crate) struct ClaimRow {
     pub(crate) state: String,
     pub(crate) status: Option<i16>,
     pub(crate) answer: Option<Vec<u8>>,
@@ -58,7 +58,7 @@ pub(crate) struct Outcome {
 }
 
 /// Claims keys and begins their attempts. Returns one outcome for each, in their order.
-pub(crate) async fn claim(conn: &mut PgConnection, claims: &[&Claim]) -> sqlx::Result<Vec<Outcome>> {
+pub(crate) async fn claim(conn: &mut PgConnection, claims: &[&Claim]) -> sqlx::Result<Vec<ClaimRow>> {
     let query = "\
          select c.* from unnest($1::uuid[], $2::bytea[], $3::uuid[], $4::float8[], $5::float8[], $6::text[], $7::text[],
                                 $8::text[], $9::uuid[], $10::uuid[], $11::bool[], $12::float8[], $13::bytea[],

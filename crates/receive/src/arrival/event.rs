@@ -8,9 +8,9 @@ use uuid::Uuid;
 use super::Arrival;
 use hookgate_base::headers;
 use hookgate_store::hashes::{READABLE, first_16, object_key, receipt_key, short_hash};
-use hookgate_store::sql::batch_events::{BatchEvent, BatchEvents};
 use hookgate_store::sql::receipts::of_objects::ObjectReceipt;
 use hookgate_store::sql::repeats::Guard;
+use hookgate_store::sql::request_events::{RequestEvent, RequestEvents};
 use hookgate_store::sql::storable;
 
 /// An event whose id, type and ordering key are truncated and sanitized for storage.
@@ -81,8 +81,8 @@ impl ArrivedEvent {
         }
     }
 
-    fn describe(&self) -> BatchEvent {
-        BatchEvent {
+    fn describe(&self) -> RequestEvent {
+        RequestEvent {
             id: self.readable_id.clone(),
             event_type: self.readable_type.clone(),
             key: self.readable_key.clone(),
@@ -94,13 +94,13 @@ impl ArrivedEvent {
 }
 
 /// An event's id, type, key and version as they are stored.
-pub fn described(event: &Event, provider: &Provider) -> BatchEvent {
+pub fn described(event: &Event, provider: &Provider) -> RequestEvent {
     ArrivedEvent::new(Uuid::nil(), event, provider.id_names).describe()
 }
 
 /// Describes each event of a batch. Returns `None` if the request is not a batch. An array with one element
 /// still counts as a batch, because the handler gets the element and not the array.
-pub(super) fn describe(events: &[ArrivedEvent]) -> Option<BatchEvents> {
+pub(super) fn describe(events: &[ArrivedEvent]) -> Option<RequestEvents> {
     let is_batch = events.iter().any(|event| event.pointer.is_some());
     is_batch.then(|| Json(events.iter().map(ArrivedEvent::describe).collect()))
 }

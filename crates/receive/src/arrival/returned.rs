@@ -7,9 +7,9 @@ use super::event::ArrivedEvent;
 use super::{Arrival, RawRequest};
 use crate::sql::copies::Mistaken;
 use hookgate_store::hashes::short_hash;
-use hookgate_store::sql::batch_events::BatchEvent;
 use hookgate_store::sql::deliveries::Stored;
 use hookgate_store::sql::place::Place;
+use hookgate_store::sql::request_events::RequestEvent;
 
 impl Arrival {
     /// Returns the request `copy`, which came with the receipt key `key` after this late one, and repeated `stored`.
@@ -22,12 +22,12 @@ impl Arrival {
         let id = Builder::from_unix_timestamp_millis(millis, &std::array::from_fn(|n| hash[n])).into_uuid();
         // Bodies are ordered by id, and both requests may have come in one millisecond.
         let id = id.max(Uuid::from_u128(self.id.as_u128() + 1));
-        let only = BatchEvent {
+        let only = RequestEvent {
             id: stored.provider_id,
             event_type: stored.event_type,
             key: stored.ordering_key,
             version: stored.version,
-            ..BatchEvent::default()
+            ..RequestEvent::default()
         };
         let described = stored.batch.map_or_else(|| vec![only], |batch| batch.0);
         let events = (0..).zip(described).map(|(index, event)| ArrivedEvent {

@@ -11,7 +11,7 @@ use hookgate_store::hashes::storable_key;
 use hookgate_store::new_job::JobOptions;
 use hookgate_store::registry::{RoutedSource, RoutingTable};
 use hookgate_store::sql::receipts::origins;
-use hookgate_store::sql::record::{Batch, NewDelivery, NewJob, NewReceipt};
+use hookgate_store::sql::record::{NewDelivery, NewJob, NewReceipt, NewRows};
 
 impl Arrival {
     /// The events' origins, one after another. A message's id stands for its content, which may differ between runs.
@@ -92,7 +92,7 @@ impl Arrival {
     }
 
     /// Adds this request's rows to the write batch, assuming that none of its events is a duplicate.
-    pub fn push_into<'a>(&'a self, batch: &mut Batch<'a>, source: &'a RoutedSource, table: &RoutingTable) {
+    pub fn push_into<'a>(&'a self, batch: &mut NewRows<'a>, source: &'a RoutedSource, table: &RoutingTable) {
         batch.endpoints.extend(self.endpoint.as_deref().map(|ids| (&*self.source, ids)));
         batch.deliveries.push(self.row(source));
         batch.receipts.extend(self.receipts(source));

@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use super::event::ArrivedEvent;
 use super::{Arrival, RawRequest};
-use crate::intake::{Entry, StoredEntry};
+use crate::intake::{LogEntry, StoredEntry};
 use hookgate_base::sealing::{DataKeys, KeyId, Sealed};
 use hookgate_store::sql::deliveries::Sender;
 use hookgate_store::sql::place::Place;
@@ -46,7 +46,7 @@ struct Facts<'a> {
 
 impl Arrival {
     /// Serializes this request as an entry for a local log, and seals it if payloads are sealed.
-    pub(crate) fn to_entry(&self, keys: &DataKeys) -> Entry {
+    pub(crate) fn to_entry(&self, keys: &DataKeys) -> LogEntry {
         let mut entry = self.to_plain_entry();
         if let Some(Sealed { key, bytes }) = keys.seal_on_disk(&entry.bytes, &name(&self.source)) {
             entry.bytes = [&[SEALED][..], &key, &bytes].concat().into();
@@ -55,7 +55,7 @@ impl Arrival {
     }
 
     /// Serializes this request as an entry for the bucket log, which seals whole objects.
-    pub(crate) fn to_plain_entry(&self) -> Entry {
+    pub(crate) fn to_plain_entry(&self) -> LogEntry {
         let facts = Facts {
             id: self.id,
             provider: self.provider.name.into(),
@@ -77,14 +77,14 @@ impl Arrival {
             bytes.put_slice(part);
         }
         bytes.put_slice(&self.body);
-        Entry { source: self.source.clone(), received_at: self.received_at, bytes: bytes.freeze() }
+        LogEntry { source: self.source.clone(), received_at: self.received_at, bytes: bytes.freeze() }
     }
 
     /// Rebuilds a request from an entry of the intake log, or explains why the entry can't be read. The request is not
     /// verified again, because only verified requests are written to the log. `provider` is the source's provider, if
     /// the source is still configured.
     pub(crate) fn from_log(kept: &StoredEntry, provider: Option<Provider>, keys: &DataKeys) -> Result<Self, String> {
-        let Entry { source, received_at, bytes } = kept.entry();
+        let LogEntry { source, received_at, bytes } = kept.entry();
         let mut rest = opened(bytes, &name(source), keys)?;
         let version = take(&mut rest, 1).ok_or("the entry is empty")?[0];
         if version != VERSION {

@@ -34,7 +34,7 @@ pub(super) enum Pass {
 }
 
 /// The outcome for one request after its batch of duplicates was processed.
-enum BatchedOutcome {
+enum PassResult {
     Recorded(Recorded),
     /// The request duplicates events whose jobs are dead or waiting for a retry, so it needs `Pass::Revive`.
     ToRevive,
@@ -52,7 +52,7 @@ pub(super) async fn process(writer: &Writer, mut arrivals: Vec<Pending>, pass: P
     for pending in &mut arrivals {
         pending.arrival.apply_conditions(&table);
     }
-    let batch = DuplicateBatch { writer, table: &table, pass };
+    let batch = Duplicates { writer, table: &table, pass };
     let mut outcome = batch.look_up(acquire(&writer.pool).await, &arrivals).await;
     if outcome.is_err() && pass == Pass::Revive {
         // If another transaction holds the lock on one lane for too long, the whole batch fails. Retry the arrivals one
@@ -71,31 +71,31 @@ pub(super) async fn process(writer: &Writer, mut arrivals: Vec<Pending>, pass: P
     let mut queue = locked(&writer.duplicates.queue);
     for (pending, handled) in arrivals.into_iter().zip(handled) {
         match handled {
-            BatchedOutcome::Recorded(recorded) => pending.answer(Ok(recorded)),
-            BatchedOutcome::ToRevive => queue.reviving.push_back(pending),
-            BatchedOutcome::Alone => queue.alone.push_back(pending),
+            PassResult::Recorded(recorded) => pending.answer(Ok(recorded)),
+            PassResult::ToRevive => queue.reviving.push_back(pending),
+            PassResult::Alone => queue.alone.push_back(pending),
         }
     }
 }
 
 #[derive(Clone, Copy)]
-struct DuplicateBatch<'a> {
+struct Duplicates<'a> {
     writer: &'a Writer,
     table: &'a RoutingTable,
     pass: Pass,
 }
 
-impl DuplicateBatch<'_> {
+impl Duplicates<'_> {
     async fn look_up(
         &self,
         conn: sqlx::Result<PoolConnection<Postgres>>,
         arrivals: &[Pending],
-    ) -> sqlx::Result<Vec<BatchedOutcome>> {
+    ) -> sqlx::Result<Vec<PassResult>> {
         on_connection(conn?, async |conn| self.transact(conn, arrivals).await).await
     }
 
     /// Records all duplicates, and updates their dead and waiting jobs, in one transaction.
-    async fn transact(&self, conn: &mut PgConnection, arrivals: &[Pending]) -> sqlx::Result<Vec<BatchedOutcome>> {
+    async fn transact(&self, conn: &mut PgConnection, arrivals: &[Pending]) -> sqlx::Result<Vec<PassResult>> {
         let Self { writer, table, pass } = *self;
         let events = |pending: &Pending| -> Vec<NewReceipt> {
             let source = pending.arrival.routed_by(table);
@@ -148,10 +148,10 @@ impl DuplicateBatch<'_> {
         let handled = (0..).zip(known).zip(arrivals).map(|((n, known), Pending { arrival, .. })| {
             let copies: Vec<_> = std::iter::from_fn(|| came.next_if(|copy| copy.arrival == n)).collect();
             let (Some(known), Some(source)) = (known, arrival.routed_by(table)) else {
-                return BatchedOutcome::Alone;
+                return PassResult::Alone;
             };
             if unfinished.contains(&n) {
-                return BatchedOutcome::ToRevive;
+                return PassResult::ToRevive;
             }
             let mut found = known.own(arrival);
             for Copy { event, act, .. } in copies {
@@ -159,7 +159,7 @@ impl DuplicateBatch<'_> {
                 metrics::counter!(telemetry::DUPLICATES, "source" => source, "act" => act.as_str()).increment(1);
                 found = found.max(Some(DedupResult::copy(*event, *act)));
             }
-            BatchedOutcome::Recorded(DedupResult::recorded(found, arrival, source, table))
+            PassResult::Recorded(DedupResult::recorded(found, arrival, source, table))
         });
         Ok(handled.collect())
     }

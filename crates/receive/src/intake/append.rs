@@ -7,7 +7,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
 use super::counts::Counts;
-use super::log::{Entry, Log};
+use super::log::{Log, LogEntry};
 use crate::body::Memory;
 use hookgate_base::batcher::{self, Awaited, Batcher};
 
@@ -23,7 +23,7 @@ pub(super) struct Appender {
 
 #[derive(Debug)]
 struct QueuedEntry {
-    entry: Entry,
+    entry: LogEntry,
     // Keeps the request's share of the memory budget reserved, even if the sender disconnects. Otherwise entries could
     // queue up without limit while the disk hangs.
     _memory: Memory,
@@ -61,7 +61,7 @@ impl Appender {
 
     /// Appends an entry to the intake log, and returns whether the entry became durable before the timeout. The caller
     /// must have reserved space for the entry.
-    pub(super) async fn append(&self, entry: Entry, memory: Memory, within: Duration) -> bool {
+    pub(super) async fn append(&self, entry: LogEntry, memory: Memory, within: Duration) -> bool {
         let Ok(durable) = self.queue.submit(QueuedEntry { entry, _memory: memory }) else { return false };
         matches!(tokio::time::timeout(within, durable).await, Ok(Ok(true)))
     }
@@ -94,7 +94,7 @@ mod tests {
             Box::pin(pending())
         }
 
-        fn append(&self, _: Vec<Entry>) -> BoxFuture<'_, Result<(), LogError>> {
+        fn append(&self, _: Vec<LogEntry>) -> BoxFuture<'_, Result<(), LogError>> {
             Box::pin(pending())
         }
 
@@ -112,7 +112,7 @@ mod tests {
         let (all, mut tasks) = (Arc::new(Semaphore::new(1)), JoinSet::new());
         let counts = Arc::new(Counts::new(100, Contents::default()));
         let appender = Appender::start(Arc::new(Hanging), counts, Arc::default(), &mut tasks);
-        let entry = Entry { source: "github".into(), received_at: DateTime::default(), bytes: Bytes::from("{}") };
+        let entry = LogEntry { source: "github".into(), received_at: DateTime::default(), bytes: Bytes::from("{}") };
         let memory = Arc::new(Arc::clone(&all).try_acquire_owned().unwrap());
         assert!(!appender.append(entry, memory, Duration::from_secs(1)).await);
         assert_eq!(all.available_permits(), 0);

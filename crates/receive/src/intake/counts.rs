@@ -9,7 +9,7 @@ use chrono::{DateTime, Utc};
 use tokio::sync::watch;
 
 use super::LogStatus;
-use super::log::{Contents, Entry, Part};
+use super::log::{Contents, LogEntry, Part};
 use hookgate_base::lock::locked;
 use hookgate_config::declared_name;
 use hookgate_store::sql::search::Stamp;
@@ -95,7 +95,7 @@ impl Counts {
 
     /// Reserves space for an entry before it is appended. Returns `false` if the log is full, or if an append failed
     /// recently.
-    pub(super) fn reserve(&self, entry: &Entry, why: SpoolReason) -> bool {
+    pub(super) fn reserve(&self, entry: &LogEntry, why: SpoolReason) -> bool {
         let mut state = locked(&self.state);
         let is_resting = state.failed.is_some_and(|failed| failed.elapsed() < REST);
         if is_resting || state.bytes + entry.bytes.len() as u64 > self.limit {
@@ -112,13 +112,13 @@ impl Counts {
     }
 
     /// Stops counting entries that could not be appended.
-    pub(super) fn failed<'e>(&self, entries: impl IntoIterator<Item = &'e Entry>) {
+    pub(super) fn failed<'e>(&self, entries: impl IntoIterator<Item = &'e LogEntry>) {
         locked(&self.state).failed = Some(Instant::now());
         self.release(entries);
     }
 
     /// Releases the space reserved for entries that were recorded, permanently refused or never appended.
-    pub(super) fn release<'e>(&self, entries: impl IntoIterator<Item = &'e Entry>) {
+    pub(super) fn release<'e>(&self, entries: impl IntoIterator<Item = &'e LogEntry>) {
         let mut state = locked(&self.state);
         for entry in entries {
             state.remove(entry);
@@ -194,7 +194,7 @@ impl Counts {
 }
 
 impl Totals {
-    fn add(&mut self, entry: &Entry) {
+    fn add(&mut self, entry: &LogEntry) {
         let size = entry.bytes.len() as u64;
         let declared = declared_name(&entry.source);
         let own = self.sources.entry(Arc::clone(&entry.source)).or_default();
@@ -209,7 +209,7 @@ impl Totals {
         update_gauges(declared, *sum, self.bytes);
     }
 
-    fn remove(&mut self, entry: &Entry) {
+    fn remove(&mut self, entry: &LogEntry) {
         let size = entry.bytes.len() as u64;
         let declared = declared_name(&entry.source);
         let (Some(own), Some(sum)) = (self.sources.get_mut(&entry.source), self.declared.get_mut(declared)) else {

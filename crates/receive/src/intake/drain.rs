@@ -7,8 +7,8 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use super::counts::Counts;
-use super::log::{Entry, Log, Position, SetAside, StoredEntry};
-use super::transfer::{BatchLimit, EntryOutcome, Transfer};
+use super::log::{Log, LogEntry, Position, SetAside, StoredEntry};
+use super::transfer::{EntryOutcome, Transfer, TransferLimit};
 use crate::arrival::Arrival;
 use crate::database_timeouts::with_ingest_timeout;
 use crate::ownership::{Ownership, Shelf};
@@ -66,7 +66,7 @@ impl Drain {
         // Entries up to this position are already in the database but could not be deleted from the log. On a full
         // disk, even deleting fails.
         let mut after = None;
-        let mut limit = BatchLimit::new(self.batch);
+        let mut limit = TransferLimit::new(self.batch);
         // An earlier process may have stopped before it scrubbed the log.
         let mut has_remains = true;
         loop {
@@ -146,7 +146,7 @@ impl Drain {
     /// Whether an operator's erasure order covers an entry that the database refused. Only the source and arrival time
     /// are compared, because nothing else may be known about such an entry. If so, keeps repair from bringing it back.
     async fn is_erased(&self, kept: &StoredEntry) -> bool {
-        let Entry { source, received_at, .. } = &kept.entry;
+        let LogEntry { source, received_at, .. } = &kept.entry;
         let writer = &self.transfer.writer;
         let asking = query(&writer.pool, async |conn| {
             let is_covered = erase::covers_time(conn, source, partitions::first_id_at(*received_at)).await?;
@@ -170,7 +170,7 @@ impl Drain {
         let mut apart = Vec::new();
         for (kept, outcome) in done.iter().zip(outcomes) {
             if let EntryOutcome::Never(why) = outcome {
-                let Entry { source, received_at, .. } = &kept.entry;
+                let LogEntry { source, received_at, .. } = &kept.entry;
                 if self.is_erased(kept).await {
                     tracing::info!(
                         %source, %received_at,

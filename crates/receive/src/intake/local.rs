@@ -23,7 +23,7 @@ use futures_util::future::BoxFuture;
 use redb::{Database, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-use super::log::{Contents, Entry, Log, LogError, Position, SetAside, StoredEntry};
+use super::log::{Contents, Log, LogEntry, LogError, Position, SetAside, StoredEntry};
 use hookgate_base::lock::locked;
 
 /// Each entry's source, arrival time in microseconds, and size. These are stored separately from the entry's bytes, so
@@ -137,7 +137,7 @@ impl Log for Local {
         self.on_disk(Store::contents)
     }
 
-    fn append(&self, entries: Vec<Entry>) -> BoxFuture<'_, Result<(), LogError>> {
+    fn append(&self, entries: Vec<LogEntry>) -> BoxFuture<'_, Result<(), LogError>> {
         self.on_disk(move |store| store.append(&entries))
     }
 
@@ -195,7 +195,7 @@ impl Store {
         self.database.as_ref().ok_or(redb::Error::DatabaseClosed)
     }
 
-    fn append(&mut self, entries: &[Entry]) -> RedbResult<()> {
+    fn append(&mut self, entries: &[LogEntry]) -> RedbResult<()> {
         self.sync_folder()?;
         let refused = self.refused;
         let tx = self.database()?.begin_write()?;
@@ -240,7 +240,7 @@ impl Store {
             }
             let bytes = bytes.get(position.value())?.map(|bytes| Bytes::copy_from_slice(bytes.value()));
             let received_at = DateTime::from_timestamp_micros(received_at).unwrap_or_default();
-            let entry = Entry { source: source.into(), received_at, bytes: bytes.unwrap_or_default() };
+            let entry = LogEntry { source: source.into(), received_at, bytes: bytes.unwrap_or_default() };
             found.push(StoredEntry { position: Position(position.value()), entry });
         }
         Ok(found)

@@ -18,7 +18,7 @@ pub trait Log: fmt::Debug + Send + Sync {
 
     /// Appends the entries atomically. On success they are durable. After a failure, `read` skips them, but they may
     /// reappear after a restart.
-    fn append(&self, entries: Vec<Entry>) -> BoxFuture<'_, Result<(), LogError>>;
+    fn append(&self, entries: Vec<LogEntry>) -> BoxFuture<'_, Result<(), LogError>>;
 
     /// Reads the oldest entries after the given position. `limit` is the maximum number of entries and of bytes. The
     /// first entry is returned even if it exceeds the byte limit.
@@ -61,7 +61,7 @@ pub struct Position(pub(super) u64);
 /// A serialized request to append to the intake log. Its source and time may appear in diagnostic output, but its bytes
 /// must not.
 #[derive(Clone)]
-pub struct Entry {
+pub struct LogEntry {
     pub source: Arc<str>,
     pub received_at: DateTime<Utc>,
     pub bytes: Bytes,
@@ -72,11 +72,11 @@ pub struct Entry {
 #[derive(Debug)]
 pub struct StoredEntry {
     pub(super) position: Position,
-    pub(super) entry: Entry,
+    pub(super) entry: LogEntry,
 }
 
 impl StoredEntry {
-    pub fn entry(&self) -> &Entry {
+    pub fn entry(&self) -> &LogEntry {
         &self.entry
     }
 }
@@ -89,7 +89,7 @@ pub struct SetAside {
 }
 
 /// Omits the payload from debug output, because it may contain secrets.
-impl fmt::Debug for Entry {
+impl fmt::Debug for LogEntry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { source, received_at, bytes } = self;
         write!(f, "Entry({source}, {received_at}, {} bytes)", bytes.len())

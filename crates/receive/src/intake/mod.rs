@@ -47,7 +47,7 @@ use transfer::Transfer;
 pub use drain::Folder;
 pub use leftover::Leftover;
 pub use local::Local;
-pub(crate) use log::{Entry, Log, LogError, StoredEntry};
+pub(crate) use log::{Log, LogEntry, LogError, StoredEntry};
 pub use occupancy::LogStatus;
 pub use occupancy::Occupancy;
 pub use report::{BucketReport, Logs, Report};

@@ -7,7 +7,7 @@ use std::time::Duration;
 use chrono::Days;
 use uuid::Uuid;
 
-use super::log::{Entry, StoredEntry};
+use super::log::{LogEntry, StoredEntry};
 use crate::arrival::Arrival;
 use crate::database_timeouts::with_ingest_timeout;
 use crate::pending::{NotDurable, Pending};
@@ -180,12 +180,12 @@ impl Transfer {
 
 /// The maximum number of entries, and of bytes, that are recorded in one batch.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct BatchLimit {
+pub(super) struct TransferLimit {
     configured: (usize, usize),
     entries: usize,
 }
 
-impl BatchLimit {
+impl TransferLimit {
     pub(super) fn new(configured: (usize, usize)) -> Self {
         Self { configured, entries: configured.0 }
     }
@@ -207,7 +207,7 @@ impl BatchLimit {
 }
 
 /// How many of the first `entries` keep within a number of entries and of bytes. It is at least 1.
-pub(super) fn fitting<'e>(entries: impl Iterator<Item = &'e Entry>, (most, most_bytes): (usize, usize)) -> usize {
+pub(super) fn fitting<'e>(entries: impl Iterator<Item = &'e LogEntry>, (most, most_bytes): (usize, usize)) -> usize {
     let mut bytes = 0;
     let fitting = entries.take(most).take_while(|entry| {
         bytes += entry.bytes.len();
@@ -222,7 +222,7 @@ mod tests {
 
     #[test]
     fn a_batch_that_failed_is_not_tried_again_in_the_same_size() {
-        let mut limit = BatchLimit::new((256, 1 << 20));
+        let mut limit = TransferLimit::new((256, 1 << 20));
         let sizes = [(1, 0), (30, 0), (15, 0), (7, 7), (2, 0), (1, 0), (1, 1)].map(|(tried, done)| {
             limit.adapt(tried, done);
             limit.now().0

@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use hookgate_store::sql::marks::Place;
+use hookgate_store::sql::marks::Whereabouts;
 
 const MOST_ADDRESSES: usize = 32;
 
@@ -30,7 +30,7 @@ pub(super) struct Deed {
 /// What a database is known by.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Database {
-    pub(super) place: Place,
+    pub(super) place: Whereabouts,
     pub(super) cluster: Option<String>,
     pub(super) timeline: Option<u32>,
     /// Each `HOST:PORT/NAME` at which a gateway looks for it.
@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     fn database(started: i64, cluster: &str, address: &str) -> Database {
-        let place = Place { started, database: "hookgate".into() };
+        let place = Whereabouts { started, database: "hookgate".into() };
         Database { place, cluster: Some(cluster.into()), timeline: Some(1), addresses: vec![address.into()] }
     }
 

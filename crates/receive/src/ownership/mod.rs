@@ -19,7 +19,7 @@ use uuid::Uuid;
 use deed::{Database, Deed, Evidence, Verdict};
 use hookgate_net::bucket::{BucketError, Standing};
 use hookgate_store::database::{Continuity, Pools, acquire, polled, query};
-use hookgate_store::sql::marks::{self, Place};
+use hookgate_store::sql::marks::{self, Whereabouts};
 use shelf::Found;
 pub use shelf::Shelf;
 
@@ -250,7 +250,7 @@ impl Ownership {
 
     async fn ask(&self, deed: Option<&Deed>) -> sqlx::Result<(Database, bool)> {
         let mut conn = acquire(&self.pool).await?;
-        let place: Place = marks::look(&mut conn).await?.1.place;
+        let place: Whereabouts = marks::look(&mut conn).await?.1.place;
         let (cluster, timeline) = (marks::cluster(&mut conn).await?, marks::timeline(&mut conn).await?);
         let here = Database { place, cluster, timeline, addresses: self.addresses.clone() };
         let is_behind = match deed {

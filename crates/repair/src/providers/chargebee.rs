@@ -14,7 +14,7 @@ use serde::Deserialize;
 use serde_json::json;
 use serde_json::value::{RawValue, to_raw_value};
 
-use crate::api::{Abilities, Answer, Endpoint, Kind, Listed, Listing, Outcome, Page, ProviderApi, Webhook};
+use crate::api::{Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Webhook};
 use crate::client::{ApiError, Client, ErrorKind, Request, Response};
 use crate::relist::Relisting;
 use crate::unlisted;
@@ -74,7 +74,7 @@ struct WebhookEndpoint {
 }
 
 #[derive(Deserialize)]
-struct Entry<T> {
+struct ListItem<T> {
     event: T,
 }
 
@@ -190,7 +190,8 @@ impl ProviderApi for Chargebee {
                 request.query("occurred_at[between]", format!("[{start},{end}]"))
             };
             let response = send(request).await?;
-            let (page, whole): (List<Entry<Event>>, List<Entry<&RawValue>>) = (response.json()?, response.json()?);
+            let (page, whole): (List<ListItem<Event>>, List<ListItem<&RawValue>>) =
+                (response.json()?, response.json()?);
             let entries = page.list.into_iter().zip(whole.list).map(|(entry, whole)| (entry.event, whole.event));
             let events = entries.filter(|(event, _)| !event.was_withheld_from(endpoint)).map(|(event, body)| {
                 let reduced = if details["cards"] == false { without_card(body) } else { None };
@@ -209,7 +210,7 @@ impl ProviderApi for Chargebee {
         })
     }
 
-    fn fetch<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Outcome<Webhook>> {
+    fn fetch<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Asked<Webhook>> {
         Box::pin(self.relisting.fetch(self, endpoint, event))
     }
 }

@@ -21,7 +21,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::api::{
-    Abilities, Answer, Endpoint, Kind, Listed, Listing, Outcome, Page, ProviderApi, Registered, Wanted, Webhook,
+    Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Registered, Wanted, Webhook,
 };
 use crate::client::{ApiError, Client, ErrorKind, Pace, Request, Response, encoded, query_of};
 use crate::timestamp::Timestamp;
@@ -183,13 +183,13 @@ impl ProviderApi for GitHub {
         locked(&self.hourly_resends).wait(Instant::now())
     }
 
-    fn resend<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Outcome<()>> {
+    fn resend<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Asked<()>> {
         Box::pin(async move {
             let path = format!("{}/deliveries/{}", self.path(endpoint), encoded(&event.handle));
             locked(&self.hourly_resends).count(Instant::now());
             // A second redelivery is only a duplicate.
             match self.send(self.client.post(format!("{path}/attempts")).repeatable()).await {
-                Ok(_) => Ok(Outcome::Done(())),
+                Ok(_) => Ok(Asked::Done(())),
                 // A classic token without the scope gets 404 instead of 403.
                 Err(error) if error.kind() == ErrorKind::NotFound => match self.get(&path).await {
                     Ok(_) => Err(ApiError::new(ErrorKind::Forbidden, error.to_string())),
@@ -200,7 +200,7 @@ impl ProviderApi for GitHub {
         })
     }
 
-    fn fetch<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Outcome<Webhook>> {
+    fn fetch<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Asked<Webhook>> {
         Box::pin(async move {
             match self.get(&format!("{}/deliveries/{}", self.path(endpoint), encoded(&event.handle))).await {
                 Ok(response) => Ok(webhook(response.json::<Delivery>()?.request, endpoint, event)),
@@ -263,16 +263,16 @@ impl GitHub {
     }
 
     /// Tells a refusal of one delivery from a fault that concerns all.
-    async fn outcome<T>(&self, hook: &Endpoint, error: ApiError) -> Result<Outcome<T>, ApiError> {
+    async fn outcome<T>(&self, hook: &Endpoint, error: ApiError) -> Result<Asked<T>, ApiError> {
         match error.status() {
             Some(404 | 410) => {
                 // GitHub also answers 404 once the credentials have lost access.
                 self.get(&format!("{}/deliveries?per_page=1", self.path(hook))).await?;
-                Ok(Outcome::Never(error.advise("").to_string()))
+                Ok(Asked::Never(error.advise("").to_string()))
             }
-            Some(400) => Ok(Outcome::Never(error.to_string())),
+            Some(400) => Ok(Asked::Never(error.to_string())),
             // It may mean that the API "has been spammed".
-            Some(422) => Ok(Outcome::Later(error.to_string())),
+            Some(422) => Ok(Asked::Later(error.to_string())),
             _ => Err(error),
         }
     }
@@ -361,9 +361,9 @@ fn described<'a>(request: Request<'a>, token: &str) -> Request<'a> {
 }
 
 /// Keeps the headers that describe the event. The old signatures do not fit the new bytes.
-fn webhook(sent: Sent, hook: &Endpoint, event: &Listed) -> Outcome<Webhook> {
+fn webhook(sent: Sent, hook: &Endpoint, event: &Listed) -> Asked<Webhook> {
     let Some(payload) = sent.payload.filter(|payload| payload.get().starts_with('{')) else {
-        return Outcome::Never("GitHub has not kept the payload".to_owned());
+        return Asked::Never("GitHub has not kept the payload".to_owned());
     };
     let mut headers: Vec<(String, String)> = (sent.headers.iter().flatten())
         .filter_map(|(name, value)| Some((name.to_ascii_lowercase(), value.as_str()?.to_owned())))
@@ -382,5 +382,5 @@ fn webhook(sent: Sent, hook: &Endpoint, event: &Listed) -> Outcome<Webhook> {
     }
     let is_form = headers.iter().any(|(name, value)| name == "content-type" && value.starts_with(FORM));
     let body = if is_form { format!("payload={}", encoded(payload.get())) } else { payload.get().to_owned() };
-    Outcome::Done(Webhook { headers, body: body.into() })
+    Asked::Done(Webhook { headers, body: body.into() })
 }

@@ -17,7 +17,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use crate::api::{Abilities, Answer, Endpoint, Kind, Listed, Listing, Outcome, Page, Pause, ProviderApi};
+use crate::api::{Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, Pause, ProviderApi};
 use crate::client::{ApiError, Client, ErrorKind, Request, Response, encoded};
 use hookgate_base::backoff::Backoff;
 use hookgate_config::{Rate, RepairSettings, Secret};
@@ -198,11 +198,11 @@ impl ProviderApi for GitLab {
 
     /// GitLab sends the webhook before it answers. Every failure counts towards disabling the hook, so one that the
     /// next event would meet too is an error.
-    fn resend<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Outcome<()>> {
+    fn resend<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Asked<()>> {
         Box::pin(async move {
             let (row, remark) = event.handle.split_once(' ').unwrap_or((&event.handle, ""));
             if remark == OVERSIZE {
-                return Ok(Outcome::Never("the payload was too large for GitLab to keep".into()));
+                return Ok(Asked::Never("the payload was too large for GitLab to keep".into()));
             }
             let resend = self.client.post(format!("{}/{}/resend", self.log(endpoint), encoded(row)));
             let response = match self.send(resend).await {
@@ -210,8 +210,8 @@ impl ProviderApi for GitLab {
                 Err(error) => return refused_resend(error, remark == OTHER_URL),
             };
             match number(&response.json::<Value>().unwrap_or_default()["response_status"]) {
-                None | Some(200..300) => Ok(Outcome::Done(())),
-                Some(status @ (400 | 413)) => Ok(Outcome::Later(format!("GitLab's resend was refused with {status}"))),
+                None | Some(200..300) => Ok(Asked::Done(())),
+                Some(status @ (400 | 413)) => Ok(Asked::Later(format!("GitLab's resend was refused with {status}"))),
                 Some(status) => {
                     Err(ApiError::refused(format!("GitLab sent an event again, and the hook's URL answered {status}"))
                         .advise("check that the URL leads to this source, and that the hook has the source's secret"))
@@ -222,12 +222,12 @@ impl ProviderApi for GitLab {
 }
 
 /// The status 422 stands for a changed URL, a disabled hook, and a request that got no answer.
-fn refused_resend(error: ApiError, had_other_url: bool) -> Result<Outcome<()>, ApiError> {
+fn refused_resend(error: ApiError, had_other_url: bool) -> Result<Asked<()>, ApiError> {
     let says = |words: &str| error.response().is_some_and(|it| String::from_utf8_lossy(&it.body).contains(words));
     match error.status() {
-        Some(404) => Ok(Outcome::Never("GitLab's log no longer has the event".into())),
+        Some(404) => Ok(Asked::Never("GitLab's log no longer has the event".into())),
         Some(422) if had_other_url || says("URL has changed") => {
-            Ok(Outcome::Never("the hook's URL has changed since, so GitLab refuses to send the event again".into()))
+            Ok(Asked::Never("the hook's URL has changed since, so GitLab refuses to send the event again".into()))
         }
         Some(422) => Err(error.advise("check that the hook is enabled, and that GitLab can reach its URL")),
         Some(429) if error.retry_after().is_none() => Err(error.limited_for(MINUTE)),

@@ -14,7 +14,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use crate::api::{Abilities, Answer, Endpoint, Kind, Listed, Listing, Outcome, Page, ProviderApi, Webhook};
+use crate::api::{Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Webhook};
 use crate::client::{ApiError, Client, ErrorKind, Request, Response, encoded};
 use crate::timestamp::Timestamp;
 use crate::unlisted;
@@ -112,26 +112,26 @@ impl ProviderApi for Paddle {
         })
     }
 
-    fn resend<'a>(&'a self, _: &'a Endpoint, event: &'a Listed) -> Answer<'a, Outcome<()>> {
+    fn resend<'a>(&'a self, _: &'a Endpoint, event: &'a Listed) -> Answer<'a, Asked<()>> {
         Box::pin(async move {
             let request = self.client.post(format!("/notifications/{}/replay", encoded(&event.handle)));
-            let Err(error) = self.send(request, "notification.write").await else { return Ok(Outcome::Done(())) };
+            let Err(error) = self.send(request, "notification.write").await else { return Ok(Asked::Done(())) };
             match error.kind() {
                 ErrorKind::NotFound => Ok(gone()),
                 _ if code(&error).is_some_and(|code| code == "notification_cannot_replay") => {
-                    Ok(Outcome::Later("Paddle is still trying to deliver it".into()))
+                    Ok(Asked::Later("Paddle is still trying to deliver it".into()))
                 }
-                ErrorKind::Refused => Ok(Outcome::Later(error.to_string())),
+                ErrorKind::Refused => Ok(Asked::Later(error.to_string())),
                 _ => Err(error),
             }
         })
     }
 
-    fn fetch<'a>(&'a self, _: &'a Endpoint, event: &'a Listed) -> Answer<'a, Outcome<Webhook>> {
+    fn fetch<'a>(&'a self, _: &'a Endpoint, event: &'a Listed) -> Answer<'a, Asked<Webhook>> {
         Box::pin(async move {
             let request = self.client.get(format!("/notifications/{}", encoded(&event.handle)));
             match self.send(request, "notification.read").await {
-                Ok(response) => Ok(Outcome::Done(response.json::<One<'_>>()?.data.webhook())),
+                Ok(response) => Ok(Asked::Done(response.json::<One<'_>>()?.data.webhook())),
                 Err(error) if error.kind() == ErrorKind::NotFound => Ok(gone()),
                 Err(error) => Err(error),
             }
@@ -139,8 +139,8 @@ impl ProviderApi for Paddle {
     }
 }
 
-fn gone<T>() -> Outcome<T> {
-    Outcome::Never("Paddle no longer has the notification".into())
+fn gone<T>() -> Asked<T> {
+    Asked::Never("Paddle no longer has the notification".into())
 }
 
 /// <https://developer.paddle.com/api-reference/about/errors>

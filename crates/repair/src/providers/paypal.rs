@@ -17,7 +17,7 @@ use serde_json::value::RawValue;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use crate::api::{Abilities, Answer, Endpoint, Kind, Listed, Listing, Outcome, Page, ProviderApi, Webhook};
+use crate::api::{Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Webhook};
 use crate::client::{ApiError, Client, ErrorKind, Request, Response, encoded};
 use crate::timestamp::Timestamp;
 use hookgate_config::{Rate, RepairSettings};
@@ -149,24 +149,24 @@ impl ProviderApi for PayPal {
         })
     }
 
-    fn resend<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Outcome<()>> {
+    fn resend<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Asked<()>> {
         Box::pin(async move {
             // Without the id, the app's other webhooks would get the event again too.
             let body = serde_json::json!({ "webhook_ids": [endpoint.id] });
             let path = format!("{EVENTS}/{}/resend", encoded(&event.handle));
             match self.send(|| self.client.post(&path).json(&body)).await {
-                Ok(_) => Ok(Outcome::Done(())),
+                Ok(_) => Ok(Asked::Done(())),
                 Err(error) if error.kind() == ErrorKind::NotFound => Ok(gone()),
-                Err(error) if error.kind() == ErrorKind::Refused => Ok(Outcome::Later(error.to_string())),
+                Err(error) if error.kind() == ErrorKind::Refused => Ok(Asked::Later(error.to_string())),
                 Err(error) => Err(error),
             }
         })
     }
 
-    fn fetch<'a>(&'a self, _: &'a Endpoint, event: &'a Listed) -> Answer<'a, Outcome<Webhook>> {
+    fn fetch<'a>(&'a self, _: &'a Endpoint, event: &'a Listed) -> Answer<'a, Asked<Webhook>> {
         Box::pin(async move {
             match self.send(|| self.client.get(format!("{EVENTS}/{}", encoded(&event.handle)))).await {
-                Ok(response) => Ok(listed(response.json()?)?.webhook.map_or_else(gone, Outcome::Done)),
+                Ok(response) => Ok(listed(response.json()?)?.webhook.map_or_else(gone, Asked::Done)),
                 Err(error) if error.kind() == ErrorKind::NotFound => Ok(gone()),
                 Err(error) => Err(error),
             }
@@ -174,8 +174,8 @@ impl ProviderApi for PayPal {
     }
 }
 
-fn gone<T>() -> Outcome<T> {
-    Outcome::Never("PayPal no longer has the event".into())
+fn gone<T>() -> Asked<T> {
+    Asked::Never("PayPal no longer has the event".into())
 }
 
 #[derive(Deserialize)]

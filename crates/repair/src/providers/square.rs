@@ -17,7 +17,7 @@ use serde_json::json;
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 
-use crate::api::{Abilities, Answer, Endpoint, Kind, Listed, Listing, Outcome, Page, ProviderApi, Remark, Webhook};
+use crate::api::{Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Remark, Webhook};
 use crate::client::{ApiError, Client, ErrorKind, Request, Response};
 use crate::relist::Relisting;
 use crate::timestamp::Timestamp;
@@ -223,7 +223,7 @@ impl ProviderApi for Square {
         })
     }
 
-    fn fetch<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Outcome<Webhook>> {
+    fn fetch<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Asked<Webhook>> {
         Box::pin(self.relisting.fetch(self, endpoint, event))
     }
 

@@ -21,7 +21,7 @@ use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 
 use crate::api::{
-    Abilities, Answer, Endpoint, Kind, Listed, Listing, Outcome, Page, ProviderApi, Registered, Remark, Wanted, Webhook,
+    Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Registered, Remark, Wanted, Webhook,
 };
 use crate::client::{ApiError, Client, ErrorKind, Request, Response, encoded, query_of};
 use crate::timestamp::Timestamp;
@@ -292,10 +292,10 @@ impl ProviderApi for Stripe {
         })
     }
 
-    fn resend<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Outcome<()>> {
+    fn resend<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Asked<()>> {
         Box::pin(async move {
             if Details::of(endpoint).is_thin {
-                return Ok(Outcome::Later("Stripe's API can't resend a thin event: remove `repair.method`".into()));
+                return Ok(Asked::Later("Stripe's API can't resend a thin event: remove `repair.method`".into()));
             }
             let (account, ..) = handle(event)?;
             let mut form = vec![("webhook_endpoint", endpoint.id.as_str())];
@@ -303,7 +303,7 @@ impl ProviderApi for Stripe {
             let path = format!("/v1/events/{}/retry", encoded(&event.key));
             // A second resend is only a duplicate.
             match send(self.request(Method::POST, &path, "").form(&form).repeatable()).await {
-                Ok(_) => Ok(Outcome::Done(())),
+                Ok(_) => Ok(Asked::Done(())),
                 Err(error) => outcome(error),
             }
         })
@@ -311,7 +311,7 @@ impl ProviderApi for Stripe {
 
     /// Reads the event's page again, because missing events come in runs, and a request for each would use up the
     /// allowance.
-    fn fetch<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Outcome<Webhook>> {
+    fn fetch<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Asked<Webhook>> {
         Box::pin(async move {
             let (account, since, until, page) = handle(event)?;
             if !locked(&self.read_ahead).contains_key(&event.key) {
@@ -328,13 +328,13 @@ impl ProviderApi for Stripe {
                 read_ahead.extend(events.into_iter().filter_map(|event| Some((event.key, event.webhook?))));
             }
             if let Some(webhook) = locked(&self.read_ahead).remove(&event.key) {
-                return Ok(Outcome::Done(webhook));
+                return Ok(Asked::Done(webhook));
             }
             // The event may have been listed for another endpoint, which is gone.
             let details = Details { is_thin: event.event_type.as_deref().is_some_and(is_thin), ..Details::default() };
             let path = format!("{}/{}", details.events_path(), encoded(&event.key));
             match send(self.request(Method::GET, &path, &account)).await {
-                Ok(response) => webhook(response.json()?, details.is_thin, &account).map(Outcome::Done),
+                Ok(response) => webhook(response.json()?, details.is_thin, &account).map(Asked::Done),
                 Err(error) => outcome(error),
             }
         })
@@ -366,9 +366,9 @@ fn is_lasting(error: &ApiError) -> bool {
 }
 
 /// Tells a refusal of one event from a fault that concerns all.
-fn outcome<T>(error: ApiError) -> Result<Outcome<T>, ApiError> {
+fn outcome<T>(error: ApiError) -> Result<Asked<T>, ApiError> {
     let is_own = matches!(error.status(), Some(400 | 404)) || is_account_gone(&error);
-    if is_own { Ok(Outcome::Later(error.advise("").to_string())) } else { Err(error) }
+    if is_own { Ok(Asked::Later(error.advise("").to_string())) } else { Err(error) }
 }
 
 impl Stripe {

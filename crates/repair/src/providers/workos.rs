@@ -12,7 +12,7 @@ use chrono::TimeDelta;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use crate::api::{Abilities, Answer, Endpoint, Kind, Listed, Listing, Outcome, Page, ProviderApi, Webhook};
+use crate::api::{Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Webhook};
 use crate::client::{Client, Request};
 use crate::relist::Relisting;
 use crate::timestamp::Timestamp;
@@ -157,7 +157,7 @@ impl ProviderApi for Workos {
         })
     }
 
-    fn fetch<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Outcome<Webhook>> {
+    fn fetch<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Asked<Webhook>> {
         Box::pin(async move {
             // The endpoint may have given up the type since the event was listed.
             let mut types = endpoint.events.clone().unwrap_or_default();

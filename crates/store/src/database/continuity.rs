@@ -19,7 +19,7 @@ use tokio::sync::watch;
 use uuid::Uuid;
 
 use super::{acquire, query};
-use crate::sql::marks::{self, Incarnation, Place};
+use crate::sql::marks::{self, Incarnation, Whereabouts};
 use crate::sql::session;
 use crate::sql::statement::Statement;
 use hookgate_base::lock::locked;
@@ -84,7 +84,7 @@ impl Continuity {
     }
 
     /// Where the database was when it last answered. `None` while the process may not use it.
-    pub fn place(&self) -> Option<Place> {
+    pub fn place(&self) -> Option<Whereabouts> {
         match &*self.state.borrow() {
             State::Joined(known) => Some(known.place.clone()),
             State::Unjoined | State::Broken(_) => None,
@@ -92,7 +92,7 @@ impl Continuity {
     }
 
     /// Waits until [`Self::place`] is no longer `known`.
-    pub async fn moved(&self, known: Option<&Place>) {
+    pub async fn moved(&self, known: Option<&Whereabouts>) {
         let has_moved = |state: &State| match state {
             State::Joined(now) => known != Some(&now.place),
             State::Unjoined | State::Broken(_) => known.is_some(),

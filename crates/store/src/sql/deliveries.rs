@@ -10,10 +10,10 @@ use sqlx::types::Json;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection, Row as _};
 use uuid::Uuid;
 
-use super::batch_events::BatchEvents;
 use super::jobs::Job;
 use super::receipts::origins::NO_FORMER_WORKER;
 use super::record::{NewDelivery, NewReceipt};
+use super::request_events::RequestEvents;
 use super::restored::UNGUARDED;
 use super::statement::sql;
 use super::{data_keys, partitions};
@@ -37,7 +37,7 @@ pub struct Stored {
     // Renamed, because a row can contain both this column and a job's `version`.
     #[sqlx(rename = "event_version")]
     pub version: Option<i64>,
-    pub batch: Option<BatchEvents>,
+    pub batch: Option<RequestEvents>,
     pub method: String,
     pub tenant: Option<String>,
     /// The present metadata of the source, if that is an endpoint.
@@ -293,7 +293,7 @@ pub struct Locked {
     pub ordering_key: Option<String>,
     pub version: Option<i64>,
     pub events: i32,
-    pub batch: Option<BatchEvents>,
+    pub batch: Option<RequestEvents>,
     /// The indexes of the request's events that belong to this delivery, which excludes duplicates of earlier events.
     /// `None` means all of the request's events.
     pub own: Option<Vec<i32>>,

@@ -12,7 +12,7 @@ use super::statement::{Statement, sql};
 
 /// One database in one run of one server. No copy, standby or restored backup on another server has the same place.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow, Serialize, Deserialize)]
-pub struct Place {
+pub struct Whereabouts {
     /// When the server started, in microseconds.
     pub started: i64,
     pub database: String,
@@ -22,7 +22,7 @@ pub struct Place {
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]
 pub struct Incarnation {
     #[sqlx(flatten)]
-    pub place: Place,
+    pub place: Whereabouts,
     /// The file of the table `registry`. Its path has the ids of the database and of the table, so only a physical copy
     /// keeps it: <https://www.postgresql.org/docs/current/storage-file-layout.html>
     pub file: Option<String>,

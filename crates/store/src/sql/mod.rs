@@ -11,7 +11,6 @@
 pub mod answers;
 pub mod attempts;
 pub mod audit;
-pub mod batch_events;
 pub mod breakers;
 pub mod cancel;
 pub mod clock_corrections;
@@ -60,6 +59,7 @@ pub mod renames;
 pub mod repeats;
 pub mod replays;
 pub(crate) mod replication;
+pub mod request_events;
 pub mod request_keys;
 pub mod restored;
 mod rivals;

@@ -15,17 +15,17 @@ use sqlx::{PgConnection, Row};
 use uuid::Uuid;
 
 use self::statement::Needs;
-use super::batch_events::BatchEvents;
 use super::deliveries::Sender;
 use super::place::Place;
 use super::repeats::{Guard, Repeat};
+use super::request_events::RequestEvents;
 use super::sources::OwnIds;
 use super::statement::Statement;
 use super::{LaneKey, receipts};
 
 /// The rows of the requests that are recorded together. `Debug` is not implemented, because they contain payloads.
 #[derive(Default)]
-pub struct Batch<'a> {
+pub struct NewRows<'a> {
     pub deliveries: Vec<NewDelivery<'a>>,
     pub receipts: Vec<NewReceipt>,
     pub jobs: Vec<NewJob>,
@@ -50,7 +50,7 @@ pub struct NewDelivery<'a> {
     pub ordering_key: Option<&'a str>,
     pub version: Option<i64>,
     pub events: i32,
-    pub batch: Option<&'a BatchEvents>,
+    pub batch: Option<&'a RequestEvents>,
     pub no_dedup: bool,
     /// The subscriptions whose filter condition rejected an event. If the delivery has several events, the `batch`
     /// field records which of them were rejected.
@@ -115,7 +115,7 @@ impl NewJob {
 
 /// The result of writing a batch of deliveries to the database.
 #[derive(Debug)]
-pub struct RecordedBatch {
+pub struct RecordedRows {
     /// The registry's current generation, or [`OTHER_IDS`]. If the batch was planned for a different generation, nothing
     /// was written.
     pub generation: i64,
@@ -139,7 +139,7 @@ const REST_OF_A_ROW: usize = 640;
 
 /// Writes a batch of deliveries. Writes nothing if the registry has changed since `generation`, because the batch's
 /// jobs were planned for that version.
-pub async fn record(conn: &mut PgConnection, generation: i64, batch: &Batch<'_>) -> sqlx::Result<RecordedBatch> {
+pub async fn record(conn: &mut PgConnection, generation: i64, batch: &NewRows<'_>) -> sqlx::Result<RecordedRows> {
     let rekeyed: Vec<_> = batch.receipts.iter().filter(|receipt| receipt.former_key.is_some()).copied().collect();
     receipts::carry_over(&mut *conn, &rekeyed).await?;
     let needs = Needs {
@@ -155,7 +155,7 @@ pub async fn record(conn: &mut PgConnection, generation: i64, batch: &Batch<'_>)
     let row = query(generation, batch, needs).row(conn).await?;
     let deliveries: Vec<Uuid> = row.try_get("deliveries")?;
     let events: Vec<i32> = row.try_get("events")?;
-    Ok(RecordedBatch {
+    Ok(RecordedRows {
         generation: row.try_get("generation")?,
         new: deliveries.into_iter().zip(events).collect(),
         stored: row.try_get("stored")?,
@@ -165,8 +165,8 @@ pub async fn record(conn: &mut PgConnection, generation: i64, batch: &Batch<'_>)
 }
 
 /// Chooses the statement, and binds each column of the batch as an array.
-fn query(generation: i64, batch: &Batch<'_>, needs: Needs) -> Statement {
-    let Batch { deliveries, receipts, jobs, endpoints } = batch;
+fn query(generation: i64, batch: &NewRows<'_>, needs: Needs) -> Statement {
+    let NewRows { deliveries, receipts, jobs, endpoints } = batch;
     let size = deliveries.iter().map(|d| d.headers.len() + d.body.len() + REST_OF_A_ROW).sum();
     let places = places(batch);
     let mut query = Statement::with_capacity(statement::text(needs), ARGUMENTS, size)
@@ -242,7 +242,7 @@ fn query(generation: i64, batch: &Batch<'_>, needs: Needs) -> Statement {
 }
 
 /// The place of each job. Empty if no job in a lane has one, because `unnest` pads a short array with nulls.
-fn places(Batch { deliveries, jobs, .. }: &Batch<'_>) -> Vec<Option<Place>> {
+fn places(NewRows { deliveries, jobs, .. }: &NewRows<'_>) -> Vec<Option<Place>> {
     if jobs.iter().all(|job| job.lane.is_none()) || deliveries.iter().all(|delivery| delivery.place.is_none()) {
         return Vec::new();
     }

@@ -5,8 +5,8 @@ use serde_json::Value;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::batch_events::BatchEvents;
 use super::partitions::first_id_at;
+use super::request_events::RequestEvents;
 use super::scope::{RequestKind, Scope, covers, given};
 use super::statement::sql;
 
@@ -19,7 +19,7 @@ pub struct Unrecorded {
     pub received_at: DateTime<Utc>,
     pub event_type: Option<String>,
     pub ordering_key: Option<String>,
-    pub batch: Option<BatchEvents>,
+    pub batch: Option<RequestEvents>,
     pub handler_keys: Option<Value>,
     /// The keys that its events' receipts would have.
     pub receipt_keys: Vec<[u8; 16]>,

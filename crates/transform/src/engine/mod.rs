@@ -16,7 +16,7 @@ mod threads;
 
 use std::rc::Rc;
 
-use super::{Input, Limits, Outcome, Output, ScriptError};
+use super::{Input, Limits, Output, ScriptError, ScriptRun};
 use failure::Failure;
 use hookgate_config::{ScriptEnv, ScriptSource};
 use realm::Realm;
@@ -38,7 +38,7 @@ impl Compiled {
     }
 
     /// Transforms one event, in the thread's `shared` realm if possible. Also tells whether the time ran out.
-    fn run(&self, shared: &mut Option<Realm>, input: Input, is_logged: bool) -> (Outcome, bool) {
+    fn run(&self, shared: &mut Option<Realm>, input: Input, is_logged: bool) -> (ScriptRun, bool) {
         input.start.note();
         let input = Rc::new(input);
         let mut lines = is_logged.then(Vec::new);

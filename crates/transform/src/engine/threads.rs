@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 
 use super::Compiled;
 use super::realm::{self, Realm};
-use crate::{Input, Limits, Outcome, ScriptError};
+use crate::{Input, Limits, ScriptError, ScriptRun};
 use hookgate_base::lock::locked;
 use hookgate_config::ScriptSource;
 
@@ -42,7 +42,7 @@ struct Job {
     input: Input,
     is_logged: bool,
     queued: Instant,
-    answer: oneshot::Sender<Outcome>,
+    answer: oneshot::Sender<ScriptRun>,
 }
 
 impl Threads {
@@ -57,7 +57,7 @@ impl Threads {
     }
 
     /// If the future is dropped while the event waits, the script does not run.
-    pub(crate) async fn run(&self, input: Input, is_logged: bool) -> Outcome {
+    pub(crate) async fn run(&self, input: Input, is_logged: bool) -> ScriptRun {
         let source = &self.0.compiled.source;
         let (answer, answered) = oneshot::channel();
         match self.enqueue(Job { input, is_logged, queued: Instant::now(), answer }) {

@@ -45,7 +45,7 @@ struct State<M> {
 
 /// What decides on a job's batch.
 #[derive(Clone, Copy)]
-pub(super) struct Entry {
+pub(super) struct Admission {
     pub(super) group: Group,
     pub(super) bytes: usize,
     /// When the job has waited long enough.
@@ -67,8 +67,8 @@ impl<M> std::fmt::Debug for Gathering<M> {
 
 impl<M> Gathering<M> {
     /// Adds a member to the open batch of its group. If it has to begin a new one, returns that to lead.
-    pub(super) fn join(&self, member: M, entry: Entry, limits: &Batch) -> Option<Arc<Forming<M>>> {
-        let Entry { group, bytes, deadline, runs_alone } = entry;
+    pub(super) fn join(&self, member: M, entry: Admission, limits: &Batch) -> Option<Arc<Forming<M>>> {
+        let Admission { group, bytes, deadline, runs_alone } = entry;
         let is_full = runs_alone || limits.events == 1 || bytes >= limits.bytes;
         let mut open = locked(&self.open);
         if let Some(forming) = open.get(&group).filter(|_| !is_full).and_then(Weak::upgrade) {
@@ -162,7 +162,7 @@ mod tests {
         let led = jobs.into_iter().enumerate().filter_map(|(n, (subscription, bytes))| {
             gathering.join(
                 n,
-                Entry { group: (subscription, 0), bytes, deadline: Instant::now(), runs_alone: n == 3 },
+                Admission { group: (subscription, 0), bytes, deadline: Instant::now(), runs_alone: n == 3 },
                 &limits,
             )
         });
@@ -175,7 +175,7 @@ mod tests {
     /// The size of an overdue batch for 50 claimed jobs, which join this many milliseconds apart.
     async fn size(apart: u64, is_reading: bool) -> usize {
         let (gathering, limits) = (Gathering::default(), Batch::new().events(25));
-        let entry = Entry { group: (1, 1), bytes: 1, deadline: Instant::now(), runs_alone: false };
+        let entry = Admission { group: (1, 1), bytes: 1, deadline: Instant::now(), runs_alone: false };
         let forming = gathering.join(0, entry, &limits).unwrap();
         let joining = async {
             for n in 1..50 {

@@ -28,7 +28,7 @@ use crate::internal::*;
 use crate::payload::Reserved;
 use crate::stall::Stage;
 use crate::unclaim::unclaim_stopped;
-use gathering::Entry;
+use gathering::Admission;
 use hookgate_base::answers::Answer;
 use hookgate_store::database::without_rows;
 use hookgate_store::job::{self, Outcome, Transition};
@@ -156,7 +156,7 @@ async fn perform(
         return (applied, Some(taken));
     }
     let deadline = tokio::time::Instant::now() + attempt.left_to_wait(batching.limits.wait);
-    let entry = Entry { group: (job.subscription, job.failures), bytes: part.bytes, deadline, runs_alone };
+    let entry = Admission { group: (job.subscription, job.failures), bytes: part.bytes, deadline, runs_alone };
     let done = attempt.update(&ready.result, Transition::Done, next_in_turn(worker, claim, turn_began));
     let (reply, verdict) = oneshot::channel();
     let delivery = Arc::clone(&ready.delivery);

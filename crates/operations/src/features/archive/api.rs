@@ -11,7 +11,7 @@ use sqlx::FromRow;
 use uuid::Uuid;
 
 use crate::api::RequestBody;
-use crate::features::batch::BulkState;
+use crate::features::bulk::BulkState;
 use hookgate_store::sql::search::Stamp;
 
 /// A day in UTC that delivery ids can have.

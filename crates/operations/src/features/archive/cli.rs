@@ -11,7 +11,7 @@ use uuid::Uuid;
 use super::api::{
     AdoptRequest, Adopted, ArchivedDay, Date, DiscardRequest, Discarded, Restore, RestorePlan, RestoreRequest,
 };
-use crate::features::batch::{self, BulkOperation, BulkState};
+use crate::features::bulk::{self, BulkOperation, BulkState};
 use crate::terminal::format::{query, text, time};
 use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, Run, Table};
 use hookgate_base::lock::locked;
@@ -116,7 +116,7 @@ impl Run for Command {
         match self {
             Command::List(args) => return args.run(invocation).await,
             Command::Restore(args) => return args.run(invocation).await,
-            Command::Restores(api) => return batch::list_command(invocation, api, restores).await,
+            Command::Restores(api) => return bulk::list_command(invocation, api, restores).await,
             Command::Adopt(args) => return args.run(invocation).await,
             Command::Release { number, api } => {
                 let path = format!("{}/{number}/release", Restore::PATH);
@@ -209,13 +209,13 @@ impl RestoreArgs {
         let draws = !screen.json && io::stderr().is_terminal();
         // What it waited for at the last reading, and whether it has left anything out.
         let seen = Mutex::new((None, false));
-        let exit = batch::follow(invocation, &client, restore, |restore| {
+        let exit = bulk::follow(invocation, &client, restore, |restore| {
             let (waited, _) =
                 std::mem::replace(&mut *locked(&seen), (restore.waits_for.clone(), restore.unreadable > 0));
             let news = restore.waits_for.as_ref().filter(|what| waited.as_ref() != Some(what));
             let is_last = restore.state != BulkState::Running;
             if draws {
-                let bar = batch::bar(restore.restored + restore.present + restore.unreadable, restore.expected);
+                let bar = bulk::bar(restore.restored + restore.present + restore.unreadable, restore.expected);
                 let _ = write!(io::stderr(), "\r{bar}{}", if is_last || news.is_some() { "\n" } else { "" });
             }
             if let Some(what) = news {

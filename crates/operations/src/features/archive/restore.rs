@@ -17,7 +17,7 @@ use super::sql::{self, Progress, RunningRestore, Selection};
 use super::{is_of_one_object, read};
 use crate::api::ApiError;
 use crate::archive::{Archive, ArchiveError, Object};
-use crate::features::batch::{self, BulkOperation, BulkState, Started};
+use crate::features::bulk::{self, BulkOperation, BulkState, Started};
 use crate::features::numbered;
 use hookgate_base::sealing::DataKeys;
 use hookgate_config::OUTBOX;
@@ -104,7 +104,7 @@ pub(super) async fn release(pool: &PgPool, id: i64, actor: &str) -> sqlx::Result
 /// Works on the running restores until the future is dropped.
 pub async fn run(pool: PgPool, keys: Arc<DataKeys>, archive: Archive, lookout: Lookout) {
     let restorer = &Restorer { pool: &pool, keys: &keys, archive: &archive, worker: Uuid::now_v7() };
-    batch::run::<Restore, _, _>(&pool, sql::RUNNING, (&lookout, &[Sign::Restores]), TICK, |running| {
+    bulk::run::<Restore, _, _>(&pool, sql::RUNNING, (&lookout, &[Sign::Restores]), TICK, |running| {
         restorer.advance(running)
     })
     .await;
@@ -122,7 +122,7 @@ impl Restorer<'_> {
     async fn advance(&self, running: RunningRestore) -> sqlx::Result<bool> {
         let pool = self.pool;
         let id = running.id;
-        let lease = batch::lease::<Restore>(id, self.worker);
+        let lease = bulk::lease::<Restore>(id, self.worker);
         if !lease.take(pool, "true").await? {
             return Ok(false);
         }

@@ -18,7 +18,7 @@ use crate::api::parameters::{AFTER, BEFORE, CURSOR, LIMIT, Parameter, Parameters
 use crate::api::path::{Number, Path};
 use crate::api::{ApiError, Body, Caller, JsonResult, Operator, OperatorState, Page, Role, Routes, cursor};
 use crate::archive::Archive;
-use crate::features::batch::Started;
+use crate::features::bulk::Started;
 use crate::features::numbered::{self, Numbered};
 use hookgate_config::parse_duration;
 use hookgate_store::sql::partitions::stamped_at;

@@ -14,7 +14,7 @@ use crate::archive::{ArchiveError, Record, computed};
 use hookgate_base::sealing::{DataKeys, missing_key, renumbered_text};
 use hookgate_store::database::{begin, single};
 use hookgate_store::hashes::{NO_KEY, lane, receipt_key};
-use hookgate_store::sql::restored::rows::{self as store, Batch};
+use hookgate_store::sql::restored::rows::{self as store, JsonRows};
 
 /// One statement inserts at most this many deliveries, and takes no more once it has this many bytes.
 const DELIVERIES: usize = 500;
@@ -22,7 +22,7 @@ const BYTES: usize = 2 << 20;
 
 /// The rows of one object.
 pub(super) struct Rows {
-    batches: Vec<Batch>,
+    batches: Vec<JsonRows>,
     /// The highest number of a replay among the attempts.
     last_run: i32,
 }
@@ -48,7 +48,7 @@ impl Rows {
         computed(move || {
             let last_run = records.iter().flat_map(|one| &one.attempts).map(|one| one.run).max().unwrap_or_default();
             let mut batches = Vec::new();
-            let mut batch = Batch::default();
+            let mut batch = JsonRows::default();
             let mut bytes = 0;
             for record in records {
                 bytes += record.body_size;
@@ -109,7 +109,7 @@ async fn key_numbers(conn: &mut PgConnection, keys: &DataKeys, records: &[Record
 }
 
 impl Numbers {
-    fn add(&self, batch: &mut Batch, record: &Record) {
+    fn add(&self, batch: &mut JsonRows, record: &Record) {
         let Request { headers, body, data_key } = record.request();
         let filtered = |former: i64| {
             let named = record.filtered.iter().flatten().find(|one| i64::from(one.subscription) == former)?;
@@ -142,7 +142,7 @@ impl Numbers {
     }
 
     /// The members of a record's attempts, dead jobs and duplicates have the names of their columns.
-    fn add_history(&self, batch: &mut Batch, record: &Record) {
+    fn add_history(&self, batch: &mut JsonRows, record: &Record) {
         let row = |mut row: Value| {
             (row["delivery"], row["retention"]) = (json!(record.id), json!(record.retention));
             row

@@ -7,7 +7,7 @@ use sqlx::FromRow;
 use uuid::Uuid;
 
 use crate::api::RequestBody;
-use crate::features::batch::BulkState;
+use crate::features::bulk::BulkState;
 use crate::features::filter::DeliveryFilter;
 use crate::features::replay::PartState;
 use crate::features::replay::api::Only;

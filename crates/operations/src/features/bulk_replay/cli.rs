@@ -9,7 +9,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 
 use super::api::{BulkReplay, BulkReplayRequest, ReplayPlan};
 use crate::api::confirmation::UNCONFIRMED;
-use crate::features::batch::{self, BulkOperation, BulkState, Control};
+use crate::features::bulk::{self, BulkOperation, BulkState, Control};
 use crate::features::deliveries::api::DeliveryState;
 use crate::features::filter::{DeliveryFilter, FilterArgs};
 use crate::features::replay::api::{Only, ReplayRequest};
@@ -42,12 +42,12 @@ pub(super) struct ReplayArgs {
 impl Run for Command {
     async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
         let (one, control) = match self {
-            Command::List(api) => return batch::list_command(invocation, api, table).await,
+            Command::List(api) => return bulk::list_command(invocation, api, table).await,
             Command::Pause(one) => (one, Control::Pause),
             Command::Resume(one) => (one, Control::Resume),
             Command::Cancel(one) => (one, Control::Cancel),
         };
-        batch::control_command(invocation, &one.api, one.number, control, table).await
+        bulk::control_command(invocation, &one.api, one.number, control, table).await
     }
 }
 
@@ -175,11 +175,11 @@ impl StartArgs {
         };
         let uncertain = self.uncertain(replay.uncertain, named.as_deref().unwrap_or(&ReplayPlan::default()));
         let draws = !screen.json && io::stderr().is_terminal();
-        batch::follow(invocation, client, replay, |replay| {
+        bulk::follow(invocation, client, replay, |replay| {
             let is_last = replay.state != BulkState::Running;
             if draws {
                 let end = if is_last { "\n" } else { "" };
-                let _ = write!(io::stderr(), "\r{}{end}", batch::bar(replay.replayed, replay.expected));
+                let _ = write!(io::stderr(), "\r{}{end}", bulk::bar(replay.replayed, replay.expected));
             }
             if is_last {
                 screen.line(result(replay) + &unguarded(replay.unguarded, request.force) + &uncertain);

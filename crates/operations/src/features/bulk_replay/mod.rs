@@ -17,7 +17,7 @@ use serde_json::json;
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
-use super::batch::{self, BulkOperation, BulkState, EXAMINED};
+use super::bulk::{self, BulkOperation, BulkState, EXAMINED};
 use super::deliveries::api::DeliveryState;
 use super::filter::DeliveryFilter;
 use super::replay::api::{Only, ReplayRequest};
@@ -140,7 +140,7 @@ async fn start(pool: &PgPool, new: &NewBulkReplay<'_>) -> sqlx::Result<Option<Bu
 
 /// Works on the running replays until the future is dropped.
 pub async fn run(pool: PgPool, keys: Arc<DataKeys>, wake: Arc<Wake>) {
-    batch::run::<BulkReplay, _, _>(&pool, sql::RUNNING, (&wake.lookout, &[Sign::Replays]), TICK, |running| {
+    bulk::run::<BulkReplay, _, _>(&pool, sql::RUNNING, (&wake.lookout, &[Sign::Replays]), TICK, |running| {
         advance(&pool, &keys, &wake, running)
     })
     .await;
@@ -170,7 +170,7 @@ async fn advance(pool: &PgPool, keys: &DataKeys, wake: &Wake, running: RunningRe
     }
     if (ids.len() as i64) < limit {
         let mut conn = single(pool).await?;
-        batch::move_cursor::<BulkReplay>(&mut conn, running.id, cursor, end).await?;
+        bulk::move_cursor::<BulkReplay>(&mut conn, running.id, cursor, end).await?;
         conn.done().await?;
     }
     Ok(true)
@@ -229,7 +229,7 @@ async fn replay(
     (request, only): (&ReplayRequest, Only),
 ) -> sqlx::Result<bool> {
     let mut tx = begin(pool).await?;
-    if !batch::move_cursor::<BulkReplay>(&mut tx, running.id, from, Some(to)).await? {
+    if !bulk::move_cursor::<BulkReplay>(&mut tx, running.id, from, Some(to)).await? {
         return Ok(false);
     }
     let done = match replay_in_transaction(&mut tx, keys, batch, request, Some(only), &running.asked_by).await {

@@ -7,7 +7,7 @@ use sqlx::PgConnection;
 
 use super::api::{ReplayPart, ReplayPlan};
 use super::{ReplaySelection, sql};
-use crate::features::batch::EXAMINED;
+use crate::features::bulk::EXAMINED;
 use crate::features::filter::COUNTING;
 use crate::features::replay::PartState;
 use hookgate_store::sql::ordering_keys::without_jit;

@@ -15,7 +15,7 @@ use crate::api::openapi::{Description, Reads};
 use crate::api::parameters::{CURSOR, LIMIT};
 use crate::api::path::{ActionPath, Number, Segment};
 use crate::api::{ApiError, Body, Caller, JsonResult, OperatorState, Role, Routes};
-use crate::features::batch::{self, Control, Started};
+use crate::features::bulk::{self, Control, Started};
 use crate::features::deliveries::api::DeliveryState;
 use crate::features::filter::{DeliveryFilter, end_of_arrived, read_keys, stored_key};
 use crate::features::numbered;
@@ -175,7 +175,7 @@ async fn control(
     caller: Caller,
     ActionPath(Number(id), control): ActionPath<Number, Control>,
 ) -> JsonResult<BulkReplay> {
-    batch::control(&operator.pool, id, control, &caller.name, |before, after| json!({"before": before, "after": after}))
+    bulk::control(&operator.pool, id, control, &caller.name, |before, after| json!({"before": before, "after": after}))
         .await
         .map(Json)
 }

@@ -9,8 +9,8 @@ use crate::api::Json;
 use crate::api::parameters::{Parameter, Parameters};
 use crate::api::{JsonResult, OperatorState, Page};
 use crate::features::archive::or_archived;
-use hookgate_store::sql::batch_events::BatchEvent;
 use hookgate_store::sql::receipts::origins;
+use hookgate_store::sql::request_events::RequestEvent;
 use hookgate_store::sql::{deliveries, derived_keys};
 
 pub(super) const PARAMETERS: &[Parameter] = &[Parameter::text("handler", "The handler whose `key` is wanted")];
@@ -40,11 +40,11 @@ pub(super) async fn list(
     let stored = or_archived(&operator, id, stored.ok_or(NO_DELIVERY)).await?;
     let events = match &stored.batch {
         Some(batch) => batch.0.clone(),
-        None => vec![BatchEvent {
+        None => vec![RequestEvent {
             id: stored.provider_id.clone(),
             event_type: stored.event_type.clone(),
             key: stored.ordering_key.clone(),
-            ..BatchEvent::default()
+            ..RequestEvent::default()
         }],
     };
     let items = events.into_iter().zip(0..).map(|(found, event)| DeliveryEvent {

@@ -7,7 +7,7 @@ use sqlx::FromRow;
 
 use crate::api::confirmation::{UNCONFIRMED, is_confirmed};
 use crate::api::{ApiError, RequestBody};
-use crate::features::batch::BulkState;
+use crate::features::bulk::BulkState;
 use crate::features::filter::DeliveryFilter;
 use hookgate_store::sql::search::Stamp;
 

@@ -25,7 +25,7 @@ use super::sql::RunningErasure;
 use super::{cancel_jobs, erase_locked, lanes};
 use crate::archive::{Archive, ArchiveError, Object, catalog};
 use crate::features::archive::is_of_one_object;
-use crate::features::batch;
+use crate::features::bulk;
 use crate::features::legal_hold::{self, HoldCounts};
 use crate::sql::archived::FAILED;
 use hookgate_base::sealing::DataKeys;
@@ -60,7 +60,7 @@ pub(super) async fn clean(
         let is_said = sql::says_why(&mut *single(pool).await?, id).await?;
         return Ok(if is_said { Cleaning::Elsewhere } else { Cleaning::Waiting(NO_ARCHIVE.to_owned()) });
     };
-    let lease = batch::lease::<Erasure>(id, worker);
+    let lease = bulk::lease::<Erasure>(id, worker);
     if !lease.take(pool, "true").await? {
         return Ok(Cleaning::Elsewhere);
     }

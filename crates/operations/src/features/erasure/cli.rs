@@ -4,7 +4,7 @@ use std::sync::Mutex;
 
 use super::api::{Erasure, ErasurePlan, ErasureRequest};
 use crate::api::confirmation::UNCONFIRMED;
-use crate::features::batch::{self, BulkOperation, BulkState, Control};
+use crate::features::bulk::{self, BulkOperation, BulkState, Control};
 use crate::features::filter::ScopeArgs;
 use crate::terminal::format::{text, time};
 use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, Run, Table};
@@ -57,9 +57,9 @@ impl Run for Args {
     async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
         match &self.command {
             None => self.erase(invocation).await,
-            Some(Command::List(api)) => batch::list_command(invocation, api, table).await,
+            Some(Command::List(api)) => bulk::list_command(invocation, api, table).await,
             Some(Command::Cancel { number, api }) => {
-                batch::control_command(invocation, api, *number, Control::Cancel, table).await
+                bulk::control_command(invocation, api, *number, Control::Cancel, table).await
             }
         }
     }
@@ -102,7 +102,7 @@ pub(in crate::features) async fn watch(
         screen.line(format!("{}.", text(caveat)));
     }
     let said = Mutex::new(None);
-    batch::until_stopped(client, erasure, |erasure| {
+    bulk::until_stopped(client, erasure, |erasure| {
         let before = std::mem::replace(&mut *locked(&said), erasure.waits_for.clone());
         if let Some(what) = erasure.waits_for.as_ref().filter(|what| before.as_ref() != Some(what)) {
             screen.line(format!("It waits for {}.", text(what)));

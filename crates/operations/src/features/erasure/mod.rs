@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
-use super::batch::{self, BulkOperation, BulkState, EXAMINED};
+use super::bulk::{self, BulkOperation, BulkState, EXAMINED};
 use super::jobs::{JobFilter, cancel};
 use super::lanes::{LaneAction, LaneError, act};
 use super::{Command, Feature, legal_hold};
@@ -92,7 +92,7 @@ pub async fn run(pool: PgPool, keys: Arc<DataKeys>, buckets: Buckets, lookout: L
     let keys = &*keys;
     let buckets = &buckets;
     let advance = |running: RunningErasure| async move { advance(pool, keys, buckets, &running).await };
-    batch::run::<Erasure, _, _>(pool, sql::RUNNING, (&lookout, &[Sign::Erasures]), TICK, advance).await;
+    bulk::run::<Erasure, _, _>(pool, sql::RUNNING, (&lookout, &[Sign::Erasures]), TICK, advance).await;
 }
 
 /// Erases the next batch of deliveries. If no deliveries remain, cleans the buckets, and then finishes the erasure.
@@ -211,7 +211,7 @@ async fn erase_batch(pool: &PgPool, running: &RunningErasure, found: &Matches) -
     }
     let end = found.end.unwrap_or(running.scope.last);
     sql::extend_reach(&mut tx, running.id, running.cursor, Some(end)).await?;
-    if !batch::move_cursor::<Erasure>(&mut tx, running.id, running.cursor, Some(end)).await? {
+    if !bulk::move_cursor::<Erasure>(&mut tx, running.id, running.cursor, Some(end)).await? {
         return Ok(());
     }
     let verdict = erase_locked(&mut tx, running, &found.ids, &found.families.ids()).await?;
@@ -318,7 +318,7 @@ async fn finish(pool: &PgPool, keys: &DataKeys, running: &RunningErasure) -> sql
         let (_, held) = content::count_refusals(&mut tx, &running.scope).await?;
         sql::tally_rest(&mut tx, running.id, 0, messages, Some(held)).await?;
         sql::extend_reach(&mut tx, running.id, running.cursor, None).await?;
-        batch::move_cursor::<Erasure>(&mut tx, running.id, running.cursor, None).await?;
+        bulk::move_cursor::<Erasure>(&mut tx, running.id, running.cursor, None).await?;
         return tx.commit().await;
     }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use super::api::ErasurePlan;
 use super::{archive, idle_lanes, search};
 use crate::api::Operator;
-use crate::features::batch::EXAMINED;
+use crate::features::bulk::EXAMINED;
 use hookgate_config::OUTBOX;
 use hookgate_receive::stored_keys;
 use hookgate_store::database::begin;

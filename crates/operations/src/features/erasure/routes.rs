@@ -9,7 +9,7 @@ use crate::api::confirmation::reason;
 use crate::api::parameters::{CURSOR, LIMIT};
 use crate::api::path::{Number, Path};
 use crate::api::{ApiError, Body, Caller, JsonResult, Operator, OperatorState, Role, Routes};
-use crate::features::batch::{self, Control, Started};
+use crate::features::bulk::{self, Control, Started};
 use crate::features::filter::{COUNTING, end_of_arrived};
 use crate::features::numbered;
 
@@ -74,5 +74,5 @@ pub(in crate::features) async fn ask(
 }
 
 async fn cancel(operator: OperatorState, caller: Caller, Path(Number(id)): Path<Number>) -> JsonResult<Erasure> {
-    batch::control(&operator.pool, id, Control::Cancel, &caller.name, |_, _| json!({})).await.map(Json)
+    bulk::control(&operator.pool, id, Control::Cancel, &caller.name, |_, _| json!({})).await.map(Json)
 }

@@ -24,7 +24,7 @@ const DESCRIBED: usize = 1_000;
 
 /// An archived delivery that is not erased.
 #[derive(Debug)]
-pub(super) struct Entry {
+pub(super) struct Shelved {
     pub(super) described: Described,
     pub(super) children: Vec<Uuid>,
     pub(super) parents: Vec<Uuid>,
@@ -33,7 +33,7 @@ pub(super) struct Entry {
 /// What is known of the objects that one step has read. It holds no payloads.
 #[derive(Debug, Default)]
 pub(super) struct Shelf {
-    pub(super) entries: BTreeMap<Uuid, Entry>,
+    pub(super) entries: BTreeMap<Uuid, Shelved>,
     /// Each object as it was read, with the ids of its entries.
     pub(super) objects: BTreeMap<i64, (Object, Vec<Uuid>)>,
 }
@@ -116,7 +116,7 @@ impl Reading<'_> {
                 let id = described.member.id;
                 let Some(record) = position(records, id).and_then(|at| records.get(at)) else { continue };
                 let (children, parents) = (record.children.clone(), record.parents.clone());
-                shelf.entries.insert(id, Entry { described, children, parents });
+                shelf.entries.insert(id, Shelved { described, children, parents });
             }
             tx.commit().await?;
         }
@@ -187,7 +187,7 @@ impl Shelf {
     }
 
     /// The entry of a delivery that is in the archive, and not in Postgres.
-    pub(super) fn only_archived(&self, id: &Uuid) -> Option<&Entry> {
+    pub(super) fn only_archived(&self, id: &Uuid) -> Option<&Shelved> {
         self.entries.get(id).filter(|entry| !entry.described.is_stored)
     }
 }

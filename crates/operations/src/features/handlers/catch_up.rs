@@ -30,7 +30,7 @@ use hookgate_store::sql::gaps::{self, Candidate, Gap, Selection};
 use hookgate_store::sql::record::NewJob;
 use hookgate_store::sql::registry::{self, Routing, Snapshot, SubscriptionRow};
 use hookgate_store::sql::replays::{self, Queued};
-use hookgate_store::sql::{batch_events, lanes, readings};
+use hookgate_store::sql::{lanes, readings, request_events};
 use hookgate_store::wake::Wake;
 
 /// The most deliveries of one transaction. Their lanes stay locked until the commit.
@@ -172,7 +172,7 @@ fn filtered(
     let provider = find(&stored.provider).copied().unwrap_or(Provider::DEFAULT);
     let read =
         RequestParts { method: &stored.method, target: &stored.target, headers: &stored.headers, body: &stored.body };
-    let first = batch_events::nth(locked.batch.as_ref(), 0);
+    let first = request_events::nth(locked.batch.as_ref(), 0);
     let array = first.and_then(|event| event.pointer.as_deref()?.rsplit_once('/')).map(|(array, _)| array);
     let types: Vec<Option<String>> = (0..locked.events).map(type_of).collect();
     let types: Vec<Option<&str>> = types.iter().map(Option::as_deref).collect();

@@ -67,7 +67,7 @@ pub(crate) async fn redrive(
         let mut tx = begin(pool).await?;
         registry::lock_shared(&mut tx).await?;
         let whole = picked.len() as i64 == BATCH;
-        let batch = RedriveBatch { keys, from, to };
+        let batch = RedriveStep { keys, from, to };
         let (moved, made) = batch.move_all(&mut tx, &picked).await?;
         if moved > 0 {
             batches += 1;
@@ -145,7 +145,7 @@ async fn load_subscriptions(pool: &PgPool, from: &str, to: &str, dry_run: bool) 
     )))
 }
 
-struct RedriveBatch<'a> {
+struct RedriveStep<'a> {
     keys: &'a DataKeys,
     from: &'a str,
     to: &'a str,
@@ -161,7 +161,7 @@ struct Move<'a> {
     events: Vec<i32>,
 }
 
-impl RedriveBatch<'_> {
+impl RedriveStep<'_> {
     /// Moves a batch of jobs. Returns how many old jobs were ended and how many new jobs were created. The lock order
     /// is the same as in a replay: deliveries, dead jobs, lanes, jobs. Both handlers' lanes are locked together.
     async fn move_all(&self, tx: &mut PgConnection, picked: &[Movable]) -> sqlx::Result<(i64, i64)> {

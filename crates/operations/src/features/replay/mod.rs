@@ -36,11 +36,11 @@ use hookgate_store::hashes::storable_key;
 use hookgate_store::new_job::JobOptions;
 use hookgate_store::registry::RequestParts;
 use hookgate_store::sql::audit::audit;
-use hookgate_store::sql::batch_events;
 use hookgate_store::sql::deliveries::{self, Locked, Stored};
 use hookgate_store::sql::record::NewJob;
 use hookgate_store::sql::registry::{self, SubscriptionRow};
 use hookgate_store::sql::replays::{self, ExistingJob};
+use hookgate_store::sql::request_events;
 use hookgate_store::sql::session;
 use hookgate_telemetry as telemetry;
 
@@ -246,7 +246,7 @@ fn choose<'a>(
 
 /// Returns the type, ordering key and version of one event in a delivery.
 pub(super) fn facts(locked: &Locked, event: i32) -> (Option<String>, Option<String>, Option<i64>) {
-    let Some(element) = batch_events::nth(locked.batch.as_ref(), event) else {
+    let Some(element) = request_events::nth(locked.batch.as_ref(), event) else {
         return (locked.event_type.clone(), locked.ordering_key.clone(), locked.version);
     };
     (element.event_type.clone(), element.key.clone(), element.version)
@@ -257,7 +257,7 @@ pub(super) fn facts(locked: &Locked, event: i32) -> (Option<String>, Option<Stri
 pub(super) fn job(stored: Option<&Stored>, locked: &Locked, event: i32, subscription: &SubscriptionRow) -> NewJob {
     let (_, key, version) = facts(locked, event);
     let placed = stored.zip(subscription.routing.placement()).map(|(stored, placement)| {
-        let element = batch_events::nth(locked.batch.as_ref(), event).and_then(|event| event.pointer.as_deref());
+        let element = request_events::nth(locked.batch.as_ref(), event).and_then(|event| event.pointer.as_deref());
         let received = RequestParts {
             method: &stored.method,
             target: &stored.target,
@@ -275,7 +275,7 @@ pub(super) fn job(stored: Option<&Stored>, locked: &Locked, event: i32, subscrip
 /// Whether a condition filtered the event out for this subscription when it arrived.
 fn is_filtered(locked: &Locked, event: i32, subscription: i32) -> bool {
     let Some(kept_from) = &locked.filtered else { return false };
-    match batch_events::nth(locked.batch.as_ref(), event) {
+    match request_events::nth(locked.batch.as_ref(), event) {
         None => kept_from.contains(&subscription),
         Some(element) => element.filtered.contains(&subscription),
     }

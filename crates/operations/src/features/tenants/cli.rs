@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::api::{NewTenantToken, TenantDeletion, TenantDeletionRequest, TenantRole, TenantToken, TenantTokenRequest};
-use crate::features::batch::BulkOperation;
+use crate::features::bulk::BulkOperation;
 use crate::features::erasure::{self, ErasureRequest};
 use crate::features::numbered::Numbered;
 use crate::terminal::client::segment;

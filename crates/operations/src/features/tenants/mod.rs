@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde_json::json;
 use sqlx::PgPool;
 
-use super::batch::Started;
+use super::bulk::Started;
 use super::endpoints::{self, Change};
 use super::erasure::{self, ErasureRequest};
 use super::filter::DeliveryFilter;

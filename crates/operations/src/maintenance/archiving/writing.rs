@@ -11,7 +11,7 @@ use uuid::Uuid;
 use super::lease;
 use super::ledger::{self, Waiting};
 use super::rows::{self, Row};
-use crate::archive::{Archive, ArchiveError, Object, Place, Record, Writer, catalog, computed, while_uploading};
+use crate::archive::{Archive, ArchiveError, Object, Provenance, Record, Writer, catalog, computed, while_uploading};
 use hookgate_base::lock::locked;
 use hookgate_base::sealing::DataKeys;
 use hookgate_receive::stored_keys;
@@ -133,7 +133,7 @@ impl Writing<'_> {
         // What is left in `done` is no longer in Postgres.
         let mut new = Vec::new();
         for (source, records) in by_source {
-            let place = Place { source, retention: self.day.class.to_owned(), day: self.day.day };
+            let place = Provenance { source, retention: self.day.class.to_owned(), day: self.day.day };
             let records = self.merge(&place, records, &mut done).await?;
             if !records.is_empty() {
                 new.push((place, records));
@@ -188,7 +188,7 @@ impl Writing<'_> {
     /// others. They have changed since they were written, were restored, or came back with a backup of the database.
     async fn merge(
         &self,
-        place: &Place,
+        place: &Provenance,
         mut records: BTreeMap<Uuid, Record>,
         done: &mut BTreeSet<Uuid>,
     ) -> Result<BTreeMap<Uuid, Record>, ArchiveError> {

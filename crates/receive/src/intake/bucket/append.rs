@@ -12,7 +12,7 @@ use super::state::{BucketLog, Reservation};
 use super::store::{Fault, Store};
 use crate::body::Memory;
 use crate::database_clock::DatabaseClock;
-use crate::intake::log::Entry;
+use crate::intake::log::LogEntry;
 use crate::intake::transfer::fitting;
 use crate::pending::NotDurable;
 use hookgate_base::batcher::{self, Awaited, Batcher, Batches};
@@ -37,7 +37,7 @@ pub(super) struct Appender {
 
 /// An entry with what it holds until its write has ended, even if its sender disconnects. The answer is when the entry
 /// was stored.
-type Queued = Awaited<(Entry, Memory, Reservation), Instant>;
+type Queued = Awaited<(LogEntry, Memory, Reservation), Instant>;
 
 impl Appender {
     /// Starts the task that writes objects, each within `timeout`. Once the appender is dropped, the task writes the
@@ -55,7 +55,7 @@ impl Appender {
 
     /// Appends an entry, and returns when it was stored. The error is `Busy` if the log is full. After any other error
     /// the entry may still appear. It is then recorded, and its sender's retry is a duplicate.
-    pub(super) async fn append(&self, entry: Entry, memory: Memory) -> Result<Instant, NotDurable> {
+    pub(super) async fn append(&self, entry: LogEntry, memory: Memory) -> Result<Instant, NotDurable> {
         let room = self.log.reserve(entry.bytes.len() as u64).ok_or(NotDurable::Busy)?;
         let stored = self.queue.submit((entry, memory, room)).map_err(|_| NotDurable::Failed)?;
         stored.await.map_err(|_| NotDurable::Failed)

@@ -16,13 +16,13 @@ use super::store::{Fault, Fetched};
 /// The maximum number of objects, and of bytes, that are read ahead. A larger object is read alone.
 const AHEAD: (usize, u64) = (64, 8 << 20);
 
-type Outcome = Result<Fetched, Fault>;
+type FetchResult = Result<Fetched, Fault>;
 
 /// The reads of the first objects that are due. It has no gaps.
 #[derive(Debug)]
 pub(super) struct Fetches {
     log: Arc<BucketLog>,
-    started: BTreeMap<Name, MaybeDone<AbortOnDropHandle<Outcome>>>,
+    started: BTreeMap<Name, MaybeDone<AbortOnDropHandle<FetchResult>>>,
 }
 
 impl Fetches {
@@ -54,7 +54,7 @@ impl Fetches {
             && first.get_mut().now_or_never().is_some()
         {
             let (name, mut read) = first.remove_entry();
-            let ended: Option<Result<Outcome, JoinError>> = Pin::new(&mut read).take_output();
+            let ended: Option<Result<FetchResult, JoinError>> = Pin::new(&mut read).take_output();
             match ended.and_then(Result::ok).unwrap_or(Err(Fault::Stopping)) {
                 Ok(fetched) => group.push((name, fetched)),
                 Err(fault) if group.is_empty() => return Err(fault),

@@ -66,7 +66,7 @@ const LATEST_APPEND: Duration = Duration::from_secs(2);
 /// How long a start waits for the bucket.
 const EXAMINATION: Duration = Duration::from_secs(5);
 
-type Outcome = Result<Recorded, NotDurable>;
+type AppendResult = Result<Recorded, NotDurable>;
 
 /// The requests' end of the bucket log.
 #[derive(Debug)]
@@ -135,7 +135,7 @@ impl BucketSpool {
         recorder: &Recorder,
         mut arrival: Box<Arrival>,
         memory: Memory,
-    ) -> Outcome {
+    ) -> AppendResult {
         let began = Instant::now();
         arrival.answered_within(self.settings.timeout);
         let Needs { answer, order } = Needs::of(&mut arrival, &self.writer);
@@ -194,7 +194,12 @@ impl BucketSpool {
 
     /// Appends a request to the log. The direct write remains as a second chance, so that a request is refused only if
     /// neither store takes it.
-    async fn keep(&self, request: Request, direct: impl Future<Output = Outcome> + Unpin, state: Direct) -> Outcome {
+    async fn keep(
+        &self,
+        request: Request,
+        direct: impl Future<Output = AppendResult> + Unpin,
+        state: Direct,
+    ) -> AppendResult {
         let Request { mut arrival, memory, began, is_ordered, is_large } = request;
         arrival.answered_at(self.writer.clock.reserve(arrival.events()) + order::MARGIN);
         let mut append = pin!(self.appender.append(arrival.to_plain_entry(), memory));

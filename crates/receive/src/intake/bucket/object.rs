@@ -16,7 +16,7 @@ use bytes::{Buf, BufMut, Bytes};
 use chrono::DateTime;
 
 use super::name::{Name, Reason};
-use crate::intake::log::{Entry, Position, StoredEntry};
+use crate::intake::log::{LogEntry, Position, StoredEntry};
 use hookgate_base::sealing::{DataKeys, KeyId, Sealed, Unopened};
 
 const MAGIC: &[u8] = b"hookgate intake";
@@ -46,9 +46,9 @@ impl Unreadable {
 }
 
 /// Builds an object. Returns `None` if no sealing key is configured.
-pub(crate) fn seal(name: Name, entries: &[Entry], keys: &DataKeys) -> Option<Bytes> {
+pub(crate) fn seal(name: Name, entries: &[LogEntry], keys: &DataKeys) -> Option<Bytes> {
     let mut plain = Vec::with_capacity(entries.iter().map(|entry| 24 + entry.source.len() + entry.bytes.len()).sum());
-    for Entry { source, received_at, bytes } in entries {
+    for LogEntry { source, received_at, bytes } in entries {
         plain.put_i64(received_at.timestamp_micros());
         for part in [source.as_bytes(), &bytes[..]] {
             plain.put_u64(part.len() as u64);
@@ -85,10 +85,10 @@ fn bound_to(name: Name) -> String {
     format!("intake object {VERSION} {name}")
 }
 
-fn entry(rest: &mut Bytes) -> Option<Entry> {
+fn entry(rest: &mut Bytes) -> Option<LogEntry> {
     let received_at = DateTime::from_timestamp_micros(rest.try_get_i64().ok()?)?;
     let source = std::str::from_utf8(&part(rest)?).ok()?.into();
-    Some(Entry { source, received_at, bytes: part(rest)? })
+    Some(LogEntry { source, received_at, bytes: part(rest)? })
 }
 
 fn part(rest: &mut Bytes) -> Option<Bytes> {
@@ -115,7 +115,7 @@ mod tests {
     }
 
     fn object() -> Bytes {
-        let entry = |bytes: &'static str| Entry {
+        let entry = |bytes: &'static str| LogEntry {
             source: "github".into(),
             received_at: DateTime::default(),
             bytes: bytes.into(),

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use super::name::{Name, Reason};
 use super::state::BucketLog;
 use super::store::{CALL, Fault};
-use crate::intake::log::{Entry, StoredEntry};
-use crate::intake::transfer::{BatchLimit, EntryOutcome, Transfer, fitting};
+use crate::intake::log::{LogEntry, StoredEntry};
+use crate::intake::transfer::{EntryOutcome, Transfer, TransferLimit, fitting};
 
 /// Why work on the log stopped before its end.
 #[derive(Debug)]
@@ -37,7 +37,7 @@ pub(super) struct Settled {
 pub(super) struct Settler {
     log: Arc<BucketLog>,
     pub(super) transfer: Transfer,
-    limit: BatchLimit,
+    limit: TransferLimit,
     /// The object at which the last call halted, and the number of its entries that are settled. Without this, a slow
     /// database might never get to the end of a large object.
     halted_at: Option<(Name, u64)>,
@@ -45,7 +45,7 @@ pub(super) struct Settler {
 
 impl Settler {
     pub(super) fn new(log: Arc<BucketLog>, transfer: Transfer, batch: (usize, usize)) -> Self {
-        Self { log, transfer, limit: BatchLimit::new(batch), halted_at: None }
+        Self { log, transfer, limit: TransferLimit::new(batch), halted_at: None }
     }
 
     /// Settles the objects' entries in order, until one can't be settled now.
@@ -94,7 +94,7 @@ impl Settler {
         let store = &self.log.store;
         let object = Reason::Refused.place(name);
         store.put(&object, store.seal(name, vec![kept.entry.clone()]).await?, CALL).await?;
-        let Entry { source, received_at, .. } = &kept.entry;
+        let LogEntry { source, received_at, .. } = &kept.entry;
         tracing::error!(
             %source, %received_at, why, object,
             "intake.set_aside: an entry can't be recorded; it is retried at the next start"

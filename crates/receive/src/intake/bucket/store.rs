@@ -8,7 +8,7 @@ use futures_util::StreamExt;
 
 use super::name::Name;
 use super::object::{self, Unreadable};
-use crate::intake::log::{Entry, StoredEntry};
+use crate::intake::log::{LogEntry, StoredEntry};
 use hookgate_base::sealing::DataKeys;
 use hookgate_net::bucket::{Bucket, BucketError, Listed};
 
@@ -71,7 +71,7 @@ impl Store {
         Ok(())
     }
 
-    pub(super) async fn seal(&self, name: Name, entries: Vec<Entry>) -> Result<Bytes, Fault> {
+    pub(super) async fn seal(&self, name: Name, entries: Vec<LogEntry>) -> Result<Bytes, Fault> {
         let keys = Arc::clone(&self.keys);
         computed(move || object::seal(name, &entries, &keys)).await?.ok_or(Fault::Unsealed)
     }

@@ -8,8 +8,8 @@ fn open(folder: &Path) -> Local {
     Local::open(folder, TaskTracker::new().token()).unwrap()
 }
 
-fn entry() -> Entry {
-    Entry { source: "github".into(), received_at: DateTime::default(), bytes: Bytes::from_static(b"{}") }
+fn entry() -> LogEntry {
+    LogEntry { source: "github".into(), received_at: DateTime::default(), bytes: Bytes::from_static(b"{}") }
 }
 
 /// A delete may succeed although it reports a failure. The reader then continues after the position of the deleted

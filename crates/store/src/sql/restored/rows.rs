@@ -11,7 +11,7 @@ use hookgate_config::template_of;
 
 /// Rows as JSON objects, whose members have the names of the columns.
 #[derive(Default)]
-pub struct Batch {
+pub struct JsonRows {
     pub deliveries: Vec<Value>,
     /// The columns `headers` and `body` of each delivery.
     pub headers: Vec<Vec<u8>>,
@@ -25,7 +25,7 @@ pub struct Batch {
 
 /// Inserts the deliveries that Postgres lacks, with their history, and returns how many. An interrupted expiry may have
 /// left some of that history, which is not doubled.
-pub async fn insert(conn: &mut PgConnection, batch: &Batch) -> sqlx::Result<i64> {
+pub async fn insert(conn: &mut PgConnection, batch: &JsonRows) -> sqlx::Result<i64> {
     let copied = "retention, id, source, received_at, method, target, content_type, secret, provider_id, event_type,
         ordering_key, version, events, batch, no_dedup, conflict_with, own, filtered, recorded_at, data_key, repeats,
         erased_at, handler_keys, origins, reused, sender";
@@ -58,7 +58,7 @@ pub async fn insert(conn: &mut PgConnection, batch: &Batch) -> sqlx::Result<i64>
         of_new("restored_dead", 6),
         of_new("restored_events", 7)
     );
-    let Batch { deliveries, headers, bodies, attempts, copies, dead, events } = batch;
+    let JsonRows { deliveries, headers, bodies, attempts, copies, dead, events } = batch;
     sql!(
         AssertSqlSafe(query),
         Json(deliveries),

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 /// One event of a batch. SQL reads these members by name, and an erasure removes `key`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct BatchEvent {
+pub struct RequestEvent {
     pub id: Option<String>,
     #[serde(rename = "type")]
     pub event_type: Option<String>,
@@ -20,9 +20,9 @@ pub struct BatchEvent {
 }
 
 /// The column's value.
-pub type BatchEvents = sqlx::types::Json<Vec<BatchEvent>>;
+pub type RequestEvents = sqlx::types::Json<Vec<RequestEvent>>;
 
 /// Returns the event with this index, or `None` if the request is no batch.
-pub fn nth(batch: Option<&BatchEvents>, event: i32) -> Option<&BatchEvent> {
+pub fn nth(batch: Option<&RequestEvents>, event: i32) -> Option<&RequestEvent> {
     batch?.get(usize::try_from(event).ok()?)
 }

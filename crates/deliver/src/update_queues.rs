@@ -22,9 +22,9 @@ type QueuedUpdate = Awaited<JobUpdate, sqlx::Result<Option<Applied>>>;
 /// A handle to the tasks that write the batches. There are two tasks, so that Postgres can work on one batch while the
 /// worker runs the next jobs of the other batch's lanes.
 #[derive(Debug)]
-pub(super) struct UpdateBatches([Batcher<QueuedUpdate>; 2]);
+pub(super) struct UpdateQueues([Batcher<QueuedUpdate>; 2]);
 
-impl UpdateBatches {
+impl UpdateQueues {
     /// Starts the tasks. They end when the `UpdateBatches` is dropped.
     pub(super) fn start(pool: &PgPool, timeout: Duration) -> Self {
         Self(std::array::from_fn(|_| {
