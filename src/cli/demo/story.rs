@@ -219,7 +219,6 @@ fn describe_attempt(attempt: &Attempt) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hookgate_net::http::caller::Caller;
     use hookgate_operations::features::deliveries::samples;
 
     #[test]

@@ -54,7 +54,7 @@ async fn request(connection: &mut tokio::net::TcpStream) -> io::Result<Option<Ve
 }
 
 fn forwarder(settings: &ForwardSettings) -> Result<Forwarder, BoxError> {
-    Forwarder::new(settings, &Dialer::direct())
+    Forwarder::new(settings, &Arc::new(Dialer::direct()))
 }
 
 fn forward_to(address: SocketAddr) -> Forwarder {
