@@ -57,7 +57,7 @@ struct Row {
 }
 
 /// Claims the key by inserting its row, or returns the reason why it can't be claimed. Waits at most five milliseconds
-/// for a concurrent transaction with the same key.
+/// for a concurrent transaction with the same key, because a waiting request holds a connection of the pool.
 ///
 /// If `lease` is `None`, the caller must call [`finish`] in the same transaction.
 pub(crate) async fn claim(
@@ -75,6 +75,8 @@ pub(crate) async fn claim(
         .bind(lease.map(|_| &scope.tenant))
         .bind(lease.map(|_| &scope.operation))
         .bind(lease.map(|_| &scope.key))
+        // The downstream key is random. A request that reuses an expired key is new work, which the other system
+        // could otherwise answer with the old result.
         .bind(lease.map(|_| Uuid::new_v4()))
         .fetch_one(connection)
         .await?;

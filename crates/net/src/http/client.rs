@@ -2,7 +2,8 @@
 //!
 //! The client uses hyper directly, because reqwest gives no access to the underlying connections. hookgate needs that
 //! access to report invalid responses, and to read responses that arrive before the request is fully sent. See
-//! `wire.rs`.
+//! `wire.rs`. Other clients also resend silently after HTTP/2's GOAWAY or REFUSED_STREAM, but a destination must see at
+//! most one request for each attempt.
 
 use std::time::Duration;
 
