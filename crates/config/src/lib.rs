@@ -17,7 +17,7 @@
 //! options from them, and `check/` finds those that contradict each other. toml parses, and serde reads each single
 //! value. Tables are not left to serde, which stops at the first error and knows nothing of an option's documentation.
 
-#![allow(missing_docs, reason = "most items are public only to the other crates")]
+#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "most items are public only to the other crates")]
 
 #[allow(unused_imports, reason = "for whatever logs here later")]
 #[macro_use(module_path)]

@@ -11,7 +11,7 @@
     async_fn_in_trait,
     reason = "each trait in `internal` has one type, so callers see that its futures are `Send`"
 )]
-#![allow(missing_docs, reason = "most items are public only to the other crates")]
+#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "most items are public only to the other crates")]
 
 #[macro_use(module_path)]
 extern crate hookgate_base;

@@ -12,7 +12,7 @@
 //!   whose content was refused is sent again at once, in halves.
 //! - An event is done only when the destination has confirmed it.
 
-#![allow(missing_docs, reason = "most items are public only to the other crates")]
+#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "most items are public only to the other crates")]
 #![cfg_attr(
     not(all(
         feature = "command",

@@ -7,7 +7,7 @@
 //! - A request that may have reached a destination is not sent again here, and no redirect is followed.
 //! - A failure says whether anything may have been sent, so that the caller knows whether a retry is safe.
 
-#![allow(missing_docs, reason = "most items are public only to the other crates")]
+#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "most items are public only to the other crates")]
 
 #[allow(unused_imports, reason = "for whatever logs here later")]
 #[macro_use(module_path)]

@@ -7,7 +7,7 @@
 //! - A request that may have taken effect is sent again only if the API drops repeats, or on proof, or a person's word.
 //! - A stored response goes only to the credentials that got it first.
 
-#![allow(missing_docs, reason = "most items are public only to the other crates")]
+#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "most items are public only to the other crates")]
 
 #[macro_use(module_path)]
 extern crate hookgate_base;

@@ -7,7 +7,7 @@
 //! Each step calls the next: `lookup` finds the source → `admit` → `verify` → `accept` → `intake` → `recorder` →
 //! `write` → `outcome` → `duplicates`.
 
-#![allow(missing_docs, reason = "most items are public only to the other crates")]
+#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "most items are public only to the other crates")]
 
 #[macro_use(module_path)]
 extern crate hookgate_base;

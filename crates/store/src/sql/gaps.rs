@@ -1,5 +1,5 @@
 //! Queries for the times in which a handler had another file's settings, and for the deliveries of such a time: the tables
-//! `former_selections` and `selection_gaps`. What is found goes to [`super::missed`].
+//! `former_selections` and `selection_gaps`. What is found goes to `operations/sql/missed.rs`.
 
 use chrono::{DateTime, TimeDelta, Utc};
 use serde::Deserialize;

@@ -204,7 +204,8 @@ async fn a_gateway_that_freezes_while_it_receives_payloads_does_not_keep_their_l
         named.run(async |_: Raw, _: &mut Context| Ok::<_, HandlerError>(()))
     }
     let (database, pool) = database_with_effects().await;
-    let (proxy, through) = Proxy::before(&database).await;
+    // TCP's buffers on loopback would take all payloads, so the proxy reads from the Unix socket.
+    let (proxy, through) = Proxy::before(&database.on_the_socket()).await;
     let mut patient = config(&through, "");
     // With a long lease, the gateway's own query timeout does not close the connection during the test.
     patient.worker.lease = Duration::from_secs(120);

@@ -15,7 +15,7 @@ pub(super) fn table(routes: Routes) -> Routes {
 }
 
 /// Reloads as the caller asked, and gives the whole answer. A gateway adds this to its router as an extension. A router
-/// without it calls [`Operator::reload`].
+/// without it calls `Operator::reload`.
 #[derive(Clone)]
 pub struct Reloader(pub Arc<dyn Fn(String, ReloadRequest) -> Reloading + Send + Sync>);
 
