@@ -22,6 +22,7 @@ pub use scalar::Scalar;
 /// A condition on an event, for `Named::when`. It corresponds to one entry of `when` in the configuration.
 ///
 /// ```
+/// # mod hookgate { pub use hookgate_base::condition::Condition; }
 /// use hookgate::Condition;
 ///
 /// let condition = Condition::any([
