@@ -85,7 +85,8 @@ def check_dependencies(dependencies: dict[str, str | dict[str, object]]) -> None
 def check_code(_hookgate: Path, folder: Path) -> int:
     """Each Rust block is a part of an example or doc test, which cargo compiles. Scripts have valid syntax."""
     examples = [file.read_text() for file in ROOT.glob("examples/**/*.rs")]
-    comments = [re.findall(r"^ *//[/!](.*)", file.read_text(), re.MULTILINE) for file in ROOT.glob("src/**/*.rs")]
+    sources = [*ROOT.glob("src/**/*.rs"), *ROOT.glob("crates/*/src/**/*.rs")]
+    comments = [re.findall(r"^ *//[/!](.*)", file.read_text(), re.MULTILINE) for file in sources]
     compiled = " ".join(" ".join(examples + [line for lines in comments for line in lines]).split())
     rust = all_blocks("rust")
     for block in rust:
