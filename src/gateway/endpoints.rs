@@ -108,7 +108,7 @@ impl Endpoints {
     /// The endpoint of this name, unless there is none or it is deleted.
     pub async fn get(&self, name: &str) -> Result<Option<Endpoint>, EndpointError> {
         let settings = self.ready()?;
-        let name = name.parse::<EndpointName>().map_err(|why| EndpointError::Invalid(why.to_owned()))?;
+        let name = name.parse::<EndpointName>().map_err(|why| EndpointError::Invalid(why.into()))?;
         let mut conn = single(&self.pool).await?;
         let shown = actions::show(&mut conn, &settings.configured, &name, true).await?;
         conn.done().await?;

@@ -15,7 +15,7 @@ use reqwest::Url;
 use super::forward::has_certificates;
 use super::reader::{Entry, Reader, Stop};
 use super::value::{Shown, Value};
-use super::{ForwardTls, Secret, has_credentials, read_utf8, trusting};
+use super::{ForwardTls, Invalid, Secret, has_credentials, read_utf8, trusting};
 pub use chain::{Authorization, Credentials, Keys, Role};
 pub use profile::Profile;
 pub(crate) use variables::Variables;
@@ -54,7 +54,7 @@ struct Surroundings<'a> {
 }
 
 impl Access {
-    pub(super) fn choose(written: &Written<'_>, variables: &Variables) -> Result<Self, String> {
+    pub(super) fn choose(written: &Written<'_>, variables: &Variables) -> Result<Self, Invalid> {
         let section = written.section;
         // A profile belongs to its keys. Its endpoint must not get requests that are signed with others.
         let has_keys = written.access_key_id.is_some() || written.secret_access_key.is_some();
@@ -131,10 +131,10 @@ fn checked_region((region, place): Found) -> Result<String, String> {
     Ok(region)
 }
 
-fn content((path, place): Found) -> Result<Found, String> {
+fn content((path, place): Found) -> Result<Found, Invalid> {
     match read_utf8(Path::new(&path)) {
         Ok(text) => Ok((text, format!("the file named by {place}"))),
-        Err(error) => Err(format!("{place} names a file that cannot be read: {error}")),
+        Err(error) => Err(Invalid::caused(format!("{place} names a file that cannot be read: {error}"), error)),
     }
 }
 

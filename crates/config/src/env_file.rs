@@ -13,6 +13,7 @@ mod values;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use super::ConfigError;
 use super::encoding::{decode, is_invisible};
 use super::phrase::nearest;
 pub use filling::filled;
@@ -23,10 +24,12 @@ const UNREADABLE: char = '=';
 
 /// Returns a variable that hookgate needs. Fails if the env file has a line for it that can't be read. The error names
 /// the file, the line and the cause, but never the value.
-pub fn variable<'e>(env: &'e Env, name: &str) -> Result<Option<&'e str>, String> {
+pub fn variable<'e>(env: &'e Env, name: &str) -> Result<Option<&'e str>, ConfigError> {
     match env.get(name) {
         Some(value) => Ok(Some(value)),
-        None => env.get(&format!("{UNREADABLE}{name}")).map_or(Ok(None), |error| Err(error.clone())),
+        None => env
+            .get(&format!("{UNREADABLE}{name}"))
+            .map_or(Ok(None), |error| Err(ConfigError::from_message(error.clone()))),
     }
 }
 
@@ -141,7 +144,7 @@ impl Reading<'_> {
 
     /// Records why a variable may be missing, unless it is set.
     fn suspect(&mut self, name: &str, why: &str) {
-        if variable(self.env, name) == Ok(None) {
+        if matches!(variable(self.env, name), Ok(None)) {
             self.refuse(name, why);
         }
     }

@@ -1,5 +1,6 @@
-//! Collects the reasons why a configuration is invalid, and formats them as one error.
+//! The errors of this crate: [`Invalid`] for one value, and [`ConfigError`] for a whole configuration.
 
+use std::error::Error;
 use std::io;
 
 /// The error for an invalid configuration. `Display` writes one sentence per line. Each sentence says what to change,
@@ -24,6 +25,40 @@ impl ConfigError {
     /// The reasons, one sentence each. A sentence begins with the file and line or the environment variable, if known.
     pub fn sentences(&self) -> impl Iterator<Item = String> + '_ {
         self.sentences.iter().cloned()
+    }
+}
+
+/// Why one value can't be used. The function that returns it says whether the text is a whole sentence. The text is
+/// complete without the source, and never holds a secret.
+#[derive(Debug, thiserror::Error)]
+#[error("{text}")]
+pub struct Invalid {
+    text: String,
+    source: Option<Box<dyn Error + Send + Sync>>,
+}
+
+impl Invalid {
+    pub(crate) fn caused(text: impl Into<String>, source: impl Error + Send + Sync + 'static) -> Self {
+        Self { text: text.into(), source: Some(Box::new(source)) }
+    }
+}
+
+impl From<String> for Invalid {
+    fn from(text: String) -> Self {
+        Self { text, source: None }
+    }
+}
+
+impl From<&str> for Invalid {
+    fn from(text: &str) -> Self {
+        text.to_owned().into()
+    }
+}
+
+/// For code that only passes the text on to a person.
+impl From<Invalid> for String {
+    fn from(invalid: Invalid) -> Self {
+        invalid.text
     }
 }
 
@@ -53,5 +88,22 @@ impl Errors {
 
     pub(super) fn into_error(self) -> ConfigError {
         ConfigError { sentences: self.0, source: None }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use hookgate_base::error::with_causes;
+
+    use super::*;
+    use crate::ScriptSource;
+
+    #[test]
+    fn an_unreadable_file_is_the_source_and_is_said_once() {
+        let folder = tempfile::tempdir().unwrap();
+        let error = ScriptSource::written("gone.js", folder.path()).unwrap_err();
+        let cause = error.source().and_then(|cause| cause.downcast_ref::<io::Error>());
+        assert_eq!(cause.map(io::Error::kind), Some(io::ErrorKind::NotFound));
+        assert_eq!(with_causes(&error), error.to_string());
     }
 }

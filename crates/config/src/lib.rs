@@ -76,7 +76,7 @@ pub use changes::Changes;
 pub use check::{Problem, Severity, conditions_of_handler, events_of_handler, shared_event};
 pub use declare::{Fault, Group};
 pub use encoding::{is_utf16, read_utf8};
-pub use error::ConfigError;
+pub use error::{ConfigError, Invalid};
 pub use hookgate_base::condition::Pattern;
 pub use hookgate_base::outbound::Network;
 

@@ -168,10 +168,6 @@ fn read_layers<T>(
     }
 }
 
-fn variable<'e>(env: &'e BTreeMap<String, String>, name: &str) -> Result<Option<&'e str>, ConfigError> {
-    env_file::variable(env, name).map_err(ConfigError::from_message)
-}
-
 fn find_file(options: &LoadOptions) -> Result<Option<(String, String)>, ConfigError> {
     if options.file.is_none()
         && let Some(text) = document(&options.env)?
@@ -180,7 +176,7 @@ fn find_file(options: &LoadOptions) -> Result<Option<(String, String)>, ConfigEr
     }
     let named = match &options.file {
         Some(path) => Some((path.clone(), "--config")),
-        None => variable(&options.env, "HOOKGATE_CONFIG")?.map(|path| (path.into(), "HOOKGATE_CONFIG")),
+        None => env_file::variable(&options.env, "HOOKGATE_CONFIG")?.map(|path| (path.into(), "HOOKGATE_CONFIG")),
     };
     let path = named.as_ref().map_or(Path::new(DEFAULT_FILE), |(path, _)| path);
     match (read_utf8(path), named.as_ref()) {
@@ -239,7 +235,7 @@ fn merged_for<'t>(
     if is_platform {
         platform::add_port(&mut layers, env)?;
     }
-    if let Some(folder) = variable(env, "HOOKGATE_PG_BIN")? {
+    if let Some(folder) = env_file::variable(env, "HOOKGATE_PG_BIN")? {
         layers.add_variable("HOOKGATE_PG_BIN", &["database", "pg_bin"], folder)?;
     }
     Errors(env_file::errors(env, PREFIX)).none_or(())?;

@@ -6,6 +6,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::Invalid;
+
 /// The source of the messages that handlers publish. No configured source can have this name. Wildcards do not match
 /// it, so a handler must subscribe with the exact name.
 pub const OUTBOX: &str = "@outbox";
@@ -27,11 +29,11 @@ pub fn is_endpoint(source: &str) -> bool {
 }
 
 /// Accepts every id of an endpoint, and every tenant that a source of the file can have.
-pub fn check_tenant(tenant: &str) -> Result<(), &'static str> {
+pub fn check_tenant(tenant: &str) -> Result<(), Invalid> {
     if (1..=128).contains(&tenant.len()) && tenant.bytes().all(|b| b.is_ascii_alphanumeric() || b"._:@-".contains(&b)) {
         return Ok(());
     }
-    Err("a tenant has 1 to 128 of A-Z, a-z, 0-9, `.`, `_`, `:`, `@` and `-`")
+    Err("a tenant has 1 to 128 of A-Z, a-z, 0-9, `.`, `_`, `:`, `@` and `-`".into())
 }
 
 /// Whether this can be the operation of a command.
@@ -63,22 +65,23 @@ where
     Self: Sized,
 {
     /// Parses a source name. Also accepts that of an endpoint, and `@outbox`, the source of published messages.
-    fn of_source(text: &str) -> Result<Self, String> {
+    fn of_source(text: &str) -> Result<Self, Invalid> {
         match text {
             OUTBOX => Ok(Self(text.to_owned())),
-            _ if is_endpoint(text) => Self::of_endpoint(text).map_err(str::to_owned),
-            _ => text.parse(),
+            _ if is_endpoint(text) => Self::of_endpoint(text),
+            _ => Ok(text.parse()?),
         }
     }
 
     /// Parses `TEMPLATE.ID`.
-    fn of_endpoint(text: &str) -> Result<Self, &'static str> {
+    fn of_endpoint(text: &str) -> Result<Self, Invalid> {
         let allowed = |b: u8| b.is_ascii_alphanumeric() || b"._-".contains(&b);
         let is_id = |id: &str| (1..=100).contains(&id.len()) && id.bytes().all(allowed);
         match text.split_once('.') {
             Some((template, id)) if template.parse::<Self>().is_ok() && is_id(id) => Ok(Self(text.to_owned())),
             _ => Err("an endpoint's name is TEMPLATE.ID, such as shopify.acme; the ID has 1 to 100 of A-Z, a-z, 0-9, \
-                      `.`, `_` and `-`"),
+                      `.`, `_` and `-`"
+                .into()),
         }
     }
 }

@@ -65,8 +65,7 @@ pub(super) fn add_database(layers: &mut Layers<'_>, env: &BTreeMap<String, Strin
 
 /// A variable's value, unless it is blank. In some platforms' forms, that is the way to unset it.
 pub(super) fn filled<'e>(env: &'e BTreeMap<String, String>, variable: &str) -> Result<Option<&'e str>, ConfigError> {
-    let text = env_file::variable(env, variable).map_err(ConfigError::from_message)?;
-    Ok(text.map(str::trim).filter(|text| !text.is_empty()))
+    Ok(env_file::variable(env, variable)?.map(str::trim).filter(|text| !text.is_empty()))
 }
 
 fn refused(variable: &str, remedy: &str) -> ConfigError {

@@ -4,11 +4,13 @@ mod mistaken;
 
 use std::time::Duration;
 
-use hookgate_providers::{ALL, CustomHmac, Locate, Overrides, Provider, Secret as Key, SignedForm, custom, find};
+use hookgate_providers::{
+    ALL, CustomHmac, Locate, Overrides, Provider, Secret as Key, SecretError, SignedForm, custom, find,
+};
 
 use super::phrase::{self, nearest};
 use super::secret::{Secret, fault};
-use super::show_duration;
+use super::{Invalid, show_duration};
 
 /// The value of `provider` for sources that define a custom signature scheme.
 const CUSTOM: &str = "hmac";
@@ -104,21 +106,22 @@ pub(super) fn key(setting: &str, provider: &Provider, secret: &Secret) -> Result
 }
 
 /// Parses a secret that is given to an endpoint, by the rules for those in the file. The error never quotes the secret.
-pub fn endpoint_key(provider: &Provider, secret: &str) -> Result<Key, String> {
+pub fn endpoint_key(provider: &Provider, secret: &str) -> Result<Key, Invalid> {
     if secret.trim().is_empty() {
-        return Err("the secret is blank: leave it out until you have it".to_owned());
+        return Err("the secret is blank: leave it out until you have it".into());
     }
     match fault(secret, None) {
-        Some(fault) => Err(format!("the secret {fault}")),
+        Some(fault) => Err(format!("the secret {fault}").into()),
         None => parsed(provider, secret),
     }
 }
 
-fn parsed(provider: &Provider, secret: &str) -> Result<Key, String> {
+fn parsed(provider: &Provider, secret: &str) -> Result<Key, Invalid> {
     if let Some(mistaken) = mistaken::mistaken(provider.name, secret) {
-        return Err(mistaken);
+        return Err(mistaken.into());
     }
-    let key = Key::new(secret).map_err(|error| error.to_string())?;
-    provider.check_secret(&key).map_err(|error| error.to_string())?;
+    let malformed = |error: SecretError| Invalid::caused(error.to_string(), error);
+    let key = Key::new(secret).map_err(malformed)?;
+    provider.check_secret(&key).map_err(malformed)?;
     Ok(key)
 }

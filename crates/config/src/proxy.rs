@@ -14,7 +14,7 @@ use reqwest::Url;
 use super::declare::settings;
 use super::rules::{above_zero, at_least_one, refuse_if};
 use super::value::{Size, checked, shown};
-use super::{Connection, is_of_a_hop};
+use super::{Connection, Invalid, is_of_a_hop};
 pub(crate) use credential::Credential;
 pub use credential::{Credentials, only_names_a_caller};
 pub use path::{climbs, plain_path};
@@ -85,10 +85,10 @@ fn without_query(to: &Url) -> Result<(), String> {
 
 impl ApiProxySettings {
     /// The URL for a route's `lookup` or `put`, which is written in full or as a path after `to`.
-    pub fn url_of(&self, written: &str) -> Result<Url, String> {
+    pub fn url_of(&self, written: &str) -> Result<Url, Invalid> {
         let base = if written.starts_with('/') { self.to.as_str().trim_end_matches('/') } else { "" };
         let url = Url::parse(&format!("{base}{written}"))
-            .map_err(|_| "is neither a URL nor a path that begins with a slash".to_owned())?;
+            .map_err(|error| Invalid::caused("is neither a URL nor a path that begins with a slash", error))?;
         // These requests carry the caller's credentials. Another host must not receive them.
         refuse_if(url.origin() != self.to.origin(), "leads to another host than `to`: write only its path")?;
         refuse_if(super::has_credentials(&url) || url.fragment().is_some(), "has credentials or a #: remove that")?;

@@ -195,7 +195,8 @@ impl Keyring<'_> {
     pub(super) fn fetch_any(&self, setting: &str, written: WrittenSecret) -> Result<Secret, String> {
         let (reference, value) = match written.place {
             SecretLocation::Env(variable) => {
-                let value = env_file::variable(self.env, &variable)?.ok_or_else(|| self.unset(setting, &variable))?;
+                let value = env_file::variable(self.env, &variable).map_err(|error| error.to_string())?;
+                let value = value.ok_or_else(|| self.unset(setting, &variable))?;
                 (Reference::Env(variable), SecretString::from(value))
             }
             SecretLocation::File(path) => {

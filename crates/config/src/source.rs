@@ -13,7 +13,7 @@ use super::reader::{Reader, Stop, Table};
 use super::rules::{Quantity, base_url, refuse_if};
 use super::secret::{Secret, WrittenSecret};
 use super::value::{Size, values};
-use super::{Name, Rate, RepairSettings, Reply, RetentionClass, provider, size};
+use super::{Invalid, Name, Rate, RepairSettings, Reply, RetentionClass, provider, size};
 use crate::internal::*;
 use hmac::{HMAC_EXAMPLE, hmac_options};
 use hookgate_base::outbound::Network;
@@ -164,7 +164,7 @@ declare! {
 
 impl SourceSettings {
     /// This template as the source that its endpoint `name` is, as yet without a secret or a key in its URL.
-    pub fn as_endpoint(&self, name: &str) -> Result<Self, &'static str> {
+    pub fn as_endpoint(&self, name: &str) -> Result<Self, Invalid> {
         let mut endpoint = self.clone();
         endpoint.frozen.name = Name::of_endpoint(name)?;
         endpoint.template = false;
@@ -172,7 +172,7 @@ impl SourceSettings {
     }
 
     /// This endpoint with the secret that is the value of `variable`.
-    pub fn with_secret(mut self, variable: &str, secret: &str) -> Result<Self, String> {
+    pub fn with_secret(mut self, variable: &str, secret: &str) -> Result<Self, Invalid> {
         self.frozen.keys = vec![provider::endpoint_key(&self.provider, secret)?];
         self.frozen.secrets = vec![Secret::of_variable(variable, secret)];
         Ok(self)

@@ -9,7 +9,7 @@ use reqwest::Url;
 use secrecy::SecretString;
 
 use super::{KeyId, Profile, Surroundings, Variables, Written, endpoint, host};
-use crate::Secret;
+use crate::{Invalid, Secret};
 
 /// An access key.
 #[derive(Debug, Clone)]
@@ -21,17 +21,21 @@ pub struct Keys {
 
 impl Keys {
     /// Takes the id, the secret and the session token, each with the name by which errors call it.
-    pub fn of([id, secret, token]: [(Option<&str>, String); 3]) -> Result<Option<Self>, String> {
+    pub fn of([id, secret, token]: [(Option<&str>, String); 3]) -> Result<Option<Self>, Invalid> {
         let keys = match (id.0, secret.0) {
             (None, None) => return Ok(None),
-            (Some(_), None) => return Err(format!("{} is set and {} is not: set both or neither", id.1, secret.1)),
-            (None, Some(_)) => return Err(format!("{} is set and {} is not: set both or neither", secret.1, id.1)),
+            (Some(_), None) => {
+                return Err(format!("{} is set and {} is not: set both or neither", id.1, secret.1).into());
+            }
+            (None, Some(_)) => {
+                return Err(format!("{} is set and {} is not: set both or neither", secret.1, id.1).into());
+            }
             (Some(id), Some(secret)) => Self { id: id.into(), secret: secret.into(), token: token.0.map(Into::into) },
         };
         // These two are sent in headers.
         match [id, token].iter().find(|(text, _)| text.is_some_and(|text| !text.chars().all(|c| c.is_ascii_graphic())))
         {
-            Some((_, name)) => Err(format!("{name} has a space or a character outside ASCII: copy it again")),
+            Some((_, name)) => Err(format!("{name} has a space or a character outside ASCII: copy it again").into()),
             None => Ok(Some(keys)),
         }
     }

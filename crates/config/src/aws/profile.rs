@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use secrecy::{ExposeSecret, SecretString};
 
 use super::{Keys, Variables};
-use crate::encoding;
+use crate::{Invalid, encoding};
 
 type Section = BTreeMap<String, SecretString>;
 
@@ -59,15 +59,15 @@ impl Profile {
         self.settings.get(setting).map(ExposeSecret::expose_secret).filter(|value| !value.is_empty())
     }
 
-    pub(super) fn keys(&self) -> Result<Option<Keys>, String> {
+    pub(super) fn keys(&self) -> Result<Option<Keys>, Invalid> {
         let names = ["aws_access_key_id", "aws_secret_access_key", "aws_session_token"];
         Keys::of(names.map(|name| (self.get(name), format!("`{name}` of {self}"))))
     }
 
     /// Reads the keys anew, because tools replace temporary keys in the files.
-    pub fn current_keys(&self) -> Result<Keys, String> {
+    pub fn current_keys(&self) -> Result<Keys, Invalid> {
         let current = Self { settings: self.read().unwrap_or_default(), ..self.clone() };
-        current.keys()?.ok_or_else(|| format!("{self} has lost its keys: put them back"))
+        current.keys()?.ok_or_else(|| format!("{self} has lost its keys: put them back").into())
     }
 
     fn read(&self) -> Option<Section> {

@@ -51,7 +51,7 @@ impl Variables {
     pub fn of(env: &BTreeMap<String, String>) -> Self {
         let value = |name| {
             let text = env_file::variable(env, name).map(|text| text.map(str::trim).filter(|text| !text.is_empty()));
-            Some((name, text.transpose()?.map(SecretString::from)))
+            Some((name, text.transpose()?.map(SecretString::from).map_err(|error| error.to_string())))
         };
         Self { set: NAMES.into_iter().filter_map(value).collect() }
     }

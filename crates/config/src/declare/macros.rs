@@ -223,7 +223,7 @@ macro_rules! option {
     (require $($other:tt)*) => {};
 
     (check $faults:ident, $field:ident, $it:expr, check = $check:tt) => {
-        $faults.extend(option!(call $check, $it).err().map(|why| Fault { option: stringify!($field).to_owned(), why }))
+        $faults.extend(option!(call $check, $it).err().map(|why| Fault { option: stringify!($field).to_owned(), why: why.into() }))
     };
     (check $($other:tt)*) => {};
 }

@@ -44,7 +44,7 @@ fn the_usual_ways_to_write_a_value_are_read() {
         ("S=a\nS=$(b)\nS=c", "c"),
         ("export S\n# S=a\n; S=b\n// S=c\nS is a secret", "old"),
     ] {
-        assert_eq!(variable(&read(text), "S"), Ok(Some(value)), "{text}");
+        assert_eq!(variable(&read(text), "S").unwrap(), Some(value), "{text}");
     }
 }
 
@@ -67,7 +67,7 @@ fn a_value_that_programs_read_differently_is_refused_with_its_line_and_cause() {
         ("S=-----BEGIN hunter2-----\na", "next line"),
         ("S+=hunter2", "the form S=value"),
     ] {
-        let error = variable(&read(format!("A='1\n2'\n{text}")), "S").unwrap_err();
+        let error = variable(&read(format!("A='1\n2'\n{text}")), "S").unwrap_err().to_string();
         assert!(
             error.starts_with(".env:3: ") && error.contains(cause) && !error.contains("hunter2"),
             "{text}: {error}"
@@ -93,7 +93,7 @@ fn a_line_that_was_meant_to_set_a_variable_explains_why_it_is_missing() {
         ("A=1\nT\0O\0K\0E\0N\0=\0a\0\r\0\n\0", "another encoding"),
         ("A=\"a\nTOKEN=b\nC=c\"", ".env:2: TOKEN is inside the quotes that open in line 1"),
     ] {
-        let error = variable(&read(text), "TOKEN").unwrap_err();
+        let error = variable(&read(text), "TOKEN").unwrap_err().to_string();
         assert!(error.contains(said), "{text}: {error}");
     }
 }
@@ -104,7 +104,7 @@ fn lines_of_other_programs_do_not_disturb() {
     {
         for quote in ["", "'", "\""] {
             let env = read(format!("{other}\nS={quote}a{quote}\n{other}"));
-            assert_eq!(variable(&env, "S"), Ok(Some("a")), "{other} {quote}");
+            assert_eq!(variable(&env, "S").unwrap(), Some("a"), "{other} {quote}");
         }
     }
 }
@@ -118,7 +118,7 @@ fn utf_16_is_read_and_other_encodings_cost_only_their_values() {
     }
     let env = read(b"S=a # caf\xe9\nB=caf\xe9\n");
     assert_eq!(env["S"], "a");
-    assert!(variable(&env, "B").unwrap_err().contains("UTF-8"));
+    assert!(variable(&env, "B").unwrap_err().to_string().contains("UTF-8"));
 }
 
 fn runner(cases: u32) -> TestRunner {
@@ -191,7 +191,7 @@ fn any_secret_survives_in_single_quotes_after_any_other_line() {
         let env = read(format!("A={other}\nexport S = '{}' # live", secret.replace('\'', r"'\''")));
         // Double quotes that open in the other line may close inside the secret.
         prop_assume!(!(other.contains('"') && secret.contains('"')));
-        prop_assert_eq!(variable(&env, "S"), Ok(Some(secret.as_str())));
+        prop_assert_eq!(variable(&env, "S").unwrap(), Some(secret.as_str()));
         Ok(())
     });
     survives.unwrap();

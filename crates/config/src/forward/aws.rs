@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use super::ForwardSettings;
-use crate::Secret;
 use crate::aws::{Access, KeyId, Variables, Written, hosts};
 use crate::declare::{Declared, Fault, Group, settings};
 use crate::reader::{Entry, Reader, Stop, Table};
 use crate::value::{Value, shown};
+use crate::{Invalid, Secret};
 
 settings! {
     /// How requests to AWS are signed.
@@ -96,7 +96,7 @@ impl ForwardSettings {
     }
 
     /// The service that requests are signed for, and the region and credentials.
-    pub fn aws_access(&self) -> Result<(&str, Access), String> {
+    pub fn aws_access(&self) -> Result<(&str, Access), Invalid> {
         let to = format!("forward.{}.to", self.name);
         let section = format!("forward.{}.aws", self.name);
         let variables = self.aws.variables.as_ref().ok_or_else(|| {
@@ -136,7 +136,9 @@ impl ForwardSettings {
             ca: None,
         };
         if written.session_token.is_some() && written.access_key_id.is_none() {
-            return Err(format!("`{section}.session_token` has no `{section}.access_key_id`: add that, or remove it"));
+            return Err(
+                format!("`{section}.session_token` has no `{section}.access_key_id`: add that, or remove it").into()
+            );
         }
         Ok((service, Access::choose(&written, variables)?))
     }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::Invalid;
 use crate::declare::settings;
 use crate::rules::{at_least_one, refuse_if};
 use crate::value::{Size, values};
@@ -39,12 +40,13 @@ pub enum BatchFormat {
 
 values!(BatchFormat => "word");
 
-pub fn batch_events(events: &usize) -> Result<(), String> {
+pub fn batch_events(events: &usize) -> Result<(), Invalid> {
     at_least_one(events)?;
     refuse_if(*events > 1000, "is above 1000, and the results of a batch are stored together: lower it")
+        .map_err(Invalid::from)
 }
 
-pub fn batch_wait(wait: &Duration) -> Result<(), String> {
+pub fn batch_wait(wait: &Duration) -> Result<(), Invalid> {
     let why = "is longer than 1m, and no other gateway can take the events that wait: shorten it";
-    refuse_if(*wait > Duration::from_secs(60), why)
+    refuse_if(*wait > Duration::from_secs(60), why).map_err(Invalid::from)
 }

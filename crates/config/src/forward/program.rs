@@ -13,7 +13,7 @@ use super::script::ScriptEnv;
 use crate::reader::{Entry, Reader, Stop};
 use crate::rules::refuse_if;
 use crate::value::{Value, shown};
-use crate::{is_utf16, user_files};
+use crate::{Invalid, is_utf16, user_files};
 
 /// Where programs are, besides the folders in the gateway's `PATH`.
 const USUAL_PATH: [&str; 3] = ["/usr/local/bin", "/usr/bin", "/bin"];
@@ -112,17 +112,16 @@ pub struct Launch<'a> {
 
 impl Launch<'_> {
     /// The program's file. As in a shell, a name without a slash is looked for in `PATH`.
-    pub fn file(&self) -> Result<PathBuf, String> {
+    pub fn file(&self) -> Result<PathBuf, Invalid> {
         let Program { name, base, .. } = self.program;
         if name.contains('/') {
             return Ok(base.join(name).components().collect());
         }
-        self.search(name).ok_or_else(|| match base.join(name).is_file() {
-            true => {
-                format!("{} is not in PATH: for the file beside the configuration, write \"./{name}\"", self.program)
-            }
-            false => format!("{} is not in PATH: {}", self.program, self.advice("install it, or write its whole path")),
-        })
+        let advice = || match base.join(name).is_file() {
+            true => format!("for the file beside the configuration, write \"./{name}\""),
+            false => self.advice("install it, or write its whole path").to_owned(),
+        };
+        self.search(name).ok_or_else(|| format!("{} is not in PATH: {}", self.program, advice()).into())
     }
 
     fn search(&self, name: &str) -> Option<PathBuf> {
@@ -139,24 +138,23 @@ impl Launch<'_> {
     }
 
     /// Says why the system would refuse to run the program.
-    pub fn check(&self) -> Result<(), String> {
-        if !self.folder.is_dir() || !is_executable(&self.folder) {
-            let folder = self.folder.display();
-            return Err(format!(
-                "{folder} is not a folder that this user may enter: create it, or change `command_dir`"
-            ));
-        }
+    pub fn check(&self) -> Result<(), Invalid> {
+        let folder = self.folder.display();
+        refuse_if(
+            !self.folder.is_dir() || !is_executable(&self.folder),
+            format!("{folder} is not a folder that this user may enter: create it, or change `command_dir`"),
+        )?;
         let file = self.file()?;
         let shown = file.display();
         let found = file.metadata().map_err(|error| {
             let advice = self.advice("a relative path begins at the configuration file");
-            format!("{shown} can't be run: {error}; {advice}")
+            Invalid::caused(format!("{shown} can't be run: {error}; {advice}"), error)
         })?;
         refuse_if(!found.is_file(), format!("{shown} is not a file: name the program itself"))?;
         refuse_if(!is_executable(&file), format!("{shown} is not executable for this user: run `chmod +x` on it"))?;
         let mut head = Vec::new();
         match File::open(&file).and_then(|opened| opened.take(HEAD).read_to_end(&mut head)) {
-            Ok(_) => self.check_head(&head).map_err(|why| format!("{shown} {why}")),
+            Ok(_) => self.check_head(&head).map_err(|why| format!("{shown} {why}").into()),
             // A compiled program need not be readable.
             Err(_) => Ok(()),
         }

@@ -13,7 +13,7 @@ use crate::declare::settings;
 use crate::reader::{Entry, Reader, Stop, unless_refused};
 use crate::rules::{above_zero, at_least_one, refuse_if};
 use crate::value::{Shown, Size, Value};
-use crate::{Reference, read_utf8};
+use crate::{Invalid, Reference, read_utf8};
 
 /// The text of a script.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,17 +29,18 @@ impl ScriptSource {
 
     /// Reads what a user wrote for a script: its text, or the name of its file, relative to `folder`. The error
     /// continues a sentence that begins with the option's name.
-    pub fn written(text: &str, folder: &Path) -> Result<Self, String> {
+    pub fn written(text: &str, folder: &Path) -> Result<Self, Invalid> {
         if is_file_name(text) {
             return Self::of_file(Path::new(text), folder);
         }
         Ok(Self { name: Self::INLINE.to_owned(), text: text.to_owned() })
     }
 
-    fn of_file(file: &Path, folder: &Path) -> Result<Self, String> {
+    fn of_file(file: &Path, folder: &Path) -> Result<Self, Invalid> {
         let path = folder.join(file);
-        let text = read_utf8(&path)
-            .map_err(|error| format!("names the file {}, which cannot be read: {error}", path.display()))?;
+        let text = read_utf8(&path).map_err(|error| {
+            Invalid::caused(format!("names the file {}, which cannot be read: {error}", path.display()), error)
+        })?;
         Ok(Self { name: file.display().to_string(), text })
     }
 }

@@ -6,7 +6,7 @@ use super::{ForwardSettings, Login};
 use crate::reader::{Entry, Reader, Stop};
 use crate::rules::refuse_if;
 use crate::value::{Shown, Value};
-use crate::{ForwardDatabase, Secret};
+use crate::{ForwardDatabase, Invalid, Secret};
 
 /// Postgres cuts a longer name short.
 const LONGEST: usize = 63;
@@ -89,7 +89,7 @@ impl Shown for TableName {
 impl ForwardSettings {
     /// The database of a forward to a table: `to`, with what `auth`, `tls` and `connect_timeout` add. The error
     /// continues a sentence that begins with `to`.
-    pub fn database(&self) -> Result<ForwardDatabase, String> {
+    pub fn database(&self) -> Result<ForwardDatabase, Invalid> {
         let text = self.written_to().ok_or("must be written in the configuration")?.expose();
         let seconds = self.connection.connect_timeout.as_secs().clamp(1, 3600);
         let mut before = vec![("connect_timeout", seconds.to_string())];
@@ -106,7 +106,7 @@ impl ForwardSettings {
             after.extend(given.into_iter().filter_map(|(name, secret)| Some((name, pem(secret.as_ref()?)?))));
             before.push(("sslmode", "verify-full".to_owned()));
         }
-        ForwardDatabase::read(text, &before, &after)
+        Ok(ForwardDatabase::read(text, &before, &after)?)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use reqwest::Url;
 
-use crate::{Form, ForwardSettings, Login, Rules};
+use crate::{Form, ForwardSettings, Invalid, Login, Rules};
 
 pub const RULES: Rules = Rules {
     name: "Kafka",
@@ -39,11 +39,13 @@ fn topic(prefix: &str, topic: Option<&str>) -> Result<(), String> {
 }
 
 /// The rules of `Topic.java` in <https://github.com/apache/kafka>. The error continues a sentence about the name.
-pub fn check_name(name: &str) -> Result<(), &'static str> {
+pub fn check_name(name: &str) -> Result<(), Invalid> {
     match name {
-        "" | "." | ".." => Err("is no name for a topic"),
-        _ if !name.chars().all(is_legal) => Err("has characters other than ASCII letters, digits, `.`, `_` and `-`"),
-        _ if name.len() > 249 => Err("is longer than 249 characters"),
+        "" | "." | ".." => Err("is no name for a topic".into()),
+        _ if !name.chars().all(is_legal) => {
+            Err("has characters other than ASCII letters, digits, `.`, `_` and `-`".into())
+        }
+        _ if name.len() > 249 => Err("is longer than 249 characters".into()),
         _ => Ok(()),
     }
 }

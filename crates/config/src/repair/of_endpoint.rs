@@ -8,11 +8,11 @@ use serde_json::{Map, Value};
 use super::{ProviderId, RepairRules, RepairSettings};
 use crate::aws::KeyId;
 use crate::secret::fault;
-use crate::{Secret, SourceSettings};
+use crate::{Invalid, Secret, SourceSettings};
 
 impl SourceSettings {
     /// The `repair` of an endpoint of this template. `own` has the endpoint's options. Errors quote no value.
-    pub fn repair_of_endpoint(&self, own: &Map<String, Value>) -> Result<RepairSettings, String> {
+    pub fn repair_of_endpoint(&self, own: &Map<String, Value>) -> Result<RepairSettings, Invalid> {
         let name = &self.name;
         let provider = self.provider.name;
         let rules = RepairRules::of(provider)
@@ -26,13 +26,14 @@ impl SourceSettings {
                 let known = rules.options.join("`, `");
                 return Err(format!(
                     "repair: an endpoint of {provider} can't set `{option}`, only `endpoint`, `{known}`"
-                ));
+                )
+                .into());
             }
             repair.set(option, value).map_err(|why| format!("`repair.{option}` {why}"))?;
         }
         // The template's key is for the template's site.
         if own.contains_key("site") && !own.contains_key("token") {
-            return Err("`repair.site` needs the endpoint's own `repair.token`".to_owned());
+            return Err("`repair.site` needs the endpoint's own `repair.token`".into());
         }
         (rules.check)(&repair).map_err(|why| format!("repair: {why}"))?;
         Ok(repair)

@@ -5,7 +5,7 @@ use reqwest::Url;
 use crate::aws::{self, Access, KeyId, Variables, Written};
 use crate::declare::{Nothing, settings};
 use crate::value::{checked, shown};
-use crate::{BucketUrl, Secret};
+use crate::{BucketUrl, Invalid, Secret};
 
 settings! {
     /// How to reach the buckets of `intake.url` and `archive.url`. What is not set here comes from AWS's variables and
@@ -48,7 +48,7 @@ settings! {
 
 impl S3Settings {
     /// Completes the options from AWS's variables and shared files.
-    pub fn access(&self) -> Result<Access, String> {
+    pub fn access(&self) -> Result<Access, Invalid> {
         let written = Written {
             section: "s3",
             endpoint: self.endpoint.as_ref().map(|endpoint| &endpoint.0),
@@ -72,7 +72,7 @@ impl S3Settings {
 
     /// The URL below which a bucket's objects are, without a slash at its end:
     /// <https://docs.aws.amazon.com/AmazonS3/latest/userguide/VirtualHosting.html>.
-    pub fn address(&self, access: &Access, bucket: &BucketUrl) -> Result<String, String> {
+    pub fn address(&self, access: &Access, bucket: &BucketUrl) -> Result<String, Invalid> {
         let name = bucket.name();
         let Some(endpoint) = &access.endpoint else {
             let host = aws::host("s3", &access.region);
@@ -85,7 +85,7 @@ impl S3Settings {
         if endpoint.path().trim_end_matches('/').rsplit('/').next() == Some(name)
             || in_host.is_some_and(|rest| rest.starts_with("s3.") || rest.starts_with("s3-"))
         {
-            return Err(format!("`s3.endpoint` ({text}) has the bucket's name in it: remove \"{name}\" there"));
+            return Err(format!("`s3.endpoint` ({text}) has the bucket's name in it: remove \"{name}\" there").into());
         }
         match (self.virtual_hosted, endpoint.domain()) {
             (false, _) => Ok(format!("{text}/{name}")),
@@ -93,7 +93,8 @@ impl S3Settings {
             (true, None) => Err(format!(
                 "`s3.virtual_hosted` is on and `s3.endpoint` ({text}) is an IP address, in front of which no name can \
                  go: turn it off, or name the host"
-            )),
+            )
+            .into()),
         }
     }
 }

@@ -9,6 +9,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use serde::{Deserialize, Serialize};
 
+use crate::Invalid;
 use crate::declare::{Declared, Group, declare};
 use crate::reader::{Entry, Reader, Stop};
 use crate::value::{Value, values};
@@ -53,7 +54,7 @@ pub struct PemFile {
 #[easy_ext::ext(InternalServerTls)]
 pub impl ServerTls {
     /// Loads the certificate and its private key. An error names the invalid file, but never quotes its content.
-    fn read(&self) -> Result<CertifiedKey, String> {
+    fn read(&self) -> Result<CertifiedKey, Invalid> {
         let chain: Vec<_> =
             CertificateDer::pem_slice_iter(&pem("cert", &self.cert.file)?).filter_map(Result::ok).collect();
         let cert = self.cert.file.display();
@@ -62,7 +63,8 @@ pub impl ServerTls {
             return Err(format!(
                 "`server.tls.cert` ({cert}) holds no certificate in PEM format: it must begin with -----BEGIN \
                  CERTIFICATE-----"
-            ));
+            )
+            .into());
         }
         let private = PrivateKeyDer::from_pem_slice(&pem("key", &self.key.file)?).map_err(|_| {
             format!(
@@ -70,11 +72,17 @@ pub impl ServerTls {
                  -----BEGIN PRIVATE KEY-----"
             )
         })?;
-        CertifiedKey::from_der(chain, private, &ring::default_provider())
-            .map_err(|error| format!("`server.tls.key` ({key}) is not the key of `server.tls.cert` ({cert}): {error}"))
+        CertifiedKey::from_der(chain, private, &ring::default_provider()).map_err(|error| {
+            Invalid::caused(
+                format!("`server.tls.key` ({key}) is not the key of `server.tls.cert` ({cert}): {error}"),
+                error,
+            )
+        })
     }
 }
 
-fn pem(setting: &str, path: &Path) -> Result<Vec<u8>, String> {
-    std::fs::read(path).map_err(|error| format!("`server.tls.{setting}` ({}) cannot be read: {error}", path.display()))
+fn pem(setting: &str, path: &Path) -> Result<Vec<u8>, Invalid> {
+    std::fs::read(path).map_err(|error| {
+        Invalid::caused(format!("`server.tls.{setting}` ({}) cannot be read: {error}", path.display()), error)
+    })
 }

@@ -136,7 +136,7 @@ impl Schema {
 
 impl InputSchema {
     /// An error continues a sentence that begins with the option's name.
-    pub fn of(written: toml::Value) -> Result<Self, String> {
+    fn of(written: toml::Value) -> Result<Self, String> {
         let json = match &written {
             toml::Value::String(text) => serde_json::from_str(text),
             other => serde_json::to_value(other),

@@ -134,7 +134,7 @@ impl Runner {
         let mark = orphans::mark(self.forward.name.as_str(), &place.folder);
         let turn = unless_cut_short(message, self.turn(message, &mark)).await;
         let Ok(Some(turn)) = turn else { return Err(not_started("an earlier run is still being stopped".to_owned())) };
-        let mut command = Command::new(place.file().map_err(not_started)?);
+        let mut command = Command::new(place.file().map_err(|why| not_started(why.into()))?);
         command.args(program.arguments()).args(more).current_dir(&place.folder);
         command.env_clear().envs(program.usual_variables()).envs(variables::of(message));
         command.envs(self.forward.command_env.entries().map(|(name, value, _)| (name, value)));
@@ -145,7 +145,7 @@ impl Runner {
                 more.iter().map(String::len).sum::<usize>()
             )),
             // A deploy may be replacing the program, so even a missing one is worth a retry.
-            _ => not_started(place.check().err().unwrap_or_else(|| format!("{program} can't be run: {error}"))),
+            _ => not_started(place.check().map_or_else(String::from, |()| format!("{program} can't be run: {error}"))),
         })
     }
 

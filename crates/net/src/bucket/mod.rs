@@ -59,8 +59,8 @@ impl Bucket {
     /// Opens no connection.
     pub fn open(url: &BucketUrl, settings: &S3Settings, outbound: &OutboundSettings) -> Result<Self, BucketError> {
         let unusable = |why: String| BucketError::fault(format!("the bucket {url} can't be used: {why}"));
-        let access = settings.access().map_err(unusable)?;
-        let address = settings.address(&access, url).map_err(unusable)?;
+        let access = settings.access().map_err(|why| unusable(why.into()))?;
+        let address = settings.address(&access, url).map_err(|why| unusable(why.into()))?;
         let server = Url::parse(&address).map_err(|error| unusable(format!("{address} is not a URL: {error}")))?;
         let dialer = Dialer::of(outbound, Resolver::of_operators(&outbound.allow, None)).for_aws();
         let transport = Transport::new(&server, access.authorities.as_ref(), TIMEOUT, &dialer)

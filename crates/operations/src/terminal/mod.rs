@@ -90,7 +90,7 @@ impl Invocation {
 
     /// Like [`Self::variable`], but fails if the env file has a line for it that can't be read.
     pub fn needed_variable(&self, name: &str) -> Result<Option<&str>, Failure> {
-        env_file::variable(&self.options.env, name).map_err(Failure::no)
+        env_file::variable(&self.options.env, name).map_err(|error| Failure::no(error.to_string()))
     }
 
     /// The value of the variable that an option such as `--token-env` names.

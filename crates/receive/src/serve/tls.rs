@@ -38,7 +38,7 @@ impl ResolvesServerCert for CurrentCertificate {
 
 impl Certificates {
     pub fn open(files: &ServerTls) -> Result<Self, Error> {
-        let current = Arc::new(CurrentCertificate(ArcSwap::from_pointee(files.read().map_err(Error::contradiction)?)));
+        let current = Arc::new(CurrentCertificate(ArcSwap::from_pointee(files.read().map_err(Error::configuration)?)));
         let mut settings = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()
             .map_err(Error::configuration)?
@@ -80,7 +80,7 @@ impl Certificates {
                 tracing::info!("tls.certificate_renewed");
                 None
             }
-            Err(why) => Some(why),
+            Err(why) => Some(why.into()),
         }
     }
 }

@@ -30,7 +30,7 @@ impl EndpointName {
 }
 
 impl FromStr for EndpointName {
-    type Err = &'static str;
+    type Err = hookgate_config::Invalid;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         Name::of_endpoint(text).map(|name| Self(name.into()))

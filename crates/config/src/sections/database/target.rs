@@ -10,6 +10,7 @@ use secrecy::SecretString;
 use super::parameters::Parameters;
 use super::protection::Protection;
 use super::user_files::{self, Environment};
+use crate::Invalid;
 
 /// libpq would wait for ever, but then a host that has vanished would never be reported.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -93,7 +94,7 @@ impl Target {
     }
 
     /// The password for this host, or why there is none. The password file is read at each call, so it may change.
-    pub fn password(&self, host: &Host) -> Result<SecretString, String> {
+    pub fn password(&self, host: &Host) -> Result<SecretString, Invalid> {
         if let Some(password) = &self.password {
             return Ok(password.clone());
         }
@@ -101,7 +102,7 @@ impl Target {
         let alias = if SOCKET_FOLDERS.contains(&host.name.as_str()) { "localhost" } else { &host.name };
         user_files::password(file, &[&host.name, alias], [&host.port.to_string(), &self.database, &self.user])
             .map(Into::into)
-            .map_err(|why| format!("`database.url` and PGPASSWORD have none, and {why}"))
+            .map_err(|why| Invalid::caused(format!("`database.url` and PGPASSWORD have none, and {why}"), why))
     }
 }
 

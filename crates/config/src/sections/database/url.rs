@@ -101,7 +101,7 @@ pub struct ForwardDatabase {
 impl ForwardDatabase {
     /// Reads a connection string, as if the parameters `before` and `after` stood around its own. Of two values, the
     /// later counts. An error continues a sentence that begins with the option's name.
-    pub fn read(text: &str, before: &[(&str, String)], after: &[(&str, String)]) -> Result<Self, String> {
+    pub(crate) fn read(text: &str, before: &[(&str, String)], after: &[(&str, String)]) -> Result<Self, String> {
         if let Some(fault) = fault(text, None) {
             return Err(fault.into());
         }
@@ -167,7 +167,7 @@ pub(super) fn fetch(keyring: &Keyring<'_>, setting: WrittenSecret) -> Result<Dat
     let unreadable = OnceCell::new();
     // The `PG*` variables of the process also count for a program that passes only some variables to the loader.
     let env = |name: &str| {
-        let value = env_file::variable(keyring.env, name).map_err(|error| unreadable.set(error)).ok()?;
+        let value = env_file::variable(keyring.env, name).map_err(|error| unreadable.set(error.to_string())).ok()?;
         value.map(str::to_owned).or_else(|| std::env::var(name).ok()).filter(|it| !it.is_empty())
     };
     let url = DatabaseUrl::read(secret, &env).map_err(|why| format!("`database.url` ({from}) {why}"));

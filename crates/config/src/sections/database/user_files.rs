@@ -3,6 +3,8 @@
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use crate::Invalid;
+
 /// Returns the value of an environment variable, unless it is empty.
 pub(crate) type Environment<'a> = dyn Fn(&str) -> Option<String> + 'a;
 
@@ -87,11 +89,12 @@ pub(super) fn service(
 
 /// Looks a password up by host, port, database and user. The error says why the file gave none.
 /// <https://www.postgresql.org/docs/current/libpq-pgpass.html>
-pub(super) fn password(file: &Path, hosts: &[&str], rest: [&str; 3]) -> Result<String, String> {
+pub(super) fn password(file: &Path, hosts: &[&str], rest: [&str; 3]) -> Result<String, Invalid> {
     let shown = file.display();
-    let unreadable = |error: std::io::Error| format!("{shown} can't be read ({})", error.kind());
+    let unreadable =
+        |error: std::io::Error| Invalid::caused(format!("{shown} can't be read ({})", error.kind()), error);
     if std::fs::metadata(file).map_err(unreadable)?.permissions().mode() & 0o077 != 0 {
-        return Err(format!("{shown} is not used, because others may access it (run `chmod 600` on it)"));
+        return Err(format!("{shown} is not used, because others may access it (run `chmod 600` on it)").into());
     }
     let text = read(file).map_err(unreadable)?;
     let found = text.lines().filter(|line| !line.starts_with('#')).find_map(|line| match &fields(line)[..] {
@@ -102,7 +105,7 @@ pub(super) fn password(file: &Path, hosts: &[&str], rest: [&str; 3]) -> Result<S
         }
         _ => None,
     });
-    found.ok_or_else(|| format!("{shown} has no line for this host, port, database and user"))
+    found.ok_or_else(|| format!("{shown} has no line for this host, port, database and user").into())
 }
 
 fn fields(line: &str) -> Vec<String> {

@@ -61,8 +61,8 @@ impl Batch {
 
     /// Names the first limit that can't work, and says why.
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
-        batch_events(&self.events).map_err(|why| ("the batch's `events`", why))?;
-        batch_wait(&self.wait).map_err(|why| ("the batch's `wait`", why))?;
+        batch_events(&self.events).map_err(|why| ("the batch's `events`", why.into()))?;
+        batch_wait(&self.wait).map_err(|why| ("the batch's `wait`", why.into()))?;
         if self.bytes == 0 { Err(("the batch's `bytes`", "must not be zero".to_owned())) } else { Ok(()) }
     }
 }

@@ -229,13 +229,13 @@ fn check(template: &SourceSettings, values: &Values) -> Result<(), Refusal> {
             return Err(invalid("secret", "it is longer than 8 kB: copy only the value that the provider shows"));
         }
         Some(secret) => {
-            endpoint_key(&template.provider, secret.expose()).map_err(|why| invalid("secret", &why))?;
+            endpoint_key(&template.provider, secret.expose()).map_err(|why| invalid("secret", &why.to_string()))?;
         }
         None if values.overlap.is_some() => return Err(invalid("overlap", "it applies only together with a secret")),
         None => {}
     }
     if let Some(Some(repair)) = &values.repair {
-        template.repair_of_endpoint(repair.expose()).map_err(Refusal::Invalid)?;
+        template.repair_of_endpoint(repair.expose()).map_err(|why| Refusal::Invalid(why.into()))?;
     }
     Ok(())
 }

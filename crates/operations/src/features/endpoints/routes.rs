@@ -45,7 +45,7 @@ impl Segment for EndpointName {
     }
 
     fn read(text: &str) -> Result<Self, ApiError> {
-        text.parse().map_err(ApiError::invalid)
+        text.parse::<EndpointName>().map_err(|why| ApiError::Invalid(why.into()))
     }
 }
 

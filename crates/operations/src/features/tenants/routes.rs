@@ -30,7 +30,7 @@ async fn delete(
     Path(tenant): Path<String>,
     Body(asked): Body<TenantDeletionRequest>,
 ) -> JsonResult<TenantDeletion> {
-    check_tenant(&tenant).map_err(ApiError::invalid)?;
+    check_tenant(&tenant).map_err(|why| ApiError::Invalid(why.into()))?;
     super::delete(&operator, &tenant, &asked, &caller.name).await.map(Json)
 }
 
