@@ -23,7 +23,7 @@ use super::numbered::{self, Numbered};
 use crate::api::Json;
 use crate::api::openapi::{Accepted, Answers, Description};
 use crate::api::{ApiError, Page};
-use crate::terminal::{Api, ApiResponse, Client, Exit, Failure, Invocation, Table};
+use crate::terminal::{ApiResponse, Client, Exit, Failure, Screen, Table};
 use hookgate_base::states::states;
 use hookgate_store::database::{begin, polled, single, with_timeout};
 use hookgate_store::lease::{Lease, LeaseRow};
@@ -200,48 +200,34 @@ impl<Plan: JsonSchema, B: BulkOperation> Answers for Started<Plan, B> {
 
 /// The command that lists the newest operations.
 pub(super) async fn list_command<B: BulkOperation>(
-    invocation: &Invocation,
-    api: &Api,
+    screen: Screen,
+    client: &Client,
     table: fn(&[B]) -> Table,
 ) -> Result<Exit, Failure> {
-    let page = Client::connect(invocation, api)?.get::<Page<B>>(B::PATH, &[]).await?;
-    invocation.screen.table(&table(&page.items));
-    invocation.screen.value(&page);
-    Ok(Exit::Done)
+    let page = client.get::<Page<B>>(B::PATH, &[]).await?;
+    screen.table(&table(&page.items));
+    Ok(screen.done(&page))
 }
 
 /// The command that pauses, resumes or cancels an operation.
 pub(super) async fn control_command<B: BulkOperation>(
-    invocation: &Invocation,
-    api: &Api,
+    screen: Screen,
+    client: &Client,
     number: u32,
     control: Control,
     table: fn(&[B]) -> Table,
 ) -> Result<Exit, Failure> {
     let path = format!("{}/{number}/{}", B::PATH, control.verb());
-    let operation = Client::connect(invocation, api)?.post::<B>(&path, &()).await?;
-    invocation.screen.table(&table(std::slice::from_ref(&*operation)));
-    invocation.screen.value(&operation);
-    Ok(Exit::Done)
-}
-
-/// Like [`until_stopped`], as the end of a command.
-pub(super) async fn follow<B: BulkOperation>(
-    invocation: &Invocation,
-    client: &Client,
-    operation: ApiResponse<B>,
-    progress: impl Fn(&B),
-) -> Result<Exit, Failure> {
-    let operation = until_stopped(client, operation, progress).await?;
-    invocation.screen.value(&operation);
-    Ok(operation.exit())
+    let operation = client.post::<B>(&path, &()).await?;
+    screen.table(&table(std::slice::from_ref(&*operation)));
+    Ok(screen.done(&operation))
 }
 
 /// Waits until an operation has stopped running, and calls `progress` with every reading, the last one included.
 pub(super) async fn until_stopped<B: BulkOperation>(
     client: &Client,
     mut operation: ApiResponse<B>,
-    progress: impl Fn(&B),
+    mut progress: impl FnMut(&B),
 ) -> Result<ApiResponse<B>, Failure> {
     progress(&operation);
     while *operation.state() == BulkState::Running {

@@ -35,12 +35,12 @@ pub mod status;
 mod tenants;
 pub(crate) mod traffic;
 
-use clap::ArgMatches;
+use clap::{ArgMatches, CommandFactory, FromArgMatches};
 use futures_util::future::LocalBoxFuture;
 use sqlx::PgConnection;
 
 use crate::api::{ApiError, Routes};
-use crate::terminal::{Exit, Failure, Invocation, Run};
+use crate::terminal::{Api, Client, Context, Exit, Failure, Invocation, Run};
 use hookgate_config::declared_name;
 use hookgate_store::sql::registry;
 
@@ -91,20 +91,32 @@ pub struct Command {
 impl Command {
     const fn of<C: Run + 'static>() -> Self {
         Self {
-            define: C::command,
-            run: |invocation, arguments| {
-                Box::pin(async move {
-                    let command = C::from_arg_matches(arguments).map_err(|error| Failure::usage(error.to_string()))?;
-                    let exit = command.run(invocation).await?;
-                    // A legal hold covers every name.
-                    if !invocation.screen.json && C::command().get_name() != "legal-holds" {
-                        sources::other_names::note(invocation, arguments).await;
-                    }
-                    Ok(exit)
-                })
-            },
+            define: || with_api(C::command()),
+            run: |invocation, arguments| Box::pin(run::<C>(invocation, arguments)),
         }
     }
+}
+
+/// Adds the options of [`Api`] to the command if it can run by itself, and likewise to its subcommands.
+fn with_api(command: clap::Command) -> clap::Command {
+    let command = command.mut_subcommands(with_api);
+    if command.is_subcommand_required_set() { command } else { command.args(Api::command().get_arguments()) }
+}
+
+async fn run<C: Run>(invocation: &Invocation, arguments: &ArgMatches) -> Result<Exit, Failure> {
+    let usage = |error: clap::Error| Failure::usage(error.to_string());
+    let command = C::from_arg_matches(arguments).map_err(usage)?;
+    let mut innermost = arguments;
+    while let Some((_, inner)) = innermost.subcommand() {
+        innermost = inner;
+    }
+    let client = &Client::connect(invocation, &Api::from_arg_matches(innermost).map_err(usage)?)?;
+    let exit = command.run(Context { invocation, screen: invocation.screen, client }).await?;
+    // A legal hold covers every name.
+    if !invocation.screen.json && C::command().get_name() != "legal-holds" {
+        sources::other_names::note(client, innermost).await;
+    }
+    Ok(exit)
 }
 
 /// The maximum number of jobs per transaction.

@@ -1,4 +1,4 @@
-//! Warns that a command which selects deliveries leaves out the days that are in the archive.
+//! Tells the user of a command which of the selected deliveries are in the archive, and how to restore them.
 
 use serde::Deserialize;
 use serde_json::Value;
@@ -38,4 +38,11 @@ pub(crate) async fn mention(client: &Client, selection: &[(&'static str, String)
          days, and `hookgate archive restore --source {} --day {}` brings one back.",
         newest.source, newest.day
     )));
+}
+
+/// Says how to restore the delivery with this id, if the archive has its day. An older gateway has no archive.
+pub(crate) async fn how_to_restore(client: &Client, id: &str) -> Option<String> {
+    let (days, _) = client.list::<ArchivedDay>("archive", &[("id", id.to_owned())], 1).await.ok()?;
+    let ArchivedDay { source, day, .. } = &**days.first()?;
+    Some(sanitize(&format!("`hookgate archive restore --source {source} --day {day}` brings it back")))
 }

@@ -40,7 +40,7 @@ const PAST_BASIC: &str =
 const HEADING: &str = "Operator API";
 
 /// How a command finds the operator API.
-#[derive(Debug, Clone, clap::Args)]
+#[derive(Debug, Clone, clap::Parser)]
 pub struct Api {
     /// The URL of the gateway's operator listener, with any path prefix [default: $HOOKGATE_API, else
     /// the configuration's server.operator]

@@ -34,27 +34,13 @@ impl Id {
         let (found, _) = client.list::<Listed>("deliveries", &[("id", self.0.clone())], 5).await?;
         if found.is_empty()
             && Uuid::parse_str(&self.0).is_err()
-            && let Some(advice) = archived(client, &self.0).await
+            && let Some(advice) = super::archived_days::how_to_restore(client, &self.0).await
         {
             let sentence = format!("the delivery with the id {} is in the archive", sanitize(&self.0));
             return Err(Failure::new(Exit::NotFound, sentence).advise(advice));
         }
         one(&self.0, &found.iter().map(|delivery| delivery.id).collect::<Vec<_>>())
     }
-}
-
-/// The members of an archived day that are needed here.
-#[derive(Deserialize)]
-struct ArchivedDay {
-    source: String,
-    day: String,
-}
-
-/// Says how to restore the delivery with this id, if the archive has its day. An older gateway has no archive.
-pub(crate) async fn archived(client: &Client, id: &str) -> Option<String> {
-    let (days, _) = client.list::<ArchivedDay>("archive", &[("id", id.to_owned())], 1).await.ok()?;
-    let ArchivedDay { source, day } = &**days.first()?;
-    Some(sanitize(&format!("`hookgate archive restore --source {source} --day {day}` brings it back")))
 }
 
 /// Picks the delivery that `asked` identifies, and fails if the id is ambiguous. Deliveries can share a provider's

@@ -7,7 +7,7 @@ pub(crate) mod archived_days;
 pub mod client;
 pub mod exit;
 pub mod format;
-pub(crate) mod id;
+mod id;
 mod job_count;
 #[cfg(test)]
 pub(crate) mod samples;
@@ -31,9 +31,31 @@ pub(crate) use job_count::JobCount;
 pub use screen::Screen;
 pub(crate) use table::{Columns, Table};
 
-/// A subcommand. Its name, its help and its arguments come from `#[derive(clap::Parser)]`.
+/// An operator's subcommand. Its name, its help and its arguments come from `#[derive(clap::Parser)]`. It gets the
+/// options of [`Api`] without declaring them.
 pub(crate) trait Run: clap::Parser {
-    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure>;
+    async fn run(self, context: Context<'_>) -> Result<Exit, Failure>;
+}
+
+/// What an operator's subcommand works with.
+pub(crate) struct Context<'a> {
+    pub(crate) invocation: &'a Invocation,
+    pub(crate) screen: Screen,
+    /// For the gateway that the options of [`Api`] name.
+    pub(crate) client: &'a Client,
+}
+
+/// Fetches a list that has only one page, and prints it as a table or as JSON.
+pub(crate) async fn print_list<T: DeserializeOwned>(
+    screen: Screen,
+    client: &Client,
+    path: &str,
+    table: fn(&[ApiResponse<T>]) -> Table,
+) -> Result<(), Failure> {
+    let items = client.all(path).await?;
+    screen.table(&table(&items));
+    screen.value(&serde_json::json!({ "items": items }));
+    Ok(())
 }
 
 /// The context that every command gets: the configuration's location, the environment variables, and where to print
@@ -69,19 +91,6 @@ impl Invocation {
 
     pub fn config(&self, mode: Mode) -> Result<Settings, Failure> {
         Ok(Settings::load(&LoadOptions { mode, ..self.options.clone() })?)
-    }
-
-    /// Fetches a list that has only one page, and prints it as a table or as JSON.
-    pub(crate) async fn print_list<T: DeserializeOwned>(
-        &self,
-        api: &Api,
-        path: &str,
-        table: fn(&[ApiResponse<T>]) -> Table,
-    ) -> Result<(), Failure> {
-        let items = Client::connect(self, api)?.all(path).await?;
-        self.screen.table(&table(&items));
-        self.screen.value(&serde_json::json!({ "items": items }));
-        Ok(())
     }
 
     pub fn variable(&self, name: &str) -> Option<&str> {

@@ -5,6 +5,7 @@ use std::io::{self, IsTerminal, Write};
 use serde::Serialize;
 use serde_json::json;
 
+use super::exit::Exit;
 use super::table::Table;
 
 /// Writes to standard output. Errors from printing text or JSON are ignored, so that the command does not fail if it is
@@ -31,9 +32,14 @@ impl Screen {
         }
     }
 
+    /// Prints each of these lines, as [`Self::line`] does.
+    pub(crate) fn lines(&self, lines: &[String]) {
+        lines.iter().for_each(|line| self.line(line));
+    }
+
     /// Prints a table for people. With `--json` it prints nothing.
     pub fn table(&self, table: &Table) {
-        table.lines(self.width).iter().for_each(|line| self.line(line));
+        self.lines(&table.lines(self.width));
     }
 
     /// Prints a table, or the line `otherwise` if the table has no rows.
@@ -46,6 +52,12 @@ impl Screen {
         if self.json {
             let _ = writeln!(io::stdout(), "{:#}", json!(value));
         }
+    }
+
+    /// Like [`Self::value`], as the end of a command that has succeeded.
+    pub(crate) fn done(&self, value: &impl Serialize) -> Exit {
+        self.value(value);
+        Exit::Done
     }
 
     /// Prints one record of a stream as a line of JSON. Prints nothing without `--json`.

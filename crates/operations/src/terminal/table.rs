@@ -39,18 +39,19 @@ impl Table {
 
 /// Builds a [`Table`] that has a row for each item, one column at a time.
 pub(crate) struct Columns<'a, T> {
-    items: &'a [T],
+    items: Vec<&'a T>,
     table: Table,
 }
 
 impl<'a, T> Columns<'a, T> {
-    pub(crate) fn of(items: &'a [T]) -> Self {
-        Self { items, table: Table { head: Vec::new(), rows: vec![Vec::new(); items.len()] } }
+    pub(crate) fn of(items: impl IntoIterator<Item = &'a T>) -> Self {
+        let items = Vec::from_iter(items);
+        Self { table: Table { head: Vec::new(), rows: vec![Vec::new(); items.len()] }, items }
     }
 
     pub(crate) fn column(mut self, name: &'static str, cell: impl Fn(&T) -> String) -> Self {
         self.table.head.push(name);
-        for (row, item) in self.table.rows.iter_mut().zip(self.items) {
+        for (row, item) in self.table.rows.iter_mut().zip(&self.items) {
             row.push(shown(cell(item)));
         }
         self

@@ -6,7 +6,7 @@ use serde_json::value::RawValue;
 use super::api::{DecisionMade, DecisionRequest, HeldJob, HeldRequest, HeldState};
 use crate::features::deliveries::api::Delivery;
 use crate::terminal::format::{query, text};
-use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, Run, Table};
+use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, Run, Screen, Table};
 use hookgate_config::Name;
 
 /// See what waits for a person, and approve, confirm or reject it
@@ -16,7 +16,10 @@ pub(crate) enum Command {
     /// List held jobs, newest first, or jobs that were already decided
     List(List),
     /// Show one held job or proxied request, with what it would send
-    Show(Show),
+    Show {
+        /// The number that `list` shows
+        id: u32,
+    },
     /// Let a held job run; a call that it is held for is made again
     Approve(Decision),
     /// Say that the call which a job is held for did happen, so that it is not made again
@@ -42,16 +45,6 @@ pub(crate) struct List {
     /// How many jobs to show
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
-    #[command(flatten)]
-    api: Api,
-}
-
-#[derive(Debug, clap::Args)]
-pub(crate) struct Show {
-    /// The number that `list` shows
-    id: u32,
-    #[command(flatten)]
-    api: Api,
 }
 
 #[derive(Debug, clap::Args)]
@@ -61,8 +54,6 @@ pub(crate) struct Decision {
     /// The reason for the decision; it is stored together with your token's name
     #[arg(long, value_name = "TEXT")]
     reason: String,
-    #[command(flatten)]
-    api: Api,
 }
 
 #[derive(Debug, clap::Args)]
@@ -81,47 +72,42 @@ fn result(text: &str) -> Result<Box<RawValue>, String> {
 }
 
 impl Run for Command {
-    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let (verb, told, Decision { id, reason, api }, result) = match self {
-            Command::List(args) => return list(invocation, args).await,
-            Command::Show(args) => return show(invocation, args).await,
+    async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
+        let (verb, told, Decision { id, reason }, result) = match self {
+            Command::List(args) => return list(screen, client, args).await,
+            Command::Show { id } => return show(screen, client, id).await,
             Command::Approve(decision) => ("approve", "is approved, and runs", decision, None),
             Command::Confirm(Confirmation { decision, result }) => {
-                ("confirm", "is confirmed: its call is not made again", decision, result.clone())
+                ("confirm", "is confirmed: its call is not made again", decision, result)
             }
             Command::Reject(decision) => ("reject", "is rejected", decision, None),
         };
-        let client = Client::connect(invocation, api)?;
-        let request = DecisionRequest { reason: reason.clone(), result };
+        let request = DecisionRequest { reason, result };
         let done = client.post::<DecisionMade>(&format!("held/{id}/{verb}"), &request).await?;
-        invocation.screen.line(match (done.proxied, verb) {
+        screen.line(match (done.proxied, verb) {
             (false, _) => format!("Job {id} {told}."),
             (true, "approve") => format!("Request {id} is approved, and is sent when its caller repeats it."),
             (true, "confirm") => format!("Request {id} is confirmed: it is not sent again."),
             (true, _) => format!("Request {id} is rejected: a repeat of it is not sent."),
         });
-        invocation.screen.value(&done);
-        Ok(Exit::Done)
+        Ok(screen.done(&done))
     }
 }
 
-async fn list(invocation: &Invocation, args: &List) -> Result<Exit, Failure> {
-    let client = Client::connect(invocation, &args.api)?;
-    let mut filters = vec![("state", args.state.clone())];
-    filters.extend(args.handler.as_ref().map(|name| ("handler", name.as_str().to_owned())));
-    filters.extend(query([("source", args.source.clone()), ("tenant", args.tenant.clone())]));
+async fn list(screen: Screen, client: &Client, args: List) -> Result<Exit, Failure> {
+    let handler = args.handler.as_ref().map(Name::to_string);
+    let filters =
+        query([("state", Some(args.state)), ("handler", handler), ("source", args.source), ("tenant", args.tenant)]);
     let (items, next) = client.list::<HeldJob>("held", &filters, args.limit as usize).await?;
-    invocation.screen.table(&table(&items));
+    screen.table(&table(&items));
     // The table cuts long cells short, and a person must see all of a call before deciding on it.
     for job in items.iter().filter(|job| job.state == HeldState::Waiting) {
-        details(job).iter().for_each(|line| invocation.screen.line(line));
+        screen.lines(&details(job));
     }
-    invocation.screen.value(&json!({"items": items, "more": next.is_some()}));
-    Ok(Exit::Done)
+    Ok(screen.done(&json!({"items": items, "more": next.is_some()})))
 }
 
-async fn show(invocation: &Invocation, Show { id, api }: &Show) -> Result<Exit, Failure> {
-    let client = Client::connect(invocation, api)?;
+async fn show(screen: Screen, client: &Client, id: u32) -> Result<Exit, Failure> {
     let (items, _) = client.list::<HeldJob>("held", &[("id", id.to_string())], 1).await?;
     let Some(job) = items.first() else {
         return Err(Failure::new(
@@ -129,14 +115,13 @@ async fn show(invocation: &Invocation, Show { id, api }: &Show) -> Result<Exit, 
             format!("nothing is held under the number {id}: see `hookgate held list`"),
         ));
     };
-    invocation.screen.table(&table(&items));
-    details(job).iter().for_each(|line| invocation.screen.line(line));
+    screen.table(&table(&items));
+    screen.lines(&details(job));
     if job.request.is_none() && job.state == HeldState::Waiting {
         let delivery = client.get::<Delivery>(&format!("deliveries/{}", job.delivery), &[]).await?;
-        payload(&delivery).iter().for_each(|line| invocation.screen.line(line));
+        screen.lines(&payload(&delivery));
     }
-    invocation.screen.value(job);
-    Ok(Exit::Done)
+    Ok(screen.done(job))
 }
 
 /// The lines that show what a held job would act on.

@@ -1,7 +1,6 @@
 //! `archive`: lists the archive's days, restores them and shows the progress, and mends the catalog.
 
 use std::io::{self, IsTerminal, Write};
-use std::sync::Mutex;
 use std::time::Duration;
 
 use chrono::Days;
@@ -13,8 +12,7 @@ use super::api::{
 };
 use crate::features::bulk::{self, BulkOperation, BulkState};
 use crate::terminal::format::{query, text, time};
-use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, Run, Table};
-use hookgate_base::lock::locked;
+use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, Run, Screen, Table};
 use hookgate_base::text::counted;
 use hookgate_config::{parse_duration, show_duration};
 
@@ -27,20 +25,16 @@ pub(super) enum Command {
     /// Bring a source's days back into Postgres, for search and replay
     Restore(RestoreArgs),
     /// List the newest restores, with their progress
-    Restores(Api),
+    Restores,
     /// Stop a restore, and let its days leave Postgres now
     Release {
         /// The restore's number
         number: u32,
-        #[command(flatten)]
-        api: Api,
     },
     /// Give up an object that is damaged or missing, with all its deliveries
     Discard {
         /// The object's name, as a restore or an erasure shows it
         object: String,
-        #[command(flatten)]
-        api: Api,
     },
     /// Take over objects that the database does not know, after it was lost or restored from a backup
     Adopt(AdoptArgs),
@@ -60,8 +54,6 @@ pub(super) struct ListArgs {
     /// Only the day of the delivery with this id, hookgate's or the provider's
     #[arg(long)]
     id: Option<String>,
-    #[command(flatten)]
-    api: Api,
 }
 
 #[derive(Debug, clap::Args)]
@@ -91,8 +83,6 @@ pub(super) struct RestoreArgs {
     /// Only count what would be restored
     #[arg(long, visible_alias = "plan")]
     dry_run: bool,
-    #[command(flatten)]
-    api: Api,
 }
 
 #[derive(Debug, clap::Args)]
@@ -106,30 +96,27 @@ pub(super) struct AdoptArgs {
     /// Only count what would be taken over
     #[arg(long, visible_alias = "plan")]
     dry_run: bool,
-    #[command(flatten)]
-    api: Api,
 }
 
 impl Run for Command {
-    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let screen = invocation.screen;
+    async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
         match self {
-            Command::List(args) => return args.run(invocation).await,
-            Command::Restore(args) => return args.run(invocation).await,
-            Command::Restores(api) => return bulk::list_command(invocation, api, restores).await,
-            Command::Adopt(args) => return args.run(invocation).await,
-            Command::Release { number, api } => {
+            Command::List(args) => return args.run(screen, client).await,
+            Command::Restore(args) => return args.run(screen, client).await,
+            Command::Restores => return bulk::list_command(screen, client, restores).await,
+            Command::Adopt(args) => return args.run(screen, client).await,
+            Command::Release { number } => {
                 let path = format!("{}/{number}/release", Restore::PATH);
-                let restore = Client::connect(invocation, api)?.post::<Restore>(&path, &()).await?;
+                let restore = client.post::<Restore>(&path, &()).await?;
                 screen.line(format!(
                     "Restore {number} keeps no days. They leave Postgres soon, unless another restore, a legal hold or \
                      an unfinished job keeps them."
                 ));
                 screen.value(&restore);
             }
-            Command::Discard { object, api } => {
-                let request = DiscardRequest { object: object.clone() };
-                let gone = Client::connect(invocation, api)?.post::<Discarded>("archive/discard", &request).await?;
+            Command::Discard { object } => {
+                let request = DiscardRequest { object };
+                let gone = client.post::<Discarded>("archive/discard", &request).await?;
                 let deliveries = counted(gone.deliveries, "delivery", "deliveries");
                 screen.line(format!("{} is given up, with {deliveries}.", text(&gone.object)));
                 screen.value(&gone);
@@ -140,22 +127,21 @@ impl Run for Command {
 }
 
 impl ListArgs {
-    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
+    async fn run(self, screen: Screen, client: &Client) -> Result<Exit, Failure> {
         let start = |day: chrono::NaiveDate| format!("{day}T00:00:00Z");
         let filters = query([
-            ("source", self.source.clone()),
-            ("id", self.id.clone()),
+            ("source", self.source),
+            ("id", self.id),
             ("after", self.from.map(|day| start(day.0))),
             ("before", self.to.map(|day| start(day.0 + Days::new(1)))),
         ]);
-        let (items, _) = Client::connect(invocation, &self.api)?.list("archive", &filters, usize::MAX).await?;
+        let (items, _) = client.list("archive", &filters, usize::MAX).await?;
         let nothing = match filters.is_empty() {
             true => "The archive is empty. If `archive.url` is set, days go there when their retention is over.",
             false => "The archive has no such day.",
         };
-        invocation.screen.table_or(&days(&items), nothing);
-        invocation.screen.value(&json!({ "items": items }));
-        Ok(Exit::Done)
+        screen.table_or(&days(&items), nothing);
+        Ok(screen.done(&json!({ "items": items })))
     }
 }
 
@@ -187,32 +173,28 @@ fn restores(restores: &[Restore]) -> Table {
 }
 
 impl RestoreArgs {
-    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let screen = invocation.screen;
-        let client = Client::connect(invocation, &self.api)?;
+    async fn run(self, screen: Screen, client: &Client) -> Result<Exit, Failure> {
         let request = RestoreRequest {
-            source: self.source.clone(),
+            source: self.source,
             from: self.day.or(self.from).ok_or_else(|| Failure::usage("give --day, or --from and --to"))?,
             to: self.to,
             keep: self.keep.map(show_duration),
-            reason: self.reason.clone(),
+            reason: self.reason,
             plan: self.dry_run,
         };
         if self.dry_run {
             let plan = client.post::<RestorePlan>(Restore::PATH, &request).await?;
             screen.line(summary(&plan));
-            screen.value(&plan);
-            return Ok(Exit::Done);
+            return Ok(screen.done(&plan));
         }
         let restore = client.post::<Restore>(Restore::PATH, &request).await?;
         screen.line(format!("Restore {} continues in the gateway if this command exits.", restore.id));
         let draws = !screen.json && io::stderr().is_terminal();
-        // What it waited for at the last reading, and whether it has left anything out.
-        let seen = Mutex::new((None, false));
-        let exit = bulk::follow(invocation, &client, restore, |restore| {
-            let (waited, _) =
-                std::mem::replace(&mut *locked(&seen), (restore.waits_for.clone(), restore.unreadable > 0));
-            let news = restore.waits_for.as_ref().filter(|what| waited.as_ref() != Some(what));
+        // What it waited for at the last reading.
+        let mut waited = None;
+        let restore = bulk::until_stopped(client, restore, |restore| {
+            let news = restore.waits_for.as_ref().filter(|what| waited.as_ref() != Some(*what));
+            waited.clone_from(&restore.waits_for);
             let is_last = restore.state != BulkState::Running;
             if draws {
                 let bar = bulk::bar(restore.restored + restore.present + restore.unreadable, restore.expected);
@@ -226,7 +208,8 @@ impl RestoreArgs {
             }
         })
         .await?;
-        Ok(if locked(&seen).1 { Exit::No } else { exit })
+        screen.value(&restore);
+        Ok(if restore.unreadable > 0 { Exit::No } else { restore.exit() })
     }
 }
 
@@ -267,10 +250,8 @@ fn result(restore: &Restore) -> String {
 }
 
 impl AdoptArgs {
-    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let screen = invocation.screen;
-        let client = Client::connect(invocation, &self.api)?;
-        let Self { deployment, trust_bucket, dry_run: plan, .. } = *self;
+    async fn run(self, screen: Screen, client: &Client) -> Result<Exit, Failure> {
+        let Self { deployment, trust_bucket, dry_run: plan } = self;
         let mut all = Adopted::default();
         let mut cursor = None;
         loop {

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::api::AuditEntry;
 use crate::terminal::format::{ago, at_least_one, query, text, time};
-use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, Run, Table};
+use crate::terminal::{ApiResponse, Columns, Context, Exit, Failure, Run, Table};
 use hookgate_config::parse_duration;
 
 /// See what operators changed
@@ -37,28 +37,24 @@ pub(super) struct Args {
     /// How many changes to show
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = at_least_one)]
     limit: usize,
-    #[command(flatten)]
-    api: Api,
 }
 
 impl Run for Args {
-    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let client = Client::connect(invocation, &self.api)?;
+    async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
         let filters = query([
-            ("actor", self.by.clone()),
-            ("action", self.action.clone()),
-            ("object", self.object.clone()),
-            ("about", self.about.clone()),
-            ("after", self.since.and_then(ago).or_else(|| self.after.clone())),
-            ("before", self.before.clone()),
+            ("actor", self.by),
+            ("action", self.action),
+            ("object", self.object),
+            ("about", self.about),
+            ("after", self.since.and_then(ago).or(self.after)),
+            ("before", self.before),
         ]);
         let (items, next) = client.list("audit", &filters, self.limit).await?;
-        invocation.screen.table_or(&table(&items), "No audit entries match.");
+        screen.table_or(&table(&items), "No audit entries match.");
         if next.is_some() {
-            invocation.screen.line(format!("\nThere may be more than these {}: --limit N shows them.", items.len()));
+            screen.line(format!("\nThere may be more than these {}: --limit N shows them.", items.len()));
         }
-        invocation.screen.value(&json!({"items": items, "more": next.is_some()}));
-        Ok(Exit::Done)
+        Ok(screen.done(&json!({"items": items, "more": next.is_some()})))
     }
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::api::{Breaker, BreakerChange, BreakerRequest, BreakerState};
 use crate::terminal::format::text;
-use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, Run, Screen, Table};
+use crate::terminal::{ApiResponse, Columns, Context, Exit, Failure, Run, Screen, Table, print_list};
 use hookgate_config::{parse_duration, show_duration};
 
 /// See which destinations failed, and open or close their circuit breakers
@@ -12,14 +12,12 @@ use hookgate_config::{parse_duration, show_duration};
 #[command(name = "breakers")]
 pub(crate) enum Command {
     /// List the breakers of all destinations and dependencies that ever failed
-    List(Api),
+    List,
     /// Close a breaker: its destination is called again at once
     Close {
         /// The name of a forward or a dependency. An origin, such as https://app.example.com:443, selects all
         /// forwards to that host
         name: String,
-        #[command(flatten)]
-        api: Api,
     },
     /// Open a breaker for a while: jobs for its destination wait, and use up no attempt
     Open {
@@ -29,30 +27,26 @@ pub(crate) enum Command {
         /// How long the breaker stays open; after that, a single job runs to test the destination
         #[arg(long = "for", value_name = "DURATION", default_value = "10m", value_parser = parse_duration)]
         length: Duration,
-        #[command(flatten)]
-        api: Api,
     },
 }
 
 impl Run for Command {
-    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let screen = invocation.screen;
+    async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
         match self {
-            Command::List(api) => invocation.print_list(api, "breakers", table).await?,
-            Command::Close { name, api } => {
+            Command::List => print_list(screen, client, "breakers", table).await?,
+            Command::Close { name } => {
                 let request = BreakerRequest { name: name.clone(), r#for: None };
-                let done = Client::connect(invocation, api)?.post("breakers/close", &request).await?;
+                let done = client.post("breakers/close", &request).await?;
                 screen.line(format!("{name} is called again. Every gateway applies this within a second."));
                 print_change(screen, &done);
             }
-            Command::Open { name, length, api } => {
-                let request = BreakerRequest { name: name.clone(), r#for: Some(show_duration(*length)) };
-                let client = Client::connect(invocation, api)?;
+            Command::Open { name, length } => {
+                let request = BreakerRequest { name: name.clone(), r#for: Some(show_duration(length)) };
                 let known = client.all::<Breaker>("breakers").await?;
                 let done = client.post::<BreakerChange>("breakers/open", &request).await?;
                 screen.line(format!("{name} gets no calls until {}; then one job tries it.", text(&done.open_until)));
                 print_change(screen, &done);
-                if done.breakers.iter().eq([name]) && !known.iter().any(|known| known.name == *name) {
+                if done.breakers.iter().eq([&name]) && !known.iter().any(|known| known.name == name) {
                     screen.line(
                         "No forward has this name, and no dependency with it has failed yet. If no handler calls one, \
                          this has no effect: `hookgate handlers list` shows the forwards.",

@@ -14,7 +14,7 @@ use crate::features::deliveries::api::DeliveryState;
 use crate::features::filter::{DeliveryFilter, FilterArgs};
 use crate::features::replay::api::{Only, ReplayRequest};
 use crate::terminal::format::{query, text};
-use crate::terminal::{Api, Client, Columns, Exit, Failure, Invocation, Run, Table, archived_days};
+use crate::terminal::{Client, Columns, Context, Exit, Failure, Run, Screen, Table, archived_days};
 use hookgate_base::text::counted;
 
 /// See bulk replays, and pause, resume or cancel one
@@ -22,7 +22,7 @@ use hookgate_base::text::counted;
 #[command(name = "replays")]
 pub(super) enum Command {
     /// List the newest replays of many deliveries, with their progress
-    List(Api),
+    List,
     /// Pause a replay; jobs that it queued already still run
     Pause(ReplayArgs),
     /// Continue a paused replay
@@ -35,19 +35,17 @@ pub(super) enum Command {
 pub(super) struct ReplayArgs {
     /// The replay's number
     number: u32,
-    #[command(flatten)]
-    api: Api,
 }
 
 impl Run for Command {
-    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
+    async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
         let (one, control) = match self {
-            Command::List(api) => return bulk::list_command(invocation, api, table).await,
+            Command::List => return bulk::list_command(screen, client, table).await,
             Command::Pause(one) => (one, Control::Pause),
             Command::Resume(one) => (one, Control::Resume),
             Command::Cancel(one) => (one, Control::Cancel),
         };
-        bulk::control_command(invocation, &one.api, one.number, control, table).await
+        bulk::control_command(screen, client, one.number, control, table).await
     }
 }
 
@@ -143,13 +141,7 @@ impl StartArgs {
     }
 
     /// Plans a replay, or starts one and shows the progress until it ends or is paused.
-    pub(crate) async fn run(
-        &self,
-        invocation: &Invocation,
-        client: &Client,
-        each: ReplayRequest,
-    ) -> Result<Exit, Failure> {
-        let screen = invocation.screen;
+    pub(crate) async fn run(&self, screen: Screen, client: &Client, each: ReplayRequest) -> Result<Exit, Failure> {
         let now = Utc::now();
         let handlers = each.handlers.clone();
         let request = self.request(each, now);
@@ -160,8 +152,7 @@ impl StartArgs {
             screen.table(&plan_table(&plan));
             let summary = summary(&plan, request.force || self.run_uncertain);
             screen.line(summary + &unguarded(plan.unguarded, request.force) + &self.uncertain(plan.uncertain, &plan));
-            screen.value(&plan);
-            return Ok(Exit::Done);
+            return Ok(screen.done(&plan));
         }
         let replay = client.post::<BulkReplay>(BulkReplay::PATH, &request).await?;
         screen.line(format!("Replay {} continues in the gateway if this command exits.", replay.id));
@@ -175,7 +166,7 @@ impl StartArgs {
         };
         let uncertain = self.uncertain(replay.uncertain, named.as_deref().unwrap_or(&ReplayPlan::default()));
         let draws = !screen.json && io::stderr().is_terminal();
-        bulk::follow(invocation, client, replay, |replay| {
+        let replay = bulk::until_stopped(client, replay, |replay| {
             let is_last = replay.state != BulkState::Running;
             if draws {
                 let end = if is_last { "\n" } else { "" };
@@ -185,7 +176,9 @@ impl StartArgs {
                 screen.line(result(replay) + &unguarded(replay.unguarded, request.force) + &uncertain);
             }
         })
-        .await
+        .await?;
+        screen.value(&replay);
+        Ok(replay.exit())
     }
 }
 

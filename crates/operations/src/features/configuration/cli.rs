@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::api::{Configuration, ConfirmRequest, TakeOverRequest, TakenOver};
 use crate::in_force::announcement::Announcement;
 use crate::terminal::format::text;
-use crate::terminal::{Api, Client, Exit, Failure, Invocation, Run, Screen, Table};
+use crate::terminal::{Context, Exit, Failure, Run, Screen, Table};
 use hookgate_config::{show_duration, show_size};
 
 /// See which configuration is in force, and confirm a shorter retention
@@ -13,46 +13,36 @@ use hookgate_config::{show_duration, show_size};
 #[command(name = "config")]
 pub(crate) enum Command {
     /// Show the release and retention in force, and whether each process's file agrees
-    Show {
-        #[command(flatten)]
-        api: Api,
-    },
+    Show,
     /// Put an announced shorter retention in force now; what it deletes can't be restored
     Confirm {
         /// The announcement's code, which `reload`, `status` and `config show` print
         code: String,
-        #[command(flatten)]
-        api: Api,
     },
     /// Give this database the intake log and the archive of one that it has replaced; never do this for a copy
     TakeOver {
         /// Do it; without this, only list what would be taken over
         #[arg(long)]
         yes: bool,
-        #[command(flatten)]
-        api: Api,
     },
 }
 
 impl Run for Command {
-    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let screen = invocation.screen;
+    async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
         match self {
-            Command::Show { api } => {
-                let shown = Client::connect(invocation, api)?.get::<Configuration>("configuration", &[]).await?;
+            Command::Show => {
+                let shown = client.get::<Configuration>("configuration", &[]).await?;
                 show(screen, &shown);
                 screen.value(&shown);
             }
-            Command::Confirm { code, api } => {
-                let client = Client::connect(invocation, api)?;
-                let request = ConfirmRequest { code: code.clone() };
+            Command::Confirm { code } => {
+                let request = ConfirmRequest { code };
                 let done = client.post::<Announcement>("configuration/confirm", &request).await?;
                 screen.table(&changes(&done));
                 screen.line("These limits are in force. What is past them is being deleted.");
                 screen.value(&done);
             }
-            Command::TakeOver { yes, api } => {
-                let client = Client::connect(invocation, api)?;
+            Command::TakeOver { yes } => {
                 let request = TakeOverRequest { plan: !yes };
                 let done = client.post::<TakenOver>("configuration/take-over", &request).await?;
                 done.stores.iter().for_each(|sentence| screen.line(format!("- {}", text(sentence))));

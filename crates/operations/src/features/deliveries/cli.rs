@@ -12,8 +12,7 @@ use super::sent;
 use crate::features::sources::api::secret_name;
 use crate::terminal::client::refuse_unknown_source;
 use crate::terminal::format::{ago, at_least_one, query, text, time};
-use crate::terminal::id::archived;
-use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Id, Invocation, Run, Table, archived_days};
+use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, Id, Run, Screen, Table, archived_days};
 use hookgate_config::parse_duration;
 use hookgate_store::sql::search::Stamp;
 
@@ -32,8 +31,6 @@ pub(super) enum Command {
     Show {
         /// The delivery's id, or the provider's id of the event
         id: Id,
-        #[command(flatten)]
-        api: Api,
     },
     /// Write a delivery's body, byte for byte as received
     Body {
@@ -42,8 +39,6 @@ pub(super) enum Command {
         /// The file to write to, instead of standard output
         #[arg(short, long, value_name = "FILE")]
         output: Option<PathBuf>,
-        #[command(flatten)]
-        api: Api,
     },
 }
 
@@ -63,8 +58,6 @@ pub(super) struct List {
     /// Show the error of each dead or retrying delivery; it may quote the payload
     #[arg(long)]
     errors: bool,
-    #[command(flatten)]
-    api: Api,
 }
 
 /// The options that select deliveries.
@@ -118,18 +111,17 @@ pub(super) struct Filters {
 }
 
 impl Run for Command {
-    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
+    async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
         match self {
-            Command::List(args) => list(invocation, args).await,
-            Command::Export(args) => export::run(invocation, args).await,
-            Command::Show { id, api } => show(invocation, &Client::connect(invocation, api)?, id).await,
-            Command::Body { id, output, api } => {
-                let client = Client::connect(invocation, api)?;
-                let id = id.delivery(&client).await?;
+            Command::List(args) => list(screen, client, &args).await,
+            Command::Export(args) => export::run(client, &args).await,
+            Command::Show { id } => show(screen, client, &id).await,
+            Command::Body { id, output } => {
+                let id = id.delivery(client).await?;
                 let bytes = client.bytes(&format!("deliveries/{id}/body")).await?;
                 let written = match output {
                     Some(file) => std::fs::write(file, bytes),
-                    None => invocation.screen.bytes(&bytes),
+                    None => screen.bytes(&bytes),
                 };
                 written.map_err(|error| Failure::no(format!("the body cannot be written: {error}")))?;
                 Ok(Exit::Done)
@@ -138,8 +130,7 @@ impl Run for Command {
     }
 }
 
-async fn list(invocation: &Invocation, args: &List) -> Result<Exit, Failure> {
-    let client = Client::connect(invocation, &args.api)?;
+async fn list(screen: Screen, client: &Client, args: &List) -> Result<Exit, Failure> {
     let most = if args.all { usize::MAX } else { args.limit };
     let began = Instant::now();
     let is_slow = args.filters.pointer.is_some() || args.filters.operation.is_some();
@@ -148,33 +139,32 @@ async fn list(invocation: &Invocation, args: &List) -> Result<Exit, Failure> {
     asked.extend(args.errors.then(|| ("errors", "true".to_owned())));
     let (mut items, next) = client.list_while("deliveries", &asked, most, goes_on).await?;
     if items.is_empty() {
-        refuse_unknown_source(&client, args.filters.source.as_deref()).await?;
+        refuse_unknown_source(client, args.filters.source.as_deref()).await?;
     }
     if args.oldest_first {
         items.reverse();
     }
-    let advice = match args.filters.id.as_ref().filter(|_| items.is_empty() && !invocation.screen.json) {
-        Some(id) => archived(&client, id).await,
+    let advice = match args.filters.id.as_ref().filter(|_| items.is_empty() && !screen.json) {
+        Some(id) => archived_days::how_to_restore(client, id).await,
         None => None,
     };
     let nothing = advice.map(|advice| format!("The archive has a delivery with this id: {advice}."));
-    invocation.screen.table_or(&table(&items), nothing.as_deref().unwrap_or("There is no such delivery."));
+    screen.table_or(&table(&items), nothing.as_deref().unwrap_or("There is no such delivery."));
     if next.is_some() && items.len() < most {
-        invocation.screen.line(format!(
+        screen.line(format!(
             "\nThe search ended after {} s. Narrow it with --source, --event, --since or --before, or let --all search everything.",
             TIME_LIMIT.as_secs()
         ));
     } else if next.is_some() {
         let shown = items.len();
-        invocation.screen.line(format!("\nThere may be more than these {shown}: --limit N or --all shows them."));
+        screen.line(format!("\nThere may be more than these {shown}: --limit N or --all shows them."));
     }
     // Archived days are the oldest, so a list that stops early would not have reached them unless it asks for old times.
     let Filters { id, since, after, before, .. } = &args.filters;
     if id.is_none() && (next.is_none() || since.is_some() || after.is_some() || before.is_some()) {
-        archived_days::mention(&client, &args.filters.query()).await;
+        archived_days::mention(client, &args.filters.query()).await;
     }
-    invocation.screen.value(&json!({"items": items, "more": next.is_some()}));
-    Ok(Exit::Done)
+    Ok(screen.done(&json!({"items": items, "more": next.is_some()})))
 }
 
 impl Filters {
@@ -221,11 +211,10 @@ fn came(delivery: &DeliverySummary) -> &'static str {
     if delivery.fetched { "fetched" } else { "webhook" }
 }
 
-async fn show(invocation: &Invocation, client: &Client, id: &Id) -> Result<Exit, Failure> {
+async fn show(screen: Screen, client: &Client, id: &Id) -> Result<Exit, Failure> {
     let id = id.delivery(client).await?;
     let delivery = client.get::<Delivery>(&format!("deliveries/{id}"), &[]).await?;
     let Delivery { summary, body, .. } = &*delivery;
-    let screen = invocation.screen;
     for (label, value) in [
         ("delivery", text(&summary.id)),
         ("source", text(&summary.source)),
@@ -275,8 +264,7 @@ async fn show(invocation: &Invocation, client: &Client, id: &Id) -> Result<Exit,
     }
     let mut whole = json!(delivery);
     whole["sent"] = json!(sent);
-    screen.value(&whole);
-    Ok(Exit::Done)
+    Ok(screen.done(&whole))
 }
 
 impl Job {

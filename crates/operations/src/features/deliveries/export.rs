@@ -11,7 +11,7 @@ use uuid::Uuid;
 use super::api::{Body, Delivery, DeliverySummary};
 use super::cli::Filters;
 use crate::api::Page;
-use crate::terminal::{Api, Client, Exit, Failure, Invocation, archived_days, print_stderr};
+use crate::terminal::{Client, Exit, Failure, archived_days, print_stderr};
 use hookgate_base::text::counted;
 
 /// How many deliveries are read at once.
@@ -29,12 +29,9 @@ pub(super) struct Export {
     /// The file to write to, instead of standard output
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
-    #[command(flatten)]
-    api: Api,
 }
 
-pub(super) async fn run(invocation: &Invocation, args: &Export) -> Result<Exit, Failure> {
-    let client = Client::connect(invocation, &args.api)?;
+pub(super) async fn run(client: &Client, args: &Export) -> Result<Exit, Failure> {
     let unwritten = |error: std::io::Error| Failure::no(format!("the deliveries cannot be written: {error}"));
     let mut out: Box<dyn std::io::Write + Send> = match &args.output {
         Some(file) => Box::new(std::io::BufWriter::new(std::fs::File::create(file).map_err(unwritten)?)),
@@ -54,7 +51,7 @@ pub(super) async fn run(invocation: &Invocation, args: &Export) -> Result<Exit, 
         query.extend(cursor.take().map(|cursor: String| ("cursor", cursor)));
         let page = client.get::<Page<DeliverySummary>>("deliveries", &query).await?;
         let ids = page.items.iter().map(|item| item.id);
-        let mut whole = stream::iter(ids).map(|id| whole(&client, id)).buffered(TOGETHER);
+        let mut whole = stream::iter(ids).map(|id| whole(client, id)).buffered(TOGETHER);
         while let Some(delivery) = whole.next().await {
             writeln!(out, "{}", delivery?).map_err(unwritten)?;
             count += 1;
@@ -68,7 +65,7 @@ pub(super) async fn run(invocation: &Invocation, args: &Export) -> Result<Exit, 
     if let Some(file) = &args.output {
         print_stderr(format!("{} in {}", counted(count, "delivery is", "deliveries are"), file.display()));
     }
-    archived_days::mention(&client, &filters).await;
+    archived_days::mention(client, &filters).await;
     Ok(Exit::Done)
 }
 

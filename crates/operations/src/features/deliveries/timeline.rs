@@ -1,7 +1,7 @@
 //! Builds the history of one delivery as a single list, oldest first. The entries include its arrival, duplicates,
 //! replays, attempts, dead jobs, and handlers' responses to the sender.
 
-use super::api::{Delivery, Moment, Occurrence};
+use super::api::{Attempt, Delivery, Moment, Occurrence};
 use crate::features::approval::sql::DecisionRow;
 use hookgate_store::sql::replays::ReplayRow;
 
@@ -20,18 +20,12 @@ pub(super) fn of(delivery: &Delivery, replays: Vec<ReplayRow>, holds: Vec<Decisi
         at,
         what: Occurrence::Replayed { run, by, handlers, forced },
     }));
-    for one in attempts {
-        let handler = one.handler.clone();
-        let event = one.event;
-        let run = one.run;
-        let attempt = one.attempt;
+    for one in attempts.iter().cloned() {
+        let Attempt { handler, event, run, attempt, outcome, status, error, started_at, ended_at, .. } = one;
         let started = Occurrence::AttemptStarted { handler: handler.clone(), event, run, attempt };
-        let outcome = one.outcome.clone();
-        let status = one.status;
-        let error = one.error.clone();
         let ended = Occurrence::AttemptEnded { handler, event, run, attempt, outcome, status, error };
-        moments.push(Moment { at: one.started_at, what: started });
-        moments.push(Moment { at: one.ended_at, what: ended });
+        moments.push(Moment { at: started_at, what: started });
+        moments.push(Moment { at: ended_at, what: ended });
     }
     for DecisionRow { handler, event, run, held_at, decision, decided_at, decided_by: by, reason } in holds {
         moments.push(Moment { at: held_at, what: Occurrence::Held { handler: handler.clone(), event, run } });

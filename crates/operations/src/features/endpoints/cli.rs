@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use super::api::{Effect, EndpointChanged, EndpointRequest, EndpointSecretRequest, EndpointShown, RotateUrlRequest};
 use super::import;
 use crate::terminal::format::{at_least_one, query, text, time};
-use crate::terminal::{Api, ApiResponse, Client, Exit, Failure, Invocation, Run, Screen, Table};
+use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, Invocation, Run, Screen, Table};
 use hookgate_store::endpoint::{EndpointName, EndpointState, Hidden};
 
 /// Give each customer an endpoint of a template
@@ -20,8 +20,6 @@ pub(super) enum Command {
     Import {
         /// One JSON object a line, such as {"name": "shopify.acme", "secret": "…"}; - is standard input
         file: PathBuf,
-        #[command(flatten)]
-        api: Api,
     },
     /// List endpoints by name
     List(List),
@@ -55,8 +53,6 @@ pub(super) struct One {
     /// The endpoint's name: TEMPLATE.ID
     #[arg(value_name = "ENDPOINT")]
     name: EndpointName,
-    #[command(flatten)]
-    api: Api,
 }
 
 #[derive(Debug, clap::Args)]
@@ -112,21 +108,17 @@ pub(super) struct List {
     /// Show all that match
     #[arg(long, conflicts_with = "limit")]
     all: bool,
-    #[command(flatten)]
-    api: Api,
 }
 
 impl Run for Command {
-    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let (one, action, body) = match self {
-            Self::Import { file, api } => return import::run(invocation, api, &read(file)?).await,
-            Self::List(list) => return list.run(invocation).await,
+    async fn run(self, Context { invocation, screen, client }: Context<'_>) -> Result<Exit, Failure> {
+        let (one, action, body) = match &self {
+            Self::Import { file } => return import::run(screen, client, &read(file)?).await,
+            Self::List(list) => return list.run(screen, client).await,
             Self::Show(one) => {
-                let client = Client::connect(invocation, &one.api)?;
                 let endpoint = client.get::<EndpointShown>(&format!("endpoints/{}", one.name), &[]).await?;
-                describe(invocation.screen, &endpoint);
-                invocation.screen.value(&endpoint);
-                return Ok(Exit::Done);
+                describe(screen, &endpoint);
+                return Ok(screen.done(&endpoint));
             }
             Self::Put(put) => (&put.one, None, json!(put.request(invocation)?)),
             Self::SetSecret { one, secret: args } => {
@@ -143,15 +135,14 @@ impl Run for Command {
             Self::Delete(one) => (one, Some("delete"), json!({})),
         };
         let path = action.map_or_else(|| "endpoints".to_owned(), |action| format!("endpoints/{}/{action}", one.name));
-        let changed = Client::connect(invocation, &one.api)?.post::<EndpointChanged>(&path, &body).await?;
-        invocation.screen.line(match changed.result {
+        let changed = client.post::<EndpointChanged>(&path, &body).await?;
+        screen.line(match changed.result {
             Effect::Created => "The endpoint is created.",
             Effect::Unchanged => "Nothing changed: the endpoint already was as you asked.",
             Effect::Changed | Effect::Unknown(_) => "The endpoint is changed.",
         });
-        describe(invocation.screen, &changed.endpoint);
-        invocation.screen.value(&changed);
-        Ok(Exit::Done)
+        describe(screen, &changed.endpoint);
+        Ok(screen.done(&changed))
     }
 }
 
@@ -189,7 +180,7 @@ impl SecretArgs {
 }
 
 impl List {
-    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
+    async fn run(&self, screen: Screen, client: &Client) -> Result<Exit, Failure> {
         let filters = query([
             ("template", self.template.clone()),
             ("tenant", self.tenant.clone()),
@@ -197,15 +188,12 @@ impl List {
             ("prefix", self.prefix.clone()),
         ]);
         let most = if self.all { usize::MAX } else { self.limit };
-        let client = Client::connect(invocation, &self.api)?;
         let (items, next) = client.list::<EndpointShown>("endpoints", &filters, most).await?;
-        let screen = invocation.screen;
         screen.table_or(&table(&items), "No endpoint matches. `hookgate endpoints put TEMPLATE.ID` creates one.");
         if next.is_some() {
             screen.line("There are more: narrow the list, or add --all.");
         }
-        screen.value(&json!({"items": items, "next": next}));
-        Ok(Exit::Done)
+        Ok(screen.done(&json!({"items": items, "next": next})))
     }
 }
 
@@ -221,17 +209,13 @@ fn read(file: &Path) -> Result<String, Failure> {
 }
 
 fn table(endpoints: &[ApiResponse<EndpointShown>]) -> Table {
-    let mut table = Table::new(["ENDPOINT", "TENANT", "STATE", "SECRETS", "CHANGED AT"]);
-    for one in endpoints {
-        table.row([
-            text(&one.name),
-            text(&one.tenant),
-            text(&one.state),
-            text(&one.secrets.len()),
-            time(one.changed_at),
-        ]);
-    }
-    table
+    Columns::of(endpoints)
+        .column("ENDPOINT", |one| text(&one.name))
+        .column("TENANT", |one| text(&one.tenant))
+        .column("STATE", |one| text(&one.state))
+        .column("SECRETS", |one| text(&one.secrets.len()))
+        .column("CHANGED AT", |one| time(one.changed_at))
+        .table()
 }
 
 /// Lines and not a table, which would cut the URL to the terminal's width.

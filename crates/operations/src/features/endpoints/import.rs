@@ -5,11 +5,9 @@ use serde_json::json;
 use super::api::{Effect, EndpointOutcome, EndpointRequest, EndpointsChanged, EndpointsRequest, MOST_AT_ONCE};
 use crate::api::LARGEST_BULK_BODY;
 use crate::terminal::format::text;
-use crate::terminal::{Api, Client, Exit, Failure, Invocation};
+use crate::terminal::{Client, Exit, Failure, Screen};
 
-pub(super) async fn run(invocation: &Invocation, api: &Api, content: &str) -> Result<Exit, Failure> {
-    let client = Client::connect(invocation, api)?;
-    let screen = invocation.screen;
+pub(super) async fn run(screen: Screen, client: &Client, content: &str) -> Result<Exit, Failure> {
     let numbered = (1_usize..).zip(content.trim_start_matches('\u{feff}').lines());
     let mut lines = numbered.filter(|(_, line)| !line.trim().is_empty()).peekable();
     let mut outcomes: Vec<(usize, serde_json::Value)> = Vec::new();

@@ -1,14 +1,11 @@
 //! `erase`: erases the content of deliveries, and shows the progress.
 
-use std::sync::Mutex;
-
 use super::api::{Erasure, ErasurePlan, ErasureRequest};
 use crate::api::confirmation::UNCONFIRMED;
 use crate::features::bulk::{self, BulkOperation, BulkState, Control};
 use crate::features::filter::ScopeArgs;
 use crate::terminal::format::{text, time};
-use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, Run, Table};
-use hookgate_base::lock::locked;
+use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, Run, Screen, Table};
 use hookgate_base::text::counted;
 
 /// Permanently erase the content of deliveries
@@ -36,54 +33,42 @@ pub(super) struct Args {
     /// The number of deliveries that you expect; required if more than 1,000 match
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..), conflicts_with = "plan")]
     count: Option<i64>,
-    #[command(flatten)]
-    api: Api,
 }
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
     /// List the newest erasures, with their progress
-    List(Api),
+    List,
     /// Stop an erasure; erased content is not restored
     Cancel {
         /// The erasure's number
         number: u32,
-        #[command(flatten)]
-        api: Api,
     },
 }
 
 impl Run for Args {
-    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        match &self.command {
-            None => self.erase(invocation).await,
-            Some(Command::List(api)) => bulk::list_command(invocation, api, table).await,
-            Some(Command::Cancel { number, api }) => {
-                bulk::control_command(invocation, api, *number, Control::Cancel, table).await
+    async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
+        match self.command {
+            None => self.erase(screen, client).await,
+            Some(Command::List) => bulk::list_command(screen, client, table).await,
+            Some(Command::Cancel { number }) => {
+                bulk::control_command(screen, client, number, Control::Cancel, table).await
             }
         }
     }
 }
 
 impl Args {
-    async fn erase(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let screen = invocation.screen;
-        let client = Client::connect(invocation, &self.api)?;
-        let request = ErasureRequest {
-            filter: self.scope.filter(),
-            unfinished: self.unfinished,
-            reason: self.reason.clone(),
-            plan: self.plan,
-            count: self.count,
-        };
-        if self.plan {
+    async fn erase(self, screen: Screen, client: &Client) -> Result<Exit, Failure> {
+        let Self { scope, unfinished, reason, plan, count, .. } = self;
+        let request = ErasureRequest { filter: scope.filter(), unfinished, reason, plan, count };
+        if plan {
             let plan = client.post::<ErasurePlan>(Erasure::PATH, &request).await?;
             screen.line(summary(&plan, &request));
-            screen.value(&plan);
-            return Ok(Exit::Done);
+            return Ok(screen.done(&plan));
         }
         let erasure = client.post::<Erasure>(Erasure::PATH, &request).await?;
-        let erasure = watch(invocation, &client, erasure, self.unfinished).await?;
+        let erasure = watch(screen, client, erasure, unfinished).await?;
         screen.value(&erasure);
         Ok(erasure.exit())
     }
@@ -91,19 +76,18 @@ impl Args {
 
 /// Says how an erasure goes on, until it has stopped running.
 pub(in crate::features) async fn watch(
-    invocation: &Invocation,
+    screen: Screen,
     client: &Client,
     erasure: ApiResponse<Erasure>,
     unfinished: bool,
 ) -> Result<ApiResponse<Erasure>, Failure> {
-    let screen = invocation.screen;
     screen.line(format!("Erasure {} continues in the gateway if this command exits.", erasure.id));
     if let Some(caveat) = &erasure.caveat {
         screen.line(format!("{}.", text(caveat)));
     }
-    let said = Mutex::new(None);
+    let mut said = None;
     bulk::until_stopped(client, erasure, |erasure| {
-        let before = std::mem::replace(&mut *locked(&said), erasure.waits_for.clone());
+        let before = std::mem::replace(&mut said, erasure.waits_for.clone());
         if let Some(what) = erasure.waits_for.as_ref().filter(|what| before.as_ref() != Some(what)) {
             screen.line(format!("It waits for {}.", text(what)));
         }

@@ -88,21 +88,18 @@ async fn start(pool: &PgPool, scope: &Scope, new: &NewErasure<'_>) -> sqlx::Resu
 
 /// Works on the running erasures until the future is dropped.
 pub async fn run(pool: PgPool, keys: Arc<DataKeys>, buckets: Buckets, lookout: Lookout) {
-    let pool = &pool;
-    let keys = &*keys;
-    let buckets = &buckets;
-    let advance = |running: RunningErasure| async move { advance(pool, keys, buckets, &running).await };
-    bulk::run::<Erasure, _, _>(pool, sql::RUNNING, (&lookout, &[Sign::Erasures]), TICK, advance).await;
+    let advance = |running| advance(&pool, &keys, &buckets, running);
+    bulk::run::<Erasure, _, _>(&pool, sql::RUNNING, (&lookout, &[Sign::Erasures]), TICK, advance).await;
 }
 
 /// Erases the next batch of deliveries. If no deliveries remain, cleans the buckets, and then finishes the erasure.
 /// Returns whether the next step can follow at once.
-async fn advance(pool: &PgPool, keys: &DataKeys, buckets: &Buckets, running: &RunningErasure) -> sqlx::Result<bool> {
+async fn advance(pool: &PgPool, keys: &DataKeys, buckets: &Buckets, running: RunningErasure) -> sqlx::Result<bool> {
     let range = Range { after: running.cursor, last: running.scope.last };
     let next = || search(pool, keys, &running.scope, (range, BATCH), Instant::now() + READING);
     let Some(mut found) = next().await? else { return Ok(true) };
     if found.is_last() {
-        let (why, goes_on) = match buckets.clean(pool, keys, running).await? {
+        let (why, goes_on) = match buckets.clean(pool, keys, &running).await? {
             Cleaning::Done => (None, true),
             Cleaning::Going(why) => (Some(why), true),
             Cleaning::Waiting(why) => (Some(why), false),
@@ -115,7 +112,7 @@ async fn advance(pool: &PgPool, keys: &DataKeys, buckets: &Buckets, running: &Ru
         // Since the first search, a request may have moved from the bucket log into the database.
         let Some(again) = next().await? else { return Ok(true) };
         if again.is_last() {
-            return finish(pool, keys, running).await.map(|()| true);
+            return finish(pool, keys, &running).await.map(|()| true);
         }
         found = again;
     }
@@ -124,7 +121,7 @@ async fn advance(pool: &PgPool, keys: &DataKeys, buckets: &Buckets, running: &Ru
     }
     // The keys of handlers are needed to find their lanes.
     stored_keys::read(pool, keys, &found.families.ids()).await?;
-    erase_batch(pool, running, &found).await.map(|()| true)
+    erase_batch(pool, &running, &found).await.map(|()| true)
 }
 
 /// The next deliveries that match an erasure's filter.

@@ -11,7 +11,7 @@ use uuid::Uuid;
 use crate::features::deliveries::api::{Delivery, DeliverySummary, JobState, LaneStop};
 use crate::terminal::client::refuse_unknown_source;
 use crate::terminal::format::{ago, query, text, time};
-use crate::terminal::{Api, Client, Columns, Exit, Failure, Invocation, Run, Table};
+use crate::terminal::{Columns, Context, Exit, Failure, Run, Table};
 use hookgate_config::parse_duration;
 use hookgate_store::sql::search::Stamp;
 
@@ -41,13 +41,10 @@ pub(super) struct Args {
     /// How many deliveries to show, newest first
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
-    #[command(flatten)]
-    api: Api,
 }
 
 impl Run for Args {
-    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let client = Client::connect(invocation, &self.api)?;
+    async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
         let mut ids = BTreeSet::new();
         let mut more = false;
         for (name, value) in [("retrying", "true"), ("state", "dead")] {
@@ -63,16 +60,14 @@ impl Run for Args {
             more |= next.is_some();
         }
         if ids.is_empty() {
-            refuse_unknown_source(&client, self.source.as_deref()).await?;
+            refuse_unknown_source(client, self.source.as_deref()).await?;
         }
         more |= ids.len() > self.limit as usize;
         // Ids begin with the arrival time, so the highest are the newest.
         let newest = ids.into_iter().rev().take(self.limit as usize);
-        let client = &client;
         let read = |id| async move { client.get::<Delivery>(&format!("deliveries/{id}"), &[]).await };
         let found: Vec<_> = stream::iter(newest).map(read).buffered(TOGETHER).try_collect().await?;
         let items: Vec<_> = found.iter().flat_map(|delivery| failing_jobs(delivery)).collect();
-        let screen = invocation.screen;
         if items.is_empty() {
             screen.line("No matching failures.");
         } else {
@@ -91,8 +86,7 @@ impl Run for Args {
         if more {
             screen.line("There are more: --limit N shows them.");
         }
-        screen.value(&json!({"items": items, "more": more}));
-        Ok(Exit::Done)
+        Ok(screen.done(&json!({"items": items, "more": more})))
     }
 }
 

@@ -5,7 +5,7 @@ use super::api::{
 };
 use crate::attention::replaying_dropped;
 use crate::terminal::format::text;
-use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, JobCount, Run, Table};
+use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, JobCount, Run, Table, print_list};
 use hookgate_base::text::counted;
 use hookgate_config::Name;
 
@@ -14,7 +14,7 @@ use hookgate_config::Name;
 #[command(name = "handlers")]
 pub(crate) enum Command {
     /// List the handlers with their sources, pauses and workers
-    List(Api),
+    List,
     /// Retire a handler: it gets no more events, and its queued jobs are cancelled
     #[command(
         after_help = "Remove the handler from the program and its configuration first. If a gateway with the same or \
@@ -28,8 +28,6 @@ pub(crate) enum Command {
         yes: bool,
         #[command(flatten)]
         count: JobCount,
-        #[command(flatten)]
-        api: Api,
     },
     /// Move a handler's queued and dead jobs to another handler, for example after a rename
     Redrive {
@@ -43,8 +41,6 @@ pub(crate) enum Command {
         dry_run: bool,
         #[command(flatten)]
         count: JobCount,
-        #[command(flatten)]
-        api: Api,
     },
     /// Run or dismiss the events that missed a handler while another file was in force
     CatchUp {
@@ -59,24 +55,20 @@ pub(crate) enum Command {
         /// Only show the events
         #[arg(long)]
         dry_run: bool,
-        #[command(flatten)]
-        api: Api,
     },
 }
 
 impl Run for Command {
-    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let screen = invocation.screen;
+    async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
         match self {
-            Command::List(api) => invocation.print_list(api, "handlers", table).await?,
-            Command::Retire { name, yes, count, api } => {
-                let client = Client::connect(invocation, api)?;
-                if !yes && is_served(&client, name).await? {
+            Command::List => print_list(screen, client, "handlers", table).await?,
+            Command::Retire { name, yes, count } => {
+                if !yes && is_served(client, &name).await? {
                     let text = format!("{} is served by a worker, and would get no more events", name.as_str());
                     return Err(Failure::usage(text).advise("remove it from the program first, or add --yes"));
                 }
                 let path = format!("handlers/{}/retire", name.as_str());
-                let request = |count| RetireRequest { force: *yes, count };
+                let request = |count| RetireRequest { force: yes, count };
                 let mut done = Retirement::clone(&*client.post(&path, &request(count.expected())).await?);
                 while done.more {
                     let next = client.post::<Retirement>(&path, &request(None)).await?;
@@ -86,10 +78,9 @@ impl Run for Command {
                 screen.line(format!("{name} is retired: {} of its jobs are cancelled.", done.cancelled));
                 screen.value(&done);
             }
-            Command::Redrive { old, to, dry_run, count, api } => {
-                let client = Client::connect(invocation, api)?;
+            Command::Redrive { old, to, dry_run, count } => {
                 let path = format!("handlers/{old}/redrive");
-                let request = |count| RedriveRequest { to: to.to_string(), dry_run: *dry_run, count };
+                let request = |count| RedriveRequest { to: to.to_string(), dry_run, count };
                 let mut done = Handover::clone(&*client.post(&path, &request(count.expected())).await?);
                 // Moving all jobs may take several requests. Add up `moved` and `made` from their responses. Don't add up
                 // `left`, the number of jobs that can't be moved: every later response counts those jobs again.
@@ -100,18 +91,15 @@ impl Run for Command {
                 screen.line(moved(&done));
                 screen.value(&done);
             }
-            Command::CatchUp { name, dismiss, yes, dry_run, api } => {
-                let client = Client::connect(invocation, api)?;
+            Command::CatchUp { name, dismiss, yes, dry_run } => {
                 let path = format!("handlers/{name}/catch-up");
-                let request = CatchUpRequest { dismiss: *dismiss, force: *yes, dry_run: *dry_run };
+                let request = CatchUpRequest { dismiss, force: yes, dry_run };
                 let mut done = CaughtUp::clone(&*client.post(&path, &request).await?);
                 while done.more {
                     let next = CaughtUp::clone(&*client.post(&path, &request).await?);
                     done = CaughtUp { queued: done.queued + next.queued, gone: done.gone + next.gone, ..next };
                 }
-                for line in caught_up(&done) {
-                    screen.line(line);
-                }
+                screen.lines(&caught_up(&done));
                 screen.value(&done);
                 if done.left > 0 && !dry_run {
                     return Ok(Exit::No);

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::api::{SetAsideObject, SetAsideResult, SetAsideSelection};
 use crate::attention::backlog;
 use crate::terminal::format::{text, time};
-use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, Run, Table};
+use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, Run, Screen, Table};
 use hookgate_base::text::counted;
 use hookgate_receive::intake::Report;
 
@@ -20,8 +20,6 @@ const LISTED: usize = 200;
 pub(super) struct Args {
     #[command(subcommand)]
     command: Option<Command>,
-    #[command(flatten)]
-    api: Api,
 }
 
 #[derive(Debug, clap::Subcommand)]
@@ -40,25 +38,21 @@ struct Selection {
     /// Take all that are set aside
     #[arg(long)]
     all: bool,
-    #[command(flatten)]
-    api: Api,
 }
 
 impl Run for Args {
-    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        match &self.command {
-            None => show(invocation, &self.api).await,
-            Some(Command::Retry(selection)) => act(invocation, selection, "retry", "back in the log").await,
-            Some(Command::Discard(selection)) => act(invocation, selection, "discard", "deleted").await,
+    async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
+        match self.command {
+            None => show(screen, client).await,
+            Some(Command::Retry(selection)) => act(screen, client, selection, "retry", "back in the log").await,
+            Some(Command::Discard(selection)) => act(screen, client, selection, "discard", "deleted").await,
         }
     }
 }
 
-async fn show(invocation: &Invocation, api: &Api) -> Result<Exit, Failure> {
-    let screen = invocation.screen;
-    let client = Client::connect(invocation, api)?;
+async fn show(screen: Screen, client: &Client) -> Result<Exit, Failure> {
     let report = client.get::<Report>("intake", &[]).await?;
-    summary(&report).into_iter().for_each(|line| screen.line(line));
+    screen.lines(&summary(&report));
     let can_list = report.bucket.as_ref().is_some_and(|bucket| bucket.fault.is_none()) && report.status.set_aside > 0;
     let (objects, next) = match can_list {
         true => client.list::<SetAsideObject>("intake/set-aside", &[], LISTED).await?,
@@ -77,8 +71,7 @@ async fn show(invocation: &Invocation, api: &Api) -> Result<Exit, Failure> {
     }
     let mut value = json!(report);
     value["set_aside_objects"] = json!(objects);
-    screen.value(&value);
-    Ok(Exit::Done)
+    Ok(screen.done(&value))
 }
 
 /// The state of the log, a sentence a line.
@@ -130,10 +123,8 @@ fn table(objects: &[ApiResponse<SetAsideObject>]) -> Table {
         .table()
 }
 
-async fn act(invocation: &Invocation, selection: &Selection, verb: &str, done: &str) -> Result<Exit, Failure> {
-    let screen = invocation.screen;
-    let client = Client::connect(invocation, &selection.api)?;
-    let asked = SetAsideSelection { objects: selection.objects.clone(), all: selection.all };
+async fn act(screen: Screen, client: &Client, selection: Selection, verb: &str, done: &str) -> Result<Exit, Failure> {
+    let asked = SetAsideSelection { objects: selection.objects, all: selection.all };
     let result = client.post::<SetAsideResult>(&format!("intake/set-aside/{verb}"), &asked).await?;
     if result.done.is_empty() && result.left.is_empty() {
         screen.line("Nothing is set aside.");

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::api::{CancelRequest, CancelResult, QueuedJob, QueuedState};
 use crate::terminal::format::{query, text};
-use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Id, Invocation, JobCount, Run, Table};
+use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, Id, JobCount, Run, Screen, Table};
 use hookgate_base::text::counted;
 use hookgate_config::Name;
 use hookgate_config::internal::*;
@@ -42,8 +42,6 @@ pub(crate) struct List {
     /// How many jobs to show
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
-    #[command(flatten)]
-    api: Api,
 }
 
 #[derive(Debug, clap::Args)]
@@ -76,8 +74,6 @@ pub(crate) struct Cancel {
     yes: bool,
     #[command(flatten)]
     count: JobCount,
-    #[command(flatten)]
-    api: Api,
 }
 
 #[derive(Debug, clap::Args)]
@@ -98,37 +94,34 @@ struct Which {
 }
 
 impl Run for Command {
-    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
+    async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
         match self {
-            Command::List(args) => list(invocation, args).await,
-            Command::Cancel(args) => cancel(invocation, args).await,
+            Command::List(args) => list(screen, client, args).await,
+            Command::Cancel(args) => cancel(screen, client, args).await,
         }
     }
 }
 
-async fn list(invocation: &Invocation, args: &List) -> Result<Exit, Failure> {
-    let client = Client::connect(invocation, &args.api)?;
+async fn list(screen: Screen, client: &Client, args: List) -> Result<Exit, Failure> {
     let filters = query([
-        ("state", args.state.clone()),
+        ("state", args.state),
         ("handler", args.handler.as_ref().map(Name::to_string)),
         ("source", args.source.as_ref().map(Name::to_string)),
-        ("tenant", args.tenant.clone()),
-        ("lane", args.lane.clone()),
-        ("due", args.due.clone()),
+        ("tenant", args.tenant),
+        ("lane", args.lane),
+        ("due", args.due),
     ]);
     let (items, next) = client.list("jobs", &filters, args.limit as usize).await?;
-    invocation.screen.table(&table(&items));
+    screen.table(&table(&items));
     if next.is_some() {
-        invocation.screen.line(format!("\nThere may be more than these {}: --limit N shows them.", items.len()));
+        screen.line(format!("\nThere may be more than these {}: --limit N shows them.", items.len()));
     }
-    invocation.screen.value(&json!({"items": items, "more": next.is_some()}));
-    Ok(Exit::Done)
+    Ok(screen.done(&json!({"items": items, "more": next.is_some()})))
 }
 
-async fn cancel(invocation: &Invocation, args: &Cancel) -> Result<Exit, Failure> {
-    let client = Client::connect(invocation, &args.api)?;
+async fn cancel(screen: Screen, client: &Client, args: Cancel) -> Result<Exit, Failure> {
     let delivery = match &args.which.delivery {
-        Some(id) => Some(id.delivery(&client).await?),
+        Some(id) => Some(id.delivery(client).await?),
         None => None,
     };
     let number = |number: Option<u32>| number.map(|number| i32::try_from(number).unwrap_or(i32::MAX));
@@ -138,11 +131,11 @@ async fn cancel(invocation: &Invocation, args: &Cancel) -> Result<Exit, Failure>
         run: number(args.run),
         handler: args.which.handler.as_ref().map(Name::to_string),
         source: args.which.source.as_ref().map(Name::to_string),
-        tenant: args.which.tenant.clone(),
+        tenant: args.which.tenant,
         running: args.running,
         dry_run: !args.yes,
         count: args.count.expected(),
-        reason: args.reason.clone(),
+        reason: args.reason,
     };
     let mut done = CancelResult::clone(&*client.post("jobs/cancel", &request).await?);
     request.count = None;
@@ -162,9 +155,8 @@ async fn cancel(invocation: &Invocation, args: &Cancel) -> Result<Exit, Failure>
     if done.running > 0 {
         line += &format!(" {} still running or waiting for a batch: --running cancels them too.", done.running);
     }
-    invocation.screen.line(line);
-    invocation.screen.value(&done);
-    Ok(Exit::Done)
+    screen.line(line);
+    Ok(screen.done(&done))
 }
 
 fn table(items: &[ApiResponse<QueuedJob>]) -> Table {

@@ -6,7 +6,7 @@ use serde_json::json;
 use super::LaneAction;
 use super::api::{Lane, LaneChange, LaneRequest};
 use crate::terminal::format::{query, text};
-use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, JobCount, Run, Table};
+use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, JobCount, Run, Screen, Table};
 use hookgate_base::text::counted;
 
 /// See which lanes are blocked, and let them continue
@@ -56,16 +56,12 @@ pub(crate) struct List {
     /// How many lanes to show at most
     #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..=1000))]
     limit: u16,
-    #[command(flatten)]
-    api: Api,
 }
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct LaneArgs {
     /// The lane's id, as `list` shows it
     id: LaneId,
-    #[command(flatten)]
-    api: Api,
 }
 
 /// A lane's id. Only hexadecimal digits are accepted, so the id is safe to put into a URL path.
@@ -84,15 +80,13 @@ impl std::str::FromStr for LaneId {
 }
 
 impl Run for Command {
-    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let screen = invocation.screen;
-        let (action, LaneArgs { id, api }, count) = match self {
-            Command::List(args) => return list(invocation, args).await,
-            Command::Show(LaneArgs { id, api }) => {
-                let lane = Client::connect(invocation, api)?.get::<Lane>(&format!("lanes/{}", id.0), &[]).await?;
-                details(&lane).iter().for_each(|line| screen.line(line));
-                screen.value(&lane);
-                return Ok(Exit::Done);
+    async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
+        let (action, LaneArgs { id }, count) = match self {
+            Command::List(args) => return list(screen, client, args).await,
+            Command::Show(LaneArgs { id }) => {
+                let lane = client.get::<Lane>(&format!("lanes/{}", id.0), &[]).await?;
+                screen.lines(&details(&lane));
+                return Ok(screen.done(&lane));
             }
             Command::Pause(one) => (LaneAction::Pause, one, None),
             Command::Resume(one) => (LaneAction::Resume, one, None),
@@ -100,27 +94,18 @@ impl Run for Command {
             Command::Cancel { one, count } => (LaneAction::Cancel, one, count.expected()),
         };
         let path = format!("lanes/{}/{}", id.0, action.as_str());
-        let done = Client::connect(invocation, api)?.post::<LaneChange>(&path, &LaneRequest { count }).await?;
+        let done = client.post::<LaneChange>(&path, &LaneRequest { count }).await?;
         screen.line(result_line(action, &done));
-        screen.value(&done);
-        Ok(Exit::Done)
+        Ok(screen.done(&done))
     }
 }
 
-async fn list(invocation: &Invocation, args: &List) -> Result<Exit, Failure> {
-    let client = Client::connect(invocation, &args.api)?;
-    let filters = [
-        ("state", &args.state),
-        ("handler", &args.handler),
-        ("source", &args.source),
-        ("tenant", &args.tenant),
-        ("key", &args.key),
-    ];
-    let filters = query(filters.map(|(name, value)| (name, value.clone())));
-    let (items, cursor) = client.list("lanes", &filters, args.limit.into()).await?;
-    invocation.screen.table(&table(&items));
-    invocation.screen.value(&json!({ "items": items, "next": cursor }));
-    Ok(Exit::Done)
+async fn list(screen: Screen, client: &Client, args: List) -> Result<Exit, Failure> {
+    let List { state, handler, source, tenant, key, limit } = args;
+    let filters = query([("state", state), ("handler", handler), ("source", source), ("tenant", tenant), ("key", key)]);
+    let (items, cursor) = client.list("lanes", &filters, limit.into()).await?;
+    screen.table(&table(&items));
+    Ok(screen.done(&json!({ "items": items, "next": cursor })))
 }
 
 fn result_line(action: LaneAction, LaneChange { left, uncertain, lane }: &LaneChange) -> String {

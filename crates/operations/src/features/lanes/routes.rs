@@ -90,10 +90,8 @@ async fn act(
 fn explain(error: LaneError) -> ApiError {
     match error {
         LaneError::NotFound => ApiError::NotFound(NO_LANE),
-        LaneError::Halted | LaneError::Running | LaneError::HeadIsDead | LaneError::Escaped(_) | LaneError::Empty => {
-            ApiError::Conflict(error.to_string())
-        }
         LaneError::Database(error) => error.into(),
+        conflict => ApiError::Conflict(conflict.to_string()),
     }
 }
 

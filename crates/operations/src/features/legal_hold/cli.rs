@@ -5,7 +5,7 @@ use serde_json::json;
 use super::api::{LegalHold, LegalHoldRequest, NewLegalHold};
 use crate::features::filter::ScopeArgs;
 use crate::terminal::format::{text, time};
-use crate::terminal::{Api, Client, Exit, Failure, Invocation, Run, Table};
+use crate::terminal::{Context, Exit, Failure, Run, Table};
 use hookgate_base::text::counted;
 
 /// Protect deliveries from expiry and erasure
@@ -15,13 +15,11 @@ pub(super) enum Command {
     /// Keep matching deliveries, including future ones, until the hold is released
     Add(Box<Add>),
     /// List the legal holds, newest first
-    List(Api),
+    List,
     /// End a legal hold: retention and erasures apply to its deliveries again
     Release {
         /// The hold's number
         number: u32,
-        #[command(flatten)]
-        api: Api,
     },
 }
 
@@ -32,33 +30,28 @@ pub(super) struct Add {
     /// Why the deliveries must be kept, such as the number of a case
     #[arg(long, value_name = "TEXT")]
     reason: String,
-    #[command(flatten)]
-    api: Api,
 }
 
 impl Run for Command {
-    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let screen = invocation.screen;
+    async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
         match self {
             Command::Add(add) => {
-                let request = LegalHoldRequest { filter: add.scope.filter(), reason: Some(add.reason.clone()) };
-                let added =
-                    Client::connect(invocation, &add.api)?.post::<NewLegalHold>("legal-holds", &request).await?;
+                let request = LegalHoldRequest { filter: add.scope.filter(), reason: Some(add.reason) };
+                let added = client.post::<NewLegalHold>("legal-holds", &request).await?;
                 screen.table(&table([&added.hold]));
                 if let Some(counts) = added.deliveries.zip(added.refusals) {
                     screen.line(protected(counts));
                 }
                 screen.value(&added);
             }
-            Command::List(api) => {
-                let client = Client::connect(invocation, api)?;
+            Command::List => {
                 let (items, next) = client.list::<LegalHold>("legal-holds", &[], usize::MAX).await?;
                 screen.table(&table(items.iter().map(|hold| &**hold)));
                 screen.value(&json!({"items": items, "next": next}));
             }
-            Command::Release { number, api } => {
+            Command::Release { number } => {
                 let path = format!("legal-holds/{number}/release");
-                let hold = Client::connect(invocation, api)?.post::<LegalHold>(&path, &()).await?;
+                let hold = client.post::<LegalHold>(&path, &()).await?;
                 screen.table(&table([&*hold]));
                 screen.value(&hold);
             }

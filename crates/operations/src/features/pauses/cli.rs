@@ -2,7 +2,7 @@
 
 use super::api::{PauseChange, PauseRequest};
 use crate::terminal::format::text;
-use crate::terminal::{Api, ApiResponse, Client, Exit, Failure, Invocation, Run, Table};
+use crate::terminal::{ApiResponse, Context, Exit, Failure, Run, Screen, Table};
 use hookgate_config::Name;
 use hookgate_config::internal::*;
 use hookgate_store::sql::pauses::{PauseKind, PauseRow};
@@ -21,8 +21,6 @@ pub(crate) struct Pause {
     /// The reason, shown with the pause
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
-    #[command(flatten)]
-    api: Api,
 }
 
 /// Let paused handlers start again
@@ -34,8 +32,6 @@ pub(crate) struct Pause {
 pub(crate) struct Resume {
     #[command(flatten)]
     what: Target,
-    #[command(flatten)]
-    api: Api,
 }
 
 #[derive(Debug, clap::Args)]
@@ -81,31 +77,29 @@ impl Target {
 }
 
 impl Run for Pause {
-    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let request = self.what.request(self.reason.clone());
-        let done = Client::connect(invocation, &self.api)?.post::<PauseChange>("pause", &request).await?;
+    async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
+        let request = self.what.request(self.reason);
+        let done = client.post::<PauseChange>("pause", &request).await?;
         let what = if done.changed { "is paused" } else { "was paused already" };
-        print_result(invocation, &format!("{} {what}.", self.what.subject()), &done);
+        print_result(screen, &format!("{} {what}.", self.what.subject()), &done);
         Ok(Exit::Done)
     }
 }
 
 impl Run for Resume {
-    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let done =
-            Client::connect(invocation, &self.api)?.post::<PauseChange>("resume", &self.what.request(None)).await?;
+    async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
+        let done = client.post::<PauseChange>("resume", &self.what.request(None)).await?;
         let what = match done.changed {
             true if self.what.all && !done.pauses.is_empty() => "is resumed, except what has a pause of its own",
             true => "is resumed",
             false => "was not paused",
         };
-        print_result(invocation, &format!("{} {what}.", self.what.subject()), &done);
+        print_result(screen, &format!("{} {what}.", self.what.subject()), &done);
         Ok(Exit::Done)
     }
 }
 
-fn print_result(invocation: &Invocation, sentence: &str, done: &ApiResponse<PauseChange>) {
-    let screen = invocation.screen;
+fn print_result(screen: Screen, sentence: &str, done: &ApiResponse<PauseChange>) {
     screen.line(sentence);
     if done.pauses.is_empty() {
         screen.line("Nothing is paused now.");

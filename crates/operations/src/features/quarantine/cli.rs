@@ -12,7 +12,7 @@ use super::api::{
 };
 use crate::terminal::client::refuse_unknown_source;
 use crate::terminal::format::{ago, query, text, time};
-use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, Run, Table};
+use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, Run, Screen, Table};
 use hookgate_config::parse_duration;
 use hookgate_receive::refusal_log::Refusal;
 use hookgate_receive::strays::StrayPath;
@@ -31,8 +31,6 @@ pub(super) struct Args {
     /// How many refusals to show, newest first
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=200))]
     limit: u32,
-    #[command(flatten)]
-    api: Api,
 }
 
 #[derive(Debug, clap::Subcommand)]
@@ -43,8 +41,6 @@ enum Command {
     Show {
         /// The id of the refused request
         id: Uuid,
-        #[command(flatten)]
-        api: Api,
     },
     /// Verify refused requests again, and record those that are accepted now
     Release(Release),
@@ -74,8 +70,6 @@ struct List {
     /// How many requests to show
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
-    #[command(flatten)]
-    api: Api,
 }
 
 #[derive(Debug, clap::Args)]
@@ -92,8 +86,6 @@ struct Release {
     /// The number of requests that you expect; required if more than 1,000 match
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..))]
     count: Option<i64>,
-    #[command(flatten)]
-    api: Api,
 }
 
 impl FilterArgs {
@@ -110,20 +102,18 @@ impl FilterArgs {
 }
 
 impl Run for Args {
-    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        match &self.command {
-            None => recent(invocation, self).await,
-            Some(Command::List(args)) => list(invocation, args).await,
-            Some(Command::Show { id, api }) => show(invocation, &Client::connect(invocation, api)?, *id).await,
-            Some(Command::Release(args)) => release(invocation, args).await,
+    async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
+        match self.command {
+            None => recent(screen, client, self.limit).await,
+            Some(Command::List(args)) => list(screen, client, &args).await,
+            Some(Command::Show { id }) => show(screen, client, id).await,
+            Some(Command::Release(args)) => release(screen, client, &args).await,
         }
     }
 }
 
-async fn recent(invocation: &Invocation, args: &Args) -> Result<Exit, Failure> {
-    let client = Client::connect(invocation, &args.api)?;
-    let recent = client.get::<RecentRefusals>("refusals", &[("limit", args.limit.to_string())]).await?;
-    let screen = invocation.screen;
+async fn recent(screen: Screen, client: &Client, limit: u32) -> Result<Exit, Failure> {
+    let recent = client.get::<RecentRefusals>("refusals", &[("limit", limit.to_string())]).await?;
     if recent.items.is_empty() && recent.paths.is_empty() {
         screen.line("This gateway has refused nothing since it started.");
     }
@@ -147,8 +137,7 @@ async fn recent(invocation: &Invocation, args: &Args) -> Result<Exit, Failure> {
             "\nThe right path is /in/SOURCE, and then its `url_key` if it has one. *** hides what may be a secret.",
         );
     }
-    screen.value(&recent);
-    Ok(Exit::Done)
+    Ok(screen.done(&recent))
 }
 
 fn paths_table(paths: &[StrayPath]) -> Table {
@@ -169,14 +158,12 @@ fn table(items: &[Refusal]) -> Table {
     table
 }
 
-async fn list(invocation: &Invocation, args: &List) -> Result<Exit, Failure> {
-    let client = Client::connect(invocation, &args.api)?;
+async fn list(screen: Screen, client: &Client, args: &List) -> Result<Exit, Failure> {
     let RefusalFilter { source, tenant, reason, after, .. } = args.filter.filter();
     let filters = query([("source", source), ("tenant", tenant), ("reason", reason), ("after", after)]);
     let (items, next) = client.list::<RefusalSummary>("refusals/kept", &filters, args.limit as usize).await?;
-    let screen = invocation.screen;
     if items.is_empty() {
-        refuse_unknown_source(&client, args.filter.source.as_deref()).await?;
+        refuse_unknown_source(client, args.filter.source.as_deref()).await?;
         screen.line("No stored refused request matches.");
     } else {
         screen.table(&kept_table(&items));
@@ -185,8 +172,7 @@ async fn list(invocation: &Invocation, args: &List) -> Result<Exit, Failure> {
     if next.is_some() {
         screen.line(format!("There are more than these {}: --limit N shows them.", items.len()));
     }
-    screen.value(&json!({"items": items, "more": next.is_some()}));
-    Ok(Exit::Done)
+    Ok(screen.done(&json!({"items": items, "more": next.is_some()})))
 }
 
 pub(crate) fn kept_table(items: &[ApiResponse<RefusalSummary>]) -> Table {
@@ -200,10 +186,9 @@ pub(crate) fn kept_table(items: &[ApiResponse<RefusalSummary>]) -> Table {
         .table()
 }
 
-async fn show(invocation: &Invocation, client: &Client, id: Uuid) -> Result<Exit, Failure> {
+async fn show(screen: Screen, client: &Client, id: Uuid) -> Result<Exit, Failure> {
     let refusal = client.get::<KeptRefusal>(&format!("refusals/{id}"), &[]).await?;
     let summary = &refusal.summary;
-    let screen = invocation.screen;
     for (label, value) in [
         ("refusal", text(&summary.id)),
         ("source", text(&summary.source)),
@@ -219,12 +204,9 @@ async fn show(invocation: &Invocation, client: &Client, id: Uuid) -> Result<Exit
         screen.line("\nThis handshake was answered. The provider needs its content to finish the set-up:");
         screen.line(text(&refusal.body.preview));
     } else {
-        for line in explained(refusal.explanation.as_ref(), id) {
-            screen.line(line);
-        }
+        screen.lines(&explained(refusal.explanation.as_ref(), id));
     }
-    screen.value(&refusal);
-    Ok(Exit::Done)
+    Ok(screen.done(&refusal))
 }
 
 /// Formats whether the gateway would accept the request now, in the same wording as `hookgate explain`.
@@ -252,8 +234,7 @@ fn explained(explanation: Option<&Explanation>, id: Uuid) -> Vec<String> {
     lines
 }
 
-async fn release(invocation: &Invocation, args: &Release) -> Result<Exit, Failure> {
-    let client = Client::connect(invocation, &args.api)?;
+async fn release(screen: Screen, client: &Client, args: &Release) -> Result<Exit, Failure> {
     let filter = RefusalFilter { ids: (!args.ids.is_empty()).then(|| args.ids.clone()), ..args.filter.filter() };
     let mut request = ReleaseRequest { filter, count: args.count, cursor: None };
     let mut items = Vec::new();
@@ -267,7 +248,6 @@ async fn release(invocation: &Invocation, args: &Release) -> Result<Exit, Failur
         }
     }
     let refused: Vec<_> = items.iter().filter(|item| item.status == ReleaseStatus::Refused).collect();
-    let screen = invocation.screen;
     screen.line(format!("{} released, {} still refused.", items.len() - refused.len(), refused.len()));
     if !refused.is_empty() {
         let mut table = Table::new(["REFUSAL", "REASON"]);

@@ -1,7 +1,7 @@
 //! `reload`: asks a running gateway to reload its configuration.
 
 use super::api::{ReloadRequest, Reloaded};
-use crate::terminal::{Api, Client, Exit, Failure, Invocation, Run};
+use crate::terminal::{Context, Exit, Failure, Run};
 
 /// Reload a running gateway's configuration and secrets
 #[derive(Debug, clap::Parser)]
@@ -18,25 +18,23 @@ pub(crate) struct Args {
     /// Also apply changes that turn senders away or open the operator API
     #[arg(long)]
     yes: bool,
-    #[command(flatten)]
-    api: Api,
 }
 
 impl Run for Args {
-    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
+    async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
         let request = ReloadRequest { force: self.force, yes: self.yes };
-        let done = Client::connect(invocation, &self.api)?.post::<Reloaded>("reload", &request).await?;
+        let done = client.post::<Reloaded>("reload", &request).await?;
         if done.changes.is_empty() {
-            invocation.screen.line(if self.force { "The file had not changed." } else { "Nothing had changed." });
+            screen.line(if self.force { "The file had not changed." } else { "Nothing had changed." });
         }
-        done.changes.iter().for_each(|line| invocation.screen.line(line));
+        screen.lines(&done.changes);
         for warning in &done.warnings {
-            invocation.screen.line(format!("warning: {warning}"));
+            screen.line(format!("warning: {warning}"));
         }
         if self.force && done.in_force {
-            invocation.screen.line("The file is in force.");
+            screen.line("The file is in force.");
         }
-        invocation.screen.value(&done);
+        screen.value(&done);
         Ok(if done.routed_otherwise { Exit::No } else { Exit::Done })
     }
 }

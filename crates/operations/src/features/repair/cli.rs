@@ -10,7 +10,7 @@ use super::api::{DismissRequest, Dismissed, MissingEvent, Moment, Repair, Repair
 use super::words::{self, second};
 use crate::api::Page;
 use crate::terminal::format::{query, text};
-use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, Run, Screen, Table, print_stderr};
+use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, Run, Screen, Table, print_stderr};
 use hookgate_base::text::counted;
 use hookgate_config::Name;
 use hookgate_config::internal::*;
@@ -52,8 +52,6 @@ pub(super) struct Start {
     /// Return once the repair is queued
     #[arg(long, requires = "source")]
     no_wait: bool,
-    #[command(flatten)]
-    api: Api,
 }
 
 /// The text is passed on, because a duration counts from the database's time.
@@ -70,8 +68,6 @@ pub(super) enum Command {
         /// Only those of this source
         #[arg(long)]
         source: Option<String>,
-        #[command(flatten)]
-        api: Api,
     },
     /// Show a repair, with the events that it found missing
     Show {
@@ -80,15 +76,11 @@ pub(super) enum Command {
         /// List all events, not only the oldest 20
         #[arg(long)]
         all: bool,
-        #[command(flatten)]
-        api: Api,
     },
     /// End a repair's comparison; the events that it has found are still recovered
     Cancel {
         /// The repair's number
         number: u32,
-        #[command(flatten)]
-        api: Api,
     },
     /// List a source's events that are missing or lost
     Missing {
@@ -98,8 +90,6 @@ pub(super) enum Command {
         /// List all events, not only the oldest 20
         #[arg(long)]
         all: bool,
-        #[command(flatten)]
-        api: Api,
     },
     /// Stop reporting a source's gaps, once you have dealt with them
     Dismiss {
@@ -112,33 +102,24 @@ pub(super) enum Command {
         /// The reason, for the audit trail
         #[arg(long, value_name = "TEXT")]
         reason: Option<String>,
-        #[command(flatten)]
-        api: Api,
     },
 }
 
 impl Run for Start {
-    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let screen = invocation.screen;
-        let client = Client::connect(invocation, &self.api)?;
-        let Some(source) = &self.source else { return overview(screen, &client).await };
-        let request = RepairRequest {
-            since: self.since.clone(),
-            until: self.until.clone(),
-            before_source: self.before_source,
-            plan: self.plan,
-        };
+    async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
+        let Self { source, since, until, before_source, plan, no_wait } = self;
+        let Some(source) = source else { return overview(screen, client).await };
+        let request = RepairRequest { since, until, before_source, plan };
         let queued = client.post::<Repair>(&format!("sources/{source}/repair"), &request).await?;
         let id = queued.id;
-        if self.no_wait {
+        if no_wait {
             screen.line(format!("Repair {id} is queued. `hookgate repairs show {id}` shows its progress."));
-            screen.value(&queued);
-            return Ok(Exit::Done);
+            return Ok(screen.done(&queued));
         }
         screen.line(format!("Repair {id} continues in the gateway if this command exits."));
-        let ended = follow(screen, &client, id).await?;
-        show(screen, &client, &ended, FIRST).await?;
-        if let Some(state) = state_of(&client, &ended.repair.source).await? {
+        let ended = follow(screen, client, id).await?;
+        show(screen, client, &ended, FIRST).await?;
+        if let Some(state) = state_of(client, &ended.repair.source).await? {
             screen.line(format!("{source}: {}.", words::summary(&state, Utc::now())));
             let problems = state.problems.iter();
             problems.for_each(|one| screen.line(format!("Note that {}: {}.", text(&one.text), text(&one.advice))));
@@ -153,41 +134,34 @@ impl Run for Start {
 }
 
 impl Run for Command {
-    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let screen = invocation.screen;
-        let (Self::List { api, .. }
-        | Self::Show { api, .. }
-        | Self::Cancel { api, .. }
-        | Self::Missing { api, .. }
-        | Self::Dismiss { api, .. }) = self;
-        let client = Client::connect(invocation, api)?;
+    async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
         let most = |all: bool| if all { usize::MAX } else { FIRST };
         match self {
-            Self::List { source, .. } => {
-                let page = client.get::<Page<Repair>>("repairs", &query([("source", source.clone())])).await?;
+            Self::List { source } => {
+                let page = client.get::<Page<Repair>>("repairs", &query([("source", source)])).await?;
                 screen.table_or(&repairs(&page.items), "Nobody has asked for a repair in the last week.");
                 screen.value(&page);
             }
-            Self::Show { number, all, .. } => {
+            Self::Show { number, all } => {
                 let shown = client.get::<RepairDetail>(&format!("repairs/{number}"), &[]).await?;
-                show(screen, &client, &shown, most(*all)).await?;
+                show(screen, client, &shown, most(all)).await?;
                 shown.repair.failure.iter().for_each(|why| screen.line(format!("It failed: {}", text(why))));
             }
-            Self::Cancel { number, .. } => {
+            Self::Cancel { number } => {
                 let cancelled = client.post::<Repair>(&format!("repairs/{number}/cancel"), &()).await?;
-                words::result(&cancelled).iter().for_each(|line| screen.line(line));
+                screen.lines(&words::result(&cancelled));
                 screen.value(&cancelled);
             }
-            Self::Missing { source, all, .. } => {
-                let (items, next) = client.list(&format!("sources/{source}/missing"), &[], most(*all)).await?;
+            Self::Missing { source, all } => {
+                let (items, next) = client.list(&format!("sources/{source}/missing"), &[], most(all)).await?;
                 screen.table_or(&events(&items), &format!("No event of {source} is known to be missing."));
                 if next.is_some() {
                     screen.line("There are more: add --all.");
                 }
                 screen.value(&json!({"items": items, "next": next}));
             }
-            Self::Dismiss { source, gap, reason, .. } => {
-                let request = DismissRequest { gap: gap.map(i64::from), reason: reason.clone() };
+            Self::Dismiss { source, gap, reason } => {
+                let request = DismissRequest { gap: gap.map(i64::from), reason };
                 let done = client.post::<Dismissed>(&format!("sources/{source}/gaps/dismiss"), &request).await?;
                 screen.line(match done.gaps.len() {
                     0 => format!("Nothing changed, because {source} has no gap."),
@@ -221,8 +195,7 @@ async fn overview(screen: Screen, client: &Client) -> Result<Exit, Failure> {
         screen.line(format!("{}: {}", text(&state.source), words::summary(state, Utc::now())));
         words::faults(state).iter().for_each(|(label, phrase)| screen.line(format!("  {label:<8} {phrase}")));
     }
-    screen.value(&json!({ "items": items }));
-    Ok(Exit::Done)
+    Ok(screen.done(&json!({ "items": items })))
 }
 
 /// Waits for the end of a repair, and says on standard error what delays it. Fails if no gateway works on it.
@@ -268,11 +241,11 @@ async fn show(screen: Screen, client: &Client, shown: &ApiResponse<RepairDetail>
         screen.line("");
     }
     if next.is_some() {
-        let types = Columns::of(types.as_slice()).column("TYPE", |one| text(&one.event_type));
+        let types = Columns::of(types).column("TYPE", |one| text(&one.event_type));
         screen.table(&types.column("MISSING", |one| text(&one.events)).table());
         screen.line(format!("\n`hookgate repairs show {} --all` lists every event.", repair.id));
     }
-    words::result(repair).iter().for_each(|line| screen.line(line));
+    screen.lines(&words::result(repair));
     let mut value = json!(shown);
     value["events"] = json!({"items": items, "next": next});
     screen.value(&value);

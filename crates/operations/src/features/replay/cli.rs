@@ -12,7 +12,7 @@ use crate::features::bulk_replay::cli::{FILTERS, StartArgs};
 use crate::features::deliveries::api::{DeliverySummary, Job};
 use crate::features::handlers::api::Handler;
 use crate::terminal::format::text;
-use crate::terminal::{Api, ApiResponse, Client, Exit, Failure, Id, Invocation, Run, Table};
+use crate::terminal::{ApiResponse, Client, Context, Exit, Failure, Id, Run, Table};
 use hookgate_store::sql::pauses::PauseRow;
 
 /// Run the handlers of one delivery again, or of many
@@ -37,8 +37,6 @@ pub(super) struct Args {
     force: bool,
     #[command(flatten)]
     many: StartArgs,
-    #[command(flatten)]
-    api: Api,
 }
 
 /// What `--json` prints.
@@ -52,27 +50,23 @@ struct Output<'a> {
 }
 
 impl Run for Args {
-    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let client = Client::connect(invocation, &self.api)?;
-        let handlers = (!self.handlers.is_empty()).then(|| self.handlers.clone());
+    async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
+        let handlers = (!self.handlers.is_empty()).then_some(self.handlers);
         let request = ReplayRequest { handlers, force: self.force, ..ReplayRequest::default() };
         let Some(id) = &self.id else {
-            return self.many.run(invocation, &client, request).await;
+            return self.many.run(screen, client, request).await;
         };
-        let id = id.delivery(&client).await?;
+        let id = id.delivery(client).await?;
         let done = client.post::<Replayed>(&format!("deliveries/{id}/replay"), &request).await?;
-        invocation.screen.line(format!("delivery {id}"));
+        screen.line(format!("delivery {id}"));
         if is_empty(&done) {
-            invocation.screen.line(NOBODY);
+            screen.line(NOBODY);
         } else {
-            invocation.screen.table(&table(&done));
+            screen.table(&table(&done));
         }
-        let reasons = blockers(&client, id, &done).await.unwrap_or_default();
-        for sentence in &reasons {
-            invocation.screen.line(sentence);
-        }
-        invocation.screen.value(&Output { done: &done, delivery: id, held: reasons });
-        Ok(Exit::Done)
+        let reasons = blockers(client, id, &done).await.unwrap_or_default();
+        screen.lines(&reasons);
+        Ok(screen.done(&Output { done: &done, delivery: id, held: reasons }))
     }
 }
 

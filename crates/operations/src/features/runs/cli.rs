@@ -6,7 +6,7 @@ use serde_json::json;
 use super::api::Call;
 use crate::terminal::client::segment;
 use crate::terminal::format::{text, time};
-use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, Run, Table};
+use crate::terminal::{ApiResponse, Columns, Context, Exit, Failure, Run, Table};
 
 /// List the calls of agents and services, and what each did
 #[derive(Debug, clap::Parser)]
@@ -17,23 +17,19 @@ use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocati
 pub(super) struct Args {
     /// The task's name, as sent in the header Hookgate-Task [default: the latest 50 calls of tools and of all tasks]
     task: Option<String>,
-    #[command(flatten)]
-    api: Api,
 }
 
 const LATEST: usize = 50;
 
 impl Run for Args {
-    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let client = Client::connect(invocation, &self.api)?;
+    async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
         let (path, most, none) = match &self.task {
             Some(task) => (format!("runs/{}", segment(task)), usize::MAX, "No calls were recorded for this task."),
             None => ("runs".to_owned(), LATEST, "No calls were recorded."),
         };
         let (items, _) = client.list(&path, &[], most).await?;
-        invocation.screen.table_or(&table(&items, self.task.is_none()), none);
-        invocation.screen.value(&json!({"task": self.task, "items": items}));
-        Ok(Exit::Done)
+        screen.table_or(&table(&items, self.task.is_none()), none);
+        Ok(screen.done(&json!({"task": self.task, "items": items})))
     }
 }
 

@@ -9,7 +9,7 @@ use crate::features::quarantine::api::RefusalSummary;
 use crate::features::{deliveries, quarantine};
 use crate::terminal::client::refuse_unknown_source;
 use crate::terminal::format::{ago, at_least_one, query};
-use crate::terminal::{Api, Client, Exit, Failure, Invocation, Run, archived_days};
+use crate::terminal::{Context, Exit, Failure, Run, archived_days};
 use hookgate_config::parse_duration;
 
 /// The time limit for reading bodies, unless `--all` is given.
@@ -44,8 +44,6 @@ pub(super) struct Args {
     /// How many deliveries, and how many refused requests, to show
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = at_least_one)]
     limit: usize,
-    #[command(flatten)]
-    api: Api,
 }
 
 impl Args {
@@ -61,8 +59,7 @@ impl Args {
 }
 
 impl Run for Args {
-    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let client = Client::connect(invocation, &self.api)?;
+    async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
         let exact = self.query("exact");
         let text = self.query("search");
         let limit = self.limit;
@@ -82,9 +79,8 @@ impl Run for Args {
             more |= next.is_some() || found.len() > limit;
             found.truncate(limit);
         }
-        let screen = invocation.screen;
         if found.is_empty() && refusals.is_empty() {
-            refuse_unknown_source(&client, self.source.as_deref()).await?;
+            refuse_unknown_source(client, self.source.as_deref()).await?;
             screen.line("No delivery and no stored refused request matches.");
         }
         if !found.is_empty() {
@@ -109,7 +105,7 @@ impl Run for Args {
         }
         if found.is_empty() {
             screen.line("Deliveries' bodies are not searched if encrypted or above 64 kB: `deliveries list --pointer` reads those.");
-            archived_days::mention(&client, &exact).await;
+            archived_days::mention(client, &exact).await;
         }
         screen
             .value(&json!({"deliveries": found, "refusals": refusals, "searched_bodies": reads_bodies, "more": more}));

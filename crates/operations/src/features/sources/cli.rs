@@ -10,7 +10,7 @@ use super::api::{
 };
 use crate::features::repair::words;
 use crate::terminal::format::text;
-use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, Run, Table};
+use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, Run, Screen, Table, print_list};
 use hookgate_base::sealing::KeyAge;
 use hookgate_config::internal::*;
 use hookgate_config::{Name, parse_duration, show_duration};
@@ -23,14 +23,12 @@ const ASK: Duration = Duration::from_millis(500);
 #[command(name = "sources")]
 pub(crate) enum Command {
     /// List the sources
-    List(Api),
+    List,
     /// Show a source and its paired secrets, but never their values
     Show {
         /// The source's name
         #[arg(value_parser = Name::of_source)]
         name: Name,
-        #[command(flatten)]
-        api: Api,
     },
     /// Accept the secret that the provider sends when you create its webhook
     Pair(Pair),
@@ -42,8 +40,6 @@ pub(crate) enum Command {
         /// The secret's number, as `show` prints it
         #[arg(long, value_name = "NUMBER")]
         secret: i16,
-        #[command(flatten)]
-        api: Api,
     },
 }
 
@@ -62,25 +58,20 @@ pub(crate) struct Pair {
     /// Wait until the secret arrives or the pairing window closes
     #[arg(long)]
     wait: bool,
-    #[command(flatten)]
-    api: Api,
 }
 
 impl Run for Command {
-    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let screen = invocation.screen;
+    async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
         match self {
-            Command::List(api) => invocation.print_list(api, "sources", table).await?,
-            Command::Show { name, api } => {
-                let source =
-                    Client::connect(invocation, api)?.get::<SourceDetail>(&format!("sources/{name}"), &[]).await?;
-                details(&source).iter().for_each(|line| screen.line(line));
+            Command::List => print_list(screen, client, "sources", table).await?,
+            Command::Show { name } => {
+                let source = client.get::<SourceDetail>(&format!("sources/{name}"), &[]).await?;
+                screen.lines(&details(&source));
                 screen.value(&source);
             }
-            Command::Pair(args) => return pair(invocation, args).await,
-            Command::Forget { name, secret, api } => {
-                let client = Client::connect(invocation, api)?;
-                let request = ForgetRequest { secret: *secret };
+            Command::Pair(args) => return pair(screen, client, &args).await,
+            Command::Forget { name, secret } => {
+                let request = ForgetRequest { secret };
                 let done = client.post::<SecretForgotten>(&format!("sources/{name}/forget"), &request).await?;
                 screen.line(format!(
                     "Secret {secret} of {name} is wiped. Every gateway stops accepting it within seconds."
@@ -92,10 +83,8 @@ impl Run for Command {
     }
 }
 
-async fn pair(invocation: &Invocation, args: &Pair) -> Result<Exit, Failure> {
-    let screen = invocation.screen;
+async fn pair(screen: Screen, client: &Client, args: &Pair) -> Result<Exit, Failure> {
     let name = &args.name;
-    let client = Client::connect(invocation, &args.api)?;
     let request = PairRequest { r#for: Some(show_duration(args.length)) };
     let opened = client.post::<PairingOpened>(&format!("sources/{name}/pair"), &request).await?;
     screen.line(format!(
@@ -103,16 +92,14 @@ async fn pair(invocation: &Invocation, args: &Pair) -> Result<Exit, Failure> {
         text(&opened.closes_at)
     ));
     if !args.wait {
-        screen.value(&opened);
-        return Ok(Exit::Done);
+        return Ok(screen.done(&opened));
     }
     loop {
         let source = client.get::<SourceDetail>(&format!("sources/{name}"), &[]).await?;
         let window = source.window.as_ref();
         if let Some(secret) = window.and_then(|window| window.secret) {
             screen.line(format!("Paired: secret {secret} of {name} is live."));
-            screen.value(&window);
-            return Ok(Exit::Done);
+            return Ok(screen.done(&window));
         }
         if !window.is_some_and(|window| window.open) {
             screen.value(&window);

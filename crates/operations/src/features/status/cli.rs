@@ -11,7 +11,7 @@ use crate::features::breakers::api::{Breaker, BreakerState};
 use crate::features::traffic::api::Backlog;
 use crate::features::{intake, repair};
 use crate::terminal::format::text;
-use crate::terminal::{Api, ApiResponse, Client, Columns, Exit, Failure, Invocation, Run, Table};
+use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, Run, Table};
 use hookgate_config::show_duration;
 use hookgate_receive::intake::Report;
 
@@ -21,30 +21,25 @@ const LAST_QUESTION: Duration = Duration::from_secs(5);
 /// See whether webhooks flow, and which problems need attention
 #[derive(Debug, clap::Parser)]
 #[command(name = "status", after_help = "Exits with 0 if nothing needs attention, and with 1 if something does.")]
-pub(crate) struct Args {
-    #[command(flatten)]
-    api: Api,
-}
+pub(crate) struct Args;
 
 impl Run for Args {
-    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let client = Client::connect(invocation, &self.api)?;
+    async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
         let (attention, backlog, breakers, repaired) = tokio::join!(
-            attention(&client),
+            attention(client),
             client.all::<Backlog>("backlog"),
             client.all::<Breaker>("breakers"),
-            repair::first_sources(&client)
+            repair::first_sources(client)
         );
         // The intake log is known without the database.
         if attention.as_ref().is_err_and(|failure| failure.exit == Exit::Unreachable)
             && let Ok(Ok(log)) = tokio::time::timeout(LAST_QUESTION, client.get::<Report>("intake", &[])).await
         {
-            intake::summary(&log).into_iter().for_each(|line| invocation.screen.line(line));
+            screen.lines(&intake::summary(&log));
         }
         let attention = attention?;
-        let screen = invocation.screen;
         let findings = &attention.findings;
-        let show_findings = || lines(findings, &attention.problems).into_iter().for_each(|line| screen.line(line));
+        let show_findings = || screen.lines(&lines(findings, &attention.problems));
         // A finding may say why the rest can't be read.
         let (backlog, breakers, (repaired, has_more)) =
             backlog.and_then(|backlog| Ok((backlog, breakers?, repaired?))).inspect_err(|_| show_findings())?;

@@ -8,7 +8,7 @@ use crate::features::erasure::{self, ErasureRequest};
 use crate::features::numbered::Numbered;
 use crate::terminal::client::segment;
 use crate::terminal::format::{query, text, time};
-use crate::terminal::{Api, Client, Exit, Failure, Invocation, Run, Table};
+use crate::terminal::{Client, Columns, Context, Exit, Failure, Run, Screen, Table};
 use hookgate_base::text::counted;
 
 /// Delete a tenant, or manage tokens that are confined to one
@@ -27,15 +27,11 @@ pub(super) enum Command {
         /// The most tokens to list
         #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
         limit: u32,
-        #[command(flatten)]
-        api: Api,
     },
     /// Revoke a token, and end its logins
     RevokeToken {
         /// The token's number
         number: u64,
-        #[command(flatten)]
-        api: Api,
     },
 }
 
@@ -55,8 +51,6 @@ pub(super) struct Delete {
     /// The number of deliveries that you expect to erase; required if there are more than 1,000
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..), conflicts_with = "plan", requires = "erase")]
     count: Option<i64>,
-    #[command(flatten)]
-    api: Api,
 }
 
 #[derive(Debug, clap::Args)]
@@ -72,38 +66,31 @@ pub(super) struct AddToken {
     /// How long the token is valid, at most 366d; 24h if left out
     #[arg(long, value_name = "DURATION")]
     expires_in: Option<String>,
-    #[command(flatten)]
-    api: Api,
 }
 
 impl Run for Command {
-    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let screen = invocation.screen;
+    async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
         match self {
-            Self::Delete(delete) => return delete.run(invocation).await,
-            Self::AddToken(AddToken { tenant, name, role, expires_in, api }) => {
-                let tenant = tenant.clone();
-                let name = name.clone();
-                let expires_in = expires_in.clone();
-                let request = TenantTokenRequest { tenant, name, role: Some(*role), expires_in };
-                let made = Client::connect(invocation, api)?.post::<NewTenantToken>("tenant-tokens", &request).await?;
+            Self::Delete(delete) => return delete.run(screen, client).await,
+            Self::AddToken(AddToken { tenant, name, role, expires_in }) => {
+                let request = TenantTokenRequest { tenant, name, role: Some(role), expires_in };
+                let made = client.post::<NewTenantToken>("tenant-tokens", &request).await?;
                 screen.line(format!("Token, shown only now: {}\n", text(&made.token)));
                 screen.table(&table([&made.stored]));
                 screen.value(&made);
             }
-            Self::Tokens { tenant, limit, api } => {
-                let client = Client::connect(invocation, api)?;
-                let filters = query([("tenant", tenant.clone())]);
-                let (items, next) = client.list::<TenantToken>("tenant-tokens", &filters, *limit as usize).await?;
+            Self::Tokens { tenant, limit } => {
+                let filters = query([("tenant", tenant)]);
+                let (items, next) = client.list::<TenantToken>("tenant-tokens", &filters, limit as usize).await?;
                 screen.table(&table(items.iter().map(|token| &**token)));
                 if next.is_some() {
                     screen.line("There are more: raise --limit.");
                 }
                 screen.value(&json!({"items": items, "next": next}));
             }
-            Self::RevokeToken { number, api } => {
+            Self::RevokeToken { number } => {
                 let path = format!("tenant-tokens/{number}/revoke");
-                let token = Client::connect(invocation, api)?.post::<TenantToken>(&path, &()).await?;
+                let token = client.post::<TenantToken>(&path, &()).await?;
                 screen.table(&table([&*token]));
                 screen.value(&token);
             }
@@ -113,22 +100,15 @@ impl Run for Command {
 }
 
 impl Delete {
-    async fn run(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let screen = invocation.screen;
-        let client = Client::connect(invocation, &self.api)?;
-        let request = TenantDeletionRequest {
-            erase: self.erase,
-            reason: self.reason.clone(),
-            plan: self.plan,
-            count: self.count,
-        };
-        let done =
-            client.post::<TenantDeletion>(&format!("tenants/{}/delete", segment(&self.tenant)), &request).await?;
+    async fn run(self, screen: Screen, client: &Client) -> Result<Exit, Failure> {
+        let Self { tenant, erase, reason, plan, count } = self;
+        let request = TenantDeletionRequest { erase, reason, plan, count };
+        let done = client.post::<TenantDeletion>(&format!("tenants/{}/delete", segment(&tenant)), &request).await?;
         screen.line(summary(&done));
         match (&done.erasure, &done.content) {
             (Some(erasure), _) => {
                 let running = client.get(&format!("erasures/{}", erasure.id()), &[]).await?;
-                let ended = erasure::watch(invocation, &client, running, true).await?;
+                let ended = erasure::watch(screen, client, running, true).await?;
                 // The response has the erasure as it began.
                 let mut shown = json!(done);
                 shown["erasure"] = json!(ended);
@@ -141,8 +121,7 @@ impl Delete {
             }
             (None, None) => screen.line("Its deliveries stay until they expire. --erase erases them."),
         }
-        screen.value(&done);
-        Ok(Exit::Done)
+        Ok(screen.done(&done))
     }
 }
 
@@ -169,17 +148,13 @@ fn summary(done: &TenantDeletion) -> String {
 }
 
 fn table<'a>(tokens: impl IntoIterator<Item = &'a TenantToken>) -> Table {
-    let mut table = Table::new(["TOKEN", "TENANT", "NAME", "ROLE", "BY", "EXPIRES AT", "REVOKED AT"]);
-    for token in tokens {
-        table.row([
-            text(&token.id),
-            text(&token.tenant),
-            text(&token.name),
-            text(&token.role),
-            text(&token.created_by),
-            time(token.expires_at),
-            time(token.revoked_at),
-        ]);
-    }
-    table
+    Columns::of(tokens)
+        .column("TOKEN", |token| text(&token.id))
+        .column("TENANT", |token| text(&token.tenant))
+        .column("NAME", |token| text(&token.name))
+        .column("ROLE", |token| text(&token.role))
+        .column("BY", |token| text(&token.created_by))
+        .column("EXPIRES AT", |token| time(token.expires_at))
+        .column("REVOKED AT", |token| time(token.revoked_at))
+        .table()
 }
