@@ -17,7 +17,9 @@ COMPILED_IN = re.compile(r'(include_str|include_bytes|include_dir|migrate)!\(\s*
 def needed_files(folder: Path) -> set[Path]:
     needed = {*folder.glob("src/**/*.rs"), *folder.glob("build.rs"), folder / "LICENSE"}
     for source in folder.glob("src/**/*.rs"):
-        for macro, name in COMPILED_IN.findall(source.read_text(encoding="utf-8")):
+        # Tests may read the rest of the repository.
+        code = "" if source.name == "tests.rs" else source.read_text(encoding="utf-8").split("\nmod tests {")[0]
+        for macro, name in COMPILED_IN.findall(code):
             path = Path(os.path.normpath((folder if macro in ["include_dir", "migrate"] else source.parent) / name))
             needed |= {file for file in path.rglob("*") if file.is_file()} if path.is_dir() else {path}
     return needed

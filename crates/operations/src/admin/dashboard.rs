@@ -18,7 +18,7 @@ const PAGE: &str = "index.html";
 
 /// Cargo builds the program again when one of these files changes. It notices a new file only through such a change,
 /// for example the line that imports it.
-static FOLDER: Dir<'static> = include_dir!("$CARGO_MANIFEST_DIR/../../dashboard");
+static FOLDER: Dir<'static> = include_dir!("$CARGO_MANIFEST_DIR/dashboard");
 
 /// The Content Security Policy. Scripts, styles and data may come only from this listener. Trusted Types stop the
 /// browser from parsing payload text as HTML, even if a dashboard script has a bug.
@@ -104,7 +104,7 @@ mod tests {
 
     #[test]
     fn every_file_is_compiled_in() {
-        let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../dashboard");
+        let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("dashboard");
         let mut folders = vec![root.clone()];
         let mut found = Vec::new();
         while let Some(folder) = folders.pop() {

@@ -12,7 +12,7 @@ use hookgate_base::sqlstate::ErrorClass;
 
 /// The schema migrations, which can't be reverted. For each migration, the docs say which locks it takes, and whether
 /// the previous release can still run afterwards.
-pub(super) static MIGRATIONS: Migrator = sqlx::migrate!("../../migrations");
+pub(super) static MIGRATIONS: Migrator = sqlx::migrate!("./migrations");
 
 /// Applies pending migrations, and creates table partitions for the days around the current date. Waits for other
 /// processes that do the same, and leaves the schema of a newer release as it is.
