@@ -20,7 +20,7 @@ use super::Tools;
 use super::caller::Caller;
 use super::command::Source;
 use super::route::Proxy;
-use super::server::{Server, Target};
+use super::server::{Message, Server, Target};
 use hookgate_config::declared_name;
 use hookgate_receive::body::BodyLimits;
 use hookgate_receive::{Ingest, reply};
@@ -100,6 +100,7 @@ async fn serve(server: Server, (mut parts, body): (Parts, Body), limits: &BodyLi
         Ok(read) => read,
         Err(why) => return reply::body_error(why),
     };
+    parts.extensions.insert(Message(body.clone()));
     parts.headers.entry(HOST).or_insert(HeaderValue::from_static("localhost"));
     let config = StreamableHttpServerConfig::default()
         .with_legacy_session_mode(false)

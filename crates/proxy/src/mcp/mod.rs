@@ -14,6 +14,7 @@ mod encoding;
 mod endpoint;
 mod key;
 mod outcome;
+mod rounding;
 mod route;
 mod server;
 

@@ -4,7 +4,7 @@
 //! text says first whether anything happened, and then the one thing to do next.
 
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::{Number, Value, json};
 
 pub(super) const IN_BASE64: &str = "the result is not text, and is given in base64";
 pub(super) const NOT_KEPT: &str = "no result is kept, as happens if it is too large or incomplete";
@@ -40,11 +40,13 @@ pub(super) struct ToolResult {
     pub(super) detail: Option<String>,
     /// The result, as JSON whose numbers have all their digits.
     pub(super) result: Option<String>,
+    /// What became of an argument with more digits than a float keeps.
+    pub(super) rounded: Option<Number>,
 }
 
 impl ToolResult {
     pub(super) fn new(state: State) -> Self {
-        Self { state, is_repeated: false, id: None, detail: None, result: None }
+        Self { state, is_repeated: false, id: None, detail: None, result: None, rounded: None }
     }
 
     pub(super) fn because(self, detail: impl Into<String>) -> Self {
@@ -98,6 +100,10 @@ impl ToolResult {
                 "No answer yet. This call may or may not have been accepted. Wait a little, and call again with exactly \
                  the same arguments, which never repeats the action. Do not change the arguments."
             }
+        };
+        let said = match &self.rounded {
+            Some(number) => &format!("{said}\nA number in the arguments has too many digits, and counts as {number}."),
+            None => said,
         };
         match &self.detail {
             Some(detail) if self.state == State::Completed => format!("{said}\nNote: {detail}"),

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
@@ -19,6 +20,7 @@ use super::caller::Caller;
 use super::command::Source;
 use super::key::{self, TaskStep};
 use super::outcome::{State, ToolResult};
+use super::rounding::first_rounded;
 use super::route::{Logged, Proxy};
 use hookgate_base::fields;
 
@@ -31,6 +33,10 @@ pub(super) struct Server {
     pub(super) tools: Arc<Vec<Tool>>,
     pub(super) target: Target,
 }
+
+/// The request's body, whose numbers still have all their digits.
+#[derive(Clone)]
+pub(super) struct Message(pub(super) Bytes);
 
 /// Where the calls go.
 #[derive(Clone)]
@@ -151,9 +157,18 @@ impl ServerHandler for Server {
             let names: Vec<&str> = self.tools.iter().map(|tool| tool.name.as_str()).collect();
             return Err(ErrorData::invalid_params(format!("there is no such tool: use {}", names.join(" or ")), None));
         };
-        let headers = context.extensions.get::<Parts>().map(|parts| parts.headers.clone()).unwrap_or_default();
+        let parts = context.extensions.get::<Parts>();
+        let headers = parts.map(|parts| parts.headers.clone()).unwrap_or_default();
         let place = TaskStep::of(&context.meta.0.0, &headers);
-        let outcome = self.call(tool, request.arguments.unwrap_or_default(), place).await;
+        let mut outcome = self.call(tool, request.arguments.unwrap_or_default(), place).await;
+        let message = parts.and_then(|parts| parts.extensions.get()).filter(|_| outcome.state != State::Invalid);
+        outcome.rounded = message.and_then(|Message(body)| first_rounded(body));
+        if outcome.rounded.is_some() {
+            tracing::warn!(
+                tool = tool.name.as_str(),
+                "tool.number_rounded: an argument has more digits than a float keeps: declare it as a string"
+            );
+        }
         let same = match Keyed::of(tool) {
             Keyed::ByArguments => format!("`{}`", tool.key.join("` and `")),
             Keyed::ByStep => "task and step".to_owned(),

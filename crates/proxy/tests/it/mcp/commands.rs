@@ -53,6 +53,18 @@ async fn a_call_that_is_written_anew_is_the_same_call() {
 }
 
 #[tokio::test]
+async fn a_call_is_told_when_a_number_is_passed_on_with_other_digits() {
+    let mut offer = Offer::start(&PAYMENTS.replace("amount.type = \"integer\"", "amount.type = \"number\""), &[]).await;
+    let exact = offer.call("refund", r#"{"order": 1, "amount": 1.50}"#).await;
+    assert_eq!(offer.api.next().await.body, r#"{"amount":1.5,"order":1}"#);
+    assert_eq!(message(&exact), "Done.");
+    let rounded = offer.call("refund", r#"{"order": 2, "amount": 1.500000000000000000001}"#).await;
+    assert_eq!(offer.api.next().await.body, r#"{"amount":1.5,"order":2}"#);
+    assert!(message(&rounded).ends_with("too many digits, and counts as 1.5."), "{rounded}");
+    offer.running.shutdown().await;
+}
+
+#[tokio::test]
 async fn without_key_arguments_the_task_and_step_make_the_key() {
     let offer = Offer::start(&PAYMENTS.replace("key = [\"order\"]", ""), &[]).await;
     assert_eq!(state(&offer.call("refund", SMALL).await), ("refused", false));

@@ -1,0 +1,54 @@
+//! Finds the arguments of a call whose numbers are passed on with other digits. This module does no I/O.
+//!
+//! A fraction is read as a float. It can't be refused or kept exact instead, because the repeat of an earlier call must
+//! have that call's key and fingerprint.
+
+use std::collections::BTreeMap;
+
+use serde_json::Number;
+use serde_json::value::RawValue;
+
+/// The first number among the arguments of this JSON-RPC message that changes, as it is passed on.
+pub(super) fn first_rounded(message: &[u8]) -> Option<Number> {
+    let params = members(serde_json::from_slice(message).ok()?)?.remove("params")?;
+    within(members(params)?.remove("arguments")?)
+}
+
+fn members(object: &RawValue) -> Option<BTreeMap<String, &RawValue>> {
+    serde_json::from_str(object.get()).ok()
+}
+
+fn within(value: &RawValue) -> Option<Number> {
+    let text = value.get();
+    match text.as_bytes().first()? {
+        b'{' => members(value)?.into_values().find_map(within),
+        b'[' => serde_json::from_str::<Vec<&RawValue>>(text).ok()?.into_iter().find_map(within),
+        _ => serde_json::from_str(text).ok().filter(|read: &Number| digits(&read.to_string()) != digits(text)),
+    }
+}
+
+/// The significant digits, which do not depend on how the number is written.
+fn digits(number: &str) -> String {
+    let mantissa = number.split(['e', 'E']).next().unwrap_or_default();
+    mantissa.replace(['-', '.'], "").trim_matches('0').to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_number_with_other_digits_is_found() {
+        let found = |value: &str| {
+            let message = format!(r#"{{"id": 0.12345678901234567890, "params": {{"arguments": {{"a": {value}}}}}}}"#);
+            first_rounded(message.as_bytes()).map(|number| number.to_string())
+        };
+        for same in ["7.0", "-0.0", "1e2", "0.00000012", "0.30000000000000004", "18446744073709551615", "\"0.1\"", "[]"]
+        {
+            assert_eq!(found(same), None, "{same}");
+        }
+        assert_eq!(found("90.42225290942383").unwrap(), "90.42225290942385");
+        assert_eq!(found(r#"[1, {"b": 0.100000000000000000001}]"#).unwrap(), "0.1");
+        assert_eq!(found("1e-400").unwrap(), "0.0");
+    }
+}
