@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
+use std::process::ExitStatus;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -47,8 +48,8 @@ pub struct AttemptResult {
     pub called: Option<bool>,
     /// The end of what a forward's command printed.
     pub output: Option<String>,
-    /// The signal that ended a forward's command.
-    pub signal: Option<i32>,
+    /// How a forward's command ended, if it failed.
+    pub exit: Option<ExitStatus>,
     pub transformed: Option<Transformed>,
     /// The handler's response to the webhook's sender. It is sent only if the job is recorded as successful.
     pub answer: Option<Answer>,
@@ -72,7 +73,7 @@ impl AttemptResult {
             status: None,
             called: None,
             output: None,
-            signal: None,
+            exit: None,
             transformed: None,
             answer: None,
             has_published: false,
@@ -176,7 +177,7 @@ impl<'a> Attempt<'a> {
             status: cx.notes.status,
             called: cx.called(handler.kind, &outcome),
             output: cx.notes.printed.text(),
-            signal: cx.notes.printed.signal(),
+            exit: cx.notes.printed.exit(),
             transformed: cx.notes.transformed.take(),
             has_undoable: cx.has_undoable(),
             is_interrupted: interruption.is_some_and(|it| it.is_heeded()),

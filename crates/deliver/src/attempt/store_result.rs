@@ -276,9 +276,9 @@ impl Attempt<'_> {
             rank: Rank::First,
             largest_payload: Some(payload::largest(worker, 0)),
         };
-        let error = result.error.as_deref().map(sealed).map(|error| match result.signal {
+        let error = result.error.as_deref().map(sealed).map(|error| match result.exit {
             // Postgres must be able to read this. What the program said is in its output, which is sealed.
-            Some(signal) if sealed_text(&error).is_some() => format!("the program {}", dead::ended_by(signal)),
+            Some(exit) if sealed_text(&error).is_some() => format!("the program {}", dead::how_it_ended(exit)),
             _ => error,
         });
         let is_done = transition == Transition::Done;

@@ -1,7 +1,6 @@
 //! One run of a forward's program, from its start to the verdict.
 
 use std::io;
-use std::os::unix::process::ExitStatusExt;
 use std::pin::pin;
 use std::process::ExitStatus;
 use std::sync::Arc;
@@ -106,7 +105,7 @@ impl Runner {
                 Ok(Accepted { status: 200, answer: message.wants_answer.then(|| output::answer(stdout)).flatten() })
             }
             Ok(Ok(status)) => {
-                message.printed.set_signal(status.signal());
+                message.printed.set_exit(status);
                 Err(self.failure(status, &stderr))
             }
             Ok(Err(error)) => Err(Failure::Unanswered(format!("how {} ended is unknown: {error}", self.program))),
@@ -162,12 +161,8 @@ impl Runner {
 
     /// A program that fails may have done a part of its work, so only a status in `permanent_exits` counts as a refusal.
     fn failure(&self, status: ExitStatus, stderr: &[u8]) -> Failure {
-        let how = match status.code() {
-            Some(code) => format!("exited with status {code}"),
-            None => dead::ended_by(status.signal().unwrap_or_default()),
-        };
         let said = output::last_line(stderr).map(|line| format!(": {line}")).unwrap_or_default();
-        let why = format!("{} {how}{said}", self.program);
+        let why = format!("{} {}{said}", self.program, dead::how_it_ended(status));
         let is_permanent = self.forward.permanent_exits.iter().any(|code| Some(i32::from(*code)) == status.code());
         if is_permanent {
             Failure::Refused(Refusal { status: 422, why, retry: Retry::Never, proves_no_effect: true })

@@ -116,6 +116,7 @@ async fn a_program_that_a_signal_ended_is_uncertain_and_one_that_failed_is_not()
         ("exit 1", "", "requeued"),
         ("echo private >&2; kill -KILL $$", &sealed, "duplicate"),
         ("echo private >&2; exit 1", &sealed, "requeued"),
+        ("echo earlier release; kill -KILL $$", &sealed, "duplicate"),
     ] {
         let (database, pool) = database_with_effects().await;
         let deploy = format!(
@@ -127,6 +128,10 @@ async fn a_program_that_a_signal_ended_is_uncertain_and_one_that_failed_is_not()
         let (to, push) = (gateway.ingest_addr().unwrap(), Signed::github("1", "push", "{}"));
         push.send(to).await;
         eventually("its death", 1, async || deaths(&pool).await.len()).await;
+        if script.contains("earlier release") {
+            // It sealed the error too.
+            sqlx::query("update hookgate.attempts set error = output").execute(&pool).await.unwrap();
+        }
         assert_eq!(push.send(to).await.outcome(), resend, "{script}");
         assert_eq!(count(&pool, "attempts where concat(error, output) like '%private%'").await, 0);
         gateway.shutdown().await;

@@ -2,6 +2,8 @@
 //! requeued only by the transaction that deletes the job's row from this table.
 
 use std::collections::HashSet;
+use std::os::unix::process::ExitStatusExt;
+use std::process::ExitStatus;
 
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
@@ -24,7 +26,9 @@ pub fn is_uncertain(x: &str) -> String {
           -- Only a local program has output.
           or (select la.outcome = 'lost' and {x}.reason = 'cancelled'
                      or la.output is not null
-                        and (la.outcome = 'timeout' or la.error ~ ' was (killed .|ended by )signal [0-9]')
+                        and (la.outcome = 'timeout' or la.error ~ ' was (killed .|ended by )signal [0-9]'
+                             -- Earlier releases sealed these words, so it may have been a signal. A refusal has a status.
+                             or la.error like 'sealed:%' and la.status is null)
                 from hookgate.attempts la
                where la.retention = {x}.retention and la.outcome <> 'cancelled'
                  and (la.delivery, la.event, la.subscription, la.run) = ({x}.delivery, {x}.event, {x}.subscription, {x}.run)
@@ -32,12 +36,13 @@ pub fn is_uncertain(x: &str) -> String {
     )
 }
 
-/// The words by which [`is_uncertain`] knows that a signal ended a local program, because no column says so. They follow
-/// the program's name in the attempt's error, and must not be sealed.
-pub fn ended_by(signal: i32) -> String {
-    match signal {
-        9 => "was killed (signal 9), perhaps for lack of memory".to_owned(),
-        _ => format!("was ended by signal {signal}"),
+/// The words by which [`is_uncertain`] knows whether a signal ended a local program, because no column says so. They
+/// follow the program's name in the attempt's error, and must not be sealed.
+pub fn how_it_ended(exit: ExitStatus) -> String {
+    match (exit.code(), exit.signal().unwrap_or_default()) {
+        (Some(code), _) => format!("exited with status {code}"),
+        (None, 9) => "was killed (signal 9), perhaps for lack of memory".to_owned(),
+        (None, signal) => format!("was ended by signal {signal}"),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::fmt;
+use std::process::ExitStatus;
 use std::sync::Mutex;
 
 use hookgate_base::lock::locked;
@@ -18,7 +19,7 @@ pub struct Printed(Mutex<Tail>);
 struct Tail {
     bytes: VecDeque<u8>,
     left_out: usize,
-    signal: Option<i32>,
+    exit: Option<ExitStatus>,
 }
 
 impl Printed {
@@ -32,13 +33,13 @@ impl Printed {
         tail.left_out = tail.left_out.saturating_add(excess + early.len());
     }
 
-    /// Notes the signal that has ended the command.
-    pub fn set_signal(&self, signal: Option<i32>) {
-        locked(&self.0).signal = signal;
+    /// Notes how the command has failed.
+    pub fn set_exit(&self, exit: ExitStatus) {
+        locked(&self.0).exit = Some(exit);
     }
 
-    pub(crate) fn signal(&self) -> Option<i32> {
-        locked(&self.0).signal
+    pub(crate) fn exit(&self) -> Option<ExitStatus> {
+        locked(&self.0).exit
     }
 
     /// The output as text that Postgres can store, or `None` if there is none. What is not UTF-8 becomes U+FFFD.
