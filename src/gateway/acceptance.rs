@@ -52,7 +52,7 @@ impl Program {
         for source in config.sources.values().filter(|source| source.repair.is_some()) {
             let resolver = Resolver::of_operators(&config.outbound.allow, self.names.clone());
             hookgate_repair::check(source, &config, resolver)
-                .map_err(|why| Error::contradiction(format!("`source.{}`: {why}", source.name)))?;
+                .map_err(Error::in_setting(format!("`source.{}`", source.name)))?;
         }
         let handlers = self.all_handlers(&config, &mut remarks)?;
         let proxies = self.proxies(&config)?;
@@ -64,7 +64,7 @@ impl Program {
 
     pub(super) fn proxies(&self, config: &Settings) -> Result<BTreeMap<Name, Arc<Proxy>>, Error> {
         let dialer = Dialer::of(&config.outbound, Resolver::of_operators(&config.outbound.allow, self.names.clone()));
-        proxy::configured(config, &dialer).map_err(Error::contradiction)
+        proxy::configured(config, &dialer)
     }
 
     /// Lists all that [`Program::accept`] finds, most severe first. There is an error exactly if it refuses.

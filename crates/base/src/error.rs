@@ -92,6 +92,14 @@ where
         Self { kind: ErrorKind::Configuration, text: text.into(), source: None }
     }
 
+    /// An error of the configuration that names its `place` before its cause.
+    fn in_setting<E: Into<Box<dyn StdError + Send + Sync>>>(place: String) -> impl FnOnce(E) -> Self {
+        move |source| {
+            let source = source.into();
+            Self { kind: ErrorKind::Configuration, text: format!("{place}: {source}"), source: Some(source) }
+        }
+    }
+
     fn database<E: StdError + Send + Sync + 'static>(text: &str) -> impl FnOnce(E) -> Self {
         let text = text.to_owned();
         move |source| {

@@ -68,8 +68,8 @@ pub(super) struct Errors(pub(super) Vec<String>);
 
 impl Errors {
     /// Returns the `Ok` value, or records the error message and returns `None`.
-    pub(super) fn take<T>(&mut self, result: Result<T, String>) -> Option<T> {
-        result.map_err(|sentence| self.push(sentence)).ok()
+    pub(super) fn take<T>(&mut self, result: Result<T, impl ToString>) -> Option<T> {
+        result.map_err(|sentence| self.push(sentence.to_string())).ok()
     }
 
     pub(super) fn push(&mut self, sentence: String) {

@@ -138,7 +138,7 @@ values! {
 
 values!(hidden When => "conditions", WrittenSecret => "secret", BTreeMap<String, WrittenSecret> => "table");
 
-checked!(HoldWhen => When::KIND, from: |key, written, _| Self::new(key, written));
+checked!(HoldWhen => When::KIND, from: |key, written, _| Self::new(key, written).map_err(|error| error.to_string()));
 shown!(HoldWhen);
 
 checked!(Duration => "duration", from: |_, duration::Text(it), _| Ok(it));

@@ -71,7 +71,8 @@ impl Attempt<'_> {
         let named = self.named.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         let own: Vec<(&str, &str)> = named.chain([("key", key.as_str())]).collect();
         let fields = fields::of(&self.parts.headers, self.parts.uri.query(), &self.body);
-        let mut url = fields::url::fill(&self.proxy.settings.url_of(written)?, &fields, &own)?;
+        let mut url = fields::url::fill(&self.proxy.settings.url_of(written)?, &fields, &own)
+            .map_err(|error| error.to_string())?;
         for parameter in parameters {
             url.push(if url.contains('?') { '&' } else { '?' });
             url.push_str(parameter);

@@ -180,7 +180,7 @@ fn derived_key(
     }
     for field in key {
         let value = match field {
-            KeyField::Other(field) => fields::text(fields, field)?,
+            KeyField::Other(field) => fields::text(fields, field).map_err(|error| error.to_string())?,
             KeyField::Path(name) => {
                 let found = named.iter().find(|(known, _)| known.strip_prefix("path:") == Some(name.as_str()));
                 Cow::Borrowed(found.ok_or("the path lacks a part of it")?.1.as_str())

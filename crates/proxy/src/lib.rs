@@ -40,6 +40,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::keys::ProxyKeys;
+use hookgate_base::error::{Error, InternalError};
 use hookgate_base::hops;
 use hookgate_base::lock::locked;
 use hookgate_base::unpack::Turns;
@@ -101,9 +102,9 @@ impl fmt::Debug for Proxy {
 }
 
 /// The proxies of a configuration. Opens no connection.
-pub fn configured(config: &Settings, dialer: &Dialer) -> Result<BTreeMap<Name, Arc<Proxy>>, String> {
+pub fn configured(config: &Settings, dialer: &Dialer) -> Result<BTreeMap<Name, Arc<Proxy>>, Error> {
     let each = config.proxies.iter().map(|(name, settings)| {
-        let upstream = Upstream::new(settings, dialer).map_err(|why| format!("`proxy.{name}`: {why}"))?;
+        let upstream = Upstream::new(settings, dialer).map_err(Error::in_setting(format!("`proxy.{name}`")))?;
         let settings = settings.clone();
         let max_body = config.server.max_body;
         let (no_answer, other_caller, passed) = Default::default();

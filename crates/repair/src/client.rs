@@ -27,6 +27,7 @@ pub use error::{ApiError, ErrorKind};
 use hookgate_base::lock::locked;
 use hookgate_config::{Connection, Rate};
 use hookgate_net::dialer::Dialer;
+use hookgate_net::failure::BoxError;
 use hookgate_net::http::endpoint::Wording;
 use hookgate_net::http::service::{Echoes, NoAnswer, Service};
 pub(crate) use pace::Pace;
@@ -66,7 +67,7 @@ struct Shared {
 }
 
 impl Client {
-    pub(super) fn new(base: Url, connection: Connection, dialer: &Dialer) -> Result<Self, String> {
+    pub(super) fn new(base: Url, connection: Connection, dialer: &Dialer) -> Result<Self, BoxError> {
         let service = Service::new(base.clone(), connection, &WORDING, dialer)?;
         let (reads, resends, dated) = Default::default();
         Ok(Self(Arc::new(Shared { base, service, reads, resends, dated })))

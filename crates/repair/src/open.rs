@@ -12,9 +12,26 @@ use super::api::{
 };
 use super::client::Client;
 use super::providers::KINDS;
-use hookgate_base::outbound::{Controller, Resolver, judge};
+use hookgate_base::outbound::{Controller, Resolver, Unexpected, judge};
 use hookgate_config::{RepairMethod, Settings, SourceSettings};
 use hookgate_net::dialer::Dialer;
+use hookgate_net::failure::BoxError;
+
+/// Why a source's settings give no client for its provider.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    #[error("the source has no `repair`: add the credentials for its provider's API")]
+    NotSet,
+    #[error("the events of `{0}` can't be repaired")]
+    Provider(String),
+    #[error("the API of `{0}` does not {1}: remove `repair.method`")]
+    Method(String, &'static str),
+    #[error("`repair.api_url` {0}")]
+    Address(#[from] Unexpected),
+    /// The provider's options, or those of the connection.
+    #[error(transparent)]
+    Options(#[from] BoxError),
+}
 
 impl Kind {
     /// The kind of the provider with this name in the catalogue.
@@ -24,35 +41,34 @@ impl Kind {
 }
 
 /// Refuses what [`open`] refuses. Of a template only the connection is checked, because its endpoints bring the rest.
-pub fn check(source: &SourceSettings, settings: &Settings, resolver: Resolver) -> Result<(), String> {
+pub fn check(source: &SourceSettings, settings: &Settings, resolver: Resolver) -> Result<(), OpenError> {
     let Some(repair) = source.repair.as_ref().filter(|_| source.template) else {
         return open(source, settings, resolver).map(drop);
     };
     let url = repair.api_url.as_ref().map_or("https://unknown.invalid", |url| url.as_str());
-    Client::new(
-        Url::parse(url).map_err(|why| why.to_string())?,
-        repair.connection(),
-        &Dialer::of(&settings.outbound, resolver),
-    )
-    .map(drop)
+    let url = Url::parse(url).map_err(BoxError::from)?;
+    Client::new(url, repair.connection(), &Dialer::of(&settings.outbound, resolver))?;
+    Ok(())
 }
 
 /// Makes no request, and needs no database. The result keeps to the provider's rates, or to `repair.rate`, and holds
 /// the provider's pauses and temporary tokens: keep it for as long as the settings stay the same.
-pub fn open(source: &SourceSettings, settings: &Settings, resolver: Resolver) -> Result<Box<dyn ProviderApi>, String> {
-    let repair =
-        source.repair.as_ref().ok_or("the source has no `repair`: add the credentials for its provider's API")?;
+pub fn open(
+    source: &SourceSettings,
+    settings: &Settings,
+    resolver: Resolver,
+) -> Result<Box<dyn ProviderApi>, OpenError> {
+    let repair = source.repair.as_ref().ok_or(OpenError::NotSet)?;
     let provider = &source.provider.name;
-    let kind = Kind::of(provider).ok_or_else(|| format!("the events of `{provider}` can't be repaired"))?;
-    let usual = (kind.rules.check)(repair)?;
+    let kind = Kind::of(provider).ok_or_else(|| OpenError::Provider(provider.to_string()))?;
+    let usual = (kind.rules.check)(repair).map_err(BoxError::from)?;
     let url = match &repair.api_url {
         Some(url) => Url::clone(url),
-        None => usual.parse().map_err(|_| format!("{usual} is not a URL: set `repair.api_url`"))?,
+        None => usual.parse().map_err(|_| BoxError::from(format!("{usual} is not a URL: set `repair.api_url`")))?,
     };
     // Names are judged when they are resolved.
     if let Ok(address) = url.host_str().unwrap_or_default().trim_matches(['[', ']']).parse() {
-        judge(Controller::Operator, address, &settings.outbound.allow)
-            .map_err(|unexpected| format!("`repair.api_url` {unexpected}"))?;
+        judge(Controller::Operator, address, &settings.outbound.allow)?;
     }
     let client = Client::new(url, repair.connection(), &Dialer::of(&settings.outbound, resolver))?;
     let api = (kind.open)(repair, client.clone());
@@ -63,7 +79,7 @@ pub fn open(source: &SourceSettings, settings: &Settings, resolver: Resolver) ->
         _ => None,
     };
     if let Some(lacks) = lacks {
-        return Err(format!("the API of `{provider}` does not {lacks}: remove `repair.method`"));
+        return Err(OpenError::Method(provider.to_string(), lacks));
     }
     if let Some(rate) = repair.rate {
         abilities.reads = rate;

@@ -81,7 +81,8 @@ impl Target {
 
     /// It outlives the turns, because it holds the rate and temporary tokens.
     pub(super) fn api(&self) -> Result<&dyn ProviderApi, String> {
-        match self.api.get_or_init(|| open(&self.source, &self.settings, self.resolver.clone())) {
+        let opened = || open(&self.source, &self.settings, self.resolver.clone()).map_err(|error| error.to_string());
+        match self.api.get_or_init(opened) {
             Ok(api) => Ok(api.as_ref()),
             Err(why) => Err(why.clone()),
         }

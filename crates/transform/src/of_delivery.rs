@@ -10,14 +10,14 @@ use sha2::{Digest, Sha256};
 use crate::{Input, Start};
 use hookgate_base::headers::is_credential;
 use hookgate_config::{ScriptEnv, is_of_a_hop, is_ours};
-use hookgate_deliver::handler::{Delivery, FromDelivery, Raw};
+use hookgate_deliver::handler::{Delivery, FromDelivery, HandlerError, Raw};
 use hookgate_deliver::internal::*;
 
 /// The type of an element of a batch, even if the batch came in a form.
 pub const JSON: &str = "application/json";
 
 /// The input for the event with the downstream key `key`. `provider` has the source's own scheme, if there is one.
-pub fn of(delivery: &Delivery, key: &str, env: ScriptEnv, provider: &Provider) -> Result<Input, String> {
+pub fn of(delivery: &Delivery, key: &str, env: ScriptEnv, provider: &Provider) -> Result<Input, HandlerError> {
     let body = without_token(bytes(delivery)?, provider);
     let visible = delivery.headers().iter().filter(|(name, _)| is_visible(name, provider));
     let mut headers: HeaderMap = visible.map(|(name, value)| (name.clone(), value.clone())).collect();
@@ -53,8 +53,8 @@ pub fn of(delivery: &Delivery, key: &str, env: ScriptEnv, provider: &Provider) -
 }
 
 /// The decompressed body, or the event's element of a batch.
-pub fn bytes(delivery: &Delivery) -> Result<Bytes, String> {
-    Raw::from_delivery(delivery).map(|Raw(bytes)| bytes).map_err(|error| error.describe())
+pub fn bytes(delivery: &Delivery) -> Result<Bytes, HandlerError> {
+    Raw::from_delivery(delivery).map(|Raw(bytes)| bytes)
 }
 
 /// Whether a script sees this received header. `content-encoding` does not apply to the body that it gets.

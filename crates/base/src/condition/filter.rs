@@ -60,12 +60,17 @@ enum Value {
     Bool(bool),
 }
 
+/// A condition can't be used as it is written. The text names its place and says what to change.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct ConditionError(String);
+
 impl Filter {
     /// Validates the conditions and combines them into a filter. An error names the invalid condition and says how to
     /// fix it. `setting` is the configuration key to show in errors, such as `when`.
-    pub fn of(setting: &str, conditions: &[Condition]) -> Result<Self, String> {
+    pub fn of(setting: &str, conditions: &[Condition]) -> Result<Self, ConditionError> {
         let mut reader = Reader { left: MOST, pointers: Vec::new(), reads_parameters: false };
-        let tests = reader.list(setting, conditions, 1)?;
+        let tests = reader.list(setting, conditions, 1).map_err(ConditionError)?;
         Ok(Self { tests, pointers: reader.pointers, reads_parameters: reader.reads_parameters })
     }
 
@@ -74,7 +79,7 @@ impl Filter {
     /// can't be undone.
     pub fn stored(when: &serde_json::Value) -> Self {
         let conditions = serde_json::from_value::<Vec<Condition>>(when.clone()).map_err(|error| error.to_string());
-        conditions.and_then(|conditions| Self::of("when", &conditions)).unwrap_or_else(|why| {
+        conditions.and_then(|conditions| Self::of("when", &conditions).map_err(|it| it.0)).unwrap_or_else(|why| {
             tracing::error!(
                 why,
                 "handler.condition_unreadable: this process treats the condition as matching no event"

@@ -23,7 +23,7 @@ pub struct HoldWhen {
 
 impl HoldWhen {
     /// Validates the option, whose name for errors is `setting`.
-    pub fn new(setting: &str, WrittenHold(when): WrittenHold) -> Result<Self, String> {
+    pub fn new(setting: &str, WrittenHold(when): WrittenHold) -> Result<Self, super::ConditionError> {
         let filter = when.as_ref().map(|When(conditions)| Filter::of(setting, conditions)).transpose()?;
         Ok(Self { written: when.unwrap_or_default().0, filter })
     }

@@ -12,6 +12,7 @@ fn filled(to: &str, body: &str) -> Result<String, String> {
     let headers: HeaderMap =
         [(HeaderName::from_static("x-shop"), HeaderValue::from_static("a b"))].into_iter().collect();
     url::fill(&Url::parse(to).unwrap(), &of(&headers, Some("n=7"), body.as_bytes()), &[("key", "k-1")])
+        .map_err(|error| error.to_string())
 }
 
 #[test]

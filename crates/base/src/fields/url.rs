@@ -5,11 +5,11 @@
 use percent_encoding::percent_decode_str;
 use reqwest::Url;
 
-use super::{Field, Fields};
+use super::{Field, FieldError, Fields};
 use crate::percent::{RESERVED, percent_encoded};
 
-/// Checks the fields that a URL names, and returns whether there are any. An error is a whole sentence.
-pub fn check(url: &Url) -> Result<bool, String> {
+/// Checks the fields that a URL names, and returns whether there are any.
+pub fn check(url: &Url) -> Result<bool, FieldError> {
     let mut has_field = false;
     replace(url, |name, _| {
         has_field |= field(name)?.is_some();
@@ -19,8 +19,8 @@ pub fn check(url: &Url) -> Result<bool, String> {
 }
 
 /// The URL with a value in place of each `{FIELD}`, and of each `{NAME}` that `own` has, such as `{key}`. Other braces
-/// stay. An error is a whole sentence without the value.
-pub fn fill(url: &Url, fields: &Fields<'_>, own: &[(&str, &str)]) -> Result<String, String> {
+/// stay.
+pub fn fill(url: &Url, fields: &Fields<'_>, own: &[(&str, &str)]) -> Result<String, FieldError> {
     Ok(put(url, &values(url, fields, own)?))
 }
 
@@ -43,7 +43,7 @@ pub fn put(url: &Url, Values(values): &Values) -> String {
 }
 
 /// The first half of [`fill`].
-pub fn values(url: &Url, fields: &Fields<'_>, own: &[(&str, &str)]) -> Result<Values, String> {
+pub fn values(url: &Url, fields: &Fields<'_>, own: &[(&str, &str)]) -> Result<Values, FieldError> {
     let mut values = Values::default();
     replace(url, |name, is_in_path| {
         let value = match (own.iter().find(|(known, _)| *known == name), field(name)?) {
@@ -54,7 +54,7 @@ pub fn values(url: &Url, fields: &Fields<'_>, own: &[(&str, &str)]) -> Result<Va
         // Some servers decode a path before they resolve its dots, and some drop what follows a semicolon.
         let is_dots = |part: &str| matches!(part.split(';').next(), Some("." | ".."));
         if is_in_path && value.split(['/', '\\']).any(is_dots) {
-            return Err(format!("`{name}` has `.` or `..` as a segment, which would lead to another path"));
+            return Err(FieldError::LeavesPath(name.to_owned()));
         }
         values = std::mem::take(&mut values).and(name, &value);
         Ok(None)
@@ -68,13 +68,16 @@ pub fn as_written(url: &Url) -> String {
     replace(url, |name, _| Ok(is_known(name).then(|| format!("{{{name}}}")))).unwrap_or_else(|_| url.to_string())
 }
 
-fn field(name: &str) -> Result<Option<Field>, String> {
+fn field(name: &str) -> Result<Option<Field>, FieldError> {
     let is_meant = ["json:", "form:", "query:", "header:"].iter().any(|kind| name.starts_with(kind));
     is_meant.then(|| super::parse(name)).transpose()
 }
 
 /// Calls `value` with each name in braces in the path and the query, and with whether it is in the path.
-fn replace(url: &Url, mut value: impl FnMut(&str, bool) -> Result<Option<String>, String>) -> Result<String, String> {
+fn replace(
+    url: &Url,
+    mut value: impl FnMut(&str, bool) -> Result<Option<String>, FieldError>,
+) -> Result<String, FieldError> {
     let first = |text: &str, braces: [&str; 2]| {
         braces.into_iter().filter_map(|brace| Some((text.find(brace)?, brace.len()))).min()
     };

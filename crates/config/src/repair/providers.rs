@@ -42,7 +42,7 @@ fn github(repair: &RepairSettings) -> Result<String, String> {
         (.., Some(name), _) if !is_repository(name) => "write `repository` as owner and name, as in \"acme/shop\"",
         (.., Some(name)) if !is_name(name) => "write `organization` as in its URL, as in \"acme\"",
         _ if is_site => "`api_url` is GitHub's website: leave it out",
-        (_, _, Some(key), ..) => Key::parse(key.expose()).err().unwrap_or_default(),
+        (_, _, Some(key), ..) => &Key::parse(key.expose()).err().map(|error| error.to_string()).unwrap_or_default(),
         _ => "",
     };
     if fault.is_empty() { Ok("https://api.github.com".to_owned()) } else { Err(fault.to_owned()) }

@@ -73,7 +73,7 @@ impl Publish<'_> {
             let kind = error.classify();
             HandlerError::permanently(format!("the message on `{topic}` can't be written as JSON ({kind:?})"))
         })?;
-        let draft = Draft::new(topic, payload, key, name).map_err(HandlerError::permanently)?;
+        let draft = Draft::new(topic, payload, key, name).map_err(|why| HandlerError::permanently(why.to_string()))?;
         let id = message_ids::next(cx, draft.content()).await?;
         let message = draft.complete(id, cx.delivery())?;
         match cx.journal().clone() {

@@ -61,7 +61,7 @@ pub impl Handler {
             pattern.parse::<Pattern>().map_err(|why| E::Pattern { handler: name(), why })?;
         }
         if !self.when.is_empty() {
-            Filter::of("when", &self.when).map_err(|why| E::Condition { handler: name(), why })?;
+            Filter::of("when", &self.when).map_err(|why| E::Condition { handler: name(), why: why.to_string() })?;
         }
         if self.responds && self.order != Order::None {
             return Err(E::RespondsInOrder(name()));

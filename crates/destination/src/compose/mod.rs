@@ -18,6 +18,7 @@ use http::header::CONTENT_LENGTH;
 
 use super::sign::Signer;
 use super::{Kind, Route, headers};
+use hookgate_base::fields::FieldError;
 use hookgate_base::fields::url::{self, Values};
 use hookgate_config::internal::*;
 use hookgate_config::{self as config, ForwardSettings};
@@ -172,7 +173,7 @@ impl Composer {
                 let (chosen, lines) = script.run_logged(Input { start: start.clone(), ..input }).await;
                 (chosen.map_err(Unmade::from), lines)
             }
-            Err(why) => (Err(why.into()), Vec::new()),
+            Err(error) => (Err(error.describe().into()), Vec::new()),
         }
     }
 
@@ -216,13 +217,13 @@ impl Composer {
         if !self.names_fields {
             return Ok(Values::default());
         }
-        let unsent = |option: &str, why: String| format!("not sent: the URL in `{option}` can't be made: {why}");
+        let unsent = |option: &str, why: FieldError| format!("not sent: the URL in `{option}` can't be made: {why}");
         self.lookup_url(delivery, "").map_err(|why| unsent("lookup", why))?;
         delivery.with_own_fields(|fields| url::values(&self.settings.to, fields, &[])).map_err(|why| unsent("to", why))
     }
 
     /// The URL at which the destination says whether it has this event, if the forward has a `lookup`.
-    pub(super) fn lookup_url(&self, delivery: &Delivery, key: &str) -> Result<Option<String>, String> {
+    pub(super) fn lookup_url(&self, delivery: &Delivery, key: &str) -> Result<Option<String>, FieldError> {
         let fill = |lookup: &reqwest::Url| delivery.with_own_fields(|it| url::fill(lookup, it, &[("key", key)]));
         self.settings.repeats.lookup.as_ref().map(fill).transpose()
     }

@@ -60,9 +60,11 @@ pub(super) fn apply(
     let (kind, body, content_type) = match chosen.body {
         Some(body) => (Body::New, body, chosen.content_type),
         None if expects_no_body(route) => (Body::New, Bytes::new(), None),
-        None if received.facts().element.is_some() => {
-            (Body::Element, input::bytes(received)?, Some(HeaderValue::from_static(JSON)))
-        }
+        None if received.facts().element.is_some() => (
+            Body::Element,
+            input::bytes(received).map_err(|error| error.describe())?,
+            Some(HeaderValue::from_static(JSON)),
+        ),
         None => (Body::Received, received.body().clone(), None),
     };
     let mut delivery = Delivery::of(DeliveryFacts { body, indexes: Vec::new(), ..received.clone().into_facts() });

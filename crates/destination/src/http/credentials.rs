@@ -56,7 +56,7 @@ impl Credentials {
             Source::Aws(signer) => {
                 let mut signed = Url::parse(url).map_err(|_| invalid_url())?;
                 let signing = signer.sign(method, &mut signed, headers, body, left(deadline) / 2);
-                signing.await.map_err(|why| lacking("AWS credentials", why))?;
+                signing.await.map_err(|why| lacking("AWS credentials", why.to_string()))?;
                 *url = signed.into();
             }
         }

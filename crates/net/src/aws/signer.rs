@@ -14,10 +14,22 @@ use reqwest::Url;
 
 use super::credentials::Renewing;
 use crate::dialer::Dialer;
+use crate::failure::BoxError;
 use hookgate_config::aws::{Access, Credentials};
 
 /// All but the unreserved characters of RFC 3986.
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+
+/// Why a request could not be signed.
+#[derive(Debug, thiserror::Error)]
+pub enum Unsigned {
+    #[error(transparent)]
+    NoCredentials(BoxError),
+    #[error("{0} gave no credentials in time")]
+    Late(String),
+    #[error("signing failed: {0}")]
+    Failed(#[source] BoxError),
+}
 
 /// Signs for one service in one region.
 pub struct Signer {
@@ -41,12 +53,12 @@ impl Signer {
         headers: &mut HeaderMap,
         body: &Bytes,
         limit: Duration,
-    ) -> Result<(), String> {
+    ) -> Result<(), Unsigned> {
         let credential = match tokio::time::timeout(limit, self.credentials.current()).await {
-            Ok(credential) => credential.map_err(|error| error.to_string())?,
-            Err(_) => return Err(format!("{} gave no credentials in time", self.credentials.from())),
+            Ok(credential) => credential.map_err(|error| Unsigned::NoCredentials(error.into()))?,
+            Err(_) => return Err(Unsigned::Late(self.credentials.from().to_string())),
         };
-        self.sign_with(&credential, method, url, headers, body).map_err(|error| format!("signing failed: {error}"))
+        self.sign_with(&credential, method, url, headers, body).map_err(Unsigned::Failed)
     }
 
     fn sign_with(
@@ -56,7 +68,7 @@ impl Signer {
         url: &mut Url,
         headers: &mut HeaderMap,
         body: &Bytes,
-    ) -> Result<(), Box<dyn std::error::Error>> {
+    ) -> Result<(), BoxError> {
         // Services disagree on what `+` and other reserved characters in a query mean, but not on their encoded form.
         let query = url.query().map(|query| {
             let pair = |pair: &str| pair.splitn(2, '=').map(encoded).collect::<Vec<_>>().join("=");

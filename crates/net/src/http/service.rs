@@ -9,7 +9,7 @@ use reqwest::Url;
 use super::echoed_secrets::{MaskedSecrets, in_header};
 use super::endpoint::{Endpoint, Wording, quoted};
 use crate::dialer::Dialer;
-use crate::failure::Failure;
+use crate::failure::{BoxError, Failure};
 use hookgate_config::{Connection, show_size};
 
 /// One server. Redirects are not followed, and the caller sets the time limit.
@@ -47,8 +47,8 @@ impl Echoes {
 
 impl Service {
     /// Opens no connection yet.
-    pub fn new(url: Url, connection: Connection, wording: &'static Wording, dialer: &Dialer) -> Result<Self, String> {
-        Endpoint::new(url, connection, wording, dialer).map(Self).map_err(|error| error.to_string())
+    pub fn new(url: Url, connection: Connection, wording: &'static Wording, dialer: &Dialer) -> Result<Self, BoxError> {
+        Endpoint::new(url, connection, wording, dialer).map(Self)
     }
 
     /// Sends one request to `url`, which is on this server, and reads a body of at most `longest` bytes.

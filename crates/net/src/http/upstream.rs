@@ -9,6 +9,7 @@ use hyper::body::Incoming;
 use super::endpoint::{Endpoint, Wording};
 use super::service::NoAnswer;
 use crate::dialer::Dialer;
+use crate::failure::BoxError;
 use hookgate_config::{ApiProxySettings, Connection};
 
 /// How long an idle connection is kept. A request that meets the API's closing of it is uncertain, and may need a person.
@@ -20,13 +21,12 @@ pub struct Upstream(Endpoint);
 
 impl Upstream {
     /// Opens no connection yet.
-    pub fn new(proxy: &ApiProxySettings, dialer: &Dialer) -> Result<Self, String> {
+    pub fn new(proxy: &ApiProxySettings, dialer: &Dialer) -> Result<Self, BoxError> {
         // Connecting must fail before any timeout ends, because only that proves that nothing was sent.
         let shortest = proxy.route.iter().filter_map(|route| route.timeout).fold(proxy.timeout, Duration::min);
         let connection =
             Connection { connect_timeout: proxy.connect_timeout.min(shortest / 2), ..proxy.frozen.clone() };
-        let endpoint = Endpoint::keeping(IDLE, proxy.to.clone(), connection, &Wording::DESTINATION, dialer);
-        endpoint.map(Self).map_err(|error| error.to_string())
+        Endpoint::keeping(IDLE, proxy.to.clone(), connection, &Wording::DESTINATION, dialer).map(Self)
     }
 
     /// Waits for the head of the response. Returns `None` after `timeout`, when the request may have been sent.

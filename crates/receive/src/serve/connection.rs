@@ -18,6 +18,7 @@ use tokio::time::sleep;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 use tower::ServiceExt;
 
 use super::connection_limits::ConnectionSlot;
@@ -70,8 +71,19 @@ impl Connections {
         Self { http, tls, router, settings: settings.clone(), stop }
     }
 
+    /// It is not `async`, because that would compile the server in the crate that calls `serve`, which is less optimised.
+    pub(super) fn start(
+        self: Arc<Self>,
+        tasks: &TaskTracker,
+        stream: TcpStream,
+        peer: SocketAddr,
+        slot: ConnectionSlot,
+    ) {
+        tasks.spawn(self.converse(stream, peer, slot));
+    }
+
     /// Serves requests on one connection until either side closes the connection or the gateway stops.
-    pub(super) async fn converse(self: Arc<Self>, stream: TcpStream, peer: SocketAddr, slot: ConnectionSlot) {
+    async fn converse(self: Arc<Self>, stream: TcpStream, peer: SocketAddr, slot: ConnectionSlot) {
         let progress = Arc::new(Progress::default());
         let close = self.stop.child_token();
         tokio::select! {

@@ -68,7 +68,7 @@ pub async fn serve(
                 if let Err(error) = stream.set_nodelay(true) {
                     tracing::debug!(%error, "listener.nodelay_failed");
                 }
-                served.spawn(Arc::clone(&connections).converse(stream, peer, slot));
+                Arc::clone(&connections).start(&served, stream, peer, slot);
             }
             Err(reason) => cut_off(reason),
         }

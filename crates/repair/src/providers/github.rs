@@ -334,7 +334,9 @@ impl GitHub {
         let now = Utc::now().timestamp() + self.clock_ahead.load(Relaxed);
         let number_or_client_id = id.parse::<u64>().map_or_else(|_| json!(id), |number| json!(number));
         let claims = json!({ "iat": now - 60, "exp": now + 480, "iss": number_or_client_id });
-        let jwt = Key::parse(key.expose()).and_then(|key| key.sign(&claims)).map_err(ApiError::refused)?;
+        let jwt = Key::parse(key.expose())
+            .and_then(|key| key.sign(&claims))
+            .map_err(|error| ApiError::refused(error.to_string()))?;
         let (token, minutes) = match &self.owner {
             None => (jwt, 5),
             // It lasts an hour: <https://docs.github.com/rest/apps/apps#create-an-installation-access-token-for-an-app>.

@@ -98,11 +98,11 @@ impl Route {
     /// Fails if a certificate, key or revocation list that `database.url` needs can't be used.
     pub fn check_files(url: &DatabaseUrl) -> Result<(), Error> {
         let checked = url.target().map_or(Ok(()), |target| Self::check_files_of(target));
-        checked.map_err(|why| Error::contradiction(format!("`database.url` can't be used: {why}")))
+        checked.map_err(Error::in_setting("`database.url` can't be used".to_owned()))
     }
 
     /// Like [`Self::check_files`], for any database.
-    pub fn check_files_of(target: &Target) -> Result<(), String> {
+    pub fn check_files_of(target: &Target) -> Result<(), tls::FileError> {
         let may_use_tls = target.hosts.iter().any(|host| host.socket().is_none());
         if may_use_tls { tls::check_files(&target.protection) } else { Ok(()) }
     }

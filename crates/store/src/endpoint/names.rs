@@ -43,14 +43,22 @@ impl fmt::Display for EndpointName {
     }
 }
 
-pub fn check_metadata(metadata: &Map<String, Value>) -> Result<(), String> {
+#[derive(Debug, thiserror::Error)]
+pub enum MetadataError {
+    #[error("it has {0} bytes as JSON: keep it within {LARGEST_METADATA}")]
+    TooLarge(usize),
+    #[error("it has the character U+0000, which Postgres can't store: remove it")]
+    Nul,
+}
+
+pub fn check_metadata(metadata: &Map<String, Value>) -> Result<(), MetadataError> {
     let size = serde_json::to_vec(metadata).map_or(usize::MAX, |json| json.len());
     if size > LARGEST_METADATA {
-        return Err(format!("it has {size} bytes as JSON: keep it within {LARGEST_METADATA}"));
+        return Err(MetadataError::TooLarge(size));
     }
     // https://www.postgresql.org/docs/current/datatype-json.html
     if has_nul(metadata) {
-        return Err("it has the character U+0000, which Postgres can't store: remove it".to_owned());
+        return Err(MetadataError::Nul);
     }
     Ok(())
 }

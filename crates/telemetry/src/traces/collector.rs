@@ -49,8 +49,7 @@ impl Collector {
         let tls = standard.tls.clone();
         let connection =
             Connection { connect_timeout: standard.timeout, http2: Http2::Never, tls, proxy: None, proxy_auth: None };
-        let service = Service::new(url.clone(), connection, &WORDING, dialer);
-        let service = service.map_err(|error| Trouble::Client(error.into()))?;
+        let service = Service::new(url.clone(), connection, &WORDING, dialer).map_err(Trouble::Client)?;
         let mut headers = standard.headers.clone();
         headers.entry(header::USER_AGENT).or_insert(HeaderValue::from_static(USER_AGENT));
         if let Some(auth) = &traces.auth {

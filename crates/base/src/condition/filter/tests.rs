@@ -155,13 +155,13 @@ fn what_cannot_be_meant_is_refused_with_its_place_and_what_to_write() {
         (serde_json::json!([{"json": "/a", "in": vec![1; 300]}]), "at most 256"),
     ];
     for (written, expected) in table {
-        let refused = Filter::of("when", &conditions(written.clone())).expect_err(expected);
+        let refused = Filter::of("when", &conditions(written.clone())).expect_err(expected).to_string();
         assert!(refused.contains(expected), "{written}: {refused}");
     }
     assert!(Filter::of("when", &conditions(serde_json::json!([nested(8)]))).is_ok());
     assert!(Filter::of("when", &conditions(many(64))).is_ok());
     let infinite = Condition::json("/a").equals(f64::INFINITY);
-    assert!(Filter::of("when", &[infinite]).is_err_and(|why| why.contains("JSON can't represent")));
+    assert!(Filter::of("when", &[infinite]).is_err_and(|why| why.to_string().contains("JSON can't represent")));
 }
 
 #[test]

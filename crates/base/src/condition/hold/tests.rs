@@ -10,6 +10,7 @@ const FORM: &str = "application/x-www-form-urlencoded; charset=utf-8";
 
 fn read(written: &Value) -> Result<HoldWhen, String> {
     HoldWhen::new("hold_when", WrittenHold::deserialize(written).map_err(|error| error.to_string())?)
+        .map_err(|error| error.to_string())
 }
 
 fn is_held(when: &Value, content_type: &'static str, query: &str, body: &str) -> bool {

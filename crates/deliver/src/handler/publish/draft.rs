@@ -21,6 +21,17 @@ pub struct Draft {
     name: Option<String>,
 }
 
+/// Why a message can't be published.
+#[derive(Debug, thiserror::Error)]
+pub enum DraftError {
+    #[error("`{}` is not a topic: use 1 to {LONGEST_TOPIC} bytes without spaces, such as `order.paid`", .0.escape_debug())]
+    Topic(String),
+    #[error("topics that begin with `compensate.` undo the steps of handlers: choose another")]
+    Reserved,
+    #[error("the id is empty: send one that names this message, or none")]
+    EmptyId,
+}
+
 impl Draft {
     /// Fails if `topic` is not a topic. The SQL function `hookgate.publish` has the same rule, and a test compares them.
     pub(super) fn new(
@@ -28,13 +39,10 @@ impl Draft {
         payload: String,
         key: Option<String>,
         name: Option<String>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, DraftError> {
         let is_usable = |c: char| !c.is_control() && !c.is_whitespace();
         if topic.is_empty() || topic.len() > LONGEST_TOPIC || !topic.chars().all(is_usable) {
-            return Err(format!(
-                "`{}` is not a topic: use 1 to {LONGEST_TOPIC} bytes without spaces, such as `order.paid`",
-                topic[..topic.floor_char_boundary(2 * LONGEST_TOPIC)].escape_debug()
-            ));
+            return Err(DraftError::Topic(topic[..topic.floor_char_boundary(2 * LONGEST_TOPIC)].to_owned()));
         }
         Ok(Self { topic, payload, key, name })
     }
@@ -45,12 +53,12 @@ impl Draft {
         payload: String,
         key: Option<String>,
         name: Option<String>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, DraftError> {
         if topic.starts_with("compensate.") {
-            return Err("topics that begin with `compensate.` undo the steps of handlers: choose another".to_owned());
+            return Err(DraftError::Reserved);
         }
         if name.as_deref() == Some("") {
-            return Err("the id is empty: send one that names this message, or none".to_owned());
+            return Err(DraftError::EmptyId);
         }
         Self::new(topic, payload, key, name)
     }

@@ -222,7 +222,7 @@ impl Case<'_> {
 fn check(template: &SourceSettings, values: &Values) -> Result<(), Refusal> {
     let invalid = |member: &str, why: &str| Refusal::Invalid(format!("{member}: {why}"));
     if let Some(metadata) = &values.metadata {
-        check_metadata(metadata).map_err(|why| invalid("metadata", &why))?;
+        check_metadata(metadata).map_err(|why| invalid("metadata", &why.to_string()))?;
     }
     match &values.secret {
         Some(secret) if secret.expose().len() > Credentials::LONGEST_SECRET => {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 
-use rustls::client::{ResolvesClientCert, WebPkiServerVerifier};
+use rustls::client::{ResolvesClientCert, VerifierBuilderError, WebPkiServerVerifier};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName};
@@ -26,6 +26,28 @@ static SYSTEM: LazyLock<RootCertStore> = LazyLock::new(|| {
     store.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     store
 });
+
+/// Why the certificates, key or revocation lists of a connection string can't be used.
+#[derive(Debug, thiserror::Error)]
+pub enum FileError {
+    #[error("the file of `{0}`, {path}, can't be read: {2}", path = .1.display())]
+    Unreadable(&'static str, PathBuf, #[source] io::Error),
+    #[error("`{0}` holds no certificate, or a damaged one: it needs PEM, from -----BEGIN CERTIFICATE----- on")]
+    NoCertificate(&'static str),
+    #[error("{} holds no revocation list: save it as PEM", .0.display())]
+    NoRevocations(PathBuf),
+    #[error("`sslrootcert` needs an authority's certificate, and `sslcrl` lists of version 2 with a number: {0}")]
+    NoTrust(#[from] VerifierBuilderError),
+    #[error(
+        "`sslkey` is encrypted, or is no RSA key of 2048 bits or more, P-256, P-384 or Ed25519 key: `openssl pkey -in KEY \
+         -out PLAIN` decrypts one"
+    )]
+    NoKey,
+    #[error("`sslkey` is not the key of `sslcert`")]
+    OtherKey,
+    #[error(transparent)]
+    Versions(#[from] rustls::Error),
+}
 
 /// What the login needs to know of the handshake.
 pub(super) struct Secured {
@@ -58,11 +80,11 @@ pub(super) async fn handshake(
     Ok((Box::new(stream), Secured { certificate, has_identified: identity.is_sent.load(Ordering::Relaxed) }))
 }
 
-pub(super) fn check_files(protection: &Protection) -> Result<(), String> {
+pub(super) fn check_files(protection: &Protection) -> Result<(), FileError> {
     if protection.mode == SslMode::Disable { Ok(()) } else { configuration(protection).map(drop) }
 }
 
-fn configuration(protection: &Protection) -> Result<(ClientConfig, Arc<Identity>), String> {
+fn configuration(protection: &Protection) -> Result<(ClientConfig, Arc<Identity>), FileError> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let verifier = Verifier {
         trust: protection.roots.as_ref().map(|roots| trust(roots, &protection.revocations, &provider)).transpose()?,
@@ -75,8 +97,7 @@ fn configuration(protection: &Protection) -> Result<(ClientConfig, Arc<Identity>
     let versions: Vec<_> =
         versions.filter(|(minor, _)| protection.minor_versions.contains(minor)).map(|(_, it)| it).collect();
     let mut config = ClientConfig::builder_with_provider(provider)
-        .with_protocol_versions(&versions)
-        .map_err(|error| error.to_string())?
+        .with_protocol_versions(&versions)?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier))
         .with_client_cert_resolver(Arc::<Identity>::clone(&identity));
@@ -87,7 +108,7 @@ fn configuration(protection: &Protection) -> Result<(ClientConfig, Arc<Identity>
     Ok((config, identity))
 }
 
-fn trust(roots: &Roots, revocations: &[PathBuf], provider: &Arc<CryptoProvider>) -> Result<Trust, String> {
+fn trust(roots: &Roots, revocations: &[PathBuf], provider: &Arc<CryptoProvider>) -> Result<Trust, FileError> {
     let mut store = RootCertStore::empty();
     let mut own = Vec::new();
     if let Roots::Own(pem) = roots {
@@ -105,15 +126,11 @@ fn trust(roots: &Roots, revocations: &[PathBuf], provider: &Arc<CryptoProvider>)
         lists.extend(revocation_lists(path)?);
     }
     let standard = WebPkiServerVerifier::builder_with_provider(Arc::new(store), Arc::clone(provider));
-    let standard = standard.with_crls(lists).enforce_revocation_expiration().build().map_err(|error| {
-        format!(
-            "`sslrootcert` needs an authority's certificate, and `sslcrl` lists of version 2 with a number: {error}"
-        )
-    })?;
+    let standard = standard.with_crls(lists).enforce_revocation_expiration().build()?;
     Ok(Trust { standard, own, has_revocations: !revocations.is_empty() })
 }
 
-fn revocation_lists(path: &Path) -> Result<Vec<CertificateRevocationListDer<'static>>, String> {
+fn revocation_lists(path: &Path) -> Result<Vec<CertificateRevocationListDer<'static>>, FileError> {
     let files = match std::fs::read_dir(path) {
         Ok(entries) => entries.flatten().map(|entry| entry.path()).filter(|file| file.is_file()).collect(),
         Err(_) => vec![path.to_owned()],
@@ -123,42 +140,34 @@ fn revocation_lists(path: &Path) -> Result<Vec<CertificateRevocationListDer<'sta
         lists.extend(CertificateRevocationListDer::pem_slice_iter(&read("sslcrl", &Pem::File(file))?).flatten());
     }
     if lists.is_empty() {
-        return Err(format!("{} holds no revocation list: save it as PEM", path.display()));
+        return Err(FileError::NoRevocations(path.to_owned()));
     }
     Ok(lists)
 }
 
-fn read(parameter: &str, pem: &Pem) -> Result<Vec<u8>, String> {
+fn read(parameter: &'static str, pem: &Pem) -> Result<Vec<u8>, FileError> {
     let bytes = match pem {
         Pem::Text(text) => text.expose_secret().trim().into(),
-        Pem::File(path) => std::fs::read(path)
-            .map_err(|error| format!("the file of `{parameter}`, {}, can't be read: {error}", path.display()))?,
+        Pem::File(path) => {
+            std::fs::read(path).map_err(|error| FileError::Unreadable(parameter, path.clone(), error))?
+        }
     };
     Ok(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).to_vec())
 }
 
-fn certificates(parameter: &str, pem: &Pem) -> Result<Vec<CertificateDer<'static>>, String> {
+fn certificates(parameter: &'static str, pem: &Pem) -> Result<Vec<CertificateDer<'static>>, FileError> {
     let all = CertificateDer::pem_slice_iter(&read(parameter, pem)?).collect::<Result<Vec<_>, _>>();
-    all.ok().filter(|all| !all.is_empty()).ok_or_else(|| {
-        format!(
-            "`{parameter}` holds no certificate, or a damaged one: it needs PEM, from -----BEGIN CERTIFICATE----- on"
-        )
-    })
+    all.ok().filter(|all| !all.is_empty()).ok_or(FileError::NoCertificate(parameter))
 }
 
-fn certified_key(chain: &Pem, key: &Pem, provider: &CryptoProvider) -> Result<CertifiedKey, String> {
+fn certified_key(chain: &Pem, key: &Pem, provider: &CryptoProvider) -> Result<CertifiedKey, FileError> {
     let bytes = read("sslkey", key)?;
     let key = PrivateKeyDer::from_pem_slice(&bytes).ok().or_else(|| PrivateKeyDer::try_from(bytes).ok());
-    let key = key.and_then(|key| provider.key_provider.load_private_key(key).ok()).ok_or(
-        "`sslkey` is encrypted, or is no RSA key of 2048 bits or more, P-256, P-384 or Ed25519 key: `openssl pkey -in KEY \
-         -out PLAIN` decrypts one",
-    )?;
+    let key = key.and_then(|key| provider.key_provider.load_private_key(key).ok()).ok_or(FileError::NoKey)?;
     let certified = CertifiedKey::new(certificates("sslcert", chain)?, key);
     // Other errors only mean that rustls can't read the certificate, as with version 1. The server judges it.
     match certified.keys_match() {
-        Err(rustls::Error::InconsistentKeys(rustls::InconsistentKeys::KeyMismatch)) => {
-            Err("`sslkey` is not the key of `sslcert`".into())
-        }
+        Err(rustls::Error::InconsistentKeys(rustls::InconsistentKeys::KeyMismatch)) => Err(FileError::OtherKey),
         _ => Ok(certified),
     }
 }

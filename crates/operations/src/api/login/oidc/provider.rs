@@ -189,7 +189,8 @@ impl Provider {
             if let Ok(address) = url.host_str().unwrap_or_default().trim_matches(['[', ']']).parse() {
                 judge(Controller::Operator, address, &self.allow).map_err(|unexpected| format!("it {unexpected}"))?;
             }
-            let service = Service::new(url.clone(), self.settings.connection(), &WORDING, &self.dialer)?;
+            let service = Service::new(url.clone(), self.settings.connection(), &WORDING, &self.dialer)
+                .map_err(|error| error.to_string())?;
             let body = form.unwrap_or_default().into();
             // A broken answer, which is quoted after these words, may hold a token.
             let answer = service.exchange((method, url), headers, body, &echoes, LONGEST_ANSWER).await;

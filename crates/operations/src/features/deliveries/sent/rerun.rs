@@ -107,7 +107,8 @@ async fn run(
     let fails = |why: &dyn ToString| format!("the script now fails: {}", why.to_string());
     let key = downstream_key(delivery, handler, 0).to_string();
     let is_packed = hookgate_base::unpack::Packed::of_map(delivery.headers(), delivery.body()).is_some();
-    let input = hookgate_base::unpack::aside(is_packed, || input::of(delivery, &key, definition.env(), provider))?;
+    let input = hookgate_base::unpack::aside(is_packed, || input::of(delivery, &key, definition.env(), provider))
+        .map_err(|error| error.describe())?;
     let definition = definition.clone();
     let compiled = tokio::task::spawn_blocking(move || definition.compile()).await.map_err(|why| fails(&why))?;
     let compiled = compiled.map_err(|why| fails(&why))?;
