@@ -133,7 +133,7 @@ impl Running {
     pub(super) fn work(&mut self, worker: Arc<Worker>, grace: Duration) {
         let polling = Arc::clone(&worker);
         let running = self.watched(self.startup.then(async move {
-            let ended = Arc::clone(&polling).start(grace).await;
+            let ended = Arc::clone(&polling).spawn(grace).await;
             if !polling.stop.is_cancelled() {
                 let why = ended.err().map_or_else(|| "it ended".to_owned(), |error| error.to_string());
                 tracing::error!(why, "worker.crashed: this process claims no more jobs; restart it");

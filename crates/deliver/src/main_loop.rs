@@ -35,15 +35,14 @@ struct Known {
 }
 
 impl Worker {
-    /// Claims and runs jobs until `stop` is cancelled. Claimed jobs that have not started are then requeued at once.
-    /// Running jobs get the time `grace` to finish. After that they are cancelled and requeued as interrupted.
-    ///
-    /// It is not `async`, because that would compile the engine in the caller's crate, which is less optimised.
-    pub fn start(self: Arc<Self>, grace: Duration) -> tokio::task::JoinHandle<()> {
+    /// Runs the worker in a task. A caller that awaits `run` would compile the engine in its own, less optimised crate.
+    pub fn spawn(self: Arc<Self>, grace: Duration) -> tokio::task::JoinHandle<()> {
         tokio::spawn(self.run(grace))
     }
 
-    async fn run(self: Arc<Self>, grace: Duration) {
+    /// Claims and runs jobs until `stop` is cancelled. Claimed jobs that have not started are then requeued at once.
+    /// Running jobs get the time `grace` to finish. After that they are cancelled and requeued as interrupted.
+    pub async fn run(self: Arc<Self>, grace: Duration) {
         let mut known = Known::default();
         let mut round = 0;
         while !self.stop.is_cancelled() {
