@@ -1,16 +1,15 @@
 //! What the comparison needs from a provider's API. Each file in `providers/` implements it.
 
-use std::ops::Range;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use chrono::{DateTime, Utc};
-use futures_util::future::BoxFuture;
 
 use super::client::{ApiError, Client};
 use hookgate_config::{Rate, RepairSettings};
 
-pub type Answer<'a, T> = BoxFuture<'a, Result<T, ApiError>>;
+pub type Answer<T> = Result<T, ApiError>;
 
 /// A provider whose events can be repaired.
 #[derive(Debug)]
@@ -33,35 +32,31 @@ pub struct Abilities {
     pub reads: Rate,
 }
 
+#[async_trait]
 pub trait ProviderApi: Send + Sync {
     fn abilities(&self) -> Abilities;
 
     /// Every webhook endpoint that the credentials can see, from all pages.
-    fn endpoints(&self) -> Answer<'_, Vec<Endpoint>>;
+    async fn endpoints(&self) -> Answer<Vec<Endpoint>>;
 
     /// The source's endpoint as the options describe it, but for its URL. It stands in if the credentials may list only
     /// events.
-    fn described(&self) -> Option<Endpoint> {
+    fn described(&self, _: &RepairSettings) -> Option<Endpoint> {
         None
     }
 
     /// The lists that together hold an endpoint's events, such as one for each connected account. Each has a cursor.
-    fn lists<'a>(&'a self, _: &'a Endpoint) -> Answer<'a, Vec<String>> {
-        Box::pin(async { Ok(vec![String::new()]) })
+    async fn lists(&self, _: &Endpoint) -> Answer<Vec<String>> {
+        Ok(vec![String::new()])
     }
 
     /// One page of a list. The pages may come in any order of time, repeat an event, and reach beyond the window.
-    fn page<'a>(&'a self, listing: Listing<'a>) -> Answer<'a, Page>;
+    async fn page(&self, listing: Listing<'_>) -> Answer<Page>;
 
     /// The times in the window in which the provider neither sent nor listed events. It may read the list again, so ask
     /// only if events were missing or the endpoint is disabled.
-    fn pauses<'a>(&'a self, _: Listing<'a>) -> Answer<'a, Vec<Pause>> {
-        Box::pin(async { Ok(Vec::new()) })
-    }
-
-    /// What the provider's clock may show now, by the `Date` of its last answer. Makes no request.
-    fn clock(&self) -> Option<Range<DateTime<Utc>>> {
-        None
+    async fn pauses(&self, _: Listing<'_>) -> Answer<Vec<Pause>> {
+        Ok(Vec::new())
     }
 
     /// Whether a list begins with its oldest event. This orders events that have the same time.
@@ -75,23 +70,23 @@ pub trait ProviderApi: Send + Sync {
     }
 
     /// Asks the provider to send the webhook again.
-    fn resend<'a>(&'a self, _: &'a Endpoint, _: &'a Listed) -> Answer<'a, Asked<()>> {
-        Box::pin(async { Ok(Asked::Never("the provider can't send an event again".into())) })
+    async fn resend(&self, _: &Endpoint, _: &Listed) -> Answer<Asked<()>> {
+        Ok(Asked::Never("the provider can't send an event again".into()))
     }
 
     /// Gets an event whose `webhook` was not listed, or not kept.
-    fn fetch<'a>(&'a self, _: &'a Endpoint, _: &'a Listed) -> Answer<'a, Asked<Webhook>> {
-        Box::pin(async { Ok(Asked::Never("the provider's API does not give the event as it was sent".into())) })
+    async fn fetch(&self, _: &Endpoint, _: &Listed) -> Answer<Asked<Webhook>> {
+        Ok(Asked::Never("the provider's API does not give the event as it was sent".into()))
     }
 
     /// Creates an endpoint, or brings `existing` in line. `None` if hookgate can't do that at this provider.
-    fn register<'a>(&'a self, _: &'a Wanted, _existing: Option<&'a Endpoint>) -> Option<Answer<'a, Registered>> {
+    async fn register(&self, _: &Wanted, _existing: Option<&Endpoint>) -> Option<Answer<Registered>> {
         None
     }
 
-    /// Deletes an endpoint. `None` if hookgate never needs to at this provider.
-    fn remove<'a>(&'a self, _: &'a Endpoint) -> Option<Answer<'a, ()>> {
-        None
+    /// Deletes an endpoint. Does nothing if hookgate never needs to at this provider.
+    async fn remove(&self, _: &Endpoint) -> Answer<()> {
+        Ok(())
     }
 
     /// What the calls so far have noticed that operators must know. Makes no request.
@@ -164,11 +159,24 @@ pub struct Listed {
     pub(crate) webhook: Option<Webhook>,
 }
 
+impl Listed {
+    /// An event that is listed whole, and that the provider finds by its id.
+    pub(crate) fn whole(id: String, event_type: Option<String>, at: DateTime<Utc>, webhook: Webhook) -> Self {
+        Self { key: id.clone(), event_type, at, handle: id, webhook: Some(webhook) }
+    }
+}
+
 /// An event as its webhook would have been, but for the signature. It has no `Debug`, because it holds a payload.
 #[derive(Clone)]
 pub struct Webhook {
     pub headers: Vec<(String, String)>,
     pub body: Bytes,
+}
+
+impl Webhook {
+    pub(crate) fn json(body: impl Into<Bytes>) -> Self {
+        Self { headers: vec![("content-type".to_owned(), "application/json".to_owned())], body: body.into() }
+    }
 }
 
 /// What came of asking for one event. A fault that concerns all events is an [`ApiError`].

@@ -226,6 +226,11 @@ impl Request<'_> {
         self
     }
 
+    /// Appends the cursor of a page, unless it is the first.
+    pub(crate) fn cursor(self, name: &str, cursor: Option<&str>) -> Self {
+        if let Some(cursor) = cursor { self.query(name, cursor) } else { self }
+    }
+
     pub fn json(mut self, body: &impl Serialize) -> Self {
         match serde_json::to_vec(body) {
             Ok(body) => self.body = body.into(),

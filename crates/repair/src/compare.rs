@@ -173,7 +173,7 @@ impl Turn<'_> {
             false => survey.skew.earliest(sources::created_at(tx, self.claim.source).await?),
         };
         let creation = Bound::of_creation(source, endpoint.created_at);
-        Ok((creation, Bound::of_memory(now, self.api()?.abilities().keeps, sources::receipts_from(tx).await?)))
+        Ok((creation, Bound::of_memory(now, self.api()?.abilities.keeps, sources::receipts_from(tx).await?)))
     }
 
     /// Transaction: the windows commit together with the time of the next comparison.
@@ -182,7 +182,9 @@ impl Turn<'_> {
         let repair = &self.target.repair;
         let mut names = Vec::new();
         for endpoint in &survey.endpoints {
-            names.extend(self.api()?.lists(endpoint).await?.into_iter().map(|list| (endpoint.id.clone(), list)));
+            names.extend(
+                self.api()?.provider.lists(endpoint).await?.into_iter().map(|list| (endpoint.id.clone(), list)),
+            );
         }
         let (mut tx, standing) = self.begin().await?;
         let is_regular = pass.is_regular && !standing.is_start_due;
@@ -231,7 +233,7 @@ impl Turn<'_> {
         let mut may_have_paused = is_resumed || reading.endpoint.disabled.is_some();
         let mut tokens: HashSet<String> = list.page.iter().cloned().collect();
         loop {
-            let answer = api.page(reading.listing(&list)).await;
+            let answer = api.provider.page(reading.listing(&list)).await;
             let is_refused = |error: &ApiError| matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Refused);
             // Tokens expire.
             if may_restart && list.page.is_some() && answer.as_ref().is_err_and(is_refused) {
@@ -254,7 +256,7 @@ impl Turn<'_> {
             }
             if is_last {
                 let asks = may_have_paused && !reading.pass.is_plan;
-                let pauses = if asks { api.pauses(reading.listing(&list)).await? } else { Vec::new() };
+                let pauses = if asks { api.provider.pauses(reading.listing(&list)).await? } else { Vec::new() };
                 return self.end_list(reading, &list, &pauses).await.map(|()| shown);
             }
         }
@@ -269,7 +271,7 @@ impl Turn<'_> {
         is_resumed: bool,
     ) -> Result<Shown, Trouble> {
         let times: Vec<_> = events.iter().map(|event| event.at).collect();
-        let times = list.ties.resolve(&times, self.api()?.lists_oldest_first());
+        let times = list.ties.resolve(&times, self.api()?.provider.lists_oldest_first());
         // A list may have an event once for each attempt to send it. The first says when it happened.
         let mut meant: BTreeMap<[u8; 16], (Listed, Tied)> = BTreeMap::new();
         for (event, at) in events.into_iter().zip(times.into_iter().map(|at| survey.skew.corrected(at))) {

@@ -33,4 +33,4 @@ mod unlisted;
 mod ways;
 mod window;
 
-pub use open::{check, open};
+pub use open::{PacedApi, check, open};

@@ -1,15 +1,10 @@
 //! Makes the client for a source's provider, within the provider's rate limits.
 
-use std::ops::Range;
 use std::time::Duration;
 
-use chrono::{DateTime, Utc};
 use reqwest::Url;
 
-use super::api::{
-    Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, Pause, ProviderApi, Registered, Remark, Wanted,
-    Webhook,
-};
+use super::api::{Abilities, Answer, Asked, Endpoint, Kind, Listed, ProviderApi};
 use super::client::Client;
 use super::providers::KINDS;
 use hookgate_base::outbound::{Controller, Resolver, Unexpected, judge};
@@ -53,11 +48,7 @@ pub fn check(source: &SourceSettings, settings: &Settings, resolver: Resolver) -
 
 /// Makes no request, and needs no database. The result keeps to the provider's rates, or to `repair.rate`, and holds
 /// the provider's pauses and temporary tokens: keep it for as long as the settings stay the same.
-pub fn open(
-    source: &SourceSettings,
-    settings: &Settings,
-    resolver: Resolver,
-) -> Result<Box<dyn ProviderApi>, OpenError> {
+pub fn open(source: &SourceSettings, settings: &Settings, resolver: Resolver) -> Result<PacedApi, OpenError> {
     let repair = source.repair.as_ref().ok_or(OpenError::NotSet)?;
     let provider = &source.provider.name;
     let kind = Kind::of(provider).ok_or_else(|| OpenError::Provider(provider.to_string()))?;
@@ -86,73 +77,25 @@ pub fn open(
         abilities.resends = abilities.resends.map(|_| rate);
     }
     client.keep_to(abilities.reads, abilities.resends);
-    Ok(Box::new(Paced { api, client, abilities }))
+    Ok(PacedApi { provider: api, abilities, client })
+}
+
+/// A provider's API, with the client that it uses.
+pub struct PacedApi {
+    pub provider: Box<dyn ProviderApi>,
+    /// The provider's, with `repair.rate`.
+    pub(crate) abilities: Abilities,
+    pub(crate) client: Client,
 }
 
 /// The client can't tell a resend from another request, so their rate is kept here.
-struct Paced {
-    api: Box<dyn ProviderApi>,
-    client: Client,
-    abilities: Abilities,
-}
-
-impl ProviderApi for Paced {
-    fn abilities(&self) -> Abilities {
-        self.abilities
+impl PacedApi {
+    pub(crate) fn resend_wait(&self) -> Duration {
+        self.client.resend_wait().max(self.provider.resend_wait())
     }
 
-    fn endpoints(&self) -> Answer<'_, Vec<Endpoint>> {
-        self.api.endpoints()
-    }
-
-    fn described(&self) -> Option<Endpoint> {
-        self.api.described()
-    }
-
-    fn lists<'a>(&'a self, endpoint: &'a Endpoint) -> Answer<'a, Vec<String>> {
-        self.api.lists(endpoint)
-    }
-
-    fn page<'a>(&'a self, listing: Listing<'a>) -> Answer<'a, Page> {
-        self.api.page(listing)
-    }
-
-    fn pauses<'a>(&'a self, listing: Listing<'a>) -> Answer<'a, Vec<Pause>> {
-        self.api.pauses(listing)
-    }
-
-    fn clock(&self) -> Option<Range<DateTime<Utc>>> {
-        self.client.clock()
-    }
-
-    fn resend_wait(&self) -> Duration {
-        self.client.resend_wait().max(self.api.resend_wait())
-    }
-
-    fn resend<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Asked<()>> {
-        Box::pin(async move {
-            self.client.turn_to_resend().await?;
-            self.api.resend(endpoint, event).await
-        })
-    }
-
-    fn fetch<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Asked<Webhook>> {
-        self.api.fetch(endpoint, event)
-    }
-
-    fn register<'a>(&'a self, wanted: &'a Wanted, existing: Option<&'a Endpoint>) -> Option<Answer<'a, Registered>> {
-        self.api.register(wanted, existing)
-    }
-
-    fn remove<'a>(&'a self, endpoint: &'a Endpoint) -> Option<Answer<'a, ()>> {
-        self.api.remove(endpoint)
-    }
-
-    fn lists_oldest_first(&self) -> bool {
-        self.api.lists_oldest_first()
-    }
-
-    fn remarks(&self) -> Vec<Remark> {
-        self.api.remarks()
+    pub(crate) async fn resend(&self, endpoint: &Endpoint, event: &Listed) -> Answer<Asked<()>> {
+        self.client.turn_to_resend().await?;
+        self.provider.resend(endpoint, event).await
     }
 }

@@ -94,7 +94,7 @@ impl Turn<'_> {
         let (mut tx, standing) = self.begin().await?;
         self.settle(&mut tx, true, &[]).await?;
         if let Ok(api) = self.api() {
-            let memory = Bound::of_memory(standing.now, api.abilities().keeps, sources::receipts_from(&mut tx).await?);
+            let memory = Bound::of_memory(standing.now, api.abilities.keeps, sources::receipts_from(&mut tx).await?);
             let old = missing::older(&mut tx, source, memory.at).await?;
             self.give_up(&mut tx, &old, &format!("they were not recovered in time, and {}", memory.why)).await?;
         }
@@ -169,7 +169,7 @@ impl Turn<'_> {
         self.recovery.has_resend_failed |= due.resends > 0 && !self.recovery.has_resend_arrived;
         let mut situation = Situation {
             method: self.target.repair.method,
-            abilities: api.abilities(),
+            abilities: api.abilities,
             is_reachable: true,
             are_resends_poor: due.resends > 0 || pause.is_some() || self.recovery.has_resend_failed,
         };
@@ -238,7 +238,7 @@ impl Turn<'_> {
     async fn fetch(&mut self, endpoint: &Endpoint, event: &Found) -> Result<Tried, Trouble> {
         let answer = match self.recovery.take(&event.key) {
             Some(webhook) => Ok(Asked::Done(webhook)),
-            None => self.api()?.fetch(endpoint, &listed(event)).await,
+            None => self.api()?.provider.fetch(endpoint, &listed(event)).await,
         };
         let Webhook { headers, body } = match answer {
             Ok(Asked::Done(webhook)) => webhook,

@@ -49,9 +49,10 @@ fn has_type(event: &Listed, patterns: &[Pattern]) -> bool {
 impl Turn<'_> {
     /// Transaction: the endpoints commit together with their problems, and with the gaps that they show.
     pub(super) async fn survey(&mut self) -> Result<Arc<Survey>, Trouble> {
-        let all = match self.api()?.endpoints().await {
+        let all = match self.api()?.provider.endpoints().await {
             Err(error) if matches!(error.kind(), ErrorKind::Forbidden | ErrorKind::NotFound) => {
-                vec![Endpoint { url: self.target.url.assumed(), ..self.api()?.described().ok_or(error)? }]
+                let described = self.api()?.provider.described(&self.target.repair).ok_or(error)?;
+                vec![Endpoint { url: self.target.url.assumed(), ..described }]
             }
             all => all?,
         };
@@ -59,9 +60,9 @@ impl Turn<'_> {
         let source = &self.target.source;
         let url = &self.target.url;
         let named = self.target.repair.endpoint.as_deref();
-        let early = self.api()?.clock();
+        let early = self.api()?.client.clock();
         let (mut tx, standing) = self.begin().await?;
-        let clock = early.zip(self.api()?.clock()).map(|(early, late)| early.start..late.end);
+        let clock = early.zip(self.api()?.client.clock()).map(|(early, late)| early.start..late.end);
         let skew = clock.map(|clock| Skew::of(clock, standing.now)).unwrap_or_default();
         let (known, told) = sources::endpoints(&mut tx, id).await?;
         let handled = sources::handled(&mut tx, id).await?;
@@ -114,7 +115,7 @@ impl Turn<'_> {
     pub(super) async fn note_remarks(&self, tx: &mut PgConnection) -> Result<(), Trouble> {
         let (known, told) = sources::endpoints(tx, self.claim.source).await?;
         let mut problems: Vec<_> = told.iter().filter(|problem| problem.kind != ProblemKind::Remark).cloned().collect();
-        for Remark { text, advice } in self.api()?.remarks() {
+        for Remark { text, advice } in self.api()?.provider.remarks() {
             problems.push(EndpointProblem { kind: ProblemKind::Remark, text: storable(&text, TEXT), advice });
         }
         if problems != told {

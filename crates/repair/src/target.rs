@@ -6,9 +6,8 @@ use chrono::Utc;
 use sqlx::PgPool;
 use tokio_util::sync::CancellationToken;
 
-use super::api::ProviderApi;
 use super::endpoint::SourceUrl;
-use super::open;
+use super::{PacedApi, open};
 use hookgate_base::outbound::Resolver;
 use hookgate_config::internal::*;
 use hookgate_config::{Group, RepairSettings, Settings, SourceSettings};
@@ -25,7 +24,7 @@ pub(super) struct Target {
     pub(super) replaced: CancellationToken,
     settings: Arc<Settings>,
     resolver: Resolver,
-    api: OnceLock<Result<Box<dyn ProviderApi>, String>>,
+    api: OnceLock<Result<PacedApi, String>>,
 }
 
 impl Target {
@@ -80,11 +79,8 @@ impl Target {
     }
 
     /// It outlives the turns, because it holds the rate and temporary tokens.
-    pub(super) fn api(&self) -> Result<&dyn ProviderApi, String> {
+    pub(super) fn api(&self) -> Result<&PacedApi, String> {
         let opened = || open(&self.source, &self.settings, self.resolver.clone()).map_err(|error| error.to_string());
-        match self.api.get_or_init(opened) {
-            Ok(api) => Ok(api.as_ref()),
-            Err(why) => Err(why.clone()),
-        }
+        self.api.get_or_init(opened).as_ref().map_err(String::clone)
     }
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use sqlx::{Postgres, Transaction};
 
-use super::api::ProviderApi;
+use super::PacedApi;
 use super::client::{ApiError, ErrorKind};
 use super::recover::Recovery;
 use super::scheduler::Tools;
@@ -37,41 +37,28 @@ const FIRST_WAIT_UNREACHED: Duration = Duration::from_secs(60);
 pub(super) const TEXT: usize = 2000;
 
 /// Why a turn can't go on.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub(super) enum Trouble {
-    Api(ApiError),
+    #[error(transparent)]
+    Api(#[from] ApiError),
     /// The provider tried to send an event again, and failed.
+    #[error(transparent)]
     Unreached(ApiError),
     /// Only an operator can mend it.
+    #[error("{0}")]
     SetUp(String),
+    #[error("a fetched event could not be recorded: see `hookgate status`")]
     NotRecorded,
-    Database(sqlx::Error),
+    #[error("the database failed: {}", without_rows(.0))]
+    Database(#[from] sqlx::Error),
     /// Another turn has begun, or may have.
+    #[error("another gateway has taken over")]
     Fenced,
-}
-
-impl From<ApiError> for Trouble {
-    fn from(error: ApiError) -> Self {
-        Self::Api(error)
-    }
-}
-
-impl From<sqlx::Error> for Trouble {
-    fn from(error: sqlx::Error) -> Self {
-        Self::Database(error)
-    }
 }
 
 impl Trouble {
     pub(super) fn text(&self) -> String {
-        let text = match self {
-            Self::Api(error) | Self::Unreached(error) => error.to_string(),
-            Self::SetUp(text) => text.clone(),
-            Self::NotRecorded => "a fetched event could not be recorded: see `hookgate status`".to_owned(),
-            Self::Database(error) => format!("the database failed: {}", without_rows(error)),
-            Self::Fenced => "another gateway has taken over".to_owned(),
-        };
-        storable(&text, TEXT)
+        storable(&self.to_string(), TEXT)
     }
 
     /// Whether a comparison gives up after this many earlier failures. A command does so sooner, because somebody waits.
@@ -130,7 +117,7 @@ fn goes_on(error: &sqlx::Error, has_run_out: bool) -> bool {
 }
 
 impl<'a> Turn<'a> {
-    pub(super) fn api(&self) -> Result<&'a dyn ProviderApi, Trouble> {
+    pub(super) fn api(&self) -> Result<&'a PacedApi, Trouble> {
         self.target.api().map_err(Trouble::SetUp)
     }
 

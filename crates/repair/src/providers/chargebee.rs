@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::Bytes;
+use async_trait::async_trait;
 use chrono::{DateTime, Utc};
 use serde::Deserialize;
 use serde_json::json;
@@ -34,13 +34,7 @@ fn open(settings: &RepairSettings, client: Client) -> Box<dyn ProviderApi> {
     // Chargebee's documentation gives the address with a version, but each endpoint has its own.
     let written = settings.api_url.as_ref().map_or("", |url| url.as_str().trim_end_matches('/'));
     let root = ["/api/v1", "/api/v2", "/api"].iter().find_map(|end| written.strip_suffix(end)).unwrap_or_default();
-    Box::new(Chargebee {
-        client,
-        key: settings.token.clone(),
-        root: root.to_owned(),
-        relisting: Relisting::default(),
-        described: unlisted::described(settings, false),
-    })
+    Box::new(Chargebee { client, key: settings.token.clone(), root: root.to_owned(), relisting: Relisting::default() })
 }
 
 struct Chargebee {
@@ -49,7 +43,6 @@ struct Chargebee {
     /// What comes before `/api`, or nothing if that is the client's address.
     root: String,
     relisting: Relisting,
-    described: Option<Endpoint>,
 }
 
 #[derive(Deserialize)]
@@ -119,11 +112,7 @@ fn without_card(event: &RawValue) -> Option<String> {
 impl Chargebee {
     fn list(&self, path: &str, offset: Option<&str>) -> Request<'_> {
         let key = self.key.as_ref().map_or("", Secret::expose);
-        let request = self.client.get(format!("{}/api/{path}", self.root)).basic(key, "").query("limit", 100);
-        match offset {
-            Some(offset) => request.query("offset", offset),
-            None => request,
-        }
+        self.client.get(format!("{}/api/{path}", self.root)).basic(key, "").query("limit", 100).cursor("offset", offset)
     }
 }
 
@@ -138,79 +127,67 @@ async fn send(request: Request<'_>) -> Result<Response, ApiError> {
     })
 }
 
+#[async_trait]
 impl ProviderApi for Chargebee {
     fn abilities(&self) -> Abilities {
         Abilities { keeps: KEEPS, resends: None, fetches: true, reads: READS }
     }
 
-    fn endpoints(&self) -> Answer<'_, Vec<Endpoint>> {
+    async fn endpoints(&self) -> Answer<Vec<Endpoint>> {
         self.relisting.forget();
-        Box::pin(async move {
-            let mut endpoints = Vec::new();
-            let mut offset = None::<String>;
-            loop {
-                let response = send(self.list("v2/webhook_endpoints", offset.as_deref())).await;
-                let response =
-                    response.map_err(|error| unlisted::or_set(error, "`repair.endpoint` and `repair.events`"))?;
-                let page: List<EndpointEntry> = response.json()?;
-                endpoints.extend(page.list.into_iter().map(|EndpointEntry { webhook_endpoint: endpoint }| {
-                    let types = endpoint.enabled_events.filter(|types| !types.is_empty());
-                    Endpoint {
-                        id: endpoint.id,
-                        url: endpoint.url,
-                        disabled: (endpoint.disabled == Some(true)).then(|| "disabled".to_owned()),
-                        events: Some(types.unwrap_or_else(|| vec!["*".to_owned()])),
-                        details: json!({ "version": endpoint.api_version, "cards": endpoint.send_card_resource }),
-                        ..Endpoint::default()
-                    }
-                }));
-                offset = page.next_offset.filter(|next| !next.is_empty() && Some(next) != offset.as_ref());
-                if offset.is_none() {
-                    return Ok(endpoints);
+        let mut endpoints = Vec::new();
+        let mut offset = None::<String>;
+        loop {
+            let response = send(self.list("v2/webhook_endpoints", offset.as_deref())).await;
+            let response =
+                response.map_err(|error| unlisted::or_set(error, "`repair.endpoint` and `repair.events`"))?;
+            let page: List<EndpointEntry> = response.json()?;
+            endpoints.extend(page.list.into_iter().map(|EndpointEntry { webhook_endpoint: endpoint }| {
+                let types = endpoint.enabled_events.filter(|types| !types.is_empty());
+                Endpoint {
+                    id: endpoint.id,
+                    url: endpoint.url,
+                    disabled: (endpoint.disabled == Some(true)).then(|| "disabled".to_owned()),
+                    events: Some(types.unwrap_or_else(|| vec!["*".to_owned()])),
+                    details: json!({ "version": endpoint.api_version, "cards": endpoint.send_card_resource }),
+                    ..Endpoint::default()
                 }
+            }));
+            offset = page.next_offset.filter(|next| !next.is_empty() && Some(next) != offset.as_ref());
+            if offset.is_none() {
+                return Ok(endpoints);
             }
-        })
+        }
     }
 
-    fn described(&self) -> Option<Endpoint> {
-        self.described.clone()
+    fn described(&self, repair: &RepairSettings) -> Option<Endpoint> {
+        unlisted::described(repair, false)
     }
 
-    fn page<'a>(&'a self, listing: Listing<'a>) -> Answer<'a, Page> {
-        Box::pin(async move {
-            let endpoint = listing.endpoint;
-            let details = &listing.endpoint.details;
-            let start = listing.since.timestamp() - 1;
-            let end = listing.until.timestamp() + 1;
-            let request = if details["version"] == "v1" {
-                // <https://apidocs.chargebee.com/docs/api/v1/events>
-                self.list("v1/events", listing.page).query("start_time", start).query("end_time", end)
-            } else {
-                let request = self.list("v2/events", listing.page).query("sort_by[desc]", "occurred_at");
-                request.query("occurred_at[between]", format!("[{start},{end}]"))
-            };
-            let response = send(request).await?;
-            let (page, whole): (List<ListItem<Event>>, List<ListItem<&RawValue>>) =
-                (response.json()?, response.json()?);
-            let entries = page.list.into_iter().zip(whole.list).map(|(entry, whole)| (entry.event, whole.event));
-            let events = entries.filter(|(event, _)| !event.was_withheld_from(endpoint)).map(|(event, body)| {
-                let reduced = if details["cards"] == false { without_card(body) } else { None };
-                Listed {
-                    handle: event.id.clone(),
-                    key: event.id,
-                    event_type: event.event_type,
-                    at: event.occurred_at,
-                    webhook: Some(Webhook {
-                        headers: vec![("content-type".to_owned(), "application/json".to_owned())],
-                        body: Bytes::from(reduced.unwrap_or_else(|| body.get().to_owned())),
-                    }),
-                }
-            });
-            Ok(Page { events: events.collect(), next: page.next_offset.filter(|offset| !offset.is_empty()) })
-        })
+    async fn page(&self, listing: Listing<'_>) -> Answer<Page> {
+        let endpoint = listing.endpoint;
+        let details = &listing.endpoint.details;
+        let start = listing.since.timestamp() - 1;
+        let end = listing.until.timestamp() + 1;
+        let request = if details["version"] == "v1" {
+            // <https://apidocs.chargebee.com/docs/api/v1/events>
+            self.list("v1/events", listing.page).query("start_time", start).query("end_time", end)
+        } else {
+            let request = self.list("v2/events", listing.page).query("sort_by[desc]", "occurred_at");
+            request.query("occurred_at[between]", format!("[{start},{end}]"))
+        };
+        let response = send(request).await?;
+        let (page, whole): (List<ListItem<Event>>, List<ListItem<&RawValue>>) = (response.json()?, response.json()?);
+        let entries = page.list.into_iter().zip(whole.list).map(|(entry, whole)| (entry.event, whole.event));
+        let events = entries.filter(|(event, _)| !event.was_withheld_from(endpoint)).map(|(event, body)| {
+            let reduced = if details["cards"] == false { without_card(body) } else { None };
+            let webhook = Webhook::json(reduced.unwrap_or_else(|| body.get().to_owned()));
+            Listed::whole(event.id, event.event_type, event.occurred_at, webhook)
+        });
+        Ok(Page { events: events.collect(), next: page.next_offset.filter(|offset| !offset.is_empty()) })
     }
 
-    fn fetch<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Asked<Webhook>> {
-        Box::pin(self.relisting.fetch(self, endpoint, event))
+    async fn fetch(&self, endpoint: &Endpoint, event: &Listed) -> Answer<Asked<Webhook>> {
+        self.relisting.fetch(self, endpoint, event).await
     }
 }

@@ -12,6 +12,7 @@ mod register;
 use std::sync::atomic::{AtomicI64, AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
+use async_trait::async_trait;
 use chrono::{DateTime, TimeDelta, Utc};
 use secrecy::{ExposeSecret, SecretString};
 use serde::Deserialize;
@@ -126,6 +127,7 @@ struct Sent {
     payload: Option<Box<RawValue>>,
 }
 
+#[async_trait]
 impl ProviderApi for GitHub {
     /// A minute allows 900 points, of which a POST takes 5, and 80 requests that create content:
     /// <https://docs.github.com/rest/using-the-rest-api/rate-limits-for-the-rest-api#about-secondary-rate-limits>. The
@@ -140,77 +142,68 @@ impl ProviderApi for GitHub {
         }
     }
 
-    fn endpoints(&self) -> Answer<'_, Vec<Endpoint>> {
-        Box::pin(async move {
-            let Some(owner) = &self.owner else { return Ok(self.hook_of_app().await?.into_iter().collect()) };
-            let mut all = Vec::new();
-            let mut page = 1;
-            loop {
-                let response = self.get(&format!("{owner}/hooks?per_page=100&page={page}")).await?;
-                let hooks: Vec<Hook> = response.json()?;
-                let is_last = hooks.is_empty() || response.next_link().is_none();
-                all.extend(hooks.into_iter().map(|hook| self.endpoint(hook)));
-                if is_last {
-                    return Ok(all);
-                }
-                page += 1;
-                if page > 100 {
-                    return Err(ApiError::unreadable("GitHub's list of hooks does not end"));
-                }
+    async fn endpoints(&self) -> Answer<Vec<Endpoint>> {
+        let Some(owner) = &self.owner else { return Ok(self.hook_of_app().await?.into_iter().collect()) };
+        let mut all = Vec::new();
+        let mut page = 1;
+        loop {
+            let response = self.get(&format!("{owner}/hooks?per_page=100&page={page}")).await?;
+            let hooks: Vec<Hook> = response.json()?;
+            let is_last = hooks.is_empty() || response.next_link().is_none();
+            all.extend(hooks.into_iter().map(|hook| self.endpoint(hook)));
+            if is_last {
+                return Ok(all);
             }
-        })
+            page += 1;
+            if page > 100 {
+                return Err(ApiError::unreadable("GitHub's list of hooks does not end"));
+            }
+        }
     }
 
-    fn page<'a>(&'a self, listing: Listing<'a>) -> Answer<'a, Page> {
-        Box::pin(async move {
-            let query = listing.page.unwrap_or("per_page=100");
-            let response = self.get(&format!("{}/deliveries?{query}", self.path(listing.endpoint))).await?;
-            let attempts: Vec<Attempt> = response.json()?;
-            // Attempts are only roughly in the order of their times, so it takes a whole page of older ones to end.
-            let latest = attempts.iter().map(|attempt| attempt.delivered_at.0.timestamp()).max();
-            let link = response.next_link().filter(|_| latest.is_none_or(|at| at >= listing.since.timestamp()));
-            let next = link.and_then(query_of).filter(|next| *next != query).map(str::to_owned);
-            if link.is_some() && next.is_none() {
-                return Err(ApiError::unreadable("GitHub's link to the next page has no new cursor"));
-            }
-            let events =
-                attempts.into_iter().filter(|attempt| attempt.redelivery != Some(true) && attempt.event != "ping");
-            Ok(Page { events: events.map(Attempt::listed).collect(), next })
-        })
+    async fn page(&self, listing: Listing<'_>) -> Answer<Page> {
+        let query = listing.page.unwrap_or("per_page=100");
+        let response = self.get(&format!("{}/deliveries?{query}", self.path(listing.endpoint))).await?;
+        let attempts: Vec<Attempt> = response.json()?;
+        // Attempts are only roughly in the order of their times, so it takes a whole page of older ones to end.
+        let latest = attempts.iter().map(|attempt| attempt.delivered_at.0.timestamp()).max();
+        let link = response.next_link().filter(|_| latest.is_none_or(|at| at >= listing.since.timestamp()));
+        let next = link.and_then(query_of).filter(|next| *next != query).map(str::to_owned);
+        if link.is_some() && next.is_none() {
+            return Err(ApiError::unreadable("GitHub's link to the next page has no new cursor"));
+        }
+        let events = attempts.into_iter().filter(|attempt| attempt.redelivery != Some(true) && attempt.event != "ping");
+        Ok(Page { events: events.map(Attempt::listed).collect(), next })
     }
 
     fn resend_wait(&self) -> Duration {
         locked(&self.hourly_resends).wait(Instant::now())
     }
 
-    fn resend<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Asked<()>> {
-        Box::pin(async move {
-            let path = format!("{}/deliveries/{}", self.path(endpoint), encoded(&event.handle));
-            locked(&self.hourly_resends).count(Instant::now());
-            // A second redelivery is only a duplicate.
-            match self.send(self.client.post(format!("{path}/attempts")).repeatable()).await {
-                Ok(_) => Ok(Asked::Done(())),
-                // A classic token without the scope gets 404 instead of 403.
-                Err(error) if error.kind() == ErrorKind::NotFound => match self.get(&path).await {
-                    Ok(_) => Err(ApiError::new(ErrorKind::Forbidden, error.to_string())),
-                    Err(error) => self.outcome(endpoint, error).await,
-                },
+    async fn resend(&self, endpoint: &Endpoint, event: &Listed) -> Answer<Asked<()>> {
+        let path = format!("{}/deliveries/{}", self.path(endpoint), encoded(&event.handle));
+        locked(&self.hourly_resends).count(Instant::now());
+        // A second redelivery is only a duplicate.
+        match self.send(self.client.post(format!("{path}/attempts")).repeatable()).await {
+            Ok(_) => Ok(Asked::Done(())),
+            // A classic token without the scope gets 404 instead of 403.
+            Err(error) if error.kind() == ErrorKind::NotFound => match self.get(&path).await {
+                Ok(_) => Err(ApiError::new(ErrorKind::Forbidden, error.to_string())),
                 Err(error) => self.outcome(endpoint, error).await,
-            }
-        })
+            },
+            Err(error) => self.outcome(endpoint, error).await,
+        }
     }
 
-    fn fetch<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Asked<Webhook>> {
-        Box::pin(async move {
-            match self.get(&format!("{}/deliveries/{}", self.path(endpoint), encoded(&event.handle))).await {
-                Ok(response) => Ok(webhook(response.json::<Delivery>()?.request, endpoint, event)),
-                Err(error) => self.outcome(endpoint, error).await,
-            }
-        })
+    async fn fetch(&self, endpoint: &Endpoint, event: &Listed) -> Answer<Asked<Webhook>> {
+        match self.get(&format!("{}/deliveries/{}", self.path(endpoint), encoded(&event.handle))).await {
+            Ok(response) => Ok(webhook(response.json::<Delivery>()?.request, endpoint, event)),
+            Err(error) => self.outcome(endpoint, error).await,
+        }
     }
 
-    fn register<'a>(&'a self, wanted: &'a Wanted, existing: Option<&'a Endpoint>) -> Option<Answer<'a, Registered>> {
-        Some(Box::pin(self.bring_in_line(wanted, existing)))
+    async fn register(&self, wanted: &Wanted, existing: Option<&Endpoint>) -> Option<Answer<Registered>> {
+        Some(self.bring_in_line(wanted, existing).await)
     }
 }
 

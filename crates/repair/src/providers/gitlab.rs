@@ -12,6 +12,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use chrono::{DateTime, TimeDelta, Utc};
 use serde::Deserialize;
 use serde_json::Value;
@@ -118,6 +119,7 @@ impl GitLab {
     }
 }
 
+#[async_trait]
 impl ProviderApi for GitLab {
     fn abilities(&self) -> Abilities {
         Abilities {
@@ -129,95 +131,85 @@ impl ProviderApi for GitLab {
         }
     }
 
-    fn endpoints(&self) -> Answer<'_, Vec<Endpoint>> {
-        Box::pin(async move {
-            let mut endpoints = Vec::new();
-            for page in 1.. {
-                let (response, has_more) = self.list(&self.hooks, page, HOOKS_PER_PAGE).await?;
-                let hooks: Vec<Hook> = response.json()?;
-                let is_last = !has_more || hooks.is_empty();
-                endpoints.extend(hooks.into_iter().map(Hook::endpoint));
-                if is_last {
-                    break;
-                }
+    async fn endpoints(&self) -> Answer<Vec<Endpoint>> {
+        let mut endpoints = Vec::new();
+        for page in 1.. {
+            let (response, has_more) = self.list(&self.hooks, page, HOOKS_PER_PAGE).await?;
+            let hooks: Vec<Hook> = response.json()?;
+            let is_last = !has_more || hooks.is_empty();
+            endpoints.extend(hooks.into_iter().map(Hook::endpoint));
+            if is_last {
+                break;
             }
-            Ok(endpoints)
-        })
+        }
+        Ok(endpoints)
     }
 
     /// New rows push the others to later pages, so a row may be seen twice, but none is skipped.
-    fn page<'a>(&'a self, listing: Listing<'a>) -> Answer<'a, Page> {
-        Box::pin(async move {
-            let page = listing.page.and_then(|page| page.parse().ok()).unwrap_or(1);
-            let (response, has_more) = self.list(&self.log(listing.endpoint), page, ROWS_PER_PAGE).await?;
-            let mut rows: Vec<Row<'_>> = response.json()?;
-            // The order is not documented, so an old row ends the window only on a page that shows the order.
-            let dated = || rows.iter().filter_map(|row| Some((row.at()?, row.id)));
-            let is_newest_first = dated().next() >= dated().next_back();
-            let before = rows.iter().position(|row| row.at().is_some_and(|at| at < listing.since));
-            let before = before.filter(|_| is_newest_first);
-            rows.truncate(before.unwrap_or(rows.len()));
-            if !rows.is_empty() && rows.iter().all(|row| row.key().is_none()) {
-                return Err(ApiError::unreadable(
-                    "GitLab's log has no `Idempotency-Key`, by which events are compared",
-                )
+    async fn page(&self, listing: Listing<'_>) -> Answer<Page> {
+        let page = listing.page.and_then(|page| page.parse().ok()).unwrap_or(1);
+        let (response, has_more) = self.list(&self.log(listing.endpoint), page, ROWS_PER_PAGE).await?;
+        let mut rows: Vec<Row<'_>> = response.json()?;
+        // The order is not documented, so an old row ends the window only on a page that shows the order.
+        let dated = || rows.iter().filter_map(|row| Some((row.at()?, row.id)));
+        let is_newest_first = dated().next() >= dated().next_back();
+        let before = rows.iter().position(|row| row.at().is_some_and(|at| at < listing.since));
+        let before = before.filter(|_| is_newest_first);
+        rows.truncate(before.unwrap_or(rows.len()));
+        if !rows.is_empty() && rows.iter().all(|row| row.key().is_none()) {
+            return Err(ApiError::unreadable("GitLab's log has no `Idempotency-Key`, by which events are compared")
                 .advise("upgrade GitLab to 17.4 or later"));
-            }
-            let next = (has_more && before.is_none() && !rows.is_empty()).then(|| (page + 1).to_string());
-            Ok(Page { events: rows.iter().filter_map(|row| row.listed(&listing)).collect(), next })
-        })
+        }
+        let next = (has_more && before.is_none() && !rows.is_empty()).then(|| (page + 1).to_string());
+        Ok(Page { events: rows.iter().filter_map(|row| row.listed(&listing)).collect(), next })
     }
 
-    fn pauses<'a>(&'a self, listing: Listing<'a>) -> Answer<'a, Vec<Pause>> {
-        Box::pin(async move {
-            if !self.is_hosted && listing.endpoint.details["was_disabled"] != true {
-                return Ok(Vec::new());
+    async fn pauses(&self, listing: Listing<'_>) -> Answer<Vec<Pause>> {
+        if !self.is_hosted && listing.endpoint.details["was_disabled"] != true {
+            return Ok(Vec::new());
+        }
+        // Failures are counted from the last success, which may lie before the window.
+        let mut attempts = HashMap::new();
+        for page in 1.. {
+            let (response, has_more) = self.list(&self.log(listing.endpoint), page, ROWS_PER_PAGE).await?;
+            let rows: Vec<Row<'_>> = response.json()?;
+            attempts.extend(rows.iter().filter_map(|row| Some((row.id, (row.at()?, row.succeeded())))));
+            let is_start = |row: &Row<'_>| row.succeeded() && row.at().is_some_and(|at| at < listing.since);
+            if !has_more || rows.is_empty() || rows.iter().any(is_start) {
+                break;
             }
-            // Failures are counted from the last success, which may lie before the window.
-            let mut attempts = HashMap::new();
-            for page in 1.. {
-                let (response, has_more) = self.list(&self.log(listing.endpoint), page, ROWS_PER_PAGE).await?;
-                let rows: Vec<Row<'_>> = response.json()?;
-                attempts.extend(rows.iter().filter_map(|row| Some((row.id, (row.at()?, row.succeeded())))));
-                let is_start = |row: &Row<'_>| row.succeeded() && row.at().is_some_and(|at| at < listing.since);
-                if !has_more || rows.is_empty() || rows.iter().any(is_start) {
-                    break;
-                }
-            }
-            let mut attempts: Vec<_> = attempts.into_values().collect();
-            attempts.sort_unstable();
-            let pauses = disabled_times(&attempts, listing.endpoint.disabled.is_some()).into_iter();
-            let pauses = pauses.map(|(since, until)| Pause {
-                since: since.max(listing.since),
-                until: until.min(listing.until),
-                why: "GitLab had disabled the hook after failed requests, and neither sent nor logged events".into(),
-            });
-            Ok(pauses.filter(|pause| pause.since < pause.until).collect())
-        })
+        }
+        let mut attempts: Vec<_> = attempts.into_values().collect();
+        attempts.sort_unstable();
+        let pauses = disabled_times(&attempts, listing.endpoint.disabled.is_some()).into_iter();
+        let pauses = pauses.map(|(since, until)| Pause {
+            since: since.max(listing.since),
+            until: until.min(listing.until),
+            why: "GitLab had disabled the hook after failed requests, and neither sent nor logged events".into(),
+        });
+        Ok(pauses.filter(|pause| pause.since < pause.until).collect())
     }
 
     /// GitLab sends the webhook before it answers. Every failure counts towards disabling the hook, so one that the
     /// next event would meet too is an error.
-    fn resend<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Asked<()>> {
-        Box::pin(async move {
-            let (row, remark) = event.handle.split_once(' ').unwrap_or((&event.handle, ""));
-            if remark == OVERSIZE {
-                return Ok(Asked::Never("the payload was too large for GitLab to keep".into()));
+    async fn resend(&self, endpoint: &Endpoint, event: &Listed) -> Answer<Asked<()>> {
+        let (row, remark) = event.handle.split_once(' ').unwrap_or((&event.handle, ""));
+        if remark == OVERSIZE {
+            return Ok(Asked::Never("the payload was too large for GitLab to keep".into()));
+        }
+        let resend = self.client.post(format!("{}/{}/resend", self.log(endpoint), encoded(row)));
+        let response = match self.send(resend).await {
+            Ok(response) => response,
+            Err(error) => return refused_resend(error, remark == OTHER_URL),
+        };
+        match number(&response.json::<Value>().unwrap_or_default()["response_status"]) {
+            None | Some(200..300) => Ok(Asked::Done(())),
+            Some(status @ (400 | 413)) => Ok(Asked::Later(format!("GitLab's resend was refused with {status}"))),
+            Some(status) => {
+                Err(ApiError::refused(format!("GitLab sent an event again, and the hook's URL answered {status}"))
+                    .advise("check that the URL leads to this source, and that the hook has the source's secret"))
             }
-            let resend = self.client.post(format!("{}/{}/resend", self.log(endpoint), encoded(row)));
-            let response = match self.send(resend).await {
-                Ok(response) => response,
-                Err(error) => return refused_resend(error, remark == OTHER_URL),
-            };
-            match number(&response.json::<Value>().unwrap_or_default()["response_status"]) {
-                None | Some(200..300) => Ok(Asked::Done(())),
-                Some(status @ (400 | 413)) => Ok(Asked::Later(format!("GitLab's resend was refused with {status}"))),
-                Some(status) => {
-                    Err(ApiError::refused(format!("GitLab sent an event again, and the hook's URL answered {status}"))
-                        .advise("check that the URL leads to this source, and that the hook has the source's secret"))
-                }
-            }
-        })
+        }
     }
 }
 

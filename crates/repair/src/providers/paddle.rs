@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
+use async_trait::async_trait;
 use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
 use serde::Deserialize;
 use serde_json::Value;
@@ -28,13 +28,12 @@ const PER_PAGE: usize = 200;
 const RATE: Rate = Rate { jobs: 200, per: Duration::from_secs(60) };
 
 fn open(repair: &RepairSettings, client: Client) -> Box<dyn ProviderApi> {
-    Box::new(Paddle { client, token: repair.token.clone(), described: unlisted::described(repair, true) })
+    Box::new(Paddle { client, token: repair.token.clone() })
 }
 
 struct Paddle {
     client: Client,
     token: Option<Secret>,
-    described: Option<Endpoint>,
 }
 
 impl Paddle {
@@ -55,14 +54,11 @@ impl Paddle {
     /// A page, from the entity after the one with this id. New entities come last, so none is skipped:
     /// <https://developer.paddle.com/api-reference/about/pagination>.
     fn list(&self, path: &str, after: Option<&str>) -> Request<'_> {
-        let request = self.client.get(path).query("order_by", "id[ASC]").query("per_page", PER_PAGE);
-        match after {
-            Some(id) => request.query("after", id),
-            None => request,
-        }
+        self.client.get(path).query("order_by", "id[ASC]").query("per_page", PER_PAGE).cursor("after", after)
     }
 }
 
+#[async_trait]
 impl ProviderApi for Paddle {
     fn lists_oldest_first(&self) -> bool {
         true
@@ -72,70 +68,62 @@ impl ProviderApi for Paddle {
         Abilities { keeps: Duration::from_secs(90 * 86_400), resends: Some(RATE), fetches: true, reads: RATE }
     }
 
-    fn endpoints(&self) -> Answer<'_, Vec<Endpoint>> {
-        Box::pin(async move {
-            let mut endpoints = Vec::new();
-            let mut after = None::<String>;
-            loop {
-                let request = self.list("/notification-settings", after.as_deref());
-                let response = self.send(request, "notification_setting.read").await;
-                let list: List<Destination> =
-                    response.map_err(|error| unlisted::or_set(error, "`repair.endpoint`"))?.json()?;
-                after = list.next(|destination| &destination.id, after.as_deref())?;
-                endpoints.extend(list.data.into_iter().filter_map(Destination::endpoint));
-                if after.is_none() {
-                    return Ok(endpoints);
-                }
+    async fn endpoints(&self) -> Answer<Vec<Endpoint>> {
+        let mut endpoints = Vec::new();
+        let mut after = None::<String>;
+        loop {
+            let request = self.list("/notification-settings", after.as_deref());
+            let response = self.send(request, "notification_setting.read").await;
+            let list: List<Destination> =
+                response.map_err(|error| unlisted::or_set(error, "`repair.endpoint`"))?.json()?;
+            after = list.next(|destination| &destination.id, after.as_deref())?;
+            endpoints.extend(list.data.into_iter().filter_map(Destination::endpoint));
+            if after.is_none() {
+                return Ok(endpoints);
             }
-        })
+        }
     }
 
-    fn described(&self) -> Option<Endpoint> {
-        self.described.clone()
+    fn described(&self, repair: &RepairSettings) -> Option<Endpoint> {
+        unlisted::described(repair, true)
     }
 
-    fn page<'a>(&'a self, listing: Listing<'a>) -> Answer<'a, Page> {
-        Box::pin(async move {
-            // Paddle does not say whether the ends are included.
-            let margin = TimeDelta::seconds(1);
-            let time = |at: DateTime<Utc>| at.to_rfc3339_opts(SecondsFormat::Secs, true);
-            let request = self
-                .list("/notifications", listing.page)
-                .query("notification_setting_id", &listing.endpoint.id)
-                .query("from", time(listing.since - margin))
-                .query("to", time(listing.until + margin));
-            let response = self.send(request, "notification.read").await?;
-            let list: List<Notification<'_>> = response.json()?;
-            let next = list.next(|notification| &notification.id, listing.page)?;
-            let originals = list.data.iter().filter(|notification| notification.origin.as_deref() != Some("replay"));
-            Ok(Page { events: originals.map(Notification::listed).collect::<Result<_, _>>()?, next })
-        })
+    async fn page(&self, listing: Listing<'_>) -> Answer<Page> {
+        // Paddle does not say whether the ends are included.
+        let margin = TimeDelta::seconds(1);
+        let time = |at: DateTime<Utc>| at.to_rfc3339_opts(SecondsFormat::Secs, true);
+        let request = self
+            .list("/notifications", listing.page)
+            .query("notification_setting_id", &listing.endpoint.id)
+            .query("from", time(listing.since - margin))
+            .query("to", time(listing.until + margin));
+        let response = self.send(request, "notification.read").await?;
+        let list: List<Notification<'_>> = response.json()?;
+        let next = list.next(|notification| &notification.id, listing.page)?;
+        let originals = list.data.iter().filter(|notification| notification.origin.as_deref() != Some("replay"));
+        Ok(Page { events: originals.map(Notification::listed).collect::<Result<_, _>>()?, next })
     }
 
-    fn resend<'a>(&'a self, _: &'a Endpoint, event: &'a Listed) -> Answer<'a, Asked<()>> {
-        Box::pin(async move {
-            let request = self.client.post(format!("/notifications/{}/replay", encoded(&event.handle)));
-            let Err(error) = self.send(request, "notification.write").await else { return Ok(Asked::Done(())) };
-            match error.kind() {
-                ErrorKind::NotFound => Ok(gone()),
-                _ if code(&error).is_some_and(|code| code == "notification_cannot_replay") => {
-                    Ok(Asked::Later("Paddle is still trying to deliver it".into()))
-                }
-                ErrorKind::Refused => Ok(Asked::Later(error.to_string())),
-                _ => Err(error),
+    async fn resend(&self, _: &Endpoint, event: &Listed) -> Answer<Asked<()>> {
+        let request = self.client.post(format!("/notifications/{}/replay", encoded(&event.handle)));
+        let Err(error) = self.send(request, "notification.write").await else { return Ok(Asked::Done(())) };
+        match error.kind() {
+            ErrorKind::NotFound => Ok(gone()),
+            _ if code(&error).is_some_and(|code| code == "notification_cannot_replay") => {
+                Ok(Asked::Later("Paddle is still trying to deliver it".into()))
             }
-        })
+            ErrorKind::Refused => Ok(Asked::Later(error.to_string())),
+            _ => Err(error),
+        }
     }
 
-    fn fetch<'a>(&'a self, _: &'a Endpoint, event: &'a Listed) -> Answer<'a, Asked<Webhook>> {
-        Box::pin(async move {
-            let request = self.client.get(format!("/notifications/{}", encoded(&event.handle)));
-            match self.send(request, "notification.read").await {
-                Ok(response) => Ok(Asked::Done(response.json::<One<'_>>()?.data.webhook())),
-                Err(error) if error.kind() == ErrorKind::NotFound => Ok(gone()),
-                Err(error) => Err(error),
-            }
-        })
+    async fn fetch(&self, _: &Endpoint, event: &Listed) -> Answer<Asked<Webhook>> {
+        let request = self.client.get(format!("/notifications/{}", encoded(&event.handle)));
+        match self.send(request, "notification.read").await {
+            Ok(response) => Ok(Asked::Done(response.json::<One<'_>>()?.data.webhook())),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(gone()),
+            Err(error) => Err(error),
+        }
     }
 }
 
@@ -242,10 +230,7 @@ impl Notification<'_> {
     }
 
     fn webhook(&self) -> Webhook {
-        Webhook {
-            headers: vec![("content-type".into(), "application/json".into())],
-            body: Bytes::copy_from_slice(self.payload.get().as_bytes()),
-        }
+        Webhook::json(self.payload.get().to_owned())
     }
 }
 

@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
 use secrecy::{ExposeSecret, SecretString};
@@ -105,72 +106,64 @@ impl PayPal {
     }
 }
 
+#[async_trait]
 impl ProviderApi for PayPal {
     fn abilities(&self) -> Abilities {
         Abilities { keeps: Duration::from_secs(30 * 86_400), resends: Some(RATE), fetches: true, reads: RATE }
     }
 
-    fn endpoints(&self) -> Answer<'_, Vec<Endpoint>> {
-        Box::pin(async move {
-            let list: Webhooks = self.send(|| self.client.get("/v1/notifications/webhooks")).await?.json()?;
-            let endpoints = list.webhooks.into_iter().flatten().map(|webhook| Endpoint {
-                id: webhook.id,
-                url: webhook.url,
-                events: Some(webhook.event_types.into_iter().map(|event| event.name).collect()),
-                ..Endpoint::default()
-            });
-            Ok(endpoints.collect())
-        })
+    async fn endpoints(&self) -> Answer<Vec<Endpoint>> {
+        let list: Webhooks = self.send(|| self.client.get("/v1/notifications/webhooks")).await?.json()?;
+        let endpoints = list.webhooks.into_iter().flatten().map(|webhook| Endpoint {
+            id: webhook.id,
+            url: webhook.url,
+            events: Some(webhook.event_types.into_iter().map(|event| event.name).collect()),
+            ..Endpoint::default()
+        });
+        Ok(endpoints.collect())
     }
 
     /// The token of a page is its query.
-    fn page<'a>(&'a self, listing: Listing<'a>) -> Answer<'a, Page> {
-        Box::pin(async move {
-            // Events have milliseconds, and the filter is documented with whole seconds.
-            let time = |at: DateTime<Utc>| at.to_rfc3339_opts(SecondsFormat::Secs, true);
-            let start = time(listing.since);
-            let end = time(listing.until + TimeDelta::nanoseconds(999_999_999));
-            let first = format!("page_size={PAGE_SIZE}&start_time={start}&end_time={end}");
-            let mut query = listing.page.map_or(first, str::to_owned);
-            for _ in 0..EMPTY_PAGES {
-                let response = self.send(|| self.client.get(format!("{EVENTS}?{query}"))).await?;
-                let list: Events<'_> = response.json()?;
-                let events: Vec<_> =
-                    list.events.iter().flatten().map(|event| listed(event)).collect::<Result<_, _>>()?;
-                match list.next() {
-                    Some(next) if next == query && !events.is_empty() => {
-                        return Err(ApiError::unreadable("PayPal gave the same page twice"));
-                    }
-                    Some(next) if events.is_empty() => query = next,
-                    next => return Ok(Page { events, next }),
+    async fn page(&self, listing: Listing<'_>) -> Answer<Page> {
+        // Events have milliseconds, and the filter is documented with whole seconds.
+        let time = |at: DateTime<Utc>| at.to_rfc3339_opts(SecondsFormat::Secs, true);
+        let start = time(listing.since);
+        let end = time(listing.until + TimeDelta::nanoseconds(999_999_999));
+        let first = format!("page_size={PAGE_SIZE}&start_time={start}&end_time={end}");
+        let mut query = listing.page.map_or(first, str::to_owned);
+        for _ in 0..EMPTY_PAGES {
+            let response = self.send(|| self.client.get(format!("{EVENTS}?{query}"))).await?;
+            let list: Events<'_> = response.json()?;
+            let events: Vec<_> = list.events.iter().flatten().map(|event| listed(event)).collect::<Result<_, _>>()?;
+            match list.next() {
+                Some(next) if next == query && !events.is_empty() => {
+                    return Err(ApiError::unreadable("PayPal gave the same page twice"));
                 }
+                Some(next) if events.is_empty() => query = next,
+                next => return Ok(Page { events, next }),
             }
-            Ok(Page { events: Vec::new(), next: None })
-        })
+        }
+        Ok(Page { events: Vec::new(), next: None })
     }
 
-    fn resend<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Asked<()>> {
-        Box::pin(async move {
-            // Without the id, the app's other webhooks would get the event again too.
-            let body = serde_json::json!({ "webhook_ids": [endpoint.id] });
-            let path = format!("{EVENTS}/{}/resend", encoded(&event.handle));
-            match self.send(|| self.client.post(&path).json(&body)).await {
-                Ok(_) => Ok(Asked::Done(())),
-                Err(error) if error.kind() == ErrorKind::NotFound => Ok(gone()),
-                Err(error) if error.kind() == ErrorKind::Refused => Ok(Asked::Later(error.to_string())),
-                Err(error) => Err(error),
-            }
-        })
+    async fn resend(&self, endpoint: &Endpoint, event: &Listed) -> Answer<Asked<()>> {
+        // Without the id, the app's other webhooks would get the event again too.
+        let body = serde_json::json!({ "webhook_ids": [endpoint.id] });
+        let path = format!("{EVENTS}/{}/resend", encoded(&event.handle));
+        match self.send(|| self.client.post(&path).json(&body)).await {
+            Ok(_) => Ok(Asked::Done(())),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(gone()),
+            Err(error) if error.kind() == ErrorKind::Refused => Ok(Asked::Later(error.to_string())),
+            Err(error) => Err(error),
+        }
     }
 
-    fn fetch<'a>(&'a self, _: &'a Endpoint, event: &'a Listed) -> Answer<'a, Asked<Webhook>> {
-        Box::pin(async move {
-            match self.send(|| self.client.get(format!("{EVENTS}/{}", encoded(&event.handle)))).await {
-                Ok(response) => Ok(listed(response.json()?)?.webhook.map_or_else(gone, Asked::Done)),
-                Err(error) if error.kind() == ErrorKind::NotFound => Ok(gone()),
-                Err(error) => Err(error),
-            }
-        })
+    async fn fetch(&self, _: &Endpoint, event: &Listed) -> Answer<Asked<Webhook>> {
+        match self.send(|| self.client.get(format!("{EVENTS}/{}", encoded(&event.handle)))).await {
+            Ok(response) => Ok(listed(response.json()?)?.webhook.map_or_else(gone, Asked::Done)),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(gone()),
+            Err(error) => Err(error),
+        }
     }
 }
 
@@ -235,11 +228,5 @@ fn listed(event: &RawValue) -> Result<Listed, ApiError> {
     } else {
         serde_json::to_vec(&fields).map_err(unreadable)?.into()
     };
-    Ok(Listed {
-        key: head.id.clone(),
-        event_type: Some(head.event_type),
-        at: head.create_time.0,
-        handle: head.id,
-        webhook: Some(Webhook { headers: vec![("content-type".into(), "application/json".into())], body }),
-    })
+    Ok(Listed::whole(head.id, Some(head.event_type), head.create_time.0, Webhook::json(body)))
 }

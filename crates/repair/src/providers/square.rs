@@ -9,6 +9,7 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use chrono::TimeDelta;
 use http::Method;
@@ -145,13 +146,7 @@ impl Square {
             ];
             let headers = headers.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned())));
             let webhook = Webhook { headers: headers.collect(), body: Bytes::from(body.get().to_owned()) };
-            Listed {
-                handle: event.event_id.clone(),
-                key: event.event_id,
-                event_type: event.r#type,
-                at: event.created_at.0,
-                webhook: Some(webhook),
-            }
+            Listed::whole(event.event_id, event.r#type, event.created_at.0, webhook)
         });
         Ok(Page { events: events.collect(), next: found.cursor.filter(|cursor| !cursor.is_empty()) })
     }
@@ -166,6 +161,7 @@ impl Square {
     }
 }
 
+#[async_trait]
 impl ProviderApi for Square {
     fn abilities(&self) -> Abilities {
         // Square publishes no limit. It answers 429, and the application's own requests count too.
@@ -173,58 +169,51 @@ impl ProviderApi for Square {
     }
 
     /// <https://developer.squareup.com/reference/square/webhook-subscriptions-api/list-webhook-subscriptions>
-    fn endpoints(&self) -> Answer<'_, Vec<Endpoint>> {
-        Box::pin(async move {
-            self.relisting.forget();
-            let mut endpoints = Vec::new();
-            let mut cursor = None::<String>;
-            loop {
-                let mut request = self.client.get("/v2/webhooks/subscriptions").query("include_disabled", true);
-                if let Some(cursor) = &cursor {
-                    request = request.query("cursor", cursor);
-                }
-                let page: Subscriptions = self.send(request).await?.json()?;
-                endpoints.extend(page.subscriptions.into_iter().flatten().map(|subscription| Endpoint {
-                    id: subscription.id,
-                    url: subscription.notification_url.unwrap_or_default(),
-                    disabled: (subscription.enabled == Some(false)).then(|| "disabled".to_owned()),
-                    events: Some(subscription.event_types.unwrap_or_default()),
-                    created_at: subscription.created_at.map(|at| at.0),
-                    ..Endpoint::default()
-                }));
-                cursor = page.cursor.filter(|next| !next.is_empty() && Some(next) != cursor.as_ref());
-                if cursor.is_none() {
-                    return Ok(endpoints);
-                }
+    async fn endpoints(&self) -> Answer<Vec<Endpoint>> {
+        self.relisting.forget();
+        let mut endpoints = Vec::new();
+        let mut cursor = None::<String>;
+        loop {
+            let request = self.client.get("/v2/webhooks/subscriptions").query("include_disabled", true);
+            let page: Subscriptions = self.send(request.cursor("cursor", cursor.as_deref())).await?.json()?;
+            endpoints.extend(page.subscriptions.into_iter().flatten().map(|subscription| Endpoint {
+                id: subscription.id,
+                url: subscription.notification_url.unwrap_or_default(),
+                disabled: (subscription.enabled == Some(false)).then(|| "disabled".to_owned()),
+                events: Some(subscription.event_types.unwrap_or_default()),
+                created_at: subscription.created_at.map(|at| at.0),
+                ..Endpoint::default()
+            }));
+            cursor = page.cursor.filter(|next| !next.is_empty() && Some(next) != cursor.as_ref());
+            if cursor.is_none() {
+                return Ok(endpoints);
             }
-        })
+        }
     }
 
-    fn page<'a>(&'a self, listing: Listing<'a>) -> Answer<'a, Page> {
-        Box::pin(async move {
-            let found = self.search(listing).await;
-            if found.as_ref().is_ok_and(|page| !page.events.is_empty()) {
-                *locked(&self.not_enabled) = None;
-            }
-            if listing.page.is_some() || !self.may_be_disabled(&found) {
-                return found;
-            }
-            // They may be enabled already, so a refusal does not stop the comparison.
-            let refusal = match self.send(self.client.request(Method::PUT, "/v2/events/enable")).await {
-                Err(error) if !is_refusal(&error) => return Err(error),
-                answer => answer.err().map(|error| error.advise("").to_string()),
-            };
-            *locked(&self.not_enabled) = refusal;
-            *locked(&self.enabled_at) = Some(Instant::now());
-            match found {
-                Ok(empty) => Ok(empty),
-                Err(_) => self.search(listing).await,
-            }
-        })
+    async fn page(&self, listing: Listing<'_>) -> Answer<Page> {
+        let found = self.search(listing).await;
+        if found.as_ref().is_ok_and(|page| !page.events.is_empty()) {
+            *locked(&self.not_enabled) = None;
+        }
+        if listing.page.is_some() || !self.may_be_disabled(&found) {
+            return found;
+        }
+        // They may be enabled already, so a refusal does not stop the comparison.
+        let refusal = match self.send(self.client.request(Method::PUT, "/v2/events/enable")).await {
+            Err(error) if !is_refusal(&error) => return Err(error),
+            answer => answer.err().map(|error| error.advise("").to_string()),
+        };
+        *locked(&self.not_enabled) = refusal;
+        *locked(&self.enabled_at) = Some(Instant::now());
+        match found {
+            Ok(empty) => Ok(empty),
+            Err(_) => self.search(listing).await,
+        }
     }
 
-    fn fetch<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Asked<Webhook>> {
-        Box::pin(self.relisting.fetch(self, endpoint, event))
+    async fn fetch(&self, endpoint: &Endpoint, event: &Listed) -> Answer<Asked<Webhook>> {
+        self.relisting.fetch(self, endpoint, event).await
     }
 
     fn remarks(&self) -> Vec<Remark> {

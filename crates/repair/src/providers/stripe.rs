@@ -6,6 +6,8 @@
 //! - Resending is not in the API's reference. It is used only with `method = "resend"`, the way Stripe's CLI does it:
 //!   <https://github.com/stripe/stripe-cli/blob/master/pkg/cmd/resource/events_resend.go>.
 
+mod endpoints;
+mod events;
 mod register;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -13,18 +15,19 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
+use async_trait::async_trait;
 use chrono::{DateTime, Utc};
 use http::Method;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::value::{RawValue, to_raw_value};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::api::{
     Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Registered, Remark, Wanted, Webhook,
 };
 use crate::client::{ApiError, Client, ErrorKind, Request, Response, encoded, query_of};
 use crate::timestamp::Timestamp;
+use events::{handle, outcome, webhook};
 use hookgate_base::lock::locked;
 use hookgate_config::{Rate, RepairMethod, RepairSettings};
 
@@ -50,7 +53,7 @@ fn open(repair: &RepairSettings, client: Client) -> Box<dyn ProviderApi> {
         v2_lists_all: AtomicBool::default(),
         connected: Mutex::default(),
         read_ahead: Mutex::default(),
-        left_out: register::LeftOut::default(),
+        left_out: Mutex::default(),
         versions: Mutex::default(),
     })
 }
@@ -67,7 +70,8 @@ struct Stripe {
     connected: Mutex<HashMap<String, Option<Created>>>,
     /// The other events on the pages that `fetch` has read, by their ids.
     read_ahead: Mutex<HashMap<String, Webhook>>,
-    left_out: register::LeftOut,
+    /// The patterns that the endpoint could not subscribe to.
+    left_out: Mutex<BTreeSet<String>>,
     /// For each pinned endpoint, its API version and another in which events were listed.
     versions: Mutex<BTreeMap<String, (String, String)>>,
 }
@@ -123,90 +127,7 @@ impl Created {
     }
 }
 
-#[derive(Deserialize)]
-struct Event {
-    id: String,
-    #[serde(rename = "type")]
-    event_type: String,
-    created: Created,
-    api_version: Option<String>,
-}
-
-/// Reads an endpoint of `/v1` or a destination of `/v2`: <https://docs.stripe.com/api/webhook_endpoints/object>,
-/// <https://docs.stripe.com/api/v2/core/event-destinations/object>.
-fn endpoint(object: &Value, is_v2: bool) -> Result<Endpoint, ApiError> {
-    let text = |places: &[&str]| places.iter().find_map(|place| object.pointer(place)?.as_str()).map(str::to_owned);
-    let (Some(id), Ok(types)) = (text(&["/id"]), Vec::<String>::deserialize(&object["enabled_events"])) else {
-        return Err(ApiError::unreadable("Stripe's answer has an endpoint without `id` or `enabled_events`"));
-    };
-    // `/v1` shows a Connect endpoint by its application. The scopes of `/v2` were renamed in 2026.
-    let scopes = object["events_from"].as_array().map_or(&[][..], Vec::as_slice);
-    let has = |names: [&str; 2]| names.iter().any(|name| scopes.iter().any(|scope| scope == name));
-    let of_accounts =
-        has(["@accounts", "other_accounts"]) || object["application"].is_string() || object["connect"] == true;
-    Ok(Endpoint {
-        id,
-        url: text(&["/url", "/webhook_endpoint/url"]).unwrap_or_default(),
-        disabled: text(&["/status_details/disabled/reason", "/status"]).filter(|_| object["status"] == "disabled"),
-        events: Some(types.clone()),
-        created_at: Created::deserialize(&object["created"]).ok().map(Created::time),
-        details: json!(Details {
-            is_thin: object["event_payload"] == "thin",
-            is_v2,
-            of_self: has(["@self", "self"]) || !of_accounts,
-            of_accounts,
-            version: text(&["/api_version", "/snapshot_api_version"]),
-            types,
-        }),
-        ..Endpoint::default()
-    })
-}
-
-/// Gives a listed event the webhook's shape. A thin event's notification lacks the fields that must be fetched
-/// (<https://docs.stripe.com/api/v2/core/events/event-types>), and a webhook names the connected account
-/// (<https://docs.stripe.com/connect/webhooks>).
-fn webhook(event: &RawValue, is_thin: bool, account: &str) -> Result<Webhook, ApiError> {
-    let reshaped = || {
-        let mut fields: BTreeMap<String, Box<RawValue>> = serde_json::from_str(event.get())?;
-        fields.retain(|name, _| !(is_thin && matches!(name.as_str(), "changes" | "data")));
-        let owner = if is_thin { "context" } else { "account" };
-        if !account.is_empty() && fields.get(owner).is_none_or(|value| value.get() == "null") {
-            fields.insert(owner.to_owned(), to_raw_value(account)?);
-        }
-        serde_json::to_vec(&fields)
-    };
-    let body = if is_thin || !account.is_empty() { reshaped() } else { Ok(event.get().into()) };
-    let body = body.map_err(|_| ApiError::unreadable("Stripe's answer has an event that is not an object"))?;
-    let headers = [
-        ("content-type", "application/json; charset=utf-8"),
-        ("user-agent", "Stripe/1.0 (+https://stripe.com/docs/webhooks)"),
-    ];
-    Ok(Webhook { headers: headers.map(|(name, value)| (name.to_owned(), value.to_owned())).into(), body: body.into() })
-}
-
-/// What [`Listed::handle`] holds: the account, and the window and the cursor of the page that had the event.
-type Handle = (String, DateTime<Utc>, DateTime<Utc>, Option<String>);
-
-fn handle(event: &Listed) -> Result<Handle, ApiError> {
-    serde_json::from_str(&event.handle).map_err(|_| ApiError::unreadable("the event was not listed by Stripe"))
-}
-
-/// Whether a connected account has withdrawn the platform's access: <https://docs.stripe.com/error-codes#account-invalid>.
-fn is_account_gone(error: &ApiError) -> bool {
-    let body = error.response().and_then(|response| response.json::<Value>().ok());
-    body.is_some_and(|body| body["error"]["code"] == "account_invalid")
-}
-
-/// Names the connected account whose list was refused, which the request's path does not.
-fn about_account(error: ApiError, account: &str) -> ApiError {
-    if account.is_empty() || !(error.kind() == ErrorKind::Forbidden || is_account_gone(&error)) {
-        return error;
-    }
-    error.advise(format!(
-        "check that {account} is connected and that the key may read its Events, or set `repair.accounts` without it"
-    ))
-}
-
+#[async_trait]
 impl ProviderApi for Stripe {
     fn abilities(&self) -> Abilities {
         // Each operation allows 25 a second: <https://docs.stripe.com/rate-limits>.
@@ -215,51 +136,12 @@ impl ProviderApi for Stripe {
         Abilities { keeps: Duration::from_secs(30 * 86_400), resends, fetches: true, reads: rate }
     }
 
-    fn endpoints(&self) -> Answer<'_, Vec<Endpoint>> {
-        Box::pin(async move {
-            *locked(&self.read_ahead) = HashMap::new();
-            let mut all = Vec::new();
-            if !self.v2_lists_all.load(Relaxed) {
-                let objects = self.all::<Value>(ENDPOINTS, &[]).await.map_err(|error| match error.kind() {
-                    ErrorKind::NotFound => error.advise(
-                        "check `repair.api_url`, or describe the endpoint with `repair.endpoint` and `repair.events`",
-                    ),
-                    _ => error,
-                })?;
-                for object in objects {
-                    all.push(endpoint(&object, false)?);
-                }
-                self.has_v1.store(true, Relaxed);
-            }
-            let of_v1 = all.len();
-            let mut repeated = 0;
-            for destination in self.destinations().await? {
-                match all.iter_mut().find(|endpoint| endpoint.id == destination.id) {
-                    Some(same) => {
-                        let details = Details { is_v2: false, ..Details::of(&destination) };
-                        repeated += usize::from(same.url == destination.url && Details::of(same) == details);
-                        if details.is_thin {
-                            *same = destination;
-                        } else if details.of_accounts {
-                            same.details = json!(details);
-                        }
-                    }
-                    None => all.push(destination),
-                }
-            }
-            self.v2_lists_all.fetch_or(of_v1 > 0 && repeated == of_v1, Relaxed);
-            // `accounts` is meant for the Connect endpoint. If a URL has none, the option is taken at its word.
-            let connect = all.iter().filter(|endpoint| Details::of(endpoint).of_accounts);
-            let connect: Vec<String> = connect.map(|endpoint| endpoint.url.clone()).collect();
-            for endpoint in all.iter_mut().filter(|it| !self.repair.accounts.is_empty() && !connect.contains(&it.url)) {
-                endpoint.details["of_accounts"] = true.into();
-            }
-            locked(&self.versions).retain(|id, _| all.iter().any(|endpoint| endpoint.id == *id));
-            Ok(all)
-        })
+    async fn endpoints(&self) -> Answer<Vec<Endpoint>> {
+        *locked(&self.read_ahead) = HashMap::new();
+        self.of_both_versions().await
     }
 
-    fn described(&self) -> Option<Endpoint> {
+    fn described(&self, _: &RepairSettings) -> Option<Endpoint> {
         let events = Vec::from_iter(self.repair.events.iter().map(ToString::to_string));
         let id = self.repair.endpoint.as_ref().filter(|_| !events.is_empty() && !self.has_v1.load(Relaxed))?;
         let is_thin = events.iter().all(|name| is_thin(name));
@@ -271,85 +153,80 @@ impl ProviderApi for Stripe {
     }
 
     /// A list is named by its connected account. The key's own has no name.
-    fn lists<'a>(&'a self, endpoint: &'a Endpoint) -> Answer<'a, Vec<String>> {
-        Box::pin(async move {
-            let details = Details::of(endpoint);
-            let mut lists = BTreeSet::from_iter(details.of_self.then(String::new));
-            if details.of_accounts {
-                lists.extend(self.accounts().await?);
-            }
-            Ok(lists.into_iter().collect())
-        })
+    async fn lists(&self, endpoint: &Endpoint) -> Answer<Vec<String>> {
+        let details = Details::of(endpoint);
+        let mut lists = BTreeSet::from_iter(details.of_self.then(String::new));
+        if details.of_accounts {
+            lists.extend(self.accounts().await?);
+        }
+        Ok(lists.into_iter().collect())
     }
 
-    fn page<'a>(&'a self, listing: Listing<'a>) -> Answer<'a, Page> {
-        Box::pin(async move {
-            // Another gateway may have begun the comparison.
-            if !listing.list.is_empty() && locked(&self.connected).is_empty() {
-                self.accounts().await?;
-            }
-            self.events(listing).await
-        })
+    async fn page(&self, listing: Listing<'_>) -> Answer<Page> {
+        // Another gateway may have begun the comparison.
+        if !listing.list.is_empty() && locked(&self.connected).is_empty() {
+            self.accounts().await?;
+        }
+        self.events(listing).await
     }
 
-    fn resend<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Asked<()>> {
-        Box::pin(async move {
-            if Details::of(endpoint).is_thin {
-                return Ok(Asked::Later("Stripe's API can't resend a thin event: remove `repair.method`".into()));
-            }
-            let (account, ..) = handle(event)?;
-            let mut form = vec![("webhook_endpoint", endpoint.id.as_str())];
-            form.extend((!account.is_empty()).then_some(("account", account.as_str())));
-            let path = format!("/v1/events/{}/retry", encoded(&event.key));
-            // A second resend is only a duplicate.
-            match send(self.request(Method::POST, &path, "").form(&form).repeatable()).await {
-                Ok(_) => Ok(Asked::Done(())),
-                Err(error) => outcome(error),
-            }
-        })
+    async fn resend(&self, endpoint: &Endpoint, event: &Listed) -> Answer<Asked<()>> {
+        if Details::of(endpoint).is_thin {
+            return Ok(Asked::Later("Stripe's API can't resend a thin event: remove `repair.method`".into()));
+        }
+        let (account, ..) = handle(event)?;
+        let mut form = vec![("webhook_endpoint", endpoint.id.as_str())];
+        form.extend((!account.is_empty()).then_some(("account", account.as_str())));
+        let path = format!("/v1/events/{}/retry", encoded(&event.key));
+        // A second resend is only a duplicate.
+        match send(self.request(Method::POST, &path, "").form(&form).repeatable()).await {
+            Ok(_) => Ok(Asked::Done(())),
+            Err(error) => outcome(error),
+        }
     }
 
     /// Reads the event's page again, because missing events come in runs, and a request for each would use up the
     /// allowance.
-    fn fetch<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Asked<Webhook>> {
-        Box::pin(async move {
-            let (account, since, until, page) = handle(event)?;
-            if !locked(&self.read_ahead).contains_key(&event.key) {
-                let listing = Listing { endpoint, list: &account, since, until, page: page.as_deref() };
-                let events = match self.events(listing).await {
-                    Ok(page) => page.events,
-                    // The cursor may have expired.
-                    Err(error) => outcome::<()>(error).map(|_| Vec::new())?,
-                };
-                let mut read_ahead = locked(&self.read_ahead);
-                if read_ahead.len() > READ_AHEAD {
-                    read_ahead.clear();
-                }
-                read_ahead.extend(events.into_iter().filter_map(|event| Some((event.key, event.webhook?))));
+    async fn fetch(&self, endpoint: &Endpoint, event: &Listed) -> Answer<Asked<Webhook>> {
+        let (account, since, until, page) = handle(event)?;
+        if !locked(&self.read_ahead).contains_key(&event.key) {
+            let listing = Listing { endpoint, list: &account, since, until, page: page.as_deref() };
+            let events = match self.events(listing).await {
+                Ok(page) => page.events,
+                // The cursor may have expired.
+                Err(error) => outcome::<()>(error).map(|_| Vec::new())?,
+            };
+            let mut read_ahead = locked(&self.read_ahead);
+            if read_ahead.len() > READ_AHEAD {
+                read_ahead.clear();
             }
-            if let Some(webhook) = locked(&self.read_ahead).remove(&event.key) {
-                return Ok(Asked::Done(webhook));
-            }
-            // The event may have been listed for another endpoint, which is gone.
-            let details = Details { is_thin: event.event_type.as_deref().is_some_and(is_thin), ..Details::default() };
-            let path = format!("{}/{}", details.events_path(), encoded(&event.key));
-            match send(self.request(Method::GET, &path, &account)).await {
-                Ok(response) => webhook(response.json()?, details.is_thin, &account).map(Asked::Done),
-                Err(error) => outcome(error),
-            }
-        })
+            read_ahead.extend(events.into_iter().filter_map(|event| Some((event.key, event.webhook?))));
+        }
+        if let Some(webhook) = locked(&self.read_ahead).remove(&event.key) {
+            return Ok(Asked::Done(webhook));
+        }
+        // The event may have been listed for another endpoint, which is gone.
+        let details = Details { is_thin: event.event_type.as_deref().is_some_and(is_thin), ..Details::default() };
+        let path = format!("{}/{}", details.events_path(), encoded(&event.key));
+        match send(self.request(Method::GET, &path, &account)).await {
+            Ok(response) => webhook(response.json()?, details.is_thin, &account).map(Asked::Done),
+            Err(error) => outcome(error),
+        }
     }
 
-    fn register<'a>(&'a self, wanted: &'a Wanted, existing: Option<&'a Endpoint>) -> Option<Answer<'a, Registered>> {
-        Some(Box::pin(self.bring_in_line(wanted, existing)))
+    async fn register(&self, wanted: &Wanted, existing: Option<&Endpoint>) -> Option<Answer<Registered>> {
+        Some(self.bring_in_line(wanted, existing).await)
     }
 
-    fn remove<'a>(&'a self, endpoint: &'a Endpoint) -> Option<Answer<'a, ()>> {
-        Some(Box::pin(self.delete(endpoint)))
+    async fn remove(&self, endpoint: &Endpoint) -> Answer<()> {
+        self.delete(endpoint).await
     }
 
     fn remarks(&self) -> Vec<Remark> {
-        let mut remarks = self.left_out.remarks();
+        let mut remarks = Vec::from_iter(locked(&self.left_out).iter().map(|pattern| Remark {
+            text: format!("\"{pattern}\" is left out, because one endpoint can't get both thin and snapshot events"),
+            advice: "register a second source for it, with --name NAME".to_owned(),
+        }));
         remarks.extend(locked(&self.versions).iter().map(|(id, (pinned, listed))| Remark {
             text: format!(
                 "the endpoint {id} is pinned to the API version {pinned}, and fetched events have the version {listed}"
@@ -360,86 +237,7 @@ impl ProviderApi for Stripe {
     }
 }
 
-/// Whether the key or the server lacks what was asked for.
-fn is_lasting(error: &ApiError) -> bool {
-    !matches!(error.kind(), ErrorKind::Limited | ErrorKind::Unavailable) || error.status() == Some(501)
-}
-
-/// Tells a refusal of one event from a fault that concerns all.
-fn outcome<T>(error: ApiError) -> Result<Asked<T>, ApiError> {
-    let is_own = matches!(error.status(), Some(400 | 404)) || is_account_gone(&error);
-    if is_own { Ok(Asked::Later(error.advise("").to_string())) } else { Err(error) }
-}
-
 impl Stripe {
-    async fn destinations(&self) -> Result<Vec<Endpoint>, ApiError> {
-        let include = [("include[0]".to_owned(), "webhook_endpoint.url".to_owned())];
-        let objects = match self.all::<Value>(DESTINATIONS, &include).await {
-            // Snapshot events need no `/v2`. But a destination that was seen must not seem to be gone.
-            Err(error) if is_lasting(&error) && !self.has_v2.load(Relaxed) => {
-                tracing::debug!(%error, "Stripe does not list event destinations, so thin events are not compared");
-                return Ok(Vec::new());
-            }
-            objects => objects?,
-        };
-        self.has_v2.store(true, Relaxed);
-        objects.iter().filter(|it| it["webhook_endpoint"].is_object()).map(|it| endpoint(it, true)).collect()
-    }
-
-    /// The connected accounts to compare. Named ones need no request, and no permission.
-    async fn accounts(&self) -> Result<Vec<String>, ApiError> {
-        if self.repair.accounts.iter().any(|account| account != "*") {
-            return Ok(self.repair.accounts.clone());
-        }
-        let all: Vec<Object> = self.all("/v1/accounts", &[]).await.map_err(|error| match error.kind() {
-            ErrorKind::Forbidden | ErrorKind::NotFound => {
-                error.advise("let the key read Accounts, or name the connected accounts in `repair.accounts`")
-            }
-            _ => error,
-        })?;
-        *locked(&self.connected) = all.iter().map(|it| (it.id.clone(), it.created)).collect();
-        Ok(all.into_iter().map(|account| account.id).collect())
-    }
-
-    async fn events(&self, listing: Listing<'_>) -> Result<Page, ApiError> {
-        let Listing { endpoint, list: account, since, until, page } = listing;
-        let details = Details::of(endpoint);
-        let time =
-            |at: DateTime<Utc>| if details.is_thin { Timestamp(at).to_string() } else { at.timestamp().to_string() };
-        let mut filter = vec![("created[gte]".to_owned(), time(since)), ("created[lte]".to_owned(), time(until))];
-        if details.types.len() <= 20 && !details.types.concat().contains('*') {
-            filter.extend(details.types.iter().enumerate().map(|(at, name)| (format!("types[{at}]"), name.clone())));
-        }
-        let listed = self.list(details.events_path(), account, &filter, page).await;
-        let (response, next) = listed.map_err(|error| about_account(error, account))?;
-        let (heads, bodies): (List<Event>, List<&RawValue>) = (response.json()?, response.json()?);
-        if account.is_empty() && page.is_none() && !heads.data.is_empty() {
-            // The account's version may have been upgraded.
-            locked(&self.versions).remove(&endpoint.id);
-        }
-        let handle = json!([account, since, until, page]).to_string();
-        let mut events = Vec::new();
-        let connected = locked(&self.connected).get(account).copied().flatten();
-        for (event, body) in heads.data.into_iter().zip(bodies.data) {
-            let is_unasked = OPT_IN.contains(&event.event_type.as_str()) && !details.types.contains(&event.event_type);
-            if is_unasked || connected.is_some_and(|connected| event.created.time() < connected.time()) {
-                continue;
-            }
-            let versions = details.version.clone().zip(event.api_version).filter(|(pinned, listed)| pinned != listed);
-            if let Some(versions) = versions.filter(|_| self.repair.method == RepairMethod::Auto) {
-                locked(&self.versions).insert(endpoint.id.clone(), versions);
-            }
-            events.push(Listed {
-                key: event.id,
-                event_type: Some(event.event_type),
-                at: event.created.time(),
-                handle: handle.clone(),
-                webhook: Some(webhook(body, details.is_thin, account)?),
-            });
-        }
-        Ok(Page { events, next })
-    }
-
     async fn all<T: DeserializeOwned>(&self, path: &str, filter: &[(String, String)]) -> Result<Vec<T>, ApiError> {
         let mut all = Vec::new();
         let mut cursor = None::<String>;

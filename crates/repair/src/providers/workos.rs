@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
+use async_trait::async_trait;
 use chrono::TimeDelta;
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -25,19 +25,13 @@ pub(super) const KIND: Kind = Kind { rules: hookgate_config::repair::providers::
 const KEEPS: Duration = Duration::from_secs(30 * 86_400 - 600);
 
 fn open(settings: &RepairSettings, client: Client) -> Box<dyn ProviderApi> {
-    Box::new(Workos {
-        client,
-        key: settings.token.clone(),
-        relisting: Relisting::default(),
-        described: unlisted::described(settings, false),
-    })
+    Box::new(Workos { client, key: settings.token.clone(), relisting: Relisting::default() })
 }
 
 struct Workos {
     client: Client,
     key: Option<Secret>,
     relisting: Relisting,
-    described: Option<Endpoint>,
 }
 
 #[derive(Deserialize)]
@@ -77,14 +71,11 @@ struct Event {
 impl Workos {
     fn list(&self, path: &str, after: Option<&str>) -> Request<'_> {
         let key = self.key.as_ref().map_or("", Secret::expose);
-        let request = self.client.get(path).bearer(key).query("limit", 100).query("order", "asc");
-        match after {
-            Some(after) => request.query("after", after),
-            None => request,
-        }
+        self.client.get(path).bearer(key).query("limit", 100).query("order", "asc").cursor("after", after)
     }
 }
 
+#[async_trait]
 impl ProviderApi for Workos {
     fn lists_oldest_first(&self) -> bool {
         true
@@ -96,75 +87,62 @@ impl ProviderApi for Workos {
     }
 
     /// `WebhookEndpointsController_list` in <https://github.com/workos/openapi-spec>
-    fn endpoints(&self) -> Answer<'_, Vec<Endpoint>> {
+    async fn endpoints(&self) -> Answer<Vec<Endpoint>> {
         self.relisting.forget();
-        Box::pin(async move {
-            let mut endpoints = Vec::new();
-            let mut after = None::<String>;
-            loop {
-                let response = self.list("/webhook_endpoints", after.as_deref()).send().await;
-                let response =
-                    response.map_err(|error| unlisted::or_set(error, "`repair.endpoint` and `repair.events`"))?;
-                let page: List<WebhookEndpoint> = response.json()?;
-                after = page.next().filter(|next| Some(next) != after.as_ref());
-                endpoints.extend(page.data.into_iter().map(|endpoint| Endpoint {
-                    id: endpoint.id,
-                    url: endpoint.endpoint_url,
-                    disabled: endpoint.status.filter(|status| status != "enabled"),
-                    events: Some(endpoint.events),
-                    created_at: endpoint.created_at.map(|at| at.0),
-                    ..Endpoint::default()
-                }));
-                if after.is_none() {
-                    return Ok(endpoints);
-                }
+        let mut endpoints = Vec::new();
+        let mut after = None::<String>;
+        loop {
+            let response = self.list("/webhook_endpoints", after.as_deref()).send().await;
+            let response =
+                response.map_err(|error| unlisted::or_set(error, "`repair.endpoint` and `repair.events`"))?;
+            let page: List<WebhookEndpoint> = response.json()?;
+            after = page.next().filter(|next| Some(next) != after.as_ref());
+            endpoints.extend(page.data.into_iter().map(|endpoint| Endpoint {
+                id: endpoint.id,
+                url: endpoint.endpoint_url,
+                disabled: endpoint.status.filter(|status| status != "enabled"),
+                events: Some(endpoint.events),
+                created_at: endpoint.created_at.map(|at| at.0),
+                ..Endpoint::default()
+            }));
+            if after.is_none() {
+                return Ok(endpoints);
             }
-        })
+        }
     }
 
-    fn described(&self) -> Option<Endpoint> {
-        self.described.clone()
+    fn described(&self, repair: &RepairSettings) -> Option<Endpoint> {
+        unlisted::described(repair, false)
     }
 
-    fn page<'a>(&'a self, listing: Listing<'a>) -> Answer<'a, Page> {
-        Box::pin(async move {
-            let Some(types) = listing.endpoint.events.as_ref().filter(|types| !types.is_empty()) else {
-                return Ok(Page { events: Vec::new(), next: None });
-            };
-            let mut request = self.list("/events", listing.page).query("events", types.join(","));
-            if listing.page.is_none() {
-                // The range excludes its ends.
-                let second = TimeDelta::seconds(1);
-                request = request
-                    .query("range_start", Timestamp(listing.since - second))
-                    .query("range_end", Timestamp(listing.until + second));
-            }
-            let response = request.send().await?;
-            let (list, whole): (List<Event>, List<&RawValue>) = (response.json()?, response.json()?);
-            // A cursor knows no range, and would lead on to the newest event.
-            let next = list.next().filter(|_| list.data.iter().any(|event| event.created_at.0 <= listing.until));
-            let events = list.data.into_iter().zip(whole.data).map(|(event, body)| Listed {
-                handle: event.id.clone(),
-                key: event.id,
-                event_type: Some(event.event),
-                at: event.created_at.0,
-                webhook: Some(Webhook {
-                    headers: vec![("content-type".to_owned(), "application/json".to_owned())],
-                    body: Bytes::from(body.get().to_owned()),
-                }),
-            });
-            Ok(Page { events: events.collect(), next })
-        })
+    async fn page(&self, listing: Listing<'_>) -> Answer<Page> {
+        let Some(types) = listing.endpoint.events.as_ref().filter(|types| !types.is_empty()) else {
+            return Ok(Page { events: Vec::new(), next: None });
+        };
+        let mut request = self.list("/events", listing.page).query("events", types.join(","));
+        if listing.page.is_none() {
+            // The range excludes its ends.
+            let second = TimeDelta::seconds(1);
+            request = request
+                .query("range_start", Timestamp(listing.since - second))
+                .query("range_end", Timestamp(listing.until + second));
+        }
+        let response = request.send().await?;
+        let (list, whole): (List<Event>, List<&RawValue>) = (response.json()?, response.json()?);
+        // A cursor knows no range, and would lead on to the newest event.
+        let next = list.next().filter(|_| list.data.iter().any(|event| event.created_at.0 <= listing.until));
+        let events = list.data.into_iter().zip(whole.data).map(|(event, body)| {
+            Listed::whole(event.id, Some(event.event), event.created_at.0, Webhook::json(body.get().to_owned()))
+        });
+        Ok(Page { events: events.collect(), next })
     }
 
-    fn fetch<'a>(&'a self, endpoint: &'a Endpoint, event: &'a Listed) -> Answer<'a, Asked<Webhook>> {
-        Box::pin(async move {
-            // The endpoint may have given up the type since the event was listed.
-            let mut types = endpoint.events.clone().unwrap_or_default();
-            let given_up = event.event_type.clone().filter(|own| !types.contains(own));
-            types.extend(given_up);
-            let endpoint = Endpoint { id: endpoint.id.clone(), events: Some(types), ..Endpoint::default() };
-            self.relisting.fetch(self, &endpoint, event).await
-        })
+    async fn fetch(&self, endpoint: &Endpoint, event: &Listed) -> Answer<Asked<Webhook>> {
+        // The endpoint may have given up the type since the event was listed.
+        let mut types = endpoint.events.clone().unwrap_or_default();
+        let given_up = event.event_type.clone().filter(|own| !types.contains(own));
+        types.extend(given_up);
+        let endpoint = Endpoint { id: endpoint.id.clone(), events: Some(types), ..Endpoint::default() };
+        self.relisting.fetch(self, &endpoint, event).await
     }
 }

@@ -6,13 +6,14 @@ use hookgate_base::outbound::{Resolver, is_public};
 use hookgate_config::{OneSource, Reference, Severity, Source, has_credentials};
 use hookgate_operations::terminal::exit::Failure;
 use hookgate_operations::terminal::format::text;
-use hookgate_repair::api::{Endpoint, ProviderApi, Registered, Wanted};
+use hookgate_repair::PacedApi;
+use hookgate_repair::api::{Endpoint, Registered, Wanted};
 use hookgate_repair::client::{ApiError, ErrorKind};
 use hookgate_repair::endpoint::{SourceUrl, lacking};
 
 pub(super) struct Remote<'a> {
     loaded: &'a OneSource,
-    api: Box<dyn ProviderApi>,
+    api: PacedApi,
     url: SourceUrl,
     /// With the `url_key`.
     whole: Url,
@@ -52,8 +53,8 @@ impl<'a> Remote<'a> {
     /// The source's endpoints. The first is the one to bring in line.
     pub(super) async fn own_endpoints(&self, notes: &mut Vec<String>) -> Result<Vec<Endpoint>, Failure> {
         let OneSource { source, settings, .. } = self.loaded;
-        let mut all =
-            self.api.endpoints().await.map_err(|error| self.failure("the endpoints can't be listed", &error))?;
+        let listed = self.api.provider.endpoints().await;
+        let mut all = listed.map_err(|error| self.failure("the endpoints can't be listed", &error))?;
         let repair = source.repair.as_ref();
         if let Some(id) = repair.and_then(|repair| repair.endpoint.as_deref()) {
             all.retain(|endpoint| endpoint.id == id);
@@ -116,14 +117,14 @@ impl<'a> Remote<'a> {
     }
 
     pub(super) async fn register(&self, wanted: &Wanted, existing: Option<&Endpoint>) -> Result<Registered, Failure> {
-        let Some(answer) = self.api.register(wanted, existing) else {
+        let Some(answer) = self.api.provider.register(wanted, existing).await else {
             return Err(Failure::no(format!(
                 "hookgate can't create endpoints at {}",
                 self.loaded.source.provider.title
             )));
         };
         let what = if existing.is_some() { "the endpoint can't be changed" } else { "the endpoint can't be created" };
-        answer.await.map_err(|error| self.failure(what, &error))
+        answer.map_err(|error| self.failure(what, &error))
     }
 
     /// After a failed request: whether an endpoint may have got a new secret all the same, as when only the answer was
@@ -133,13 +134,12 @@ impl<'a> Remote<'a> {
             return true;
         }
         let is_new = |now: &Endpoint| self.url.matches(&now.url) && before.iter().all(|before| before.id != now.id);
-        self.api.endpoints().await.map_or(true, |all| all.iter().any(is_new))
+        self.api.provider.endpoints().await.map_or(true, |all| all.iter().any(is_new))
     }
 
     /// Deletes an endpoint whose place `new` has taken.
     pub(super) async fn remove(&self, old: &Endpoint, new: &Endpoint) -> Result<(), Failure> {
-        let Some(answer) = self.api.remove(old) else { return Ok(()) };
-        match answer.await {
+        match self.api.provider.remove(old).await {
             Err(error) if error.kind() != ErrorKind::NotFound => {
                 let what = format!("the endpoint {} and its secret are ready, but {} can't be deleted", new.id, old.id);
                 Err(self.failure(&what, &error).advise("delete it at the provider, and reload the gateway"))
@@ -150,7 +150,7 @@ impl<'a> Remote<'a> {
 
     /// Notes on what could not be done, such as events that the endpoint still lacks.
     pub(super) fn shortfalls(&self, events: &[String], endpoint: &Endpoint, others: &[Endpoint]) -> Vec<String> {
-        let remarks = self.api.remarks().into_iter();
+        let remarks = self.api.provider.remarks().into_iter();
         let mut notes: Vec<String> = remarks.map(|it| self.masked(&format!("{}: {}", it.text, it.advice))).collect();
         let mut lacking = self.lacking(events, endpoint, others);
         lacking.retain(|pattern| !notes.iter().any(|note| note.contains(&format!("\"{pattern}\""))));

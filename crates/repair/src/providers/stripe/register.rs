@@ -1,30 +1,17 @@
 //! Creates a source's endpoint at Stripe, or adds what it lacks.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
 
 use http::Method;
 use serde_json::{Value, json};
 
-use super::{DESTINATIONS, Details, ENDPOINTS, OPT_IN, Stripe, endpoint, is_thin, send};
-use crate::api::{Endpoint, Registered, Remark, Wanted};
+use super::endpoints::endpoint;
+use super::{DESTINATIONS, Details, ENDPOINTS, OPT_IN, Stripe, is_thin, send};
+use crate::api::{Endpoint, Registered, Wanted};
 use crate::client::{ApiError, encoded};
 use hookgate_base::condition::Pattern;
 use hookgate_base::lock::locked;
 use hookgate_config::events;
-
-/// The patterns that the endpoint could not subscribe to.
-#[derive(Default)]
-pub(super) struct LeftOut(Mutex<BTreeSet<String>>);
-
-impl LeftOut {
-    pub(super) fn remarks(&self) -> Vec<Remark> {
-        Vec::from_iter(locked(&self.0).iter().map(|pattern| Remark {
-            text: format!("\"{pattern}\" is left out, because one endpoint can't get both thin and snapshot events"),
-            advice: "register a second source for it, with --name NAME".to_owned(),
-        }))
-    }
-}
 
 impl Stripe {
     pub(super) async fn bring_in_line(
@@ -64,7 +51,7 @@ impl Stripe {
         for pattern in wanted.events.iter().filter_map(|text| text.parse::<Pattern>().ok()) {
             if is_thin(pattern.as_str()) != details.is_thin {
                 if pattern.as_str() != "*" {
-                    locked(&self.left_out.0).insert(pattern.to_string());
+                    locked(&self.left_out).insert(pattern.to_string());
                 }
             } else if pattern.is_exact() || pattern.as_str() == "*" {
                 names.insert(pattern.to_string());
