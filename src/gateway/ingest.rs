@@ -24,7 +24,7 @@ use hookgate_receive::intake::{self, Intake, Local};
 use hookgate_receive::keys::{KeyStore, Outbound, TestServer};
 use hookgate_receive::pairing_handshake::{self, Pairing};
 use hookgate_receive::quarantine::Quarantine;
-use hookgate_receive::recorder::{Recorder, Settings};
+use hookgate_receive::recorder::Recorder;
 use hookgate_receive::release::Receiving;
 use hookgate_receive::secret_usage::Uses;
 use hookgate_receive::write::Writer;
@@ -134,15 +134,7 @@ async fn ingest(
     );
     let writer =
         Arc::new(writer.confirmed_by(pools.replication.clone()).during(startup.clone(), Arc::clone(&pools.continuity)));
-    let settings = Settings {
-        batch: config.recorder.batch,
-        batch_bytes: config.recorder.batch_bytes,
-        queue: config.recorder.queue,
-        queue_bytes: config.recorder.queue_bytes,
-        writers: config.recorder.writers,
-        timeout: config.recorder.timeout,
-    };
-    let (recorder, mut writers) = Recorder::start(&settings, Arc::clone(&writer));
+    let (recorder, mut writers) = Recorder::start(&config.recorder, Arc::clone(&writer));
     let recording = Arc::clone(&writer.recording);
     let commands = Commands::new(Arc::clone(&writer), &mut writers);
     let intake = intake(process, recorder, Arc::clone(&writer), &mut writers).await?;
@@ -217,6 +209,6 @@ async fn intake(
     let token = open_logs.token();
     let opened = tokio::task::spawn_blocking(move || Local::open(&path, token)).await;
     let log = opened.map_err(|error| unusable(&error))?.map_err(|error| unusable(&error))?;
-    let with_log = Intake::with_log(recorder, writer, (Arc::new(log), folder), Arc::clone(sources), settings, tasks);
+    let with_log = Intake::with_log(recorder, writer, (log, folder), Arc::clone(sources), settings, tasks);
     with_log.await.map_err(|error| unusable(&error))
 }

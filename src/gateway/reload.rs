@@ -216,7 +216,7 @@ impl Reload {
 
     fn replace(&self, config: &Settings, fingerprint: &str, handlers: Vec<Handler>, changes: &Changes) {
         if let Some(worker) = &self.worker {
-            worker.breakers.follow(worker::policy(&config.breaker));
+            worker.breakers.follow(hookgate_config::Breaker::clone(&config.breaker));
             let handlers = handlers.into_iter().map(|handler| worker::limited(handler, config)).collect();
             worker.set_handlers(handlers, &changes.forwards, config.registry.release, fingerprint.to_owned());
             worker.wake.notify_local();

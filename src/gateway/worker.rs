@@ -8,7 +8,7 @@ use hookgate_config::{self as config, Settings};
 use hookgate_deliver::handler::{Handler, SharedState};
 use hookgate_deliver::internal::*;
 use hookgate_deliver::{self as deliver, Worker};
-use hookgate_store::{breaker, wake};
+use hookgate_store::wake;
 
 /// The large payloads of all running jobs may together use `server.bytes_in_flight / RUNNING_PART` bytes of memory.
 /// This budget is separate from the budget for incoming request bodies.
@@ -66,11 +66,6 @@ fn settings(config: &Settings) -> deliver::Settings {
         release: config.registry.release,
         config_hash: config.fingerprint(),
         shares: [config.worker.shares.live, config.worker.shares.retry, config.worker.shares.replay],
-        breaker: policy(&config.breaker),
+        breaker: config::Breaker::clone(&config.breaker),
     }
-}
-
-pub(super) fn policy(breaker: &config::Breaker) -> breaker::Policy {
-    let config::Breaker { failures, within, open_for, longest } = *breaker;
-    breaker::Policy { failures, within, open_for, longest }
 }

@@ -1,7 +1,6 @@
 //! Turns a job's stored request into the [`Delivery`] that its handler gets.
 
 use hookgate_providers::{Provider, find};
-use http::{HeaderMap, HeaderName, HeaderValue};
 
 use super::payload::Payload;
 use crate::handler::{Delivery, Handler, HandlerError, HandlerKind};
@@ -73,7 +72,7 @@ pub fn placed_delivery(stored: Stored, job: &Job, placement: Option<&Placement>)
         source: stored.source,
         provider: find(&stored.provider).unwrap_or(&Provider::DEFAULT),
         received_at: stored.received_at,
-        headers: header_map(&stored.headers),
+        headers: headers::decode_map(&stored.headers),
         content_type: stored.content_type,
         body: stored.body.into(),
         sequence: job.seq,
@@ -82,15 +81,4 @@ pub fn placed_delivery(stored: Stored, job: &Job, placement: Option<&Placement>)
         envelope,
     })
     .with_query_as_body()
-}
-
-/// The received headers, except those that are not valid HTTP.
-fn header_map(encoded: &[u8]) -> HeaderMap {
-    let mut map = HeaderMap::new();
-    for (name, value) in headers::decode(encoded).iter() {
-        if let (Ok(name), Ok(value)) = (HeaderName::try_from(name), HeaderValue::from_bytes(value)) {
-            map.append(name, value);
-        }
-    }
-    map
 }

@@ -184,9 +184,10 @@ impl Worker {
         let abort = CancellationToken::new();
         let running = TaskTracker::new();
         let timeout = query_timeout(settings.lease);
+        let policy = settings.breaker.clone();
         let worker = Self {
             id: Uuid::new_v4(),
-            breakers: Breakers::new(pools.operator.clone(), settings.breaker, Arc::clone(&wake), abort.clone()).into(),
+            breakers: Breakers::new(pools.operator.clone(), policy, Arc::clone(&wake), abort.clone()).into(),
             update_queues: UpdateQueues::start(&pools.engine, timeout),
             memory: payload::Memory::new(settings.memory),
             reading_payload: tokio::sync::Mutex::default(),

@@ -59,7 +59,6 @@ pub mod stored_keys;
 pub mod strays;
 mod verify;
 pub mod write;
-mod write_error;
 
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};

@@ -16,18 +16,9 @@ use super::pending::Pending;
 pub use super::pending::{NotDurable, Recorded};
 use super::write::Writer;
 use hookgate_base::batcher::{self, Batcher, Batches};
-use hookgate_telemetry as telemetry;
-
 /// The recorder's limits.
-#[derive(Debug, Clone)]
-pub struct Settings {
-    pub batch: usize,
-    pub batch_bytes: usize,
-    pub queue: usize,
-    pub queue_bytes: usize,
-    pub writers: usize,
-    pub timeout: Duration,
-}
+pub use hookgate_config::Recorder as Settings;
+use hookgate_telemetry as telemetry;
 
 /// Queues verified requests for the tasks that write them to the database.
 #[derive(Debug, Clone)]
@@ -120,19 +111,18 @@ async fn run(batches: Arc<Mutex<Batches<Pending>>>, writer: Arc<Writer>, batch_b
             if taken.is_empty() {
                 break;
             }
-            let rest = taken.split_off(fitting(&taken, batch_bytes));
+            let rest = taken.split_off(fitting(taken.iter().map(|pending| pending.arrival.size()), batch_bytes));
             metrics::histogram!(telemetry::RECORD_BATCH_SIZE).record(taken.len() as f64);
             writer.write(std::mem::replace(&mut taken, rest)).await;
         }
     }
 }
 
-/// Returns how many requests from the front of `pending` fit in a batch of `limit` bytes. The result is at least 1, so
-/// an oversized request gets a batch of its own.
-fn fitting(pending: &[Pending], limit: usize) -> usize {
+/// How many of the first `sizes` fit into `limit` together. The first counts even if it is too large.
+pub(crate) fn fitting(sizes: impl Iterator<Item = usize>, limit: usize) -> usize {
     let mut bytes = 0;
-    let fitting = pending.iter().take_while(|pending| {
-        bytes += pending.arrival.size();
+    let fitting = sizes.take_while(|size| {
+        bytes += size;
         bytes <= limit
     });
     fitting.count().max(1)

@@ -18,8 +18,8 @@ use super::endpoint_ids::EndpointIds;
 use super::outcome;
 use super::pending::{NotDurable, Pending};
 use super::readiness::Recording;
-use super::write_error::{WriteError, classify};
 use hookgate_base::sealing::DataKeys;
+use hookgate_base::sqlstate::ErrorClass;
 use hookgate_base::startup::Startup;
 use hookgate_config::Retention;
 use hookgate_store::database::{Continuity, Replication, acquire, partition_creation, single_on, without_rows};
@@ -152,22 +152,23 @@ impl Writer {
         while let Some((mut batch, tries)) = todo.pop() {
             match self.try_write(&mut batch, tries).await {
                 Ok(written) => outcome::report(self, batch, &written),
-                Err(error) => match (classify(&error), tries) {
-                    (WriteError::NoPartition, Tries { partitions: false, .. }) => {
+                Err(error) => match ErrorClass::of(&error) {
+                    Some(ErrorClass::NoPartition) if !tries.partitions => {
                         outage::noted("partitions", &with_ingest_timeout(partition_creation::ensure(&self.pool)).await);
                         todo.push((batch, Tries { partitions: true, ..tries }));
                     }
-                    (WriteError::Contention | WriteError::Unreachable, Tries { again: false, .. }) => {
-                        todo.push((batch, Tries { again: true, ..tries }));
-                    }
-                    (WriteError::BadData, _) if batch.len() > 1 => {
+                    Some(class) if class.is_of_the_value() && batch.len() > 1 => {
                         let mut first = batch;
                         let second = first.split_off(first.len() / 2);
                         todo.push((second, tries));
                         todo.push((first, tries));
                     }
-                    (WriteError::BadData, _) => self.refuse(batch, &error),
-                    (WriteError::NoPartition | WriteError::Contention | WriteError::Unreachable, _) => {
+                    Some(class) if class.is_of_the_value() => self.refuse(batch, &error),
+                    // An unknown error counts as a server failure, so the batch is not split to search for a bad row.
+                    class if class != Some(ErrorClass::NoPartition) && !tries.again => {
+                        todo.push((batch, Tries { again: true, ..tries }));
+                    }
+                    _ => {
                         // Also fail the batches that are still in `todo`. They hold later requests, which must not be
                         // recorded first: this batch may still be saved in the intake log and recorded from there.
                         let rest = todo.drain(..).flat_map(|(rest, _)| rest);

@@ -30,24 +30,12 @@ use crate::sql::breakers::Probe;
 pub use crate::sql::breakers::State;
 pub use endpoints::{EndpointKey, endpoint_named};
 use hookgate_base::backoff::Backoff;
+/// When a breaker opens, and for how long.
+pub use hookgate_config::Breaker as Policy;
 pub use shared::{Availability, Breakers, Caller};
 
 /// If a probe reports no result within its attempt's time plus this margin, another probe may start.
 pub const PROBE_MARGIN: Duration = Duration::from_secs(5);
-
-/// When a breaker opens, and for how long.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Policy {
-    /// The number of consecutive failures that opens the breaker.
-    pub failures: u32,
-    /// The breaker opens only if the consecutive failures all occur within this time window.
-    pub within: Duration,
-    /// How long the breaker is open the first time.
-    pub open_for: Duration,
-    /// The longest time for which the breaker stays open. The time starts at `open_for`, and doubles after each failed
-    /// trial call (probe).
-    pub longest: Duration,
-}
 
 /// A report says whether an attempt found the destination healthy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

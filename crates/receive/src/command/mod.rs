@@ -169,22 +169,9 @@ impl Commands {
         let step = named("hookgate-step");
         let tenant = tenant.to_owned();
         let key = key.map(str::to_owned);
-        let called = Called {
-            id,
-            at,
-            task,
-            step,
-            source: Some(source),
-            proxy: None,
-            tool,
-            tenant,
-            operation,
-            key,
-            outcome,
-            delivery,
-            status: None,
-            hold: None,
-        };
+        let source = Some(source);
+        let called =
+            Called { id, at, task, step, source, tool, tenant, operation, key, outcome, delivery, ..Called::default() };
         self.calls.keep(called).await;
     }
 }

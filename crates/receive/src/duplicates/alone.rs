@@ -85,6 +85,10 @@ struct Parts<'a> {
 }
 
 impl Parts<'_> {
+    async fn note_copy(&self, tx: &mut PgConnection, id: EventId, act: DuplicateAction) -> sqlx::Result<()> {
+        copies::insert(tx, id, self.arrival.received_at, act, self.writer.gateway).await
+    }
+
     fn runs_conflicts(&self) -> bool {
         !self.source.parks_conflicts && !self.arrival.is_command()
     }
@@ -198,7 +202,7 @@ async fn mark_returns(
 async fn copy(tx: &mut PgConnection, id: EventId, parts: &Parts<'_>) -> sqlx::Result<DuplicateAction> {
     let (delivery, event) = id;
     if parts.arrival.is_command() {
-        copies::insert(tx, id, parts.arrival.received_at, DuplicateAction::Noted, parts.writer.gateway).await?;
+        parts.note_copy(tx, id, DuplicateAction::Noted).await?;
         return Ok(DuplicateAction::Noted);
     }
     let redriven = dead::redrive(&mut *tx, &[delivery], Some(&[event]), None, Requester::Sender).await?;
@@ -208,7 +212,7 @@ async fn copy(tx: &mut PgConnection, id: EventId, parts: &Parts<'_>) -> sqlx::Re
         (true, 1..) => DuplicateAction::MadeDue,
         (true, 0) => DuplicateAction::Noted,
     };
-    copies::insert(tx, id, parts.arrival.received_at, act, parts.writer.gateway).await?;
+    parts.note_copy(tx, id, act).await?;
     let source = declared_name(&parts.arrival.source).to_owned();
     metrics::counter!(telemetry::DUPLICATES, "source" => source, "act" => act.as_str()).increment(1);
     Ok(act)
@@ -235,14 +239,7 @@ async fn conflict(
             Ok(DedupResult::Conflict((delivery, noted)))
         }
         ConflictNote::Known { delivery, event } => {
-            copies::insert(
-                tx,
-                (delivery, event),
-                parts.arrival.received_at,
-                DuplicateAction::Noted,
-                parts.writer.gateway,
-            )
-            .await?;
+            parts.note_copy(tx, (delivery, event), DuplicateAction::Noted).await?;
             Ok(DedupResult::Conflict((delivery, event)))
         }
         ConflictNote::First { bodies } => {

@@ -7,7 +7,8 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
 use super::counts::Counts;
-use super::log::{Log, LogEntry};
+use super::local::Local;
+use super::log::LogEntry;
 use crate::body::Memory;
 use hookgate_base::batcher::{self, Awaited, Batcher};
 
@@ -32,12 +33,7 @@ struct QueuedEntry {
 impl Appender {
     /// Starts the background task that writes to the log. Once the appender is dropped, the task writes the queued
     /// entries and exits.
-    pub(super) fn start(
-        log: Arc<dyn Log>,
-        counts: Arc<Counts>,
-        appended: Arc<Notify>,
-        tasks: &mut JoinSet<()>,
-    ) -> Self {
+    pub(super) fn start(log: Local, counts: Arc<Counts>, appended: Arc<Notify>, tasks: &mut JoinSet<()>) -> Self {
         let (queue, mut batches) = batcher::queue::<Awaited<QueuedEntry, bool>>(batcher::UNLIMITED, BATCH);
         tasks.spawn(async move {
             while let Some(batch) = batches.next().await {
@@ -71,50 +67,24 @@ impl Appender {
 mod tests {
     use bytes::Bytes;
     use chrono::DateTime;
-    use futures_util::future::{BoxFuture, pending};
     use tokio::sync::Semaphore;
+    use tokio_util::task::TaskTracker;
 
     use super::*;
-    use crate::intake::log::{Contents, LogError, Position, SetAside, StoredEntry};
+    use crate::intake::log::Contents;
 
-    /// A log on a disk that never responds.
-    #[derive(Debug)]
-    struct Hanging;
-
-    impl Log for Hanging {
-        fn probe(&self) -> BoxFuture<'_, Result<(), LogError>> {
-            Box::pin(pending())
-        }
-
-        fn scrub(&self) -> BoxFuture<'_, Result<bool, LogError>> {
-            Box::pin(pending())
-        }
-
-        fn contents(&self) -> BoxFuture<'_, Result<Contents, LogError>> {
-            Box::pin(pending())
-        }
-
-        fn append(&self, _: Vec<LogEntry>) -> BoxFuture<'_, Result<(), LogError>> {
-            Box::pin(pending())
-        }
-
-        fn read(&self, _: Option<Position>, _: (usize, usize)) -> BoxFuture<'_, Result<Vec<StoredEntry>, LogError>> {
-            Box::pin(pending())
-        }
-
-        fn forget(&self, _: Position, _: Vec<SetAside>) -> BoxFuture<'_, Result<(), LogError>> {
-            Box::pin(pending())
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
+    #[tokio::test]
+    #[allow(clippy::await_holding_lock, reason = "the lock stands for a disk that does not respond")]
     async fn what_waits_for_a_disk_takes_memory_when_its_sender_has_given_up_too() {
         let (all, mut tasks) = (Arc::new(Semaphore::new(1)), JoinSet::new());
         let counts = Arc::new(Counts::new(100, Contents::default()));
-        let appender = Appender::start(Arc::new(Hanging), counts, Arc::default(), &mut tasks);
+        let folder = tempfile::tempdir().unwrap();
+        let log = Local::open(folder.path(), TaskTracker::new().token()).unwrap();
+        let _hanging = log.store.lock().unwrap();
+        let appender = Appender::start(log.clone(), counts, Arc::default(), &mut tasks);
         let entry = LogEntry { source: "github".into(), received_at: DateTime::default(), bytes: Bytes::from("{}") };
         let memory = Arc::new(Arc::clone(&all).try_acquire_owned().unwrap());
-        assert!(!appender.append(entry, memory, Duration::from_secs(1)).await);
+        assert!(!appender.append(entry, memory, Duration::from_millis(50)).await);
         assert_eq!(all.available_permits(), 0);
     }
 }

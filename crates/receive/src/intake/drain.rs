@@ -7,7 +7,8 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use super::counts::Counts;
-use super::log::{Log, LogEntry, Position, SetAside, StoredEntry};
+use super::local::Local;
+use super::log::{LogEntry, Position, SetAside, StoredEntry};
 use super::transfer::{EntryOutcome, Transfer, TransferLimit};
 use crate::arrival::Arrival;
 use crate::database_timeouts::with_ingest_timeout;
@@ -34,7 +35,7 @@ pub struct Folder {
 /// The task that empties the log.
 #[derive(Debug)]
 pub(super) struct Drain {
-    pub(super) log: Arc<dyn Log>,
+    pub(super) log: Local,
     pub(super) counts: Arc<Counts>,
     pub(super) transfer: Transfer,
     /// Notified after each append.

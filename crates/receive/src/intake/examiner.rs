@@ -6,17 +6,17 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 use super::counts::Counts;
-use super::log::Log;
+use super::local::Local;
 
 const EVERY: Duration = Duration::from_secs(10);
 /// A disk that takes longer counts as hanging.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Runs until the future is dropped.
-pub(super) async fn run(log: &dyn Log, counts: &Counts) {
+pub(super) async fn run(log: &Local, counts: &Counts) {
     loop {
         sleep(EVERY).await;
-        let mut probe = log.probe();
+        let mut probe = std::pin::pin!(log.probe());
         let probed = match timeout(PATIENCE, &mut probe).await {
             Ok(probed) => probed,
             Err(_) => {

@@ -12,7 +12,6 @@ use super::LogStatus;
 use super::counts::Counts;
 use super::drain::{Drain, Folder};
 use super::local::{Local, Unopened};
-use super::log::Log;
 use super::transfer::Transfer;
 use crate::sources::Sources;
 use crate::write::Writer;
@@ -21,7 +20,7 @@ use crate::write::Writer;
 const POLL: Duration = Duration::from_millis(20);
 
 /// A log that this process has opened, or why it can't.
-type Opened = Result<(Arc<dyn Log>, Arc<Counts>), String>;
+type Opened = Result<(Local, Arc<Counts>), String>;
 
 /// A local log that takes no new requests.
 #[derive(Debug)]
@@ -57,14 +56,8 @@ impl Leftover {
                 opened = watched.take().await;
             }
             let Some(Ok((log, counts))) = opened else { return };
-            let drain = Drain {
-                log: Arc::clone(&log),
-                counts: Arc::clone(&counts),
-                transfer,
-                appended: Arc::default(),
-                batch,
-                folder,
-            };
+            let appended = Arc::default();
+            let drain = Drain { log: log.clone(), counts: Arc::clone(&counts), transfer, appended, batch, folder };
             tokio::select! {
                 () = drain.run() => {}
                 () = emptied(&counts) => {}
@@ -93,7 +86,7 @@ impl Leftover {
 }
 
 /// Returns `None` if the log is another running gateway's.
-async fn open(folder: PathBuf, token: TaskTrackerToken) -> Result<Option<(Arc<dyn Log>, Arc<Counts>)>, String> {
+async fn open(folder: PathBuf, token: TaskTrackerToken) -> Result<Option<(Local, Arc<Counts>)>, String> {
     let opening = tokio::task::spawn_blocking(move || Local::open(&folder, token));
     let log = match opening.await.map_err(|error| error.to_string())? {
         Ok(log) => log,
@@ -101,7 +94,6 @@ async fn open(folder: PathBuf, token: TaskTrackerToken) -> Result<Option<(Arc<dy
         Err(why) => return Err(why.to_string()),
     };
     let contents = log.contents().await.map_err(|error| error.to_string())?;
-    let log: Arc<dyn Log> = Arc::new(log);
     Ok(Some((log, Arc::new(Counts::new(u64::MAX, contents)))))
 }
 

@@ -19,11 +19,10 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use chrono::DateTime;
-use futures_util::future::BoxFuture;
 use redb::{Database, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-use super::log::{Contents, Log, LogEntry, LogError, Position, SetAside, StoredEntry};
+use super::log::{Contents, LogEntry, LogError, Position, SetAside, StoredEntry};
 use hookgate_base::lock::locked;
 
 /// Each entry's source, arrival time in microseconds, and size. These are stored separately from the entry's bytes, so
@@ -40,10 +39,11 @@ const NEW_FILE: &str = "intake.redb.new";
 /// The size of redb's cache. It is small, since each entry is read only once.
 const CACHE: usize = 8 << 20;
 
-/// An intake log that is stored in a local directory.
+/// An intake log that is stored in a local directory: a durable FIFO queue. Entries stay readable until they are
+/// explicitly deleted.
 #[derive(Debug, Clone)]
 pub struct Local {
-    store: Arc<Mutex<Store>>,
+    pub(super) store: Arc<Mutex<Store>>,
 }
 
 #[derive(Debug)]
@@ -113,62 +113,70 @@ impl Local {
     }
 
     /// Runs `act` on the store, on a thread that may block.
-    fn on_disk<T: Send + 'static>(
+    async fn on_disk<T: Send + 'static>(
         &self,
         act: impl FnOnce(&mut Store) -> RedbResult<T> + Send + 'static,
-    ) -> BoxFuture<'_, Result<T, LogError>> {
+    ) -> Result<T, LogError> {
         let store = Arc::clone(&self.store);
-        Box::pin(async move {
-            let done = tokio::task::spawn_blocking(move || {
-                let mut store = locked(&store);
-                let outcome = act(&mut store);
-                if outcome.is_err() {
-                    store.database = None;
-                }
-                outcome
-            });
-            done.await.map_err(|error| LogError(error.into()))?.map_err(|error| LogError(error.into()))
-        })
-    }
-}
-
-impl Log for Local {
-    fn contents(&self) -> BoxFuture<'_, Result<Contents, LogError>> {
-        self.on_disk(Store::contents)
+        let done = tokio::task::spawn_blocking(move || {
+            let mut store = locked(&store);
+            let outcome = act(&mut store);
+            if outcome.is_err() {
+                store.database = None;
+            }
+            outcome
+        });
+        done.await.map_err(|error| LogError(error.into()))?.map_err(|error| LogError(error.into()))
     }
 
-    fn append(&self, entries: Vec<LogEntry>) -> BoxFuture<'_, Result<(), LogError>> {
-        self.on_disk(move |store| store.append(&entries))
+    /// The number and size of the entries, by source.
+    pub(super) async fn contents(&self) -> Result<Contents, LogError> {
+        self.on_disk(Store::contents).await
     }
 
-    fn read(
+    /// Appends the entries atomically. On success they are durable. After a failure, `read` skips them, but they may
+    /// reappear after a restart.
+    pub(super) async fn append(&self, entries: Vec<LogEntry>) -> Result<(), LogError> {
+        self.on_disk(move |store| store.append(&entries)).await
+    }
+
+    /// Reads the oldest entries after the given position. `limit` is the maximum number of entries and of bytes. The
+    /// first entry is returned even if it exceeds the byte limit.
+    pub(super) async fn read(
         &self,
         after: Option<Position>,
         limit: (usize, usize),
-    ) -> BoxFuture<'_, Result<Vec<StoredEntry>, LogError>> {
-        self.on_disk(move |store| store.read(after, limit))
+    ) -> Result<Vec<StoredEntry>, LogError> {
+        self.on_disk(move |store| store.read(after, limit)).await
     }
 
-    fn forget(&self, through: Position, apart: Vec<SetAside>) -> BoxFuture<'_, Result<(), LogError>> {
+    /// Removes all entries up to and including `through` from the queue. The entries listed in `apart` are moved to
+    /// separate storage for refused entries. If this call fails, nothing is moved, and deleted entries may reappear
+    /// after a restart.
+    pub(super) async fn forget(&self, through: Position, apart: Vec<SetAside>) -> Result<(), LogError> {
         self.on_disk(move |store| match store.forget(through, &apart) {
             Err(error) if apart.is_empty() => store.replace_file(through).map_err(|_| error),
             outcome => outcome,
         })
+        .await
     }
 
-    fn scrub(&self) -> BoxFuture<'_, Result<bool, LogError>> {
+    /// Removes from storage whatever is left of deleted entries, so that an erasure leaves no copy here. Does nothing
+    /// and returns `false` if the queue is not empty.
+    pub(super) async fn scrub(&self) -> Result<bool, LogError> {
         self.on_disk(|store| {
             store.scrub().inspect_err(|_| {
                 // A half-written file takes up space. If it stays, the next try removes it.
                 let _ = fs::remove_file(store.folder.join(NEW_FILE));
             })
         })
+        .await
     }
 
-    fn probe(&self) -> BoxFuture<'_, Result<(), LogError>> {
+    /// Tries whether entries could be appended now, without adding one.
+    pub(super) async fn probe(&self) -> Result<(), LogError> {
         // The inner error leaves the file open, so that it can still be read.
-        let probed = self.on_disk(|store| Ok(store.probe()));
-        Box::pin(async move { probed.await?.map_err(|why| LogError(why.into())) })
+        self.on_disk(|store| Ok(store.probe())).await?.map_err(|why| LogError(why.into()))
     }
 }
 

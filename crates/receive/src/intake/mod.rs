@@ -47,7 +47,7 @@ use transfer::Transfer;
 pub use drain::Folder;
 pub use leftover::Leftover;
 pub use local::Local;
-pub(crate) use log::{Log, LogEntry, LogError, StoredEntry};
+pub(crate) use log::{LogEntry, LogError, StoredEntry};
 pub use occupancy::LogStatus;
 pub use occupancy::Occupancy;
 pub use report::{BucketReport, Logs, Report};
@@ -135,28 +135,22 @@ impl Intake {
     pub async fn with_log(
         recorder: Recorder,
         writer: Arc<Writer>,
-        (log, folder): (Arc<dyn Log>, Folder),
+        (log, folder): (Local, Folder),
         sources: Arc<Sources>,
         settings: Settings,
         tasks: &mut JoinSet<()>,
     ) -> Result<Self, LogError> {
         let counts = Arc::new(Counts::new(settings.size, log.contents().await?));
         let appended = Arc::new(Notify::new());
-        let appender = Appender::start(Arc::clone(&log), Arc::clone(&counts), Arc::clone(&appended), tasks);
+        let appender = Appender::start(log.clone(), Arc::clone(&counts), Arc::clone(&appended), tasks);
         let transfer = Transfer { writer: Arc::clone(&writer), sources };
-        let drain = Drain {
-            log: Arc::clone(&log),
-            counts: Arc::clone(&counts),
-            transfer,
-            appended,
-            batch: settings.batch,
-            folder,
-        };
+        let drain =
+            Drain { log: log.clone(), counts: Arc::clone(&counts), transfer, appended, batch: settings.batch, folder };
         let end = CancellationToken::new();
         let _end = end.clone().drop_guard();
         let examined = Arc::clone(&counts);
         tasks.spawn(async move {
-            end.run_until_cancelled(async { tokio::join!(drain.run(), examiner::run(&*log, &examined)) }).await;
+            end.run_until_cancelled(async { tokio::join!(drain.run(), examiner::run(&log, &examined)) }).await;
         });
         Ok(Self { recorder, spool: Some(Spool::Local(LocalSpool { appender, counts, writer, settings, _end })) })
     }

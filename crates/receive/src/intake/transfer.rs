@@ -208,12 +208,7 @@ impl TransferLimit {
 
 /// How many of the first `entries` keep within a number of entries and of bytes. It is at least 1.
 pub(super) fn fitting<'e>(entries: impl Iterator<Item = &'e LogEntry>, (most, most_bytes): (usize, usize)) -> usize {
-    let mut bytes = 0;
-    let fitting = entries.take(most).take_while(|entry| {
-        bytes += entry.bytes.len();
-        bytes <= most_bytes
-    });
-    fitting.count().max(1)
+    crate::recorder::fitting(entries.take(most).map(|entry| entry.bytes.len()), most_bytes)
 }
 
 #[cfg(test)]

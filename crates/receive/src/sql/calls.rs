@@ -8,7 +8,7 @@ use uuid::Uuid;
 use hookgate_store::sql::statement::sql;
 
 /// A request that a service or agent sent as part of a task.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Called {
     /// The call's id. If the call created a delivery, this is the delivery's id too.
     pub(crate) id: Uuid,

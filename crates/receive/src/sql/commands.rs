@@ -14,7 +14,7 @@ use hookgate_store::sql::statement::sql;
 use hookgate_store::sql::{data_keys, durable_steps};
 
 /// The progress and result of one handler for a command.
-#[derive(Debug)]
+#[derive(Debug, FromRow)]
 pub(crate) struct HandlerProgress {
     pub(crate) handler: String,
     /// The job's state: `pending`, `held`, `uncertain`, `completed`, `skipped` or `failed`.
@@ -27,19 +27,17 @@ pub(crate) struct HandlerProgress {
     /// The job's last error message, unless the job has completed.
     pub(crate) error: Option<String>,
     /// The HTTP status that a forward received last.
+    #[sqlx(rename = "last_status")]
     pub(crate) status: Option<i16>,
     /// The result that the handler stored.
+    #[sqlx(skip)]
     pub(crate) result: Option<Answer>,
 }
 
 #[derive(FromRow)]
 struct ProgressRow {
-    handler: String,
-    state: String,
-    reason: Option<String>,
-    decision: Option<String>,
-    error: Option<String>,
-    last_status: Option<i16>,
+    #[sqlx(flatten)]
+    work: HandlerProgress,
     #[sqlx(flatten)]
     answer: Decided,
 }
@@ -127,18 +125,19 @@ pub(crate) async fn works(
     );
     let rows: Vec<ProgressRow> = sql!(AssertSqlSafe(query), delivery).all(conn).await?;
     let mut works = Vec::with_capacity(rows.len());
-    for ProgressRow { handler, mut state, reason, decision, mut error, last_status, answer } in rows {
-        if state == "failed"
-            && durable_steps::owners(&mut *conn, &[delivery]).await?.contains(&of_job(delivery, 0, &handler, 0))
+    for ProgressRow { mut work, answer } in rows {
+        if work.state == "failed"
+            && durable_steps::owners(&mut *conn, &[delivery]).await?.contains(&of_job(delivery, 0, &work.handler, 0))
         {
-            state = "uncertain".to_owned();
+            work.state = "uncertain".to_owned();
         }
-        data_keys::open_text(&mut *conn, keys, delivery, &mut error).await;
-        if error.is_none() && matches!(reason.as_deref(), Some("superseded" | "stale")) {
-            error = Some("left out for a newer command with the same ordering key (`order = \"latest\"`)".to_owned());
+        data_keys::open_text(&mut *conn, keys, delivery, &mut work.error).await;
+        if work.error.is_none() && matches!(work.reason.as_deref(), Some("superseded" | "stale")) {
+            work.error =
+                Some("left out for a newer command with the same ordering key (`order = \"latest\"`)".to_owned());
         }
-        let (_, result) = answer.into_answer(&mut *conn, keys).await?;
-        works.push(HandlerProgress { handler, state, reason, decision, error, status: last_status, result });
+        (_, work.result) = answer.into_answer(&mut *conn, keys).await?;
+        works.push(work);
     }
     Ok(works)
 }

@@ -11,7 +11,7 @@ use super::scope::{RequestKind, Scope, covers, given};
 use super::statement::sql;
 
 /// The columns that a request's row in `deliveries` would have, as far as filters read them.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Unrecorded {
     /// `None` if the request can't be read. Only its source and time are known then.
     pub id: Option<Uuid>,
@@ -27,17 +27,7 @@ pub struct Unrecorded {
 
 impl Unrecorded {
     pub fn opaque(source: &str, received_at: DateTime<Utc>) -> Self {
-        let source = source.to_owned();
-        Self {
-            id: None,
-            source,
-            received_at,
-            event_type: None,
-            ordering_key: None,
-            batch: None,
-            handler_keys: None,
-            receipt_keys: Vec::new(),
-        }
+        Self { source: source.to_owned(), received_at, ..Self::default() }
     }
 }
 

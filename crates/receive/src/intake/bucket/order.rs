@@ -117,6 +117,12 @@ struct Present {
     absent_from: Option<Instant>,
 }
 
+impl Default for Sight {
+    fn default() -> Self {
+        Self::new(Instant::now())
+    }
+}
+
 impl Sight {
     pub(super) fn new(now: Instant) -> Self {
         Self {

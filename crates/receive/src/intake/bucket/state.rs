@@ -38,7 +38,7 @@ pub(in crate::intake) struct BucketLog {
     pub(super) wake_examiner: Notify,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Known {
     pub(super) sight: Sight,
     pub(super) leftovers: Leftovers,
@@ -75,23 +75,8 @@ impl Drop for Reservation {
 
 impl BucketLog {
     pub(super) fn new(store: Store, limit: u64) -> Self {
-        let sight = Sight::new(Instant::now());
-        let view = ArcSwap::from_pointee(sight.view());
-        let known = Known {
-            sight,
-            leftovers: Leftovers::default(),
-            foreign: Vec::new(),
-            set_aside: 0,
-            bytes: 0,
-            reserved: 0,
-            since: None,
-            database_back: None,
-            append_fault: None,
-            unfit: None,
-            read_fault: None,
-            delete_fault: None,
-            unchecked: (0, None),
-        };
+        let known = Known::default();
+        let view = ArcSwap::from_pointee(known.sight.view());
         // A counter that starts with its first increment has no rate for it.
         metrics::counter!(telemetry::ORDER_UNCHECKED).increment(0);
         Self {

@@ -11,7 +11,8 @@ use sqlx::error::{DatabaseError, ErrorKind};
 /// `system_error`, which `sqlstate.rs` counts as an outage.
 const CODE: &str = "58000";
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{text}")]
 pub struct Unreplicated {
     /// The cause and the remedy.
     text: String,
@@ -70,14 +71,6 @@ impl Unreplicated {
         ))
     }
 }
-
-impl fmt::Display for Unreplicated {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
-    }
-}
-
-impl Error for Unreplicated {}
 
 impl DatabaseError for Unreplicated {
     fn message(&self) -> &str {
