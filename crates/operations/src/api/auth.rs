@@ -117,7 +117,7 @@ pub(crate) async fn identify(
     let caller = if let Some(token) = holder(&settings.tokens, given).filter(|_| !given.is_empty()) {
         Caller::of(token)
     } else if let Some(confined) = tenant_tokens::holder(&operator, given).await? {
-        confined.caller
+        confined
     } else if tenant_tokens::is_made(given) {
         // It has expired or is revoked. Its holder must not get more that way, as on a gateway without tokens.
         return Err(ApiError::Unauthorized);

@@ -8,7 +8,7 @@ use http::StatusCode;
 use hookgate_base::sealing::missing_key;
 use hookgate_base::sqlstate::ErrorClass;
 use hookgate_store::database::Unreplicated;
-pub(crate) use response::ProblemShown;
+pub(crate) use response::Problem;
 use response::ProblemType;
 
 /// Why a request to the API failed.
@@ -70,27 +70,6 @@ pub enum ApiError {
     Database(#[source] sqlx::Error),
 }
 
-/// A problem and the HTTP status of its response.
-struct Problem {
-    kind: ProblemType,
-    title: &'static str,
-    status: StatusCode,
-    detail: String,
-    action: &'static str,
-}
-
-impl Problem {
-    fn not_found(what: &str) -> Self {
-        Self {
-            kind: ProblemType::NotFound,
-            title: "Not found",
-            status: StatusCode::NOT_FOUND,
-            detail: sentence(what),
-            action: "Check the path and the names in the request; GET / lists the paths.",
-        }
-    }
-}
-
 impl ApiError {
     pub(crate) fn invalid(detail: &str) -> Self {
         Self::Invalid(detail.to_owned())
@@ -98,180 +77,107 @@ impl ApiError {
 
     fn problem(&self) -> Problem {
         match self {
-            Self::Unauthorized => Problem {
-                kind: ProblemType::Unauthorized,
-                title: "A token is needed",
-                status: StatusCode::UNAUTHORIZED,
-                detail: "The request carries no token, or one that is unknown, expired or revoked.".to_owned(),
-                action: "Send 'Authorization: Bearer <token>' with the secret of an [[operator.token]].",
-            },
-            Self::NotLoggedIn => Problem { status: StatusCode::FORBIDDEN, ..Self::Unauthorized.problem() },
-            Self::LogoutNotStored(_) => Problem {
-                kind: ProblemType::DatabaseUnavailable,
-                title: "The database did not answer",
-                status: StatusCode::SERVICE_UNAVAILABLE,
-                detail: "You are logged out here. Other gateways learn of it when the database answers again."
-                    .to_owned(),
-                action: "If the cookie was copied and this gateway stops before then, change the token.",
-            },
-            Self::RoleTooLow(needed) => Problem {
-                kind: ProblemType::RoleTooLow,
-                title: "This token may not do that",
-                status: StatusCode::FORBIDDEN,
-                detail: format!("This needs the role '{needed}'."),
-                action: "Use a token with at least that role, or raise this token's role in the configuration.",
-            },
-            Self::Confined(what) => Problem {
-                kind: ProblemType::RoleTooLow,
-                title: "This token may not do that",
-                status: StatusCode::FORBIDDEN,
-                detail: format!("The token is confined to one tenant. {what}"),
-                action: "Use a token without a tenant.",
-            },
-            Self::OtherSite(what) => Problem {
-                kind: ProblemType::OtherSite,
-                title: "Refused as a request from another site",
-                status: StatusCode::FORBIDDEN,
-                detail: format!("Without tokens the API answers local clients only; {what}."),
-                action: "Call it as http://127.0.0.1 or http://localhost, and send changes with \
-                         'Content-Type: application/json'; or configure an [[operator.token]].",
-            },
-            Self::OtherPage(what) => Problem {
-                detail: sentence(what),
-                action: "Use the dashboard at its own address, or send a token.",
-                ..Self::OtherSite(what).problem()
-            },
-            Self::NotSignedIn(why) => Problem {
-                kind: ProblemType::SignInFailed,
-                title: "The sign-in failed",
-                status: StatusCode::FORBIDDEN,
-                detail: sentence(why),
-                action: "Sign in again. If that fails too, show this to whoever runs the gateway.",
-            },
-            Self::NoRole(why) => Problem {
-                kind: ProblemType::NoRole,
-                title: "You have no role here",
-                status: StatusCode::FORBIDDEN,
-                detail: sentence(why),
-                action: "Ask whoever runs the gateway to add you to a group, or your group to [operator.groups].",
-            },
-            Self::NoCsrfToken => Problem {
-                kind: ProblemType::CsrfTokenMissing,
-                title: "Refused as a request from another page",
-                status: StatusCode::FORBIDDEN,
-                detail: "A change made with a session cookie needs the session's CSRF token.".to_owned(),
-                action: "Send the 'csrf' of GET /api/v1/session as the header 'hookgate-csrf'.",
-            },
-            Self::NotFound(what) => Problem::not_found(what),
-            Self::Unknown(what) => Problem::not_found(what),
-            Self::Archived(what) => Problem {
-                kind: ProblemType::Archived,
-                title: "The delivery is in the archive",
-                action: "Restore its day, and ask again.",
-                ..Problem::not_found(what)
-            },
-            Self::Erased(at) => Problem {
-                kind: ProblemType::Erased,
-                title: "The content was erased",
-                status: StatusCode::GONE,
-                detail: format!(
+            Self::Unauthorized => Problem::new(
+                ProblemType::Unauthorized,
+                "The request carries no token, or one that is unknown, expired or revoked.",
+            )
+            .advise("Send 'Authorization: Bearer <token>' with the secret of an [[operator.token]]."),
+            Self::NotLoggedIn => Problem { status: StatusCode::FORBIDDEN.as_u16(), ..Self::Unauthorized.problem() },
+            Self::LogoutNotStored(_) => Problem::new(
+                ProblemType::DatabaseUnavailable,
+                "You are logged out here. Other gateways learn of it when the database answers again.",
+            )
+            .advise("If the cookie was copied and this gateway stops before then, change the token."),
+            Self::RoleTooLow(needed) => {
+                Problem::new(ProblemType::RoleTooLow, format!("This needs the role '{needed}'."))
+                    .advise("Use a token with at least that role, or raise this token's role in the configuration.")
+            }
+            Self::Confined(what) => {
+                Problem::new(ProblemType::RoleTooLow, format!("The token is confined to one tenant. {what}"))
+                    .advise("Use a token without a tenant.")
+            }
+            Self::OtherSite(what) => Problem::new(
+                ProblemType::OtherSite,
+                format!("Without tokens the API answers local clients only; {what}."),
+            )
+            .advise(
+                "Call it as http://127.0.0.1 or http://localhost, and send changes with \
+                 'Content-Type: application/json'; or configure an [[operator.token]].",
+            ),
+            Self::OtherPage(what) => Problem::new(ProblemType::OtherSite, sentence(what))
+                .advise("Use the dashboard at its own address, or send a token."),
+            Self::NotSignedIn(why) => Problem::new(ProblemType::SignInFailed, sentence(why))
+                .advise("Sign in again. If that fails too, show this to whoever runs the gateway."),
+            Self::NoRole(why) => Problem::new(ProblemType::NoRole, sentence(why))
+                .advise("Ask whoever runs the gateway to add you to a group, or your group to [operator.groups]."),
+            Self::NoCsrfToken => Problem::new(
+                ProblemType::CsrfTokenMissing,
+                "A change made with a session cookie needs the session's CSRF token.",
+            )
+            .advise("Send the 'csrf' of GET /api/v1/session as the header 'hookgate-csrf'."),
+            Self::NotFound(what) => Self::Unknown((*what).to_owned()).problem(),
+            Self::Unknown(what) => Problem::new(ProblemType::NotFound, sentence(what))
+                .advise("Check the path and the names in the request; GET / lists the paths."),
+            Self::Archived(what) => {
+                Problem::new(ProblemType::Archived, sentence(what)).advise("Restore its day, and ask again.")
+            }
+            Self::Erased(at) => Problem::new(
+                ProblemType::Erased,
+                format!(
                     "An operator erased the content of this delivery at {}. Without it, no handler can run.",
                     at.to_rfc3339_opts(SecondsFormat::Secs, true)
                 ),
-                action: "Have the provider send the event with a new id, if a handler must run again.",
-            },
-            Self::WrongMethod => Problem {
-                kind: ProblemType::MethodNotAllowed,
-                title: "This path does not take that method",
-                status: StatusCode::METHOD_NOT_ALLOWED,
-                detail: "The path exists but not for this method.".to_owned(),
-                action: "Use a method that the Allow header names.",
-            },
-            Self::Invalid(detail) => Problem {
-                kind: ProblemType::InvalidRequest,
-                title: "The request can't be understood",
-                status: StatusCode::BAD_REQUEST,
-                detail: sentence(detail),
-                action: "Fix the error in 'detail' and retry; GET /openapi.json lists every parameter.",
-            },
-            Self::TooLarge => Problem {
-                kind: ProblemType::BodyTooLarge,
-                title: "The body is too large",
-                status: StatusCode::PAYLOAD_TOO_LARGE,
-                detail: "The request's body is larger than 64 kB, or 8 MB for /endpoints/bulk.".to_owned(),
-                action: "Send less at once, for example fewer ids.",
-            },
-            Self::Conflict(detail) => Problem {
-                kind: ProblemType::Conflict,
-                title: "Conflicts with the current state",
-                status: StatusCode::CONFLICT,
-                detail: sentence(detail),
-                action: "Read the current state with GET, and resolve the conflict in 'detail' before you retry.",
-            },
-            Self::NotReloaded(sentences) => Problem {
-                kind: ProblemType::ConfigurationRefused,
-                title: "The configuration was not reloaded",
-                status: StatusCode::CONFLICT,
-                detail: sentences.clone(),
-                action: "Nothing has changed. Correct the configuration on the gateway's machine, and reload again.",
-            },
-            Self::Starting => Problem {
-                kind: ProblemType::DatabaseUnavailable,
-                title: "The database did not answer",
-                status: StatusCode::SERVICE_UNAVAILABLE,
-                detail: "This gateway has been waiting for its database since it started, or since that was replaced."
-                    .to_owned(),
-                action: "Retry in a few seconds. The log line 'start.waiting' has the cause.",
-            },
-            Self::NoStandby { why, has_begun: false } => Problem {
-                kind: ProblemType::DatabaseUnavailable,
-                title: "No standby confirms commits",
-                status: StatusCode::SERVICE_UNAVAILABLE,
-                detail: format!("Nothing was changed. {why}."),
-                action: "Retry when a standby is back.",
-            },
-            Self::NoStandby { why, has_begun: true } => Problem {
-                kind: ProblemType::DatabaseUnavailable,
-                title: "No standby confirms commits",
-                status: StatusCode::SERVICE_UNAVAILABLE,
-                detail: format!("The change is not confirmed, and may still take effect. {why}."),
-                action: "When a standby is back, look whether the change was made before you repeat it.",
-            },
-            Self::Bucket(why) => Problem {
-                kind: ProblemType::BucketUnavailable,
-                title: "The bucket of the intake log can't be used",
-                status: StatusCode::SERVICE_UNAVAILABLE,
-                detail: sentence(&why.to_string()),
-                action: "Retry when the bucket answers again.",
-            },
-            Self::Database(error) if let Some(why) = missing_key(error) => Problem {
-                kind: ProblemType::Sealed,
-                title: "This gateway lacks the decryption key",
-                status: StatusCode::SERVICE_UNAVAILABLE,
-                detail: sentence(&format!("the payload can't be read: {why}")),
-                action: "Give this gateway the key that the detail names, and restart it.",
-            },
-            Self::Database(error) if ErrorClass::of(error) == Some(ErrorClass::Canceled) => Problem {
-                kind: ProblemType::SearchTooLong,
-                title: "The search took too long",
-                status: StatusCode::SERVICE_UNAVAILABLE,
-                detail: "The search was stopped after 5 s so that it does not slow down ingest.".to_owned(),
-                action: "Narrow the search with after and before, or retry when the database is less busy.",
-            },
-            Self::Database(error) if is_our_mistake(error) => Problem {
-                kind: ProblemType::InternalError,
-                title: "Internal error in hookgate",
-                status: StatusCode::INTERNAL_SERVER_ERROR,
-                detail: "The request was understood but could not be answered.".to_owned(),
-                action: "The log has the cause; please report it with the version and the request's path.",
-            },
-            Self::Database(_) => Problem {
-                kind: ProblemType::DatabaseUnavailable,
-                title: "The database did not answer",
-                status: StatusCode::SERVICE_UNAVAILABLE,
-                detail: "The database did not answer.".to_owned(),
-                action: "Retry in a few seconds. GET /readyz shows which check fails, and the log has the cause.",
-            },
+            )
+            .advise("Have the provider send the event with a new id, if a handler must run again."),
+            Self::WrongMethod => {
+                Problem::new(ProblemType::MethodNotAllowed, "The path exists but not for this method.")
+                    .advise("Use a method that the Allow header names.")
+            }
+            Self::Invalid(detail) => Problem::new(ProblemType::InvalidRequest, sentence(detail))
+                .advise("Fix the error in 'detail' and retry; GET /openapi.json lists every parameter."),
+            Self::TooLarge => Problem::new(
+                ProblemType::BodyTooLarge,
+                "The request's body is larger than 64 kB, or 8 MB for /endpoints/bulk.",
+            )
+            .advise("Send less at once, for example fewer ids."),
+            Self::Conflict(detail) => Problem::new(ProblemType::Conflict, sentence(detail))
+                .advise("Read the current state with GET, and resolve the conflict in 'detail' before you retry."),
+            Self::NotReloaded(sentences) => Problem::new(ProblemType::ConfigurationRefused, sentences)
+                .advise("Nothing has changed. Correct the configuration on the gateway's machine, and reload again."),
+            Self::Starting => Problem::new(
+                ProblemType::DatabaseUnavailable,
+                "This gateway has been waiting for its database since it started, or since that was replaced.",
+            )
+            .advise("Retry in a few seconds. The log line 'start.waiting' has the cause."),
+            Self::NoStandby { why, has_begun } => {
+                let problem = match has_begun {
+                    false => Problem::new(ProblemType::DatabaseUnavailable, format!("Nothing was changed. {why}."))
+                        .advise("Retry when a standby is back."),
+                    true => Problem::new(
+                        ProblemType::DatabaseUnavailable,
+                        format!("The change is not confirmed, and may still take effect. {why}."),
+                    )
+                    .advise("When a standby is back, look whether the change was made before you repeat it."),
+                };
+                Problem { title: "No standby confirms commits", ..problem }
+            }
+            Self::Bucket(why) => Problem::new(ProblemType::BucketUnavailable, sentence(&why.to_string()))
+                .advise("Retry when the bucket answers again."),
+            Self::Database(error) if let Some(why) = missing_key(error) => {
+                Problem::new(ProblemType::Sealed, sentence(&format!("the payload can't be read: {why}")))
+                    .advise("Give this gateway the key that the detail names, and restart it.")
+            }
+            Self::Database(error) if ErrorClass::of(error) == Some(ErrorClass::Canceled) => Problem::new(
+                ProblemType::SearchTooLong,
+                "The search was stopped after 5 s so that it does not slow down ingest.",
+            )
+            .advise("Narrow the search with after and before, or retry when the database is less busy."),
+            Self::Database(error) if is_our_mistake(error) => {
+                Problem::new(ProblemType::InternalError, "The request was understood but could not be answered.")
+                    .advise("The log has the cause; please report it with the version and the request's path.")
+            }
+            Self::Database(_) => Problem::new(ProblemType::DatabaseUnavailable, "The database did not answer.")
+                .advise("Retry in a few seconds. GET /readyz shows which check fails, and the log has the cause."),
         }
     }
 }

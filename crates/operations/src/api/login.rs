@@ -12,7 +12,7 @@ mod proxy;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::response::{IntoResponse, Response};
+use axum::response::NoContent;
 use axum::{Extension, Json};
 use chrono::Utc;
 use http::request::Parts;
@@ -29,6 +29,7 @@ use super::openapi::{Answers, Description, Reads};
 use super::routes::{JsonResult, OperatorState};
 use super::tenant_tokens;
 use cookie::Signed;
+use hookgate_config::TokenHash;
 pub(crate) use logouts::Logouts;
 pub(crate) use people::SignIn;
 
@@ -135,8 +136,8 @@ pub(crate) async fn login(
         cookie::issue(&settings, token, end)
     } else {
         let holder = tenant_tokens::holder(&operator, given).await?.ok_or_else(|| auth::unknown(&headers))?;
-        let (mut signed, value) = cookie::issue_confined(&settings, holder.hash, end);
-        signed.caller = Caller { csrf: signed.caller.csrf.take(), ..holder.caller };
+        let (mut signed, value) = cookie::issue_confined(&settings, TokenHash::of(given), end);
+        signed.caller = Caller { csrf: signed.caller.csrf.take(), ..holder };
         (signed, value)
     };
     logouts.opened(&signed.login);
@@ -149,25 +150,16 @@ pub(crate) async fn logout(
     operator: OperatorState,
     Extension(logouts): Extension<Arc<Logouts>>,
     headers: HeaderMap,
-) -> Result<([(HeaderName, HeaderValue); 1], Result<LoggedOut, ApiError>), ApiError> {
+) -> Result<([(HeaderName, HeaderValue); 1], Result<NoContent, ApiError>), ApiError> {
     let given = cookie::given(&operator.settings(), &headers, Utc::now().timestamp());
     let ending = given.into_iter().map(|signed| logouts.add(&operator.pool, signed.login));
     let stored: sqlx::Result<()> = futures_util::future::join_all(ending).await.into_iter().collect();
     let removed = [(header::SET_COOKIE, cookie::set(COOKIE, "", Duration::ZERO, &headers)?)];
-    Ok((removed, stored.map(|()| LoggedOut).map_err(ApiError::LogoutNotStored)))
+    Ok((removed, stored.map(|()| NoContent).map_err(ApiError::LogoutNotStored)))
 }
 
-/// The response to a logout that every gateway knows of.
-#[derive(Debug)]
-pub(crate) struct LoggedOut;
-
-impl IntoResponse for LoggedOut {
-    fn into_response(self) -> Response {
-        StatusCode::NO_CONTENT.into_response()
-    }
-}
-
-impl Answers for LoggedOut {
+/// Only a logout that every gateway knows of is answered like this.
+impl Answers for NoContent {
     fn describe(route: &mut Description<'_>) {
         route.answers(StatusCode::NO_CONTENT, "The login has ended, and the cookie is removed", None);
     }
@@ -191,7 +183,7 @@ pub(crate) async fn caller(operator: &Operator, logouts: &Logouts, request: &Par
         }
         if let Some(hash) = confined {
             let Some(holder) = tenant_tokens::by_hash(operator, hash).await? else { continue };
-            caller = Caller { csrf: caller.csrf, ..holder.caller };
+            caller = Caller { csrf: caller.csrf, ..holder };
         }
         return if request.method.is_safe() || is_own(&caller) { Ok(caller) } else { Err(ApiError::NoCsrfToken) };
     }

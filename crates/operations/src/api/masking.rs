@@ -51,15 +51,10 @@ pub(crate) fn for_workers(received: &HeaderMap, provider: Option<&Provider>) -> 
 }
 
 fn header(name: &str, value: &[u8], provider: Option<&Provider>) -> HeaderLine {
-    let (value, value_base64) = if is_credential(name, provider) {
-        (Some(MASK.to_owned()), None)
-    } else {
-        match std::str::from_utf8(value) {
-            Ok(text) => (Some(text.to_owned()), None),
-            Err(_) => (None, Some(STANDARD.encode(value))),
-        }
-    };
-    HeaderLine { name: name.to_owned(), value, value_base64, of_proxy: false }
+    let value = if is_credential(name, provider) { MASK.as_bytes() } else { value };
+    let text = std::str::from_utf8(value).ok().map(str::to_owned);
+    let value_base64 = text.is_none().then(|| STANDARD.encode(value));
+    HeaderLine { name: name.to_owned(), value: text, value_base64, of_proxy: false }
 }
 
 /// Returns the path and query, with the values of sensitive parameters masked. Some providers send their secret token

@@ -10,7 +10,7 @@ use schemars::generate::{SchemaGenerator, SchemaSettings};
 use schemars::{JsonSchema, Schema};
 use serde_json::{Map, Value, json};
 
-use super::error::ProblemShown;
+use super::error::Problem;
 use super::routes::Route;
 use super::{idempotent_requests, login};
 
@@ -51,6 +51,7 @@ pub struct Description<'s> {
     headers: Vec<Value>,
     body: Option<Value>,
     answers: Map<String, Value>,
+    /// Whether the handler can return an error response.
     may_fail: bool,
 }
 
@@ -93,11 +94,6 @@ impl Description<'_> {
     pub(crate) fn schema<T: JsonSchema>(&mut self) -> Schema {
         self.schemas.written.subschema_for::<T>()
     }
-
-    /// Documents that the handler can return an error response.
-    pub(crate) fn fails(&mut self) {
-        self.may_fail = true;
-    }
 }
 
 /// Builds the OpenAPI document of these routes.
@@ -108,7 +104,7 @@ pub(crate) fn document(routes: &[Route]) -> Value {
         let path = paths.entry(&route.path).or_insert_with(|| json!({}));
         path[route.method.to_ascii_lowercase()] = operation(route, &mut schemas);
     }
-    let problem = schemas.written.subschema_for::<ProblemShown>();
+    let problem = schemas.written.subschema_for::<Problem>();
     let of_key = json!({
         "description": "A problem with the Idempotency-Key. `retry` says whether to send the same request again.",
         "type": "object",

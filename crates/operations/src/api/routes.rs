@@ -1,7 +1,6 @@
 //! Builds the operator listener's routes from `route_table.rs`, and checks each request's role and query parameters
 //! against that table.
 
-use std::fmt::Write;
 use std::sync::Arc;
 
 use axum::extract::{Extension, Request, State};
@@ -204,11 +203,10 @@ async fn unless_commits_wait(
 
 /// Formats the routes as text, one per line.
 pub(crate) fn index(routes: &[Route]) -> String {
-    routes.iter().fold(String::new(), |mut text, Route { method, path, says, parameters, .. }| {
+    let line = |Route { method, path, says, parameters, .. }: &Route| {
         let parameters: String = parameters.iter().map(|parameter| format!(" {}=", parameter.name)).collect();
         let parameters = if parameters.is_empty() { parameters } else { format!(" ?{}", parameters.trim_start()) };
-        // Writing to a `String` can't fail.
-        let _ = writeln!(text, "{method:<4} {path:<34} {says}{parameters}");
-        text
-    })
+        format!("{method:<4} {path:<34} {says}{parameters}\n")
+    };
+    routes.iter().map(line).collect()
 }

@@ -33,10 +33,8 @@ impl InFile {
     pub(super) fn of(config: &config::Settings) -> Self {
         let tokens = config.operator.tenant_token.iter().flatten();
         let holders = tokens.map(|token| {
-            (
-                TokenHash::of_secret(token.secret.0.expose()).0,
-                caller(&token.tenant, token.name.as_str(), Role::of(token.role)),
-            )
+            let holder = caller(&token.tenant, token.name.as_str(), Role::of(token.role));
+            (TokenHash::of_secret(token.secret.0.expose()).0, holder)
         });
         Self(holders.collect())
     }
@@ -58,15 +56,8 @@ fn caller(tenant: &str, name: &str, role: Role) -> Caller {
     Caller { tenant: Some(tenant.into()), ..Caller::named(&format!("{tenant}/{name}"), role) }
 }
 
-/// The holder of a confined token.
-#[derive(Debug)]
-pub(super) struct Holder {
-    pub(super) caller: Caller,
-    pub(super) hash: TokenHash,
-}
-
 /// Finds the holder of the token that a request gives.
-pub(super) async fn holder(operator: &Operator, given: &[u8]) -> sqlx::Result<Option<Holder>> {
+pub(super) async fn holder(operator: &Operator, given: &[u8]) -> sqlx::Result<Option<Caller>> {
     let hash = TokenHash::of(given);
     match given {
         [] => Ok(None),
@@ -76,7 +67,7 @@ pub(super) async fn holder(operator: &Operator, given: &[u8]) -> sqlx::Result<Op
 }
 
 /// Finds the holder of the token with this hash. A hash proves nothing, so it must come from a token or a signed cookie.
-pub(super) async fn by_hash(operator: &Operator, hash: TokenHash) -> sqlx::Result<Option<Holder>> {
+pub(super) async fn by_hash(operator: &Operator, hash: TokenHash) -> sqlx::Result<Option<Caller>> {
     if let Some(holder) = in_file(operator, hash) {
         return Ok(Some(holder));
     }
@@ -84,11 +75,10 @@ pub(super) async fn by_hash(operator: &Operator, hash: TokenHash) -> sqlx::Resul
     let found = store::valid(&mut *operator.read().await?, &hash.0).await?;
     Ok(found.map(|token| {
         let role = if token.role == Role::Operate.as_str() { Role::Operate } else { Role::Read };
-        Holder { caller: caller(&token.tenant, &token.name, role), hash }
+        caller(&token.tenant, &token.name, role)
     }))
 }
 
-fn in_file(operator: &Operator, hash: TokenHash) -> Option<Holder> {
-    let caller = operator.settings().configured.tenant_tokens.0.get(&hash.0)?.clone();
-    Some(Holder { caller, hash })
+fn in_file(operator: &Operator, hash: TokenHash) -> Option<Caller> {
+    operator.settings().configured.tenant_tokens.0.get(&hash.0).cloned()
 }

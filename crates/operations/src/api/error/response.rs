@@ -6,7 +6,7 @@ use http::{HeaderValue, StatusCode, header};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::{ApiError, Problem};
+use super::ApiError;
 use hookgate_store::database::without_rows;
 
 /// The possible values of a problem's `type` field.
@@ -72,6 +72,31 @@ pub(super) enum ProblemType {
 }
 
 impl ProblemType {
+    /// The HTTP status and the title of a problem of this type.
+    fn heading(self) -> (StatusCode, &'static str) {
+        match self {
+            Self::Unauthorized => (StatusCode::UNAUTHORIZED, "A token is needed"),
+            Self::RoleTooLow => (StatusCode::FORBIDDEN, "This token may not do that"),
+            Self::SignInFailed => (StatusCode::FORBIDDEN, "The sign-in failed"),
+            Self::NoRole => (StatusCode::FORBIDDEN, "You have no role here"),
+            Self::OtherSite => (StatusCode::FORBIDDEN, "Refused as a request from another site"),
+            Self::CsrfTokenMissing => (StatusCode::FORBIDDEN, "Refused as a request from another page"),
+            Self::NotFound => (StatusCode::NOT_FOUND, "Not found"),
+            Self::Archived => (StatusCode::NOT_FOUND, "The delivery is in the archive"),
+            Self::Erased => (StatusCode::GONE, "The content was erased"),
+            Self::MethodNotAllowed => (StatusCode::METHOD_NOT_ALLOWED, "This path does not take that method"),
+            Self::InvalidRequest => (StatusCode::BAD_REQUEST, "The request can't be understood"),
+            Self::BodyTooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "The body is too large"),
+            Self::Conflict => (StatusCode::CONFLICT, "Conflicts with the current state"),
+            Self::ConfigurationRefused => (StatusCode::CONFLICT, "The configuration was not reloaded"),
+            Self::Sealed => (StatusCode::SERVICE_UNAVAILABLE, "This gateway lacks the decryption key"),
+            Self::SearchTooLong => (StatusCode::SERVICE_UNAVAILABLE, "The search took too long"),
+            Self::InternalError => (StatusCode::INTERNAL_SERVER_ERROR, "Internal error in hookgate"),
+            Self::DatabaseUnavailable => (StatusCode::SERVICE_UNAVAILABLE, "The database did not answer"),
+            Self::BucketUnavailable => (StatusCode::SERVICE_UNAVAILABLE, "The bucket of the intake log can't be used"),
+        }
+    }
+
     /// Returns the problem type without the `urn:hookgate:problem:` prefix, for logging.
     fn name(self) -> String {
         let name = serde_json::to_value(self).unwrap_or_default();
@@ -81,39 +106,48 @@ impl ProblemType {
 
 /// The body of an error response. It says what is wrong and what to do.
 #[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "Problem")]
-pub(crate) struct ProblemShown {
-    r#type: ProblemType,
-    title: &'static str,
-    status: u16,
+pub(crate) struct Problem {
+    pub(super) r#type: ProblemType,
+    pub(super) title: &'static str,
+    pub(super) status: u16,
     /// A description of the problem. Parameters and fields are named as in the client's request.
-    detail: String,
+    pub(super) detail: String,
     /// Advice on how to solve the problem.
-    action: &'static str,
+    pub(super) action: &'static str,
     /// Each reason why a configuration was refused, as in `hookgate check --json`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    problems: Option<Vec<ConfigurationProblem>>,
+    pub(super) problems: Option<Vec<ConfigurationProblem>>,
+}
+
+impl Problem {
+    pub(super) fn new(kind: ProblemType, detail: impl Into<String>) -> Self {
+        let (status, title) = kind.heading();
+        Self { r#type: kind, title, status: status.as_u16(), detail: detail.into(), action: "", problems: None }
+    }
+
+    pub(super) fn advise(self, action: &'static str) -> Self {
+        Self { action, ..self }
+    }
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
-struct ConfigurationProblem {
+pub(super) struct ConfigurationProblem {
     severity: &'static str,
     sentence: String,
 }
 
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
-        let Problem { kind, title, status, detail, action } = self.problem();
+        let mut problem = self.problem();
         if let Self::Database(error) | Self::LogoutNotStored(error) = &self {
-            tracing::error!(error = without_rows(error), problem = kind.name(), "api.query_failed");
+            tracing::error!(error = without_rows(error), problem = problem.r#type.name(), "api.query_failed");
         }
         let reason = |sentence: &str| ConfigurationProblem { severity: "error", sentence: sentence.to_owned() };
-        let problems = match &self {
-            Self::NotReloaded(sentences) => Some(sentences.lines().map(reason).collect()),
-            _ => None,
-        };
-        let shown = ProblemShown { r#type: kind, title, status: status.as_u16(), detail, action, problems };
-        let mut response = (status, Json(shown)).into_response();
+        if let Self::NotReloaded(sentences) = &self {
+            problem.problems = Some(sentences.lines().map(reason).collect());
+        }
+        let status = StatusCode::from_u16(problem.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        let mut response = (status, Json(problem)).into_response();
         let headers = response.headers_mut();
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
         match status {

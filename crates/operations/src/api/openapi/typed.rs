@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use http::{HeaderMap, StatusCode};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -40,7 +40,7 @@ impl<T: JsonSchema> Answers for Json<T> {
     }
 }
 
-impl<T: Answers> Answers for ([(HeaderName, HeaderValue); 1], T) {
+impl<Headers, T: Answers> Answers for (Headers, T) {
     fn describe(route: &mut Description<'_>) {
         T::describe(route);
     }
@@ -49,7 +49,7 @@ impl<T: Answers> Answers for ([(HeaderName, HeaderValue); 1], T) {
 impl<T: Answers> Answers for Result<T, ApiError> {
     fn describe(route: &mut Description<'_>) {
         T::describe(route);
-        route.fails();
+        route.may_fail = true;
     }
 }
 

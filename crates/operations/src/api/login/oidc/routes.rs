@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::response::{AppendHeaders, IntoResponse, Response};
+use axum::response::AppendHeaders;
 use axum::{Extension, Json};
 use chrono::Utc;
-use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use http::{HeaderMap, HeaderName, HeaderValue, header};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -17,7 +17,6 @@ use crate::api::auth;
 use crate::api::body::{Body, RequestBody};
 use crate::api::error::ApiError;
 use crate::api::login::{COOKIE, Logouts, Session, SignIn, cookie};
-use crate::api::openapi::{Answers, Description};
 use crate::api::routes::OperatorState;
 use hookgate_store::database::{query, with_timeout};
 use hookgate_store::sql::audit::audit;
@@ -87,7 +86,7 @@ pub(crate) async fn finish(
     Extension(logouts): Extension<Arc<Logouts>>,
     headers: HeaderMap,
     Body(back): Body<SignInReturn>,
-) -> Result<SignedIn, ApiError> {
+) -> Result<(AppendHeaders<[(HeaderName, HeaderValue); 2]>, Json<Session>), ApiError> {
     let settings = operator.settings();
     let sign_in = &settings.configured.sign_in;
     let oidc = oidc(sign_in, &headers)?;
@@ -114,21 +113,6 @@ pub(crate) async fn finish(
     logouts.opened(&signed.login);
     let others: Vec<&str> = open.into_iter().map(|(text, _)| text).collect();
     let cookies = [cookie::set(COOKIE, &value, oidc.settings().session, &headers)?, pending_cookie(&others, &headers)?];
-    Ok(SignedIn(cookies, Session::of(signed.caller, signed.logout_url)))
-}
-
-/// The response to a finished sign-in, with its cookies.
-#[derive(Debug)]
-pub(crate) struct SignedIn([HeaderValue; 2], Session);
-
-impl IntoResponse for SignedIn {
-    fn into_response(self) -> Response {
-        (AppendHeaders(self.0.map(|cookie| (header::SET_COOKIE, cookie))), Json(self.1)).into_response()
-    }
-}
-
-impl Answers for SignedIn {
-    fn describe(route: &mut Description<'_>) {
-        route.answers_json::<Session>(StatusCode::OK);
-    }
+    let cookies = AppendHeaders(cookies.map(|cookie| (header::SET_COOKIE, cookie)));
+    Ok((cookies, Json(Session::of(signed.caller, signed.logout_url))))
 }
