@@ -256,7 +256,7 @@ impl Builder {
         let mut listeners =
             if program.provided.server { Listeners::default() } else { Listeners::bind(&config.server)? };
         listeners.bind_proxies(&config)?;
-        let database = Box::pin(program.provided.prepare(&config)).await?;
+        let database = Box::pin(Database::prepare(&config.database, program.provided.pool.as_ref())).await?;
         // Boxed, because the caller's future would hold it, and unoptimized code copies that onto the stack many times.
         Box::pin(parts::start(config, program, handlers, Arc::new(state), listeners, database, test_server)).await
     }
@@ -320,11 +320,13 @@ impl Database {
         Self { pools: Pools::on(&route, settings), route: Arc::new(route), embedded }
     }
 
-    /// Prepares the way to `database.url`, or starts a Postgres in the data folder. Connects to neither.
-    async fn prepare(settings: &config::DatabaseSettings) -> Result<Self, Error> {
-        let (route, embedded) = match &settings.url {
-            Some(url) => (Route::to(url)?, None),
-            None => {
+    /// Prepares the way to the database of the program's pool, or else to `database.url`, or else starts a Postgres in the
+    /// data folder. Connects to none of them.
+    async fn prepare(settings: &config::DatabaseSettings, pool: Option<&PgPool>) -> Result<Self, Error> {
+        let (route, embedded) = match (pool, &settings.url) {
+            (Some(pool), _) => (Route::from(&*pool.connect_options()), None),
+            (None, Some(url)) => (Route::to(url)?, None),
+            (None, None) => {
                 let mut options = Options::new(&settings.data);
                 options.pg_bin.clone_from(&settings.pg_bin);
                 let embedded = Embedded::start(&options).await.map_err(Error::embedded)?;

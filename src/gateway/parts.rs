@@ -11,7 +11,7 @@ use tokio_util::task::TaskTracker;
 
 use super::completion::Completion;
 use super::operator_role::{self, IngestState};
-use super::public_port::{self, Served};
+use super::public_port;
 use super::reload::Reload;
 use super::running::Running;
 use super::{Database, Listeners, Program, ingest, worker};
@@ -189,7 +189,9 @@ pub(super) async fn start(
     ));
     let pool = process.pools.operator.clone();
     let receiving = ingest_state.receiving.clone();
-    running.background(maintenance::approval_alerts::watch(pool, receiving, lookout.clone(), reload.dashboard_url()));
+    let active = Arc::clone(&reload);
+    let dashboard = async move || active.dashboard_url().await;
+    running.background(maintenance::approval_alerts::watch(pool, receiving, lookout.clone(), dashboard));
     let repairing = Arc::clone(&process.repair).run(ingest_state.receiving.clone(), lookout.clone());
     let repairing = running.stop_ingest.clone().run_until_cancelled_owned(repairing);
     running.background(repairing.map(drop));
@@ -204,7 +206,7 @@ pub(super) async fn start(
     }
     match (listeners.public, receiver) {
         (Some(listener), receiver) => {
-            public_port::start(&process, &mut running, listener, Served { receiver, operator }, vitals)?;
+            public_port::start(&process, &mut running, listener, receiver, operator, vitals)?;
         }
         (None, Some(receiver)) => receiver.hand_over(&mut running),
         (None, None) => {}
@@ -269,9 +271,4 @@ pub(super) async fn forget_former_breakers(
     let forwards: Vec<&str> = config.forwards.iter().map(|forward| forward.name.as_str()).collect();
     let current: Vec<&str> = handlers.iter().filter_map(|handler| handler.breaker()).collect();
     breakers::forget_former(conn, &forwards, &current, &destination::schemes()).await
-}
-
-/// Extracts the part of a configuration that the database holds.
-pub(super) fn written(config: &Settings, handlers: &[Handler]) -> FileSettings {
-    FileSettings::of(config, handlers.iter().map(Handler::row).collect())
 }

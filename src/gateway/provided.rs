@@ -7,7 +7,6 @@ use crate::Error;
 use hookgate_base::internal::*;
 use hookgate_config::internal::*;
 use hookgate_config::{DatabaseUrl, DatabaseVariables, ProcessRole, Settings};
-use hookgate_store::database::Route;
 
 /// The resources that the embedding application supplies itself. By default, it supplies none.
 #[derive(Debug, Clone, Default)]
@@ -52,18 +51,9 @@ impl Provided {
         Ok(config)
     }
 
-    /// Prepares the way to the database of the program's pool, if there is one. Otherwise uses `database.url` or starts
-    /// an embedded Postgres.
-    pub(super) async fn prepare(&self, config: &Settings) -> Result<Database, Error> {
-        match &self.pool {
-            Some(pool) => Ok(Database::on(Route::from(&*pool.connect_options()), &config.database, None)),
-            None => Database::prepare(&config.database).await,
-        }
-    }
-
-    /// Like [`Provided::prepare`], but fails if the database can't be reached.
+    /// Like [`Database::prepare`], but fails if the database can't be reached.
     pub(super) async fn open(&self, config: &Settings) -> Result<Database, Error> {
-        let database = self.prepare(config).await?;
+        let database = Database::prepare(&config.database, self.pool.as_ref()).await?;
         database.route.reach(&config.database).await?;
         Ok(database)
     }

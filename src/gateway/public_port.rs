@@ -16,19 +16,13 @@ use hookgate_operations::features::status::health::Vitals;
 use hookgate_receive as receive;
 use hookgate_receive::serve::{self, Certificates};
 
-/// What a process serves at `server.ingest`, besides the health checks.
-pub(super) struct Served {
-    pub(super) receiver: Option<Receiver>,
-    /// On a platform, the operator API.
-    pub(super) operator: Option<Router>,
-}
-
-/// Starts the listener at `server.ingest`.
+/// Starts the listener at `server.ingest`, which has the health checks too. On a platform, `operator` is the operator API.
 pub(super) fn start(
     process: &ProcessState,
     running: &mut Running,
     listener: TcpListener,
-    Served { receiver, operator }: Served,
+    receiver: Option<Receiver>,
+    operator: Option<Router>,
     mut vitals: Vitals,
 ) -> Result<(), Error> {
     let settings = process.config.server.clone();

@@ -8,12 +8,11 @@ use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use serde_json::json;
 use tokio::sync::Mutex;
 
 use super::acceptance::AcceptedConfig;
-use super::parts::{ProcessState, forget_former_breakers, written};
+use super::parts::{ProcessState, forget_former_breakers};
 use super::{Loader, Program, worker};
 use crate::Error;
 use hookgate_base::internal::*;
@@ -21,6 +20,7 @@ use hookgate_base::outbound::Resolver;
 use hookgate_config::{Changes, ProcessRole, Settings};
 use hookgate_deliver::Worker;
 use hookgate_deliver::handler::Handler;
+use hookgate_deliver::internal::*;
 use hookgate_operations::admin;
 use hookgate_operations::admin::{ReloadRequest, Reloaded};
 use hookgate_operations::in_force::report::{self, Notice};
@@ -85,28 +85,21 @@ impl Reload {
             Ok(prepared) => prepared?,
             Err(ended) => resume_unwind(ended.into_panic()),
         };
-        let Prepared { accepted, changes, file, former_fingerprint } = prepared;
-        accepted.log_remarks();
-        let AcceptedConfig { config: next, handlers, proxies, .. } = accepted;
-        let mut warnings = self.consequences(&config, &next, asked.yes).await?;
+        prepared.accepted.log_remarks();
+        let mut warnings = self.consequences(&config, &prepared.accepted.config, asked.yes).await?;
         let mut own = self.process.own.lock().await;
-        if asked.force || !changes.lines.is_empty() {
-            let declared = self.declare(
-                (&**config, &former_fingerprint, &next),
-                (&file, &handlers),
-                &changes,
-                (actor, asked.force),
-            );
-            with_timeout(TIME_LIMIT, declared)
+        if asked.force || !prepared.changes.lines.is_empty() {
+            with_timeout(TIME_LIMIT, self.declare(&config, &prepared, actor, asked.force))
                 .await
                 .map_err(Error::database("the database did not take the new sources and handlers: reload again"))?;
-            self.replace(&next, &file.fingerprint, handlers, &changes);
+            let AcceptedConfig { config: next, handlers, proxies, .. } = prepared.accepted;
+            self.replace(&next, &prepared.file.fingerprint, handlers, &prepared.changes);
             for (name, proxy) in proxies {
                 if let Some(current) = self.process.proxies.get(&name) {
                     current.store(proxy);
                 }
             }
-            own.replace(file);
+            own.replace(prepared.file);
             *config = Arc::new(next);
             // If this fails, the next mark follows within seconds.
             let _ = polled(self.process.pools.continuity.raise(&self.process.pools.operator)).await;
@@ -121,23 +114,17 @@ impl Reload {
             None => warnings.push("the database did not say whether this file is in force: reload again".to_owned()),
         }
         Ok(Reloaded {
-            changes: changes.lines,
+            changes: prepared.changes.lines,
             in_force: verdict.as_ref().is_some_and(|verdict| verdict.is_in_force),
             routed_otherwise: verdict.is_some_and(|verdict| verdict.is_routed_otherwise),
             warnings,
         })
     }
 
-    /// A function that gives the dashboard's URL from the active configuration.
-    pub(super) fn dashboard_url(self: &Arc<Self>) -> impl Fn() -> BoxFuture<'static, Option<String>> + use<> {
-        let this = Arc::clone(self);
-        move || {
-            let this = Arc::clone(&this);
-            Box::pin(async move {
-                let config = this.config.lock().await;
-                config.operator.dashboard_url(&config.server)
-            })
-        }
+    /// The dashboard's URL in the active configuration.
+    pub(super) async fn dashboard_url(&self) -> Option<String> {
+        let config = self.config.lock().await;
+        config.operator.dashboard_url(&config.server)
     }
 
     fn loader(&self) -> Result<&Loader, Error> {
@@ -153,7 +140,7 @@ impl Reload {
     fn prepare(&self, before: &Settings) -> Result<Prepared, Error> {
         let accepted = self.program.accept((self.loader()?.0)().map_err(Error::configuration)?)?;
         let changes = before.changes_to(&accepted.config).map_err(Error::configuration)?;
-        let file = written(&accepted.config, &accepted.handlers);
+        let file = FileSettings::of(&accepted.config, accepted.handlers.iter().map(Handler::row).collect());
         Ok(Prepared { accepted, changes, file, former_fingerprint: before.fingerprint() })
     }
 
@@ -183,13 +170,9 @@ impl Reload {
     /// Registers the new configuration in the database.
     ///
     /// Transaction: the sources and handlers, their breakers and repair, the worker's row and the audit entry commit together.
-    async fn declare(
-        &self,
-        (before, former_fingerprint, config): (&Settings, &str, &Settings),
-        (file, handlers): (&FileSettings, &[Handler]),
-        changes: &Changes,
-        (actor, force): (&str, bool),
-    ) -> sqlx::Result<()> {
+    async fn declare(&self, before: &Settings, prepared: &Prepared, actor: &str, force: bool) -> sqlx::Result<()> {
+        let Prepared { accepted: AcceptedConfig { config, handlers, .. }, changes, file, former_fingerprint } =
+            prepared;
         let mut tx = begin(&self.process.pools.operator).await?;
         in_force::put(&mut tx, file, force).await?;
         let mut removed = if force { report::lost_sources(&mut tx).await? } else { Vec::new() };

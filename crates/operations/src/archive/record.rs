@@ -161,6 +161,7 @@ pub(crate) struct Subscription {
 }
 
 /// A request as the columns of `deliveries` hold it.
+#[derive(sqlx::FromRow)]
 pub struct Request {
     pub headers: Vec<u8>,
     pub body: Vec<u8>,

@@ -34,9 +34,9 @@ pub(crate) async fn find(conn: &mut PgConnection, receiving: &Receiving) -> sqlx
     let mut found = Vec::new();
     // Each function gets a savepoint, so that a statement that Postgres refuses does not hide the other findings.
     macro_rules! check {
-        ($what:literal, $function:path) => {
+        ($what:literal, $function:path $(, $receiving:ident)?) => {
             let mut part = conn.begin().await?;
-            let checked = $function(&mut part, receiving).await;
+            let checked = $function(&mut part $(, $receiving)?).await;
             found.extend(checked.or_else(|error| not_checked($what, error))?);
             part.rollback().await?;
         };
@@ -45,34 +45,34 @@ pub(crate) async fn find(conn: &mut PgConnection, receiving: &Receiving) -> sqlx
     check!("partitions", of_database::partitions);
     check!("maintenance", of_database::maintenance);
     check!("restores", of_continuity::went_back);
-    check!("stores", of_continuity::foreign_stores);
+    found.extend(of_continuity::foreign_stores(receiving));
     check!("ingest", of_process::no_ingest);
-    check!("workers", of_process::stall);
+    found.extend(of_process::stall());
     check!("configuration", of_process::configuration);
     check!("missed events", of_process::missed_events);
-    check!("intake log", of_intake::logs);
-    check!("faults of intake logs", of_intake::faults);
+    found.extend(of_intake::logs(receiving));
+    check!("faults of intake logs", of_intake::faults, receiving);
     check!("intake logs of others", of_intake::unshared_logs);
     check!("dead jobs", of_handlers::dead_jobs);
     check!("steps", of_handlers::unsettled);
     check!("lanes", of_handlers::stopped_lanes);
     check!("former keys", of_handlers::former_lanes);
     check!("queues", of_handlers::queues);
-    check!("conditions", of_conditions::unmatched);
+    check!("conditions", of_conditions::unmatched, receiving);
     check!("outbox", of_outbox::late);
     check!("messages", of_outbox::unhandled);
     check!("proxied requests", of_proxies::held);
     check!("breakers", of_handlers::breakers);
     check!("pauses", of_handlers::pauses);
     let of_sources = found.len();
-    check!("refusals", of_sources::refusals);
+    check!("refusals", of_sources::refusals, receiving);
     check!("wrong paths", of_sources::misdirected);
     check!("conflicts", of_sources::conflicts);
     check!("parked deliveries", of_sources::parked);
     check!("event types", of_sources::untyped);
-    check!("silent sources", of_sources::silent);
+    check!("silent sources", of_sources::silent, receiving);
     check!("repair", of_repair::repair);
-    check!("secrets", of_sources::unused_secrets);
+    check!("secrets", of_sources::unused_secrets, receiving);
     let of_sources = found.split_off(of_sources);
     of_continuity::correct_waiting(&mut found);
     let mut part = conn.begin().await?;

@@ -10,7 +10,7 @@ use hookgate_store::sql::search::Stamp;
 
 /// Needs attention for an hour if deliveries are known to be lost. Nothing can bring back what the database had, so no
 /// command could end the finding.
-pub(super) async fn went_back(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn went_back(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
     let finding = |WentBack { at, to, lost_deliveries, is_in_last_hour }| {
         let time = |time: chrono::DateTime<chrono::Utc>| time.format("%Y-%m-%d %H:%M:%S UTC");
         let state = to.map_or("from before the gateway's start".to_owned(), |to| format!("of about {}", time(to)));
@@ -37,7 +37,7 @@ pub(super) fn correct_waiting(found: &mut [Finding]) {
     }
 }
 
-pub(super) async fn foreign_stores(_: &mut PgConnection, receiving: &Receiving) -> sqlx::Result<Vec<Finding>> {
+pub(super) fn foreign_stores(receiving: &Receiving) -> Vec<Finding> {
     let findings = receiving.stores.foreign().map(|(store, sentence)| {
         let summary = format!("This gateway takes nothing from `{}`, because {sentence}", store.option);
         let advice = format!(
@@ -47,5 +47,5 @@ pub(super) async fn foreign_stores(_: &mut PgConnection, receiving: &Receiving) 
         );
         Finding::new("store.foreign", store.option, summary, advice)
     });
-    Ok(findings.collect())
+    findings.collect()
 }

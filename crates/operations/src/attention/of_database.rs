@@ -6,11 +6,10 @@ use sqlx::PgConnection;
 use super::Finding;
 use crate::sql::archived;
 use crate::sql::failing_steps::{self, ARCHIVE_BUCKET, FailingStep, OF_OTHERS, UNADOPTED};
-use hookgate_receive::release::Receiving;
 use hookgate_store::database::ownership::missing_privilege;
 use hookgate_store::sql::partitions;
 
-pub(super) async fn privileges(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn privileges(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
     let finding = |sentence: String| {
         let advice = "Gateways do not start until this is done";
         Finding::new("database.privilege", "database", format!("A privilege is missing: {sentence}"), advice)
@@ -19,7 +18,7 @@ pub(super) async fn privileges(conn: &mut PgConnection, _: &Receiving) -> sqlx::
 }
 
 /// Partitions are made three days ahead. If tomorrow's are missing, that has failed for more than a day.
-pub(super) async fn partitions(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn partitions(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
     let today = partitions::now(conn).await?.date_naive();
     let missing = partitions::missing(conn, today, today.succ_opt().unwrap_or(today)).await?;
     let finding = |day| {
@@ -30,7 +29,7 @@ pub(super) async fn partitions(conn: &mut PgConnection, _: &Receiving) -> sqlx::
     Ok(missing.into_iter().take(1).map(finding).collect())
 }
 
-pub(super) async fn maintenance(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn maintenance(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
     let finding = |FailingStep { step, error, .. }| {
         let effect = match step.as_str() {
             UNADOPTED => {

@@ -12,7 +12,6 @@ use super::sql::{self as facts, Backlog, Dead, Stopped};
 use super::{Finding, of_failing};
 use hookgate_base::text::counted;
 use hookgate_config::{is_endpoint, show_duration};
-use hookgate_receive::release::Receiving;
 use hookgate_store::sql::open_calls::{self, Unsettled};
 use hookgate_store::sql::pauses;
 
@@ -26,7 +25,7 @@ const RECENT: Duration = Duration::from_secs(600);
 /// How many pauses of tenants and endpoints get a finding each.
 const CUSTOMERS: usize = 20;
 
-pub(super) async fn dead_jobs(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn dead_jobs(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
     let finding = |Dead { handler, takes_alerts, undoes, jobs, recent, reason }| {
         let finding = if undoes {
             let steps = counted(jobs, "step of a job", "steps of jobs");
@@ -45,7 +44,7 @@ pub(super) async fn dead_jobs(conn: &mut PgConnection, _: &Receiving) -> sqlx::R
     Ok(facts::dead(conn).await?.into_iter().map(finding).collect())
 }
 
-pub(super) async fn stopped_lanes(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn stopped_lanes(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
     let finding = |Stopped { handler, takes_alerts, state, lanes, jobs }| {
         let stopped = counted(lanes, "lane is", "lanes are");
         let advice = format!("See `hookgate lanes list --state {state}`, then `hookgate lanes resume LANE`");
@@ -60,7 +59,7 @@ pub(super) async fn stopped_lanes(conn: &mut PgConnection, _: &Receiving) -> sql
     Ok(facts::stopped_lanes(conn).await?.into_iter().map(finding).collect())
 }
 
-pub(super) async fn former_lanes(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn former_lanes(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
     let finding = |(handler, jobs): (String, i64)| {
         let summary = format!(
             "{} of handler {handler} from before a change of `ordering_key` or `version` {} in the former lanes, so newer \
@@ -75,7 +74,7 @@ pub(super) async fn former_lanes(conn: &mut PgConnection, _: &Receiving) -> sqlx
     Ok(facts::in_former_lanes(conn).await?.into_iter().map(finding).collect())
 }
 
-pub(super) async fn queues(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn queues(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
     let findings = |queue: &Backlog| {
         let found = [unserved(queue), late(queue), held(queue), retrying(queue)];
         found.map(|finding| finding.map(|finding| finding.event_if(!queue.takes_alerts)))
@@ -129,7 +128,7 @@ fn retrying(Backlog { handler, retrying, failing, .. }: &Backlog) -> Option<Find
     (*retrying > 0).then(|| finding.count(*retrying).detail(json!({ "jobs": retrying, "failing": failing })).notice())
 }
 
-pub(super) async fn breakers(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn breakers(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
     let finding = |(name, failures, takes_alerts): (String, i32, bool)| {
         let summary = format!("The breaker of {name} is open, so its events wait");
         let finding = Finding::new("destination.open", &name, summary, "See `hookgate breakers list`");
@@ -138,7 +137,7 @@ pub(super) async fn breakers(conn: &mut PgConnection, _: &Receiving) -> sqlx::Re
     Ok(facts::open_breakers(conn).await?.into_iter().map(finding).collect())
 }
 
-pub(super) async fn pauses(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn pauses(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
     let finding = |pause: pauses::PauseRow| {
         let about = match (&pause.handler, &pause.source) {
             (Some(handler), Some(source)) => format!("handler {handler} on source {source}"),
@@ -173,7 +172,7 @@ pub(super) async fn pauses(conn: &mut PgConnection, _: &Receiving) -> sqlx::Resu
     Ok(found)
 }
 
-pub(super) async fn unsettled(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn unsettled(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
     let finding = |Unsettled { handler, takes_alerts, calls, ago, delivery, step }| {
         let summary = format!(
             "Ended jobs of handler {handler} left {} in effect, or in doubt, that nothing will undo",

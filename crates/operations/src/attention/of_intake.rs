@@ -21,17 +21,17 @@ const RECENT: TimeDelta = TimeDelta::minutes(10);
 /// How long the bucket log may take to run empty once the database is there.
 const EMPTYING: Duration = Duration::from_secs(60);
 
-pub(super) async fn logs(_: &mut PgConnection, receiving: &Receiving) -> sqlx::Result<Vec<Finding>> {
+pub(super) fn logs(receiving: &Receiving) -> Vec<Finding> {
     let logs = &receiving.logs;
     let mut found = logs.leftover.as_deref().map(leftover).unwrap_or_default();
     found.extend(logs.own.as_ref().and_then(|own| own.behind_for()).filter(|time| *time > EMPTYING).map(not_emptied));
-    let Some(report) = logs.report() else { return Ok(found) };
+    let Some(report) = logs.report() else { return found };
     found.extend(waiting("intake", "the intake log", &report.status));
     match logs.bucket.as_deref().zip(report.bucket) {
         Some((inspector, bucket)) => found.extend(set_aside(inspector).into_iter().chain(of_bucket(&bucket))),
         None => found.extend(refused("intake", "the intake log", &report.status)),
     }
-    Ok(found)
+    found
 }
 
 /// Finds the logs that fail, of any process. What this one knows of the bucket is in [`logs`].
@@ -132,7 +132,7 @@ fn of_bucket(bucket: &BucketReport) -> Vec<Finding> {
 }
 
 /// Finds gateways whose intake logs can't keep order between them. That may be a choice, so it needs no attention.
-pub(super) async fn unshared_logs(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn unshared_logs(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
     let finding = |gateways| {
         let (summary, advice) = report::unshared_logs(gateways);
         Finding::new("intake.not_shared", "intake", summary, advice).count(gateways).event_if(false).info()

@@ -8,13 +8,12 @@ use sqlx::PgConnection;
 use super::Finding;
 use hookgate_base::text::counted;
 use hookgate_config::{OUTBOX, show_duration};
-use hookgate_receive::release::Receiving;
 use hookgate_store::sql::outbox;
 
 /// How long a message may wait in the outbox before it counts as late.
 const LATE: Duration = Duration::from_secs(60);
 
-pub(super) async fn late(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn late(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
     let finding = |(messages, seconds): (i64, i64)| {
         let summary = format!(
             "The outbox has {} for {}",
@@ -29,7 +28,7 @@ pub(super) async fn late(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result
 }
 
 /// An application may publish topics that nobody needs yet, so these need attention only if no handler takes any message.
-pub(super) async fn unhandled(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn unhandled(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
     let (messages, topics) = outbox::unhandled(conn).await?;
     if messages == 0 {
         return Ok(Vec::new());

@@ -11,7 +11,6 @@ use crate::in_force::report::{self, About, Notice};
 use crate::sql::missed::{self, Missed};
 use hookgate_base::text::counted;
 use hookgate_deliver::stall;
-use hookgate_receive::release::Receiving;
 use hookgate_store::sql::gaps;
 use hookgate_store::sql::{processes, workers};
 
@@ -24,7 +23,7 @@ pub(crate) async fn no_worker(conn: &mut PgConnection, lease: Duration) -> sqlx:
 }
 
 /// Finds that no process receives webhooks. This also happens during a deploy, so it causes no alert.
-pub(super) async fn no_ingest(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn no_ingest(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
     if !processes::none_receives(conn).await? {
         return Ok(Vec::new());
     }
@@ -32,15 +31,16 @@ pub(super) async fn no_ingest(conn: &mut PgConnection, _: &Receiving) -> sqlx::R
     Ok(vec![Finding::new("ingest.none", "ingest", summary, advice).notice()])
 }
 
-pub(super) async fn stall(_: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
-    let finding = |waits| {
-        let summary = format!("Jobs are due, but none is finishing: {waits}");
-        Finding::new("engine.standing", "workers", summary, "See the log for details").detail(json!({ "waits": waits }))
-    };
-    Ok(stall::why().into_iter().map(finding).collect())
+pub(super) fn stall() -> Option<Finding> {
+    let waits = stall::why()?;
+    let summary = format!("Jobs are due, but none is finishing: {waits}");
+    Some(
+        Finding::new("engine.standing", "workers", summary, "See the log for details")
+            .detail(json!({ "waits": waits })),
+    )
 }
 
-pub(super) async fn configuration(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn configuration(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
     let mut files = 0;
     let finding = |Notice { about, sentence, step }| {
         let mut letters = sentence.chars();
@@ -71,7 +71,7 @@ pub(crate) fn replaying_dropped(handler: &str) -> String {
 }
 
 /// Finds the events that missed a handler while another file was in force.
-pub(super) async fn missed_events(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn missed_events(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
     let finding = |Missed { handler, events, doubtful, dropped, oldest, newest }| {
         let [from, to] = [oldest, newest].map(|at| at.0.format("%Y-%m-%d %H:%M:%S"));
         let mut summary = format!(

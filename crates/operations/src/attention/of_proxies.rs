@@ -6,10 +6,9 @@ use sqlx::PgConnection;
 use super::Finding;
 use hookgate_base::text::counted;
 use hookgate_proxy::sql::proxy_holds;
-use hookgate_receive::release::Receiving;
 
 /// The requests that wait for a person. They are in the list of held jobs, so the finding is of the same kind.
-pub(super) async fn held(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn held(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
     let finding = |(proxy, held, uncertain): (String, i64, i64)| {
         let parts = [
             (held > 0).then(|| counted(held, "request that waits for approval", "requests that wait for approval")),

@@ -6,7 +6,6 @@ use sqlx::PgConnection;
 
 use super::Finding;
 use hookgate_base::text::counted;
-use hookgate_receive::release::Receiving;
 use hookgate_repair::report::{self, Completeness, Which};
 use hookgate_repair::state::ProblemKind;
 use hookgate_store::sql::search::Stamp;
@@ -26,7 +25,7 @@ const ENDPOINT_KINDS: [(ProblemKind, &str); 5] = [
     (ProblemKind::Remark, "endpoint.remark"),
 ];
 
-pub(super) async fn repair(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn repair(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
     Ok(report::read(conn, Which::Remarkable).await?.iter().flat_map(findings).collect())
 }
 

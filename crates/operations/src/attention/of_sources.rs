@@ -54,7 +54,7 @@ pub(super) fn refused_together(mut finding: Finding, group: &[Finding]) -> Findi
     Finding::new("refusals.burst", &about, summary, advice).count(count).detail(detail)
 }
 
-pub(super) async fn misdirected(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn misdirected(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
     let finding = |Misdirected { source, path, requests }| {
         let refused = counted(requests, "webhook for source", "webhooks for source");
         let summary = format!("{refused} {source} went to a wrong path, the last to {path}, and got refused");
@@ -70,7 +70,7 @@ pub(super) async fn misdirected(conn: &mut PgConnection, _: &Receiving) -> sqlx:
 }
 
 /// A conflict alone needs no attention, because it may have run. If it has not, [`parked`] finds it.
-pub(super) async fn conflicts(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn conflicts(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
     let finding = |(source, conflicts, delivery): (String, i64, String)| {
         let summary = format!("Source {source} reused an event id with a different body");
         let advice = format!("See `hookgate deliveries show {delivery}`");
@@ -81,7 +81,7 @@ pub(super) async fn conflicts(conn: &mut PgConnection, _: &Receiving) -> sqlx::R
 }
 
 /// A parked delivery needs attention for a day. After that it is only listed, because leaving it parked may be right.
-pub(super) async fn parked(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn parked(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
     let finding = |(source, deliveries, is_recent): (String, i64, bool)| {
         let parked = counted(deliveries, "delivery is", "deliveries are");
         let summary = format!("{parked} parked at source {source}, and given to no handler");
@@ -93,7 +93,7 @@ pub(super) async fn parked(conn: &mut PgConnection, _: &Receiving) -> sqlx::Resu
 }
 
 /// Finds events that no handler could choose, as after a release with a wrong `event_type`.
-pub(super) async fn untyped(conn: &mut PgConnection, _: &Receiving) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn untyped(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
     let finding = |(source, deliveries): (String, i64)| {
         let summary = format!(
             "{} at source {source} had no event type, and so went to no handler",

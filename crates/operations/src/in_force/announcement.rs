@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use sha2::{Digest, Sha256};
-use sqlx::{PgConnection, PgPool};
+use sqlx::{PgConnection, PgPool, PgTransaction};
 
 use super::written::{class_of, shown};
 use hookgate_store::database::{begin, single};
@@ -107,9 +107,7 @@ pub(crate) async fn confirm(
     let wanted = wanted(&mut tx).await?;
     match Announcement::of(&wanted, &store::limits(&mut tx).await?) {
         Some(announcement) if announcement.code == code => {
-            apply(&mut tx, &wanted, &announcement, actor).await?;
-            tx.commit().await?;
-            log(&announcement, actor);
+            apply(tx, &wanted, &announcement, actor).await?;
             Ok(Ok(announcement))
         }
         other => Ok(Err(other)),
@@ -118,7 +116,6 @@ pub(crate) async fn confirm(
 
 /// Puts the limits in force whose notice has run out. Transaction: as in [`confirm`].
 pub(super) async fn apply_due(pool: &PgPool) -> sqlx::Result<()> {
-    const ACTOR: &str = "maintenance";
     // Look without the lock first, because the lock stops the recording of webhooks.
     if !wanted(&mut *single(pool).await?).await?.iter().any(|one| one.is_due) {
         return Ok(());
@@ -127,25 +124,23 @@ pub(super) async fn apply_due(pool: &PgPool) -> sqlx::Result<()> {
     registry::lock(&mut tx).await?;
     let due: Vec<Announced> = wanted(&mut tx).await?.into_iter().filter(|one| one.is_due).collect();
     if let Some(announcement) = Announcement::of(&due, &store::limits(&mut tx).await?) {
-        apply(&mut tx, &due, &announcement, ACTOR).await?;
-        tx.commit().await?;
-        log(&announcement, ACTOR);
+        apply(tx, &due, &announcement, "maintenance").await?;
     }
     Ok(())
 }
 
-async fn apply(tx: &mut PgConnection, lower: &[Announced], shown: &Announcement, actor: &str) -> sqlx::Result<()> {
+/// Puts the limits in force, and commits.
+async fn apply(mut tx: PgTransaction<'_>, lower: &[Announced], shown: &Announcement, actor: &str) -> sqlx::Result<()> {
     let (sources, classes): (Vec<&str>, Vec<&str>) =
         lower.iter().filter_map(|one| class_of(&one.setting, one.value)).unzip();
-    store::set_classes(tx, &sources, &classes).await?;
+    store::set_classes(&mut tx, &sources, &classes).await?;
     let limits = lower.iter().filter(|one| class_of(&one.setting, one.value).is_none());
     let limits: BTreeMap<String, i64> = limits.map(|one| (one.setting.clone(), one.value)).collect();
-    store::set_limits(tx, &Limits(limits)).await?;
-    store::withdraw(tx, &lower.iter().map(|one| one.setting.clone()).collect::<Vec<_>>()).await?;
-    registry::raise(tx).await?;
-    audit(tx, actor, "config.confirm", &shown.code, &json!({ "changes": shown.changes })).await
-}
-
-fn log(announcement: &Announcement, actor: &str) {
-    tracing::info!(by = actor, changes = announcement.phrases(), "retention.shortened");
+    store::set_limits(&mut tx, &Limits(limits)).await?;
+    store::withdraw(&mut tx, &lower.iter().map(|one| one.setting.clone()).collect::<Vec<_>>()).await?;
+    registry::raise(&mut tx).await?;
+    audit(&mut tx, actor, "config.confirm", &shown.code, &json!({ "changes": shown.changes })).await?;
+    tx.commit().await?;
+    tracing::info!(by = actor, changes = shown.phrases(), "retention.shortened");
+    Ok(())
 }

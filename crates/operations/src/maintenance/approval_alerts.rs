@@ -6,7 +6,6 @@
 use std::time::Duration;
 
 use chrono::SecondsFormat;
-use futures_util::future::BoxFuture;
 use serde_json::json;
 use sqlx::PgPool;
 
@@ -25,12 +24,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(30);
 const AT_ONCE: i64 = 50;
 
 /// Looks for new holds until the future is dropped. `dashboard` gives the dashboard's URL as it is configured now.
-pub async fn watch(
-    pool: PgPool,
-    receiving: Receiving,
-    lookout: Lookout,
-    dashboard: impl Fn() -> BoxFuture<'static, Option<String>> + Send + Sync,
-) {
+pub async fn watch(pool: PgPool, receiving: Receiving, lookout: Lookout, dashboard: impl AsyncFn() -> Option<String>) {
     loop {
         lookout.wait(&[Sign::UnalertedHolds], POLL).await;
         if !receiving.is_on() {

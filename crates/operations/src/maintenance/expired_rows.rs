@@ -1,6 +1,7 @@
 //! Deletes the rows that outlive their payloads: idle lanes, receipts, what guards handlers' effects, and records of
 //! replays and of secrets' uses.
 
+use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use chrono::TimeDelta;
@@ -19,42 +20,33 @@ use hookgate_store::sql::{lanes, missing, receipts, replays, restored};
 const SELDOM: Duration = Duration::from_secs(3600);
 
 /// The sweeps of these tables. In each method, `horizon` is `retention.receipts`.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct ExpiredRows {
-    lanes: Sweep,
-    calls: Sweep,
-    guards: [Sweep; GUARDS.len()],
-    receipts: Sweep,
-    expired_receipts: Sweep,
-    erased_events: Sweep,
-    replays: [Sweep; 2],
-    secret_uses: (Sweep, Option<Instant>),
+    sweeps: HashMap<&'static str, Sweep>,
+    secret_uses_swept_at: Option<Instant>,
 }
 
 impl ExpiredRows {
-    pub(super) fn new() -> Self {
-        let [lanes, calls, receipts, expired_receipts, erased_events] = Default::default();
-        Self {
-            lanes,
-            calls,
-            guards: GUARDS.map(|_| Sweep::one_of(GUARDS.len() as u32)),
-            receipts,
-            expired_receipts,
-            erased_events,
-            replays: [Sweep::one_of(2), Sweep::one_of(2)],
-            secret_uses: Default::default(),
-        }
+    /// The sweep of a table that has a maintenance task to itself.
+    fn sweep(&mut self, table: &'static str) -> &mut Sweep {
+        self.one_of(1, table)
+    }
+
+    /// The sweep of one of the `tables` that share a maintenance task.
+    fn one_of(&mut self, tables: usize, table: &'static str) -> &mut Sweep {
+        self.sweeps.entry(table).or_insert_with(|| Sweep::one_of(tables as u32))
     }
 
     pub(super) async fn lanes(&mut self, pool: &PgPool, horizon: Duration) -> sqlx::Result<()> {
         let ages = (lanes::IDLE_LANE, horizon);
-        self.lanes.by_pages(pool, "lanes", |conn, (on, rows)| Box::pin(lanes::purge_idle(conn, on, ages, rows))).await
+        let sweep = self.sweep("lanes");
+        sweep.by_pages(pool, "lanes", |conn, (on, rows)| Box::pin(lanes::purge_idle(conn, on, ages, rows))).await
     }
 
     /// Deletes the records of the command requests that belong to a task.
     pub(super) async fn calls(&mut self, pool: &PgPool, horizon: Duration) -> sqlx::Result<()> {
         let Some(end) = first_kept(pool, horizon).await? else { return Ok(()) };
-        self.calls.by_index(pool, |conn, rows| Box::pin(calls::purge(conn, end, rows))).await
+        self.sweep("calls").by_index(pool, |conn, rows| Box::pin(calls::purge(conn, end, rows))).await
     }
 
     /// Deletes step results, processed business keys, compensations and approvals once their deliveries can no longer
@@ -62,10 +54,11 @@ impl ExpiredRows {
     pub(super) async fn guards(&mut self, pool: &PgPool, horizon: Duration, empty: &[String]) -> sqlx::Result<()> {
         let Some(end) = first_kept(pool, horizon).await? else { return Ok(()) };
         query(pool, async |conn| restored::advance_horizon(conn, end).await).await?;
-        for (table, sweep) in GUARDS.into_iter().zip(&mut self.guards) {
+        for table in GUARDS {
             if empty.iter().any(|name| name == table) {
                 continue;
             }
+            let sweep = self.one_of(GUARDS.len(), table);
             sweep.by_index(pool, |conn, rows| Box::pin(expired::purge(conn, table, end, rows))).await?;
         }
         Ok(())
@@ -74,39 +67,37 @@ impl ExpiredRows {
     /// Deletes receipts, and the conflicts with the same keys.
     pub(super) async fn receipts(&mut self, pool: &PgPool, horizon: Duration) -> sqlx::Result<()> {
         let Some(end) = first_kept(pool, horizon).await? else { return Ok(()) };
-        self.receipts
-            .by_pages(pool, "receipts", |conn, (on, rows)| Box::pin(receipts::purge(conn, on, end, rows)))
-            .await
+        let sweep = self.sweep("receipts");
+        sweep.by_pages(pool, "receipts", |conn, (on, rows)| Box::pin(receipts::purge(conn, on, end, rows))).await
     }
 
     /// Deletes what expired receipts have left behind, once that has expired too.
     pub(super) async fn expired_receipts(&mut self, pool: &PgPool) -> sqlx::Result<()> {
-        self.expired_receipts.by_index(pool, |conn, rows| Box::pin(origins::forget_expired(conn, rows))).await
+        self.sweep("expired_receipts").by_index(pool, |conn, rows| Box::pin(origins::forget_expired(conn, rows))).await
     }
 
     /// Deletes the records of replays whose deliveries are gone, and bulk replays that have long ended.
     pub(super) async fn replays(&mut self, pool: &PgPool, horizon: Duration) -> sqlx::Result<()> {
         let Some(end) = first_kept(pool, horizon).await? else { return Ok(()) };
-        let [one, bulk] = &mut self.replays;
-        one.by_index(pool, |conn, rows| Box::pin(replays::purge(conn, end, rows))).await?;
+        self.one_of(2, "replays").by_index(pool, |conn, rows| Box::pin(replays::purge(conn, end, rows))).await?;
+        let bulk = self.one_of(2, "bulk_replays");
         bulk.by_index(pool, |conn, rows| Box::pin(replays::purge_bulk(conn, horizon, rows))).await
     }
 
     /// Deletes the times at which former secrets were last used.
     pub(super) async fn secret_uses(&mut self, pool: &PgPool, horizon: Duration) -> sqlx::Result<()> {
-        let (sweep, swept_at) = &mut self.secret_uses;
-        if swept_at.is_none_or(|at| at.elapsed() >= SELDOM) {
-            sweep
+        if self.secret_uses_swept_at.is_none_or(|at| at.elapsed() >= SELDOM) {
+            self.sweep("secret_uses")
                 .by_pages(pool, "secret_uses", |conn, (on, rows)| Box::pin(secret_uses::purge(conn, on, horizon, rows)))
                 .await?;
-            *swept_at = Some(Instant::now());
+            self.secret_uses_swept_at = Some(Instant::now());
         }
         Ok(())
     }
 
     /// Deletes what keeps repair from bringing back erased events, once no provider lists them.
     pub(super) async fn erased_events(&mut self, pool: &PgPool) -> sqlx::Result<()> {
-        self.erased_events.by_index(pool, |conn, rows| Box::pin(missing::forget_erased(conn, rows))).await
+        self.sweep("erased_events").by_index(pool, |conn, rows| Box::pin(missing::forget_erased(conn, rows))).await
     }
 }
 

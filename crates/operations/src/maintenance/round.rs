@@ -10,7 +10,7 @@ use tokio::time::interval;
 
 use super::expired_rows::ExpiredRows;
 use super::removed_sources::RemovedSources;
-use super::{TIME_LIMIT, archiving, held_days, kept_days, noted, retention};
+use super::{TIME_LIMIT, archiving, held_days, kept_days, retention};
 use crate::sql::failing_steps::{self, FailingStep};
 use hookgate_base::sealing::DataKeys;
 use hookgate_base::sqlstate::ErrorClass;
@@ -73,9 +73,15 @@ impl Round {
         }
     }
 
-    pub(super) async fn end(self, pool: &PgPool) {
-        let stored = query(pool, async |conn| failing_steps::store(conn, &self.passed, &self.failed).await);
-        noted("failing_steps", stored).await;
+    pub(super) async fn store(&self, pool: &PgPool) -> sqlx::Result<()> {
+        query(pool, async |conn| failing_steps::store(conn, &self.passed, &self.failed).await).await
+    }
+
+    /// Like [`Self::store`], with a timeout. Logs the result, and returns whether the outcomes are stored.
+    pub(super) async fn end(self, pool: &PgPool) -> bool {
+        let stored = with_timeout(TIME_LIMIT, self.store(pool)).await;
+        outage::noted("failing_steps", &stored);
+        stored.is_ok()
     }
 }
 
@@ -88,7 +94,7 @@ pub(super) async fn run_forever(
     (has_archive, archiving_due): (bool, &Notify),
 ) {
     let mut tick = interval(SLOW);
-    let mut rows = ExpiredRows::new();
+    let mut rows = ExpiredRows::default();
     let mut removed = RemovedSources::default();
     let mut kept = kept_days::KeptDays::default();
     let mut held = held_days::HeldDays::new(data_keys);
@@ -111,13 +117,8 @@ pub(super) async fn run_forever(
         // A failed task does not stop the others.
         round.run("partitions", partition_creation::ensure(pool)).await;
         round.run("lanes", async { rows.lanes(pool, in_force(pool).await?.receipts).await }).await;
-        round
-            .run_on(
-                &["breakers"],
-                "breakers",
-                query(pool, async |conn| breakers::forget_unused(conn, UNUSED_BREAKER).await),
-            )
-            .await;
+        let breakers = query(pool, async |conn| breakers::forget_unused(conn, UNUSED_BREAKER).await);
+        round.run_on(&["breakers"], "breakers", breakers).await;
         round.run("audit", correct_lane_counters(pool)).await;
         round.run("retired", crate::features::handlers::retire::sweep(pool)).await;
         round.run_on(&["compensations"], "compensations", publish_compensations(pool)).await;
@@ -130,30 +131,17 @@ pub(super) async fn run_forever(
             }
             unread => round.note("days", &unread),
         }
-        round.run_on(&["refusals"], "refusals", async { purge_refusals(pool, &in_force(pool).await?).await }).await;
+        round.run_on(&["refusals"], "refusals", purge_refusals(pool)).await;
         round.run_on(&["calls"], "calls", async { rows.calls(pool, in_force(pool).await?.receipts).await }).await;
-        round
-            .run_on(&["erasures"], "erasures", async { keep_erasures(pool, in_force(pool).await?.receipts).await })
-            .await;
-        round
-            .run_on(&["request_keys"], "request_keys", async {
-                purge_request_keys(pool, in_force(pool).await?.receipts).await
-            })
-            .await;
-        round
-            .run_on(&["proxy_keys", "proxy_holds"], "proxy_keys", async {
-                purge_proxy_keys(pool, &in_force(pool).await?).await
-            })
-            .await;
+        round.run_on(&["erasures"], "erasures", keep_erasures(pool)).await;
+        round.run_on(&["request_keys"], "request_keys", purge_request_keys(pool)).await;
+        round.run_on(&["proxy_keys", "proxy_holds"], "proxy_keys", purge_proxy_keys(pool)).await;
         round.run("guards", async { rows.guards(pool, links_kept(pool).await?, &empty).await }).await;
         round.run_on(&["receipts"], "receipts", async { rows.receipts(pool, links_kept(pool).await?).await }).await;
         round.run_on(&["expired_receipts"], "expired_receipts", rows.expired_receipts(pool)).await;
         round.run_on(&["erased_events"], "erased_events", rows.erased_events(pool)).await;
-        round
-            .run_on(&["replays", "bulk_replays"], "replays", async {
-                rows.replays(pool, in_force(pool).await?.receipts.max(ANSWER_KEPT)).await
-            })
-            .await;
+        let replays = async { rows.replays(pool, in_force(pool).await?.receipts.max(ANSWER_KEPT)).await };
+        round.run_on(&["replays", "bulk_replays"], "replays", replays).await;
         round.run("former_secrets", async { rows.secret_uses(pool, in_force(pool).await?.receipts).await }).await;
         round.run("removed_sources", async { removed.run(pool, links_kept(pool).await?).await }).await;
         round.run_on(&["scripts"], "scripts", query(pool, async |conn| scripts::forget_unused(conn).await)).await;
@@ -187,7 +175,8 @@ async fn publish_compensations(pool: &PgPool) -> sqlx::Result<()> {
     tx.commit().await
 }
 
-async fn keep_erasures(pool: &PgPool, age: Duration) -> sqlx::Result<()> {
+async fn keep_erasures(pool: &PgPool) -> sqlx::Result<()> {
+    let age = in_force(pool).await?.receipts;
     let mut conn = single(pool).await?;
     erasures::rescan_for_late(&mut conn).await?;
     erasures::purge(&mut conn, age).await?;
@@ -197,7 +186,8 @@ async fn keep_erasures(pool: &PgPool, age: Duration) -> sqlx::Result<()> {
 /// How long the response to an operator's request with an `Idempotency-Key` is kept for retries.
 const ANSWER_KEPT: Duration = Duration::from_secs(24 * 3600);
 
-async fn purge_request_keys(pool: &PgPool, age: Duration) -> sqlx::Result<()> {
+async fn purge_request_keys(pool: &PgPool) -> sqlx::Result<()> {
+    let age = in_force(pool).await?.receipts;
     let mut conn = single(pool).await?;
     request_keys::forget_answers(&mut conn, ANSWER_KEPT).await?;
     request_keys::purge(&mut conn, age.max(ANSWER_KEPT)).await?;
@@ -205,7 +195,8 @@ async fn purge_request_keys(pool: &PgPool, age: Duration) -> sqlx::Result<()> {
 }
 
 /// Leaves the rest to the next round before the task's time is up.
-async fn purge_proxy_keys(pool: &PgPool, retention: &Retention) -> sqlx::Result<()> {
+async fn purge_proxy_keys(pool: &PgPool) -> sqlx::Result<()> {
+    let retention = &in_force(pool).await?;
     let began = tokio::time::Instant::now();
     while query(pool, async |conn| proxy_keys::purge(conn, KEYS_A_BATCH).await).await? >= KEYS_A_BATCH
         && began.elapsed() < TIME_LIMIT / 2
@@ -213,7 +204,8 @@ async fn purge_proxy_keys(pool: &PgPool, retention: &Retention) -> sqlx::Result<
     query(pool, async |conn| proxy_holds::purge(conn, retention).await).await
 }
 
-async fn purge_refusals(pool: &PgPool, retention: &Retention) -> sqlx::Result<()> {
+async fn purge_refusals(pool: &PgPool) -> sqlx::Result<()> {
+    let retention = &in_force(pool).await?;
     let limit = REFUSALS_A_BATCH as i64;
     while query(pool, async |conn| refusals::purge(conn, retention, limit).await).await? >= REFUSALS_A_BATCH {}
     Ok(())

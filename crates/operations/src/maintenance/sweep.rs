@@ -38,12 +38,6 @@ pub(super) struct Sweep {
     page: i64,
 }
 
-impl Default for Sweep {
-    fn default() -> Self {
-        Self::one_of(1)
-    }
-}
-
 impl Sweep {
     /// The sweep of one of the `tables` that share a maintenance task.
     pub(super) fn one_of(tables: u32) -> Self {

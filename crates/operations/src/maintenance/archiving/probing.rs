@@ -4,11 +4,9 @@
 use sqlx::PgPool;
 
 use crate::archive::Archive;
-use crate::maintenance::TIME_LIMIT;
-use crate::sql::failing_steps::{self, ARCHIVE_BUCKET, FailingStep};
+use crate::maintenance::round::Round;
+use crate::sql::failing_steps::ARCHIVE_BUCKET;
 use hookgate_net::bucket::Probe;
-use hookgate_store::database::{query, with_timeout};
-use hookgate_store::outage;
 
 /// Stores each failure, and its end, so that every process can report it. Runs until the future is dropped.
 pub(in crate::maintenance) async fn watch(pool: &PgPool, archive: Option<&Archive>) {
@@ -18,17 +16,13 @@ pub(in crate::maintenance) async fn watch(pool: &PgPool, archive: Option<&Archiv
     let mut is_cleared = false;
     loop {
         tokio::time::sleep(probe.pause()).await;
-        let (passed, failed) = match probe.check(false).await {
-            Ok(()) if is_cleared => continue,
-            Ok(()) => (vec![ARCHIVE_BUCKET], Vec::new()),
-            Err(error) => {
-                let step = ARCHIVE_BUCKET.to_owned();
-                (Vec::new(), vec![FailingStep { step, error: error.to_string(), is_timeout: false }])
-            }
-        };
-        let storing = query(pool, async |conn| failing_steps::store(conn, &passed, &failed).await);
-        let stored = with_timeout(TIME_LIMIT, storing).await;
-        outage::noted("failing_steps", &stored);
-        is_cleared = stored.is_ok() && failed.is_empty();
+        let error = probe.check(false).await.err().map(|error| error.to_string());
+        let is_well = error.is_none();
+        if is_well && is_cleared {
+            continue;
+        }
+        let mut round = Round::default();
+        round.note_failure(ARCHIVE_BUCKET, error);
+        is_cleared = round.end(pool).await && is_well;
     }
 }

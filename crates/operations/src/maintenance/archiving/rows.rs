@@ -20,17 +20,16 @@ use hookgate_store::sql::statement::sql;
 #[derive(FromRow)]
 pub(super) struct Row {
     record: Json<Record>,
-    headers: Vec<u8>,
-    body: Vec<u8>,
-    data_key: Option<i32>,
+    #[sqlx(flatten)]
+    request: Request,
     origins: Option<Vec<u8>>,
 }
 
 impl Row {
     /// Hashes the body, so call it on a blocking thread.
     pub(super) fn into_record(self) -> Record {
-        let Self { record: Json(mut record), headers, body, data_key, origins } = self;
-        record.set_request(Request { headers, body, data_key });
+        let Self { record: Json(mut record), request, origins } = self;
+        record.set_request(request);
         (record.origins, record.copies) = (origins.map(Base64), record.received_again.len());
         record
     }

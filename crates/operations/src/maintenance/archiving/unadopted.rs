@@ -8,7 +8,8 @@ use sqlx::PgPool;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::archive::{Archive, ArchiveError, MANIFEST_SUFFIX, Manifest, OBJECT_SUFFIX, catalog};
-use crate::sql::failing_steps::{self, FailingStep, OF_OTHERS, UNADOPTED};
+use crate::maintenance::round::Round;
+use crate::sql::failing_steps::{self, OF_OTHERS, UNADOPTED};
 use hookgate_base::text::counted;
 use hookgate_store::database::query;
 
@@ -69,21 +70,17 @@ async fn survey(pool: &PgPool, archive: &Archive) -> Result<bool, ArchiveError> 
             }
         }
     }
-    let (mut passed, mut failed) = (Vec::new(), Vec::new());
+    let mut round = Round::default();
     let at_least = if are_more { "at least " } else { "" };
     for (step, objects, whose) in
         [(UNADOPTED, own, "this database wrote but"), (OF_OTHERS, of_others, "another database wrote and this one")]
     {
-        if objects == 0 {
-            passed.push(step);
-        } else {
-            let objects = counted(objects, "object", "objects");
-            let error = format!("The archive has {at_least}{objects} that {whose} does not know");
-            failed.push(FailingStep { step: step.to_owned(), error, is_timeout: false });
-        }
+        let found = counted(objects, "object", "objects");
+        let error = format!("The archive has {at_least}{found} that {whose} does not know");
+        round.note_failure(step, (objects > 0).then_some(error));
     }
-    query(pool, async |conn| failing_steps::store(conn, &passed, &failed).await).await?;
-    Ok(!failed.is_empty())
+    round.store(pool).await?;
+    Ok(own + of_others > 0)
 }
 
 /// Returns the newest finished objects that the catalog lacks, without their suffix, and whether there are more.
