@@ -70,14 +70,7 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
     }
     let api = Client::connect(invocation, &args.api)?;
     let source = api.get::<SourceDetail>(&format!("sources/{}", args.source), &[]).await?;
-    let listener = Listener {
-        api,
-        http: client::http(&args.to)?,
-        to: args.to.clone(),
-        signer: signer(invocation, args, &source)?,
-        keep: args.keep_header.clone(),
-        drop: args.drop_header.clone(),
-    };
+    let listener = Listener { args, api, http: client::http(&args.to)?, signer: signer(invocation, args, &source)? };
     let since = args.since.and_then(|ago| Utc::now().checked_sub_signed(TimeDelta::from_std(ago).ok()?));
     let start = args.after.unwrap_or(Start::At(since.unwrap_or_else(Utc::now)));
     let mut filters = vec![("source", args.source.to_string())];
@@ -121,16 +114,14 @@ fn signer(invocation: &Invocation, args: &Args, detail: &SourceDetail) -> Result
     Ok(Some((*provider, secret)))
 }
 
-struct Listener {
+struct Listener<'a> {
+    args: &'a Args,
     api: Client,
     http: Caller,
-    to: Url,
     signer: Option<(Provider, Secret)>,
-    keep: Vec<HeaderPattern>,
-    drop: Vec<HeaderPattern>,
 }
 
-impl Listener {
+impl Listener<'_> {
     /// Fetches a delivery, its envelope and its body, waiting while the gateway can't be reached.
     async fn fetch(&self, id: Uuid) -> Result<(ApiResponse<Delivery>, Envelope, Vec<u8>), Failure> {
         let mut contact = Contact::default();
@@ -156,22 +147,22 @@ impl Listener {
     /// Posts a delivery to the local program, waiting until the program accepts connections. Returns the response
     /// status and the duration in milliseconds. The status is `None` if the program closed the connection or timed out.
     async fn pass_on(&self, id: Uuid) -> Result<(Option<u16>, f64), Failure> {
+        let Args { to, keep_header, drop_header, .. } = self.args;
         let (delivery, envelope, body) = self.fetch(id).await?;
-        let is_wanted = |line: &&HeaderLine| is_kept(&line.name, &self.keep, &self.drop).unwrap_or(!line.of_proxy);
+        let is_wanted = |line: &&HeaderLine| is_kept(&line.name, keep_header, drop_header).unwrap_or(!line.of_proxy);
         let lines: Vec<HeaderLine> = delivery.headers.iter().filter(is_wanted).cloned().collect();
         let mut headers = received(&lines, self.signer.as_ref().map(|(provider, _)| provider));
         let body = add_envelope(&delivery, &envelope, &mut headers, &body).map_or(body, Into::into);
         headers.push("hookgate-delivery-id", id.to_string());
         if let Some((provider, secret)) = &self.signer {
             let now = Utc::now().timestamp();
-            let unsigned =
-                Unsigned { method: "POST", url: self.to.as_str(), headers: &headers, body: &body, id: "", now };
+            let unsigned = Unsigned { method: "POST", url: to.as_str(), headers: &headers, body: &body, id: "", now };
             headers = resign(provider, &unsigned, secret)
                 .map_err(|error| Failure::no(format!("delivery {id} can't be signed: {error}")))?;
         }
         let mut is_told = false;
         loop {
-            let mut request = request(Method::POST, &self.to);
+            let mut request = request(Method::POST, to);
             for (name, value) in headers.iter() {
                 request = request.header(name, value);
             }
@@ -182,12 +173,12 @@ impl Listener {
                 Ok(status) => return Ok((Some(status.as_u16()), took)),
                 Err(error) if error.is_connect() => {
                     if !is_told {
-                        print_stderr(format!("nothing listens at {}; retrying until it accepts connections", self.to));
+                        print_stderr(format!("nothing listens at {to}; retrying until it accepts connections"));
                     }
                     is_told = true;
                 }
                 Err(error) => {
-                    print_stderr(format!("{} gave no answer to {id}: {}", self.to, with_causes(&error)));
+                    print_stderr(format!("{to} gave no answer to {id}: {}", with_causes(&error)));
                     return Ok((None, took));
                 }
             }

@@ -32,7 +32,8 @@ mod transform;
 mod watch;
 
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::io::{self, Read as _};
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
@@ -191,6 +192,15 @@ async fn dispatch(cli: Cli, builder: Builder, matches: &ArgMatches) -> Result<Ex
         Command::Completions(args) => completions::run(invocation, &args),
         Command::Man => man::run(invocation),
     }
+}
+
+/// Reads the file that an option names. `-` is standard input.
+fn file_or_stdin(file: &Path) -> io::Result<Vec<u8>> {
+    if file.as_os_str() != "-" {
+        return std::fs::read(file);
+    }
+    let mut bytes = Vec::new();
+    io::stdin().read_to_end(&mut bytes).map(|_| bytes)
 }
 
 fn operator_commands() -> impl Iterator<Item = &'static operations::Command> {

@@ -25,6 +25,13 @@ pub(super) struct Wish<'a> {
     pub(super) now: i64,
 }
 
+impl<'a> Wish<'a> {
+    /// The event's sample as of now, without a token.
+    pub(super) fn new(provider: &'a Provider, event: &'a str, id: &'a str, url: &'a str) -> Self {
+        Self { provider, event, id, data: None, url, token: None, now: chrono::Utc::now().timestamp() }
+    }
+}
+
 /// A signed request, ready to send.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Signed {
@@ -117,11 +124,7 @@ pub(super) fn token_parameter(scheme: &Scheme) -> Option<&'static str> {
 
 /// Encodes name-value pairs as a URL query string.
 pub(super) fn query(pairs: &[(&str, &str)]) -> String {
-    let mut url = reqwest::Url::parse("http://a/").ok();
-    if let Some(url) = &mut url {
-        url.query_pairs_mut().extend_pairs(pairs);
-    }
-    url.and_then(|url| url.query().map(str::to_owned)).unwrap_or_default()
+    form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish()
 }
 
 /// The headers and the body of the request, before it is signed.

@@ -70,7 +70,7 @@ pub(super) async fn run_until_signal(
     let manager = ServiceManager::of(invocation);
     let hangup = if manager.is_present() && !is_interactive() { OnHangup::Reload } else { on_hangup() };
     let stop = Stop::listen_with(hangup)?;
-    let hangups = reloads(hangup)?;
+    let hangups = (hangup == OnHangup::Reload).then(|| signal(SignalKind::hangup())).transpose()?;
     // To print events, this command calls the gateway's own operator API. If the configuration lists tokens, the call
     // needs one of them. Pick one that is written in plain text, because a token can't be recovered from its hash.
     let tokens = || config.operator.tokens.iter().map(|token| token.secret.expose());
@@ -244,11 +244,6 @@ impl Stop {
 
 fn signal(kind: SignalKind) -> Result<Signal, Failure> {
     tokio::signal::unix::signal(kind).map_err(|error| Failure::no(format!("can't install a signal handler: {error}")))
-}
-
-/// Listens for SIGHUP if this process treats it as a request to reload the configuration. Otherwise returns `None`.
-fn reloads(hangup: OnHangup) -> Result<Option<Signal>, Failure> {
-    if hangup == OnHangup::Reload { signal(SignalKind::hangup()).map(Some) } else { Ok(None) }
 }
 
 /// The meaning of SIGHUP for this process.

@@ -1,7 +1,7 @@
 //! Defines the demo's sources and handlers. There is a source for each of five well-known providers, and one with a
 //! custom `hmac` scheme. Secrets are generated for each run. One of the two handlers fails on its first attempt.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -40,25 +40,17 @@ pub(super) struct Sender {
     pub(super) key: Secret,
 }
 
-/// The signing secret of each demo source. Every demo run generates new secrets.
-pub(super) type DemoSecrets = BTreeMap<&'static str, String>;
-
-pub(super) fn fresh_secrets() -> DemoSecrets {
-    PROVIDERS.into_iter().chain([DESCRIBED]).map(|source| (source, secret())).collect()
-}
-
-/// The demo's sources as TOML.
-pub(super) fn sources(secrets: &DemoSecrets) -> String {
-    let secret_of = |source: &str| secrets.get(source).map_or("", String::as_str);
+/// The demo's sources as TOML, each with a new secret.
+pub(super) fn sources() -> String {
     let mut text = String::new();
     for provider in PROVIDERS {
-        text += &format!("\n[source.{provider}]\nprovider = \"{provider}\"\nsecrets = [\"{}\"]\n", secret_of(provider));
+        text += &format!("\n[source.{provider}]\nprovider = \"{provider}\"\nsecrets = [\"{}\"]\n", secret());
     }
     text += &format!(
         "\n[source.{DESCRIBED}]\nprovider = \"hmac\"\nsecrets = [\"{}\"]\n\n\
          [source.{DESCRIBED}.hmac]\nheader = \"x-partner-signature\"\nprefix = \"sha256=\"\n\
          delivery_id = \"header:x-partner-delivery\"\nevent_type = \"json:/type\"\nordering_key = \"json:/data/id\"\n",
-        secret_of(DESCRIBED)
+        secret()
     );
     text
 }
@@ -119,8 +111,7 @@ mod tests {
     #[test]
     fn the_demo_has_a_sender_for_each_of_its_providers_and_one_described() {
         let stage = Stage::new(&LoadOptions::default(), None).expect("the defaults");
-        let config =
-            stage.resolve(&(stage.configuration(stage.wanted) + &sources(&fresh_secrets()))).expect("accepted");
+        let config = stage.resolve(&(stage.configuration(stage.wanted) + &sources())).expect("accepted");
         let doubts = config.contradictions().into_iter().filter(|problem| problem.severity != Severity::Note);
         assert_eq!(doubts.map(|problem| problem.sentence).collect::<Vec<_>>(), [""; 0]);
         let senders = senders(&config);

@@ -34,7 +34,7 @@ pub(super) async fn run(invocation: &Invocation, exit: bool, database: Option<&s
     let mut stage = Stage::new(&invocation.options, database)?;
     let provider =
         StandIn::start().await.map_err(|error| Failure::no(format!("no port is free on loopback: {error}")))?;
-    let sources = cast::sources(&cast::fresh_secrets()) + &provider.repair();
+    let sources = cast::sources() + &provider.repair();
     tokio::select! {
         chosen = choose_database(screen, &mut stage, &sources) => chosen?,
         () = &mut stopped => return Ok(Exit::Done),

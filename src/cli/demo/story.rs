@@ -119,16 +119,7 @@ impl Story {
         // With the id of an earlier run on the same database, the request would be a duplicate.
         let id = Uuid::now_v7().to_string();
         let url = send::ingest_url(self.ingest.clone(), &sender.source)?;
-        let wish = Wish {
-            provider: &sender.provider,
-            event: sender.event,
-            id: &id,
-            data: None,
-            url: url.as_str(),
-            token: None,
-            now: Utc::now().timestamp(),
-        };
-        let request = signed(&wish, &sender.key)?;
+        let request = signed(&Wish::new(&sender.provider, sender.event, &id, url.as_str()), &sender.key)?;
         Ok((id, request))
     }
 

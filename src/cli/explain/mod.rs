@@ -4,7 +4,6 @@
 
 mod captured;
 
-use std::io::Read as _;
 use std::path::PathBuf;
 
 use chrono::{DateTime, SecondsFormat, Utc};
@@ -51,7 +50,7 @@ pub(super) fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure>
     let about = format!("`source.{}.secrets`", source.name);
     let doubts = config.contradictions().into_iter().map(|problem| problem.sentence);
     captured.notes.extend(doubts.filter(|sentence| sentence.starts_with(&about)));
-    let received = ReceivedAt::of(args, &captured);
+    let (at, at_from) = received_at(args, &captured);
     let base = public_url(&config, source).unwrap_or_else(|| {
         if source.provider.scheme.signs_url() {
             let note = "its signature covers the URL, and neither the source nor the server has a public_url";
@@ -67,10 +66,10 @@ pub(super) fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure>
         secrets: &source.keys,
         retired: &retired,
         max_body: source.max_body.unwrap_or(config.server.max_body),
-        now: received.at.timestamp(),
+        now: at.timestamp(),
     };
     let answer = explain::answer(&asked);
-    print_report(invocation, args, source, &captured, &received, &answer);
+    print_report(invocation, args, source, &captured, (at, at_from), &answer);
     Ok(match answer {
         Treatment::Refused(..) => Exit::No,
         Treatment::Delivery | Treatment::Handshake => Exit::Done,
@@ -78,14 +77,8 @@ pub(super) fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure>
 }
 
 fn captured(args: &Args) -> Result<Captured, Failure> {
-    let read = || {
-        if args.request.as_os_str() != "-" {
-            return std::fs::read(&args.request);
-        }
-        let mut bytes = Vec::new();
-        std::io::stdin().lock().read_to_end(&mut bytes).map(|_| bytes)
-    };
-    let bytes = read().map_err(|error| Failure::usage(format!("--request cannot be read: {error}")))?;
+    let bytes = super::file_or_stdin(&args.request);
+    let bytes = bytes.map_err(|error| Failure::usage(format!("--request cannot be read: {error}")))?;
     captured::read(&bytes).map_err(|error| {
         Failure::usage(format!("{} is not a captured HTTP request: {error}", args.request.display()))
             .advise("`hookgate explain --help` describes the format and how to capture a request")
@@ -108,24 +101,13 @@ fn public_url(config: &Settings, source: &SourceSettings) -> Option<String> {
 }
 
 /// When the request was received, and where this time comes from.
-struct ReceivedAt {
-    at: DateTime<Utc>,
-    by: &'static str,
-}
-
-impl ReceivedAt {
-    fn of(args: &Args, captured: &Captured) -> Self {
-        let date = captured.headers.single("date").ok().flatten().and_then(|date| std::str::from_utf8(date).ok());
-        let date = date.and_then(|date| httpdate::parse_http_date(date).ok()).map(DateTime::<Utc>::from);
-        match (args.at, date) {
-            (Some(at), _) => Self { at, by: "--at" },
-            (None, Some(at)) => Self { at, by: "its Date header" },
-            (None, None) => Self { at: Utc::now(), by: "now" },
-        }
-    }
-
-    fn text(&self) -> String {
-        self.at.to_rfc3339_opts(SecondsFormat::Secs, true)
+fn received_at(args: &Args, captured: &Captured) -> (DateTime<Utc>, &'static str) {
+    let date = captured.headers.single("date").ok().flatten().and_then(|date| std::str::from_utf8(date).ok());
+    let date = date.and_then(|date| httpdate::parse_http_date(date).ok()).map(DateTime::<Utc>::from);
+    match (args.at, date) {
+        (Some(at), _) => (at, "--at"),
+        (None, Some(at)) => (at, "its Date header"),
+        (None, None) => (Utc::now(), "now"),
     }
 }
 
@@ -134,7 +116,7 @@ fn print_report(
     args: &Args,
     source: &SourceSettings,
     captured: &Captured,
-    received: &ReceivedAt,
+    (at, at_from): (DateTime<Utc>, &str),
     answer: &Treatment,
 ) {
     let print_line = |label: &str, text: String| invocation.screen.line(format!("{label:<9} {text}"));
@@ -142,7 +124,8 @@ fn print_report(
     print_line("source", format!("{} ({})", source.name, provider.title));
     let headers: Vec<&str> = captured.headers.iter().map(|(name, _)| name).collect();
     print_line("request", format!("{}, {} headers, {} bytes", captured.method, headers.len(), captured.body.len()));
-    print_line("received", format!("{} ({})", received.text(), received.by));
+    let at = at.to_rfc3339_opts(SecondsFormat::Secs, true);
+    print_line("received", format!("{at} ({at_from})"));
     let secrets: Vec<String> = source.secrets.iter().map(|secret| secret.reference().to_string()).collect();
     let numbered = |(n, name): (usize, &String)| format!("{} {name}", n + 1);
     print_line("secrets", secrets.iter().enumerate().map(numbered).collect::<Vec<_>>().join(", "));
@@ -174,8 +157,8 @@ fn print_report(
         "method": captured.method,
         "headers": headers,
         "body_bytes": captured.body.len(),
-        "received_at": received.text(),
-        "received_at_from": received.by,
+        "received_at": at,
+        "received_at_from": at_from,
         "secrets": secrets,
         "retired": args.old_secret_env,
         "notes": notes,

@@ -78,12 +78,34 @@ pub(super) async fn run(
     files::append(&file, &block::source(name, &args.provider, docs, &notes, &variable))?;
 
     let url = webhook_url(&existing, name)?;
-    let report = InitReport { name, variable: &variable, file, env_file, url, docs, notes, wrote_secret, git };
-    report.print(invocation, args, &guide, &existing);
-    invocation.screen.value(&json!({
+
+    let screen = invocation.screen;
+    let env = env_file.display();
+    screen.line(format!("wrote    [source.{name}] to {}", file.display()));
+    screen.line(match (wrote_secret, guide.secret) {
+        (false, _) => format!("kept     {variable} as it is in {env}"),
+        (true, SecretOrigin::Ours(_)) => format!("wrote    {variable} to {env}: a fresh secret"),
+        (true, SecretOrigin::Theirs(place)) => {
+            format!("wrote    {variable}='' to {env}; fill it in between the quotes: {place}")
+        }
+    });
+    if let Some(git) = &git {
+        screen.line(format!("git      {git}"));
+    }
+    screen.line(format!("\nAt the provider\n  url      {url}"));
+    screen.line(format!("  paste    {}", guide.paste.replace("from .env", &format!("from {env}"))));
+    screen.line(format!("  events   {}", guide.events));
+    if !docs.is_empty() {
+        screen.line(format!("  docs     {docs}"));
+    }
+    for note in &notes {
+        screen.line(format!("  note     {note}"));
+    }
+    print_next_steps(invocation, &existing, name, &args.provider, env_file);
+    screen.value(&json!({
         "source": name,
         "provider": args.provider,
-        "config": report.file,
+        "config": file,
         "env_file": env_file,
         "variable": variable,
         "secret": match (wrote_secret, guide.secret) {
@@ -91,13 +113,36 @@ pub(super) async fn run(
             (true, SecretOrigin::Ours(_)) => "generated",
             (true, SecretOrigin::Theirs(_)) => "blank",
         },
-        "url": report.url,
+        "url": url,
         "docs": docs,
-        "notes": report.notes,
-        "git": report.git,
+        "notes": notes,
+        "git": git,
         "tunnels": tunnels(existing.ingest().port()).map(|(_, command)| command),
     }));
     Ok(Exit::Done)
+}
+
+/// Says how a new source gets its first webhook.
+fn print_next_steps(invocation: &Invocation, existing: &Existing, name: &str, provider: &str, env_file: &Path) {
+    let screen = invocation.screen;
+    if existing.public_url_of(name).is_none() {
+        screen.line("\nThe provider must reach that URL. From this machine, one of these gives it a public host:");
+        for (tool, command) in tunnels(existing.ingest().port()) {
+            screen.line(format!("  {tool:<12} {command}"));
+        }
+        screen.line("Set server.public_url to https:// and that host. Then this command prints the full URL.");
+    }
+    if register::works_for(provider) {
+        screen.line("\nWith --register, this command creates the endpoint at the provider and stores its secret.");
+    }
+    let options = run_options(invocation, env_file);
+    screen.line(format!("\nThen\n  hookgate dev {options}"));
+    if let Some(sample) = find(provider).and_then(|provider| provider.samples.first()) {
+        screen.line(format!("  hookgate send {name} {} {options}", sample.event));
+    }
+    if existing.has_sources() {
+        screen.line("\nRestart a running gateway to apply the new source.");
+    }
 }
 
 /// Prints the provider's setup instructions for an existing source. The webhook URL in them uses the public host.
@@ -145,62 +190,4 @@ fn shell_word(path: &Path) -> String {
     let path = path.display().to_string();
     let is_plain = path.chars().all(|c| c.is_alphanumeric() || "._-/".contains(c));
     if is_plain { path } else { format!("'{}'", path.replace('\'', r"'\''")) }
-}
-
-struct InitReport<'a> {
-    name: &'a str,
-    variable: &'a str,
-    file: PathBuf,
-    env_file: &'a Path,
-    url: String,
-    docs: &'a str,
-    notes: Vec<String>,
-    wrote_secret: bool,
-    /// What was done, or is left to do, so that the env file is not committed.
-    git: Option<String>,
-}
-
-impl InitReport<'_> {
-    fn print(&self, invocation: &Invocation, args: &Args, guide: &Guide, existing: &Existing) {
-        let screen = invocation.screen;
-        let env = self.env_file.display();
-        screen.line(format!("wrote    [source.{}] to {}", self.name, self.file.display()));
-        screen.line(match (self.wrote_secret, guide.secret) {
-            (false, _) => format!("kept     {} as it is in {env}", self.variable),
-            (true, SecretOrigin::Ours(_)) => format!("wrote    {} to {env}: a fresh secret", self.variable),
-            (true, SecretOrigin::Theirs(place)) => {
-                format!("wrote    {}='' to {env}; fill it in between the quotes: {place}", self.variable)
-            }
-        });
-        if let Some(git) = &self.git {
-            screen.line(format!("git      {git}"));
-        }
-        screen.line(format!("\nAt the provider\n  url      {}", self.url));
-        screen.line(format!("  paste    {}", guide.paste.replace("from .env", &format!("from {env}"))));
-        screen.line(format!("  events   {}", guide.events));
-        if !self.docs.is_empty() {
-            screen.line(format!("  docs     {}", self.docs));
-        }
-        for note in &self.notes {
-            screen.line(format!("  note     {note}"));
-        }
-        if existing.public_url_of(self.name).is_none() {
-            screen.line("\nThe provider must reach that URL. From this machine, one of these gives it a public host:");
-            for (tool, command) in tunnels(existing.ingest().port()) {
-                screen.line(format!("  {tool:<12} {command}"));
-            }
-            screen.line("Set server.public_url to https:// and that host. Then this command prints the full URL.");
-        }
-        if register::works_for(&args.provider) {
-            screen.line("\nWith --register, this command creates the endpoint at the provider and stores its secret.");
-        }
-        let options = run_options(invocation, self.env_file);
-        screen.line(format!("\nThen\n  hookgate dev {options}"));
-        if let Some(sample) = find(&args.provider).and_then(|provider| provider.samples.first()) {
-            screen.line(format!("  hookgate send {} {} {options}", self.name, sample.event));
-        }
-        if existing.has_sources() {
-            screen.line("\nRestart a running gateway to apply the new source.");
-        }
-    }
 }

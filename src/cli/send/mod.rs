@@ -155,16 +155,8 @@ impl Plan<'_> {
         let id = self.args.id.clone().unwrap_or_else(|| Uuid::now_v7().to_string());
         let provider = &self.source.provider;
         let made = self.source.keys.iter().zip(&self.source.secrets).map(|(key, secret)| {
-            let wish = Wish {
-                provider,
-                event: self.event,
-                id: &id,
-                data: self.data.as_deref(),
-                url: self.public.as_str(),
-                token: Some(secret.expose()),
-                now: chrono::Utc::now().timestamp(),
-            };
-            signed(&wish, key)
+            let sample = Wish::new(provider, self.event, &id, self.public.as_str());
+            signed(&Wish { data: self.data.as_deref(), token: Some(secret.expose()), ..sample }, key)
         });
         // Take the first success, or the first error if all failed. Several secrets are tried because some, such as
         // public keys, can verify but not sign.

@@ -1,16 +1,14 @@
 //! The events on which `transform` tries a script: a sample, a file, or a stored delivery.
 
-use std::io::Read as _;
 use std::path::Path;
 
 use bytes::Bytes;
-use chrono::Utc;
 use hookgate_providers::{ALL, Headers, Provider, Request, find};
 use uuid::Uuid;
 
 use super::Args;
 use crate::cli::sample::{Wish, unsigned};
-use crate::cli::{listen, providers};
+use crate::cli::{file_or_stdin, listen, providers};
 use hookgate_base::headers;
 use hookgate_config::{ForwardSettings, Settings, is_utf16};
 use hookgate_deliver::handler::Delivery;
@@ -99,8 +97,7 @@ pub(super) fn made(
     let data = args.data.as_deref().map(read).transpose()?;
     let id = Uuid::now_v7().to_string();
     let event = args.event.as_deref().unwrap_or_default();
-    let now = Utc::now().timestamp();
-    let wish = Wish { provider: &provider, event, id: &id, data: data.as_deref(), url: "", token: None, now };
+    let wish = Wish { data: data.as_deref(), ..Wish::new(&provider, event, &id, "") };
     let (own, body) = unsigned(&wish)?;
     let is_replaced = |name: &str| args.header.iter().any(|(given, _)| given == name);
     let own = own.iter().filter(|(name, value)| !value.is_empty() && !is_replaced(name));
@@ -190,13 +187,8 @@ fn sender(args: &Args, config: Option<&Settings>, forward: Option<&ForwardSettin
 }
 
 fn read(file: &Path) -> Result<Vec<u8>, Failure> {
-    let mut bytes = Vec::new();
-    let read = if file == Path::new("-") {
-        std::io::stdin().read_to_end(&mut bytes)
-    } else {
-        std::fs::File::open(file).and_then(|mut file| file.read_to_end(&mut bytes))
-    };
-    read.map_err(|error| Failure::usage(format!("--data {} cannot be read: {error}", file.display())))?;
+    let bytes = file_or_stdin(file)
+        .map_err(|error| Failure::usage(format!("--data {} cannot be read: {error}", file.display())))?;
     if is_utf16(&bytes) {
         return Err(Failure::usage("--data is UTF-16, as Windows PowerShell writes it").advise("save it as UTF-8"));
     }
