@@ -13,8 +13,7 @@ use std::path::Path;
 use reqwest::Url;
 
 use super::forward::has_certificates;
-use super::reader::{Entry, Reader, Stop};
-use super::value::{Shown, Value};
+use super::value::{checked, shown};
 use super::{ForwardTls, Invalid, Secret, has_credentials, read_utf8, trusting};
 pub use chain::{Authorization, Credentials, Keys, Role};
 pub use profile::Profile;
@@ -157,20 +156,9 @@ impl KeyId {
     }
 }
 
-impl Value for KeyId {
-    const KIND: &'static str = "string or secret";
-
-    fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
-        reader.accept(reader.keyring.fetch_any(&entry.key, entry.deserialize()?).map(Self))
-    }
-
-    fn secrets(&self) -> Vec<Vec<u8>> {
-        self.0.secrets()
-    }
-}
-
-impl Shown for KeyId {
-    fn shown(&self) -> Option<toml::Value> {
-        self.0.shown()
-    }
-}
+checked!(
+    KeyId => "string or secret",
+    from: |key, written, keyring| keyring.fetch_any(key, written).map(Self),
+    secrets: |it| it.0.secrets()
+);
+shown!(KeyId, |it| &it.0);

@@ -121,19 +121,19 @@ impl Settings {
 }
 
 /// The settings that `[[forward]]` and `[[pull]]` have in common.
-struct ConfiguredHandler<'a> {
+pub(crate) struct ConfiguredHandler<'a> {
     /// The handler's section in the configuration, such as `forward.billing`.
     section: String,
-    name: &'a Name,
-    from: &'a Pattern,
-    events: &'a [Pattern],
+    pub(crate) name: &'a Name,
+    pub(crate) from: &'a Pattern,
+    pub(crate) events: &'a [Pattern],
     when: &'a [Condition],
     policy: &'a HandlerPolicy,
 }
 
 impl Settings {
     /// All `[[forward]]` and `[[pull]]` handlers.
-    fn handlers(&self) -> impl Iterator<Item = ConfiguredHandler<'_>> {
+    pub(crate) fn handlers(&self) -> impl Iterator<Item = ConfiguredHandler<'_>> {
         let forwards = self.forwards.iter().map(|it| ("forward", &it.name, &it.from, &it.events, &it.when, &it.policy));
         let pulls = self.pulls.iter().map(|it| ("pull", &it.name, &it.from, &it.events, &it.when, &it.policy));
         forwards.chain(pulls).map(|(kind, name, from, events, when, policy)| ConfiguredHandler {

@@ -64,9 +64,7 @@ impl Settings {
             );
             found.push(Consequence { source: None, sentence, needs_yes: true });
         }
-        let stays = |name: &Name| {
-            next.forwards.iter().any(|it| it.name == *name) || next.pulls.iter().any(|it| it.name == *name)
-        };
+        let stays = |name: &Name| next.handlers().any(|handler| handler.name == name);
         let is_replaced = next.handlers_of_tools().any(|name| self.handlers_of_tools().all(|old| old != name));
         for name in self.handlers_of_tools().filter(|name| is_replaced && !stays(name)) {
             let sentence = format!(

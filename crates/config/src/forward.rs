@@ -268,40 +268,31 @@ impl ForwardSettings {
 values!(Permanent => "statuses", HeaderPattern => "header name");
 
 // An HTTP URL without credentials.
-checked!(Url => "URL", from: |key, text: String, _| http_url_at(key, &text));
+checked!(Url => "URL", from: |key, text: String, _| http_url(key, &text));
 shown!(Url, |it| it.as_str());
 
-/// Like [`http_url`], with the option's full key.
-pub(crate) fn http_url_at(key: &str, text: &str) -> Result<Url, String> {
-    let (prefix, setting) = key.rsplit_once('.').unwrap_or_default();
-    http_url(prefix, setting, text)
-}
-
 /// Parses a setting that holds an HTTP URL.
-pub(crate) fn http_url(prefix: &str, setting: &str, text: &str) -> Result<Url, String> {
+pub(crate) fn http_url(key: &str, text: &str) -> Result<Url, String> {
+    let (prefix, setting) = key.rsplit_once('.').unwrap_or_default();
     // These errors do not quote the URL, because it may contain credentials.
-    let url = Url::parse(text).map_err(|error| {
-        format!("`{prefix}.{setting}` is not a URL ({error}): write http://host/path or https://host/path")
-    })?;
+    let url = Url::parse(text)
+        .map_err(|error| format!("`{key}` is not a URL ({error}): write http://host/path or https://host/path"))?;
     if !matches!(url.scheme(), "http" | "https") {
-        return Err(format!(
-            "`{prefix}.{setting}` has the scheme `{}`: only http and https are supported",
-            url.scheme()
-        ));
+        return Err(format!("`{key}` has the scheme `{}`: only http and https are supported", url.scheme()));
     }
     if has_credentials(&url) && setting == "to" && prefix.starts_with("proxy.") {
         return Err(format!("`{prefix}.to` has credentials in it: remove them, because each caller sends its own"));
     }
     if has_credentials(&url) {
         return Err(format!(
-            "`{prefix}.{setting}` has credentials in it, which end up in logs: put them in \
+            "`{key}` has credentials in it, which end up in logs: put them in \
              `{prefix}.auth`, as {{ bearer = {{ env = \"VARIABLE\" }} }} or \
              {{ basic = {{ user = \"…\", password = {{ env = \"VARIABLE\" }} }} }}"
         ));
     }
-    written_out(&format!("{prefix}.{setting}"), text, &url)?;
+    written_out(key, text, &url)?;
     if url.fragment().is_some() {
-        return Err(format!("`{prefix}.{setting}` has a fragment (#…), which HTTP does not send: remove it"));
+        return Err(format!("`{key}` has a fragment (#…), which HTTP does not send: remove it"));
     }
     Ok(url)
 }

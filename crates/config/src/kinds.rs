@@ -24,7 +24,9 @@ fn has_host(url: &Url) -> bool {
     url.host_str().is_some_and(|host| !host.is_empty())
 }
 
-/// Whether a URL has a host, and nothing after its port.
-fn is_bare(url: &Url) -> bool {
-    has_host(url) && matches!(url.path(), "" | "/") && url.query().is_none() && url.fragment().is_none()
+/// Like [`server`], for a URL with a host and nothing after its port. `why` continues the error for any other.
+fn bare_server(prefix: &str, text: &str, example: &str, port: fn(&Url) -> u16, why: &str) -> Result<Url, String> {
+    let url = server(prefix, text, example, port)?;
+    let is_bare = has_host(&url) && matches!(url.path(), "" | "/") && url.query().is_none() && url.fragment().is_none();
+    if is_bare { Ok(url) } else { Err(format!("`{prefix}.to` {why}")) }
 }

@@ -74,16 +74,10 @@ impl<'t> Layers<'t> {
         place(&mut self.table, path, value, &span).map_err(|sentence| self.error(Some(start), sentence))
     }
 
-    /// Sets a string that was made from the `text` of an environment variable.
-    pub(super) fn add_derived(
-        &mut self,
-        variable: &str,
-        path: &[&str],
-        text: &'t str,
-        value: String,
-    ) -> Result<(), ConfigError> {
-        let start = self.add_piece(LayerOrigin::Variable(variable.to_owned()), text);
-        let span = start..start + text.len();
+    /// Sets a string that was made from an environment variable.
+    pub(super) fn add_derived(&mut self, variable: &str, path: &[&str], value: String) -> Result<(), ConfigError> {
+        let start = self.add_piece(LayerOrigin::Variable(variable.to_owned()), "");
+        let span = start..start;
         let value = Spanned::new(span.clone(), DeValue::String(Cow::Owned(value)));
         place(&mut self.table, path, value, &span).map_err(|sentence| self.error(Some(start), sentence))
     }

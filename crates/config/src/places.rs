@@ -4,6 +4,7 @@
 use hookgate_providers::{Locate, OneOrMore};
 use serde::{Deserialize, Deserializer};
 
+use super::rules::refuse_if;
 use super::value::{checked, values};
 
 /// The maximum number of locations that may be listed for one value.
@@ -31,12 +32,8 @@ pub(super) fn listed(setting: OneOrMore) -> Vec<String> {
 /// Validates a list of value locations. The caller must prefix the error message with the setting's name.
 pub(super) fn readable(places: &Option<Vec<String>>) -> Result<(), String> {
     let Some(places) = places else { return Ok(()) };
-    if places.is_empty() {
-        return Err("is an empty list: name a location or leave it out".to_owned());
-    }
-    if places.len() > MOST {
-        return Err(format!("names {} locations, but at most {MOST} are allowed", places.len()));
-    }
+    refuse_if(places.is_empty(), "is an empty list: name a location or leave it out")?;
+    refuse_if(places.len() > MOST, format!("names {} locations, but at most {MOST} are allowed", places.len()))?;
     places
         .iter()
         .try_for_each(|place| Locate::parse(place).map(drop).map_err(|error| format!("cannot be read: {error}")))

@@ -49,10 +49,10 @@ pub(super) fn add_defaults(layers: &mut Layers<'_>) -> Result<(), ConfigError> {
 }
 
 /// Lets `PORT` replace the file's `server.ingest`, because the platform's router knows no other port.
-pub(super) fn add_port<'t>(layers: &mut Layers<'t>, env: &'t BTreeMap<String, String>) -> Result<(), ConfigError> {
+pub(super) fn add_port(layers: &mut Layers<'_>, env: &BTreeMap<String, String>) -> Result<(), ConfigError> {
     let Some(text) = filled(env, "PORT")? else { return Ok(()) };
     let port: u16 = text.parse().map_err(|_| refused("PORT", "set it to the number of a port, such as 8080"))?;
-    layers.add_derived("PORT", &["server", "ingest"], text, format!("0.0.0.0:{port}"))
+    layers.add_derived("PORT", &["server", "ingest"], format!("0.0.0.0:{port}"))
 }
 
 /// Uses `DATABASE_URL`, unless the configuration names a database itself.

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::aws::KeyId;
 use super::declare::{Declared, Fault, settings};
-use super::forward::{Proxy, ProxyLogin, http_url_at, is_loopback};
+use super::forward::{Proxy, ProxyLogin, http_url, is_loopback};
 use super::reader::{Entry, Reader, Stop};
 use super::rules::{Quantity, above_zero, refuse_if};
 use super::value::{Value, checked, shown, values};
@@ -150,12 +150,8 @@ pub struct RepairRules {
 }
 
 impl RepairRules {
-    pub fn all() -> impl Iterator<Item = Self> {
-        providers::ALL.into_iter()
-    }
-
     pub(super) fn of(provider: &str) -> Option<Self> {
-        Self::all().find(|rules| rules.provider == provider)
+        providers::ALL.into_iter().find(|rules| rules.provider == provider)
     }
 }
 
@@ -245,7 +241,7 @@ impl ApiUrl {
                 "`{key}` has credentials or a query in it, which end up in logs: write only https://host/path"
             ));
         }
-        let url = http_url_at(key, text)?;
+        let url = http_url(key, text)?;
         if url.scheme() == "http" && !is_loopback(&url) {
             return Err(format!("`{key}` begins with http://, so credentials would be sent unencrypted: use https://"));
         }

@@ -5,6 +5,7 @@ pub mod schema;
 
 use std::time::Duration;
 
+use super::check::ConfiguredHandler;
 use super::declare::settings;
 use super::forward::allows_approval;
 use super::rules::refuse_if;
@@ -66,9 +67,7 @@ impl ToolSettings {
 impl Settings {
     /// The forwards and pull handlers that get the calls of a tool.
     pub(super) fn handlers_of_tools(&self) -> impl Iterator<Item = &Name> {
-        let forwards = self.forwards.iter().map(|it| (&it.name, &it.from, &it.events));
-        let handlers = forwards.chain(self.pulls.iter().map(|it| (&it.name, &it.from, &it.events)));
-        handlers.filter_map(|(name, from, events)| {
+        self.handlers().filter_map(|ConfiguredHandler { name, from, events, .. }| {
             let takes = |tool: &ToolSettings| {
                 tool.source.as_ref().is_some_and(|source| from.matches(source.as_str()))
                     && events.iter().any(|events| events.matches(tool.operation()))

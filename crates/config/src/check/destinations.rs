@@ -8,7 +8,7 @@ use super::Findings;
 use crate::internal::*;
 use crate::{ForwardSettings, Settings};
 use hookgate_base::internal::*;
-use hookgate_base::outbound::{Controller, Network, Unexpected, judge};
+use hookgate_base::outbound::{Controller, Network, judge};
 
 pub(super) fn check(config: &Settings, found: &mut Findings) {
     if config.outbound.allow.iter().any(Network::is_everybody) {
@@ -22,9 +22,7 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
     if config.outbound.proxy_auth.is_some() && proxy.is_none() {
         found.error("`outbound.proxy_auth` has no `outbound.proxy` to go to: write both or none");
     }
-    if let Some(unexpected) = config.traces.otlp.as_ref().and_then(|url| forbidden(url, config)) {
-        found.error(format!("`traces.otlp` {unexpected}"));
-    }
+    refuse_forbidden("traces.otlp", &config.traces.otlp, config, found);
     config.traces.standard.warnings.iter().for_each(|sentence| found.warning(sentence));
     config.traces.standard.notes.iter().for_each(|sentence| found.note(sentence));
     for forward in &config.forwards {
@@ -61,20 +59,16 @@ fn has_unknown_placeholder(place: &str, forward: &ForwardSettings) -> bool {
     if forward.stream.is_some() { OF_EVENTS.iter().any(|it| rest.contains(it)) } else { rest.contains(['{', '}']) }
 }
 
-/// Says why the outbound rules forbid connecting to `url`. Only IP addresses are checked here. A host name is checked
-/// each time it is resolved for a connection.
-pub(super) fn forbidden(url: &Url, config: &Settings) -> Option<Unexpected> {
-    judge(Controller::Operator, address(url)?, &config.outbound.allow).err()
-}
-
-/// Reports each URL of an option that is [`forbidden`].
+/// Reports each URL of an option that the outbound rules forbid. Only IP addresses are checked here. A host name is
+/// checked each time it is resolved for a connection.
 pub(super) fn refuse_forbidden<'u>(
     option: &str,
     urls: impl IntoIterator<Item = &'u Url>,
     config: &Settings,
     found: &mut Findings,
 ) {
-    for unexpected in urls.into_iter().filter_map(|url| forbidden(url, config)) {
+    let forbidden = |url| judge(Controller::Operator, address(url)?, &config.outbound.allow).err();
+    for unexpected in urls.into_iter().filter_map(forbidden) {
         found.error(format!("`{option}` {unexpected}"));
     }
 }

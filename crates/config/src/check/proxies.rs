@@ -8,6 +8,7 @@ use percent_encoding::percent_decode_str;
 use super::Findings;
 use super::destinations::{reachable, reaches};
 use super::wiring::overlap;
+use crate::rules::refuse_if;
 use crate::{ApiProxySettings, KeyField, RouteSettings, Settings};
 use hookgate_base::fields;
 use hookgate_providers::fields::Field;
@@ -165,8 +166,5 @@ fn place(proxy: &ApiProxySettings, route: &RouteSettings, written: &str) -> Resu
         }
         is_particular = true;
     }
-    match is_particular {
-        true => Ok(()),
-        false => Err("is the same for every request: put {key} or a field such as {json:/order} into it".to_owned()),
-    }
+    refuse_if(!is_particular, "is the same for every request: put {key} or a field such as {json:/order} into it")
 }

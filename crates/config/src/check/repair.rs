@@ -11,7 +11,7 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
         let Some(repair) = &source.repair else { continue };
         let table = format!("source.{}.repair", source.name);
         let Some(rules) = RepairRules::of(source.provider.name) else {
-            let known: Vec<&str> = RepairRules::all().map(|rules| rules.provider).collect();
+            let known = crate::repair::providers::ALL.map(|rules| rules.provider);
             found.error(format!(
                 "`{table}` is set, and hookgate can't list the events of the provider \"{}\": remove it; repair works \
                  for {}",

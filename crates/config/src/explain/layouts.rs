@@ -91,15 +91,10 @@ fn form(text: &str) -> Option<(&'static str, &'static str)> {
         64 => Some("sha512"),
         _ => None,
     };
-    if let Some(found) = hex::decode(text).ok().and_then(|bytes| algorithm(bytes.len())) {
-        return Some((found, "hex"));
-    }
-    let standard = STANDARD.decode(text).or_else(|_| STANDARD_NO_PAD.decode(text)).ok();
-    let url_safe = || URL_SAFE.decode(text).or_else(|_| URL_SAFE_NO_PAD.decode(text)).ok();
-    match standard.and_then(|bytes| algorithm(bytes.len())) {
-        Some(found) => Some((found, "base64")),
-        None => url_safe().and_then(|bytes| algorithm(bytes.len())).map(|found| (found, "base64url")),
-    }
+    let standard = STANDARD.decode(text).or_else(|_| STANDARD_NO_PAD.decode(text));
+    let url_safe = URL_SAFE.decode(text).or_else(|_| URL_SAFE_NO_PAD.decode(text));
+    let decoded = [(hex::decode(text).ok(), "hex"), (standard.ok(), "base64"), (url_safe.ok(), "base64url")];
+    decoded.into_iter().find_map(|(bytes, encoding)| Some((algorithm(bytes?.len())?, encoding)))
 }
 
 fn unit_of(value: &str) -> Option<&'static str> {

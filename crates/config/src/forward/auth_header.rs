@@ -7,6 +7,7 @@ use serde::Deserialize;
 
 use super::{Login, StaticHeader};
 use crate::reader::{Entry, Reader, Stop};
+use crate::rules::refuse_if;
 use crate::secret::{Keyring, Reference, WrittenSecret};
 use crate::value::{Value, values};
 
@@ -87,12 +88,8 @@ fn basic(user: &str, password: &str) -> String {
 }
 
 fn refuse_colon(whose: &str, user: &str) -> Result<(), String> {
-    if user.contains(':') {
-        return Err(format!(
-            "{whose} has a colon in it, which Basic authentication uses as a separator: choose another user name"
-        ));
-    }
-    Ok(())
+    let why = "has a colon in it, which Basic authentication uses as a separator: choose another user name";
+    refuse_if(user.contains(':'), format!("{whose} {why}"))
 }
 
 fn sensitive(key: &str, text: &str) -> Result<HeaderValue, String> {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use reqwest::Url;
 use serde::{Deserialize, Serialize};
 
-use super::{ForwardTls, has_credentials, http_url_at};
+use super::{ForwardTls, has_credentials, http_url};
 use crate::Secret;
 use crate::aws::KeyId;
 use crate::declare::settings;
@@ -79,5 +79,5 @@ fn token_url(key: &str, text: &str) -> Result<Url, String> {
              `{prefix}.client_secret`"
         ));
     }
-    http_url_at(key, text)
+    http_url(key, text)
 }

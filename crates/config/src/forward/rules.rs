@@ -4,6 +4,7 @@ use reqwest::Url;
 
 use super::{ForwardSettings, schemes};
 use crate::declare::Declared;
+use crate::kinds::{command, http, kafka, nats, rabbitmq, redis, sqs, table};
 use crate::reader::Table;
 
 /// How the settings of a forward to one kind of destination are validated. The functions get the prefix for setting
@@ -39,24 +40,16 @@ pub enum Form {
     Implied(&'static str),
 }
 
+static ALL: [Rules; 8] =
+    [http::RULES, nats::RULES, command::RULES, table::RULES, sqs::RULES, kafka::RULES, rabbitmq::RULES, redis::RULES];
+
 impl Rules {
     /// The rules for HTTP.
-    pub(super) const DEFAULT: &'static Self = &crate::kinds::http::RULES;
+    pub(super) const DEFAULT: &'static Self = &http::RULES;
 
     /// The rules of all kinds.
     pub fn all() -> impl Iterator<Item = &'static Self> {
-        use crate::kinds::{command, http, kafka, nats, rabbitmq, redis, sqs, table};
-        [
-            &http::RULES,
-            &nats::RULES,
-            &command::RULES,
-            &table::RULES,
-            &sqs::RULES,
-            &kafka::RULES,
-            &rabbitmq::RULES,
-            &redis::RULES,
-        ]
-        .into_iter()
+        ALL.iter()
     }
 
     /// The rules for this scheme, or else those for HTTP.

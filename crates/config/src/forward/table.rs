@@ -5,7 +5,7 @@ use std::fmt;
 use super::{ForwardSettings, Login};
 use crate::reader::{Entry, Reader, Stop};
 use crate::rules::refuse_if;
-use crate::value::{Shown, Value};
+use crate::value::{Value, shown};
 use crate::{ForwardDatabase, Invalid, Secret};
 
 /// Postgres cuts a longer name short.
@@ -78,13 +78,11 @@ impl Value for TableName {
     }
 }
 
-impl Shown for TableName {
-    fn shown(&self) -> Option<toml::Value> {
-        let quoted = self.to_string();
-        let plain = quoted.replace('"', "");
-        Some(if Self::parse(&plain).as_ref() == Ok(self) { plain } else { quoted }.into())
-    }
-}
+shown!(TableName, |it| {
+    let quoted = it.to_string();
+    let plain = quoted.replace('"', "");
+    if Self::parse(&plain).as_ref() == Ok(it) { plain } else { quoted }
+});
 
 impl ForwardSettings {
     /// The database of a forward to a table: `to`, with what `auth`, `tls` and `connect_timeout` add. The error

@@ -2,6 +2,7 @@
 
 use reqwest::Url;
 
+use crate::rules::refuse_if;
 use crate::{Form, ForwardSettings, Rules};
 
 pub const RULES: Rules = Rules {
@@ -16,8 +17,6 @@ pub const RULES: Rules = Rules {
 };
 
 fn check(prefix: &str, forward: &ForwardSettings) -> Result<(), String> {
-    match forward.auth {
-        Some(_) => Err(format!("`{prefix}.auth` does nothing for a local command: put secrets in `command_env`")),
-        None => Ok(()),
-    }
+    let why = "does nothing for a local command: put secrets in `command_env`";
+    refuse_if(forward.auth.is_some(), format!("`{prefix}.auth` {why}"))
 }

@@ -12,7 +12,7 @@ pub const RULES: Rules = Rules {
     schemes: &["http", "https"],
     tls_schemes: &["https"],
     form: Form::Url,
-    address: |prefix, text| http_url(prefix, "to", text),
+    address: |prefix, text| http_url(&format!("{prefix}.to"), text),
     check,
 };
 
@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     fn checked(to: &str, method: Method, lookup: Option<&str>) -> Result<(), String> {
-        let lookup = lookup.map(|text| http_url("forward.pay", "lookup", text)).transpose()?;
+        let lookup = lookup.map(|text| http_url("forward.pay.lookup", text)).transpose()?;
         places_of_key("forward.pay", &Url::parse(to).unwrap(), method, lookup.as_ref())
     }
 

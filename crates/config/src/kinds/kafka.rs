@@ -21,13 +21,8 @@ pub const TLS_SCHEME: &str = "kafka+tls";
 pub const PORT: u16 = 9092;
 
 fn broker(prefix: &str, text: &str) -> Result<Url, String> {
-    let url = super::server(prefix, text, RULES.example, |_| PORT)?;
-    if !super::is_bare(&url) {
-        return Err(format!(
-            "`{prefix}.to` is not a list of brokers: write kafka://a:9092,b:9092, and the topic into `{prefix}.topic`"
-        ));
-    }
-    Ok(url)
+    let why = format!("is not a list of brokers: write kafka://a:9092,b:9092, and the topic into `{prefix}.topic`");
+    super::bare_server(prefix, text, RULES.example, |_| PORT, &why)
 }
 
 fn topic(prefix: &str, topic: Option<&str>) -> Result<(), String> {

@@ -20,13 +20,8 @@ pub const PORT: u16 = 4222;
 
 /// Parses the NATS server's URL, and adds the default port if the URL has none.
 fn server(prefix: &str, text: &str) -> Result<Url, String> {
-    let url = super::server(prefix, text, RULES.example, |_| PORT)?;
-    if !super::is_bare(&url) {
-        return Err(format!(
-            "`{prefix}.to` is not a NATS server: write nats://host:4222, and the subject into `{prefix}.subject`"
-        ));
-    }
-    Ok(url)
+    let why = format!("is not a NATS server: write nats://host:4222, and the subject into `{prefix}.subject`");
+    super::bare_server(prefix, text, RULES.example, |_| PORT, &why)
 }
 
 fn subject(prefix: &str, subject: Option<&str>) -> Result<(), String> {

@@ -35,7 +35,7 @@ fn address(prefix: &str, text: &str) -> Result<Url, String> {
              `{prefix}.aws.secret_access_key`"
         ));
     }
-    let queue = http_url(prefix, "to", &queue)?;
+    let queue = http_url(&format!("{prefix}.to"), &queue)?;
     let path = queue.path().trim_end_matches('/');
     let name = path.rsplit('/').next().unwrap_or_default();
     let stem = name.strip_suffix(".fifo").unwrap_or(name);

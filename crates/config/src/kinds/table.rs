@@ -1,8 +1,8 @@
 //! Validates the settings of a `[[forward]]` that writes to a table.
 
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::Url;
 
+use crate::sections::database::url::escaped;
 use crate::{Form, ForwardDatabase, ForwardSettings, Rules};
 
 pub const RULES: Rules = Rules {
@@ -18,14 +18,13 @@ pub const RULES: Rules = Rules {
 
 /// The first server and the database, without the login and the parameters.
 fn address(prefix: &str, text: &str) -> Result<Url, String> {
-    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'-').remove(b'_');
     let target = ForwardDatabase::read(text, &[], &[]).map_err(|why| format!("`{prefix}.to` {why}"))?.target;
     let host = target.hosts.first().ok_or_else(|| format!("`{prefix}.to` names no host"))?;
     let name = match host.name.parse::<std::net::Ipv6Addr>() {
         Ok(address) => format!("[{address}]"),
-        Err(_) => utf8_percent_encode(&host.name, RESERVED).to_string(),
+        Err(_) => escaped(&host.name),
     };
-    Url::parse(&format!("postgres://{name}:{}/{}", host.port, utf8_percent_encode(&target.database, RESERVED)))
+    Url::parse(&format!("postgres://{name}:{}/{}", host.port, escaped(&target.database)))
         .map_err(|error| format!("`{prefix}.to` is not a URL ({error}): write postgres://host/database"))
 }
 

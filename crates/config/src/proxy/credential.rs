@@ -1,10 +1,10 @@
 //! Which parts of a proxied request say who its caller is.
 
 use http::HeaderName;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use super::ApiProxySettings;
-use crate::value::values;
+use crate::value::{shown, values};
 use hookgate_base::headers::is_sensitive;
 
 /// Parts of names that choose whom a request is made for, as `Stripe-Account` and `OpenAI-Organization` do, or that a
@@ -19,8 +19,8 @@ const OF_ACCOUNTS: [&str; 20] = [
 const HARMLESS: [&str; 3] = ["idempoten", "user-agent", "request-id"];
 
 /// An entry of `credentials`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "String")]
 pub enum Credential {
     /// The name is in lower case.
     Header(String),
@@ -28,7 +28,7 @@ pub enum Credential {
     Query(String),
 }
 
-values!(Credential => "string");
+values!(hidden Credential => "string");
 
 impl TryFrom<String> for Credential {
     type Error = String;
@@ -43,15 +43,11 @@ impl TryFrom<String> for Credential {
     }
 }
 
-impl From<Credential> for String {
-    fn from(credential: Credential) -> Self {
-        match credential {
-            Credential::Header(name) => format!("header:{name}"),
-            Credential::Cookie(name) => format!("cookie:{name}"),
-            Credential::Query(name) => format!("query:{name}"),
-        }
-    }
-}
+shown!(Credential, |it| match it {
+    Self::Header(name) => format!("header:{name}"),
+    Self::Cookie(name) => format!("cookie:{name}"),
+    Self::Query(name) => format!("query:{name}"),
+});
 
 /// The parts of a request that count as credentials: the listed ones, or else those whose names suggest it.
 #[derive(Debug, Clone, Copy)]

@@ -4,13 +4,13 @@
 //! missed its route would also miss its approval.
 
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
-use crate::value::values;
+use crate::value::{shown, values};
 
 /// A path such as `/orders/{id}/refunds` or `/admin/*`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "String")]
 pub struct PathPattern {
     text: String,
     segments: Vec<Segment>,
@@ -25,7 +25,8 @@ enum Segment {
     Named(String),
 }
 
-values!(PathPattern => "string");
+values!(hidden PathPattern => "string");
+shown!(PathPattern, |it| &it.text);
 
 impl TryFrom<String> for PathPattern {
     type Error = &'static str;
@@ -56,12 +57,6 @@ impl TryFrom<String> for PathPattern {
             segments.push(segment);
         }
         Ok(Self { is_open: fixed.is_some(), text, segments })
-    }
-}
-
-impl From<PathPattern> for String {
-    fn from(pattern: PathPattern) -> Self {
-        pattern.text
     }
 }
 

@@ -110,8 +110,8 @@ impl ApiProxySettings {
 }
 
 /// The method that a route matches.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "String")]
 pub struct RouteMethod(pub http::Method);
 
 impl TryFrom<String> for RouteMethod {
@@ -124,11 +124,8 @@ impl TryFrom<String> for RouteMethod {
     }
 }
 
-impl From<RouteMethod> for String {
-    fn from(method: RouteMethod) -> Self {
-        method.0.to_string()
-    }
-}
+values!(hidden RouteMethod => "word");
+shown!(RouteMethod, |it| it.0.as_str());
 
 /// An entry of a route's `key`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -159,4 +156,4 @@ impl From<KeyField> for String {
     }
 }
 
-values!(RouteMethod => "word", KeyField => "string");
+values!(KeyField => "string");

@@ -3,7 +3,7 @@
 use super::{RepairMethod, RepairRules, RepairSettings};
 use hookgate_base::jwt::Key;
 
-pub(super) const ALL: [RepairRules; 8] = [CHARGEBEE, GITHUB, GITLAB, PADDLE, PAYPAL, SQUARE, STRIPE, WORKOS];
+pub(crate) const ALL: [RepairRules; 8] = [CHARGEBEE, GITHUB, GITLAB, PADDLE, PAYPAL, SQUARE, STRIPE, WORKOS];
 
 pub const CHARGEBEE: RepairRules = RepairRules { provider: "chargebee", options: &["token", "site"], check: chargebee };
 
@@ -52,9 +52,7 @@ pub const GITLAB: RepairRules =
     RepairRules { provider: "gitlab", options: &["token", "project", "group"], check: gitlab };
 
 fn gitlab(repair: &RepairSettings) -> Result<String, String> {
-    if repair.token.is_none() {
-        return Err("`token` is not set: give an access token with the scope `api`".into());
-    }
+    repair.token.as_ref().ok_or("`token` is not set: give an access token with the scope `api`")?;
     if repair.method == RepairMethod::Fetch {
         return Err("`method` is \"fetch\", but GitLab's events can only be sent again: remove it".into());
     }
@@ -89,13 +87,9 @@ pub const PAYPAL: RepairRules =
     RepairRules { provider: "paypal", options: &["client_id", "client_secret"], check: paypal };
 
 fn paypal(repair: &RepairSettings) -> Result<String, String> {
-    for (option, is_set) in
-        [("client_id", repair.client_id.is_some()), ("client_secret", repair.client_secret.is_some())]
-    {
-        if !is_set {
-            return Err(format!("`{option}` is not set: give that of the PayPal app that has the webhook"));
-        }
-    }
+    let unset = |option| format!("`{option}` is not set: give that of the PayPal app that has the webhook");
+    repair.client_id.as_ref().ok_or_else(|| unset("client_id"))?;
+    repair.client_secret.as_ref().ok_or_else(|| unset("client_secret"))?;
     Ok("https://api-m.paypal.com".into())
 }
 

@@ -222,6 +222,10 @@ impl Parameters {
         }
     }
 
+    pub(super) fn refuse_if(&self, is_wrong: bool, name: &str, why: &str) -> Result<(), String> {
+        if is_wrong { Err(self.refusal(name, why)) } else { Ok(()) }
+    }
+
     /// An empty value is refused here: it may be what is left of `sslmode=$MODE`.
     pub(super) fn choice<T: Copy>(&self, name: &str, choices: &[(&str, T)]) -> Result<Option<T>, String> {
         let Some((value, _)) = self.values.get(name) else { return Ok(None) };

@@ -73,16 +73,13 @@ pub enum Pem {
 impl Protection {
     pub(super) fn of(parameters: &mut Parameters, env: &Environment<'_>) -> Result<Self, String> {
         let wishes = [("disable", Wish::Disable), ("prefer", Wish::Prefer), ("require", Wish::Require)];
-        if parameters.choice("gssencmode", &wishes)? == Some(Wish::Require) {
-            return Err(
-                parameters.refusal("gssencmode", "requires GSSAPI, and hookgate has none: use `sslmode=verify-full`")
-            );
-        }
+        let needs_gss = parameters.choice("gssencmode", &wishes)? == Some(Wish::Require);
+        let why = "requires GSSAPI, and hookgate has none: use `sslmode=verify-full`";
+        parameters.refuse_if(needs_gss, "gssencmode", why)?;
         let mode = mode(parameters)?;
         let is_direct = parameters.choice("sslnegotiation", &[("postgres", false), ("direct", true)])? == Some(true);
-        if is_direct && mode < SslMode::Require {
-            return Err(parameters.refusal("sslnegotiation", "needs `sslmode=require` or stricter"));
-        }
+        let is_too_weak = is_direct && mode < SslMode::Require;
+        parameters.refuse_if(is_too_weak, "sslnegotiation", "needs `sslmode=require` or stricter")?;
         let usual =
             |file: &str| in_home(env, ".postgresql").map(|folder| folder.join(file)).filter(|file| file.exists());
         let pem = |name, file| match parameters.get(name) {
@@ -169,11 +166,8 @@ fn minor_versions(parameters: &Parameters) -> Result<RangeInclusive<u8>, String>
     };
     let versions =
         version("ssl_min_protocol_version")?.unwrap_or(2).max(2)..=version("ssl_max_protocol_version")?.unwrap_or(3);
-    if versions.is_empty() {
-        return Err(
-            parameters.refusal("ssl_max_protocol_version", "must be at least TLSv1.2, and not below the minimum")
-        );
-    }
+    let why = "must be at least TLSv1.2, and not below the minimum";
+    parameters.refuse_if(versions.is_empty(), "ssl_max_protocol_version", why)?;
     Ok(versions)
 }
 

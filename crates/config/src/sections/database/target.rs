@@ -135,13 +135,11 @@ fn socket_in(folder: &str, port: u16) -> PathBuf {
 
 fn hosts(parameters: &Parameters) -> Result<Vec<Host>, String> {
     let (names, addresses, ports) = (parameters.list("host"), parameters.list("hostaddr"), parameters.list("port"));
-    if !names.is_empty() && !addresses.is_empty() && names.len() != addresses.len() {
-        return Err(parameters.refusal("hostaddr", "must have one address for each host"));
-    }
+    let is_uneven = !names.is_empty() && !addresses.is_empty() && names.len() != addresses.len();
+    parameters.refuse_if(is_uneven, "hostaddr", "must have one address for each host")?;
     let count = names.len().max(addresses.len()).max(1);
-    if ports.len() > 1 && ports.len() != count {
-        return Err(parameters.refusal("port", "must have one port for all hosts, or one for each"));
-    }
+    let why = "must have one port for all hosts, or one for each";
+    parameters.refuse_if(ports.len() > 1 && ports.len() != count, "port", why)?;
     let item =
         |list: &[&str], index: usize| list.get(index).filter(|item| !item.is_empty()).map(|item| (*item).to_owned());
     let host = |index| {
@@ -177,13 +175,10 @@ fn seeks_primary(parameters: &mut Parameters) -> Result<bool, String> {
 }
 
 fn refuse_other_protocols(parameters: &Parameters) -> Result<(), String> {
-    if parameters.get("replication").is_some_and(|value| !["0", "false", "off", "no"].contains(&value)) {
-        return Err(parameters.refusal("replication", "asks for a session that can't run hookgate's SQL: remove it"));
-    }
-    if parameters.get("min_protocol_version").is_some_and(|version| version != "3.0") {
-        return Err(
-            parameters.refusal("min_protocol_version", "is above 3.0, the version that hookgate speaks: remove it")
-        );
-    }
+    let replicates = parameters.get("replication").is_some_and(|value| !["0", "false", "off", "no"].contains(&value));
+    parameters.refuse_if(replicates, "replication", "asks for a session that can't run hookgate's SQL: remove it")?;
+    let is_newer = parameters.get("min_protocol_version").is_some_and(|version| version != "3.0");
+    let why = "is above 3.0, the version that hookgate speaks: remove it";
+    parameters.refuse_if(is_newer, "min_protocol_version", why)?;
     parameters.choice("max_protocol_version", &[("3.0", ()), ("3.2", ()), ("latest", ())]).map(drop)
 }

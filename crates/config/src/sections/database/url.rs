@@ -29,10 +29,7 @@ pub struct DatabaseUrl {
 
 impl DatabaseUrl {
     fn read(secret: Secret, env: &Environment<'_>) -> Result<Self, String> {
-        if let Some(fault) = fault(secret.expose(), None) {
-            return Err(fault.into());
-        }
-        let mut parameters = Parameters::of(&syntax::split(secret.expose())?)?;
+        let mut parameters = Parameters::of(&split(secret.expose())?)?;
         let shown = shown(&parameters);
         parameters.complete(env)?;
         let target = Some(Arc::new(Target::of(&mut parameters, env)?));
@@ -102,11 +99,8 @@ impl ForwardDatabase {
     /// Reads a connection string, as if the parameters `before` and `after` stood around its own. Of two values, the
     /// later counts. An error continues a sentence that begins with the option's name.
     pub(crate) fn read(text: &str, before: &[(&str, String)], after: &[(&str, String)]) -> Result<Self, String> {
-        if let Some(fault) = fault(text, None) {
-            return Err(fault.into());
-        }
         let owned = |(name, value): &(&str, String)| ((*name).to_owned(), value.clone());
-        let mut written = syntax::split(text)?;
+        let mut written = split(text)?;
         written.pairs = before.iter().map(owned).chain(written.pairs).chain(after.iter().map(owned)).collect();
         let mut parameters = Parameters::of(&written)?;
         parameters.complete(&user_files::bare)?;
@@ -115,10 +109,18 @@ impl ForwardDatabase {
     }
 }
 
+/// Splits a connection string, unless it was pasted with something around it.
+fn split(text: &str) -> Result<syntax::Written, String> {
+    fault(text, None).map_or_else(|| syntax::split(text), |fault| Err(fault.into()))
+}
+
+pub(crate) fn escaped(text: &str) -> String {
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'-').remove(b'_');
+    utf8_percent_encode(text, RESERVED).to_string()
+}
+
 /// The user, hosts and database as a URL. All other parameters are left out, since some are secrets.
 fn shown(parameters: &Parameters) -> String {
-    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'-').remove(b'_');
-    let escaped = |text: &str| utf8_percent_encode(text, RESERVED).to_string();
     let part = |name| escaped(parameters.get(name).unwrap_or_default());
     let login = match (parameters.get("user"), parameters.get("password")) {
         (None, None) => String::new(),
