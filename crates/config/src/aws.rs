@@ -17,7 +17,7 @@ use super::value::{checked, shown};
 use super::{ForwardTls, Invalid, Secret, has_credentials, read_utf8, trusting};
 pub use chain::{Authorization, Credentials, Keys, Role};
 pub use profile::Profile;
-pub(crate) use variables::Variables;
+pub use variables::Variables;
 
 /// What a service's section of the configuration sets.
 #[derive(Default)]

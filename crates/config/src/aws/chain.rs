@@ -64,6 +64,8 @@ pub enum Credentials {
     /// <https://docs.aws.amazon.com/sdkref/latest/guide/feature-sso-credentials.html>. The URLs replace Amazon's.
     Sso {
         profile: Profile,
+        /// The profile's settings for SSO, as a configuration file that has nothing else.
+        settings: String,
         home: PathBuf,
         portal: Option<Url>,
         oidc: Option<Url>,
@@ -233,13 +235,18 @@ impl Credentials {
     }
 
     fn sso(profile: &Profile, around: &Surroundings<'_>) -> Result<Self, String> {
-        if let Some(missing) = ["sso_account_id", "sso_role_name"].into_iter().find(|it| profile.get(it).is_none()) {
-            return Err(format!("{profile} uses SSO and has no `{missing}`: run `aws configure sso`"));
-        }
+        let line = |name: &str| match profile.get(name) {
+            Some(value) => Ok(format!("{name} = {value}\n")),
+            None => Err(format!("{profile} uses SSO and has no `{name}`: run `aws configure sso`")),
+        };
+        let mut settings = format!("[default]\n{}{}", line("sso_account_id")?, line("sso_role_name")?);
+        settings.extend(profile.get("sso_session").map(|name| format!("sso_session = {name}\n[sso-session {name}]\n")));
+        settings.extend([line("sso_start_url")?, line("sso_region")?]);
         let home = around.variables.get("HOME")?;
         Ok(Self::Sso {
             home: home.ok_or_else(|| format!("{profile} uses SSO, whose login is in HOME: set that variable"))?.into(),
             profile: profile.clone(),
+            settings,
             portal: around.endpoint("sso")?,
             oidc: around.endpoint("sso_oidc")?,
         })

@@ -14,10 +14,10 @@ type Section = BTreeMap<String, SecretString>;
 /// A profile's settings from both files. A setting that is nested under `s3` is named like `s3.endpoint_url`.
 #[derive(Debug, Clone)]
 pub struct Profile {
-    pub name: String,
+    pub(super) name: String,
     /// Whether a variable names the profile.
     pub(super) is_chosen: bool,
-    pub config: Option<PathBuf>,
+    config: Option<PathBuf>,
     credentials: Option<PathBuf>,
     settings: Section,
 }
@@ -80,8 +80,10 @@ impl Profile {
                 first.extend(second);
                 first
             })?;
-        let services = settings.get("services").map(|name| format!("services {}", name.expose_secret()));
-        settings.extend(services.and_then(|header| config.remove(&header)).unwrap_or_default());
+        for (setting, kind) in [("services", "services"), ("sso_session", "sso-session")] {
+            let header = settings.get(setting).map(|name| format!("{kind} {}", name.expose_secret()));
+            settings.extend(header.and_then(|header| config.remove(&header)).unwrap_or_default());
+        }
         Some(settings)
     }
 }
@@ -116,7 +118,7 @@ fn sections(path: Option<&Path>) -> BTreeMap<String, Section> {
     for whole in text.trim_start_matches('\u{feff}').lines() {
         let line = without_comment(whole).trim();
         if let Some((inside, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
-            header = inside.replace('"', "").split_whitespace().collect::<Vec<_>>().join(" ");
+            header = inside.replace(['"', '\''], "").split_whitespace().collect::<Vec<_>>().join(" ");
             sections.entry(header.clone()).or_default();
             parent = None;
         } else if let Some((key, value)) = line.split_once('=') {

@@ -77,6 +77,14 @@ pub(super) fn refuse_forbidden<'u>(
 pub(super) fn reachable(table: &str, to: &[Url], proxy: &Option<Url>, config: &Settings, found: &mut Findings) {
     refuse_forbidden(&format!("{table}.to"), to, config, found);
     refuse_forbidden(&format!("{table}.proxy"), proxy, config, found);
+    let is_proxied =
+        |url: &Url| proxy.is_some() || url.host_str().and_then(|it| config.outbound.proxy_for(it)).is_some();
+    if to.iter().any(|url| url.scheme() == "http" && is_proxied(url)) {
+        found.warning(format!(
+            "`{table}.to` has no TLS and is called through a proxy, whose own answers, such as 403 or 413, then count as \
+             the server's, and which may replace `Host`: begin it with https://, or call it without the proxy"
+        ));
+    }
     if config.outbound.allow.is_empty() && to.iter().filter_map(Url::host_str).any(is_usually_private) {
         found.note(format!(
             "`{table}.to` has a host name that is not reserved for private use, so it may resolve only to public \

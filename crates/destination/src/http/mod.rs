@@ -29,7 +29,6 @@ use hookgate_config::kinds;
 use hookgate_config::{self as config, ForwardSettings, Permanent};
 use hookgate_net::dialer::Dialer;
 use hookgate_net::failure::{BoxError, Failure, left};
-use hookgate_net::http::echoed_secrets::MaskedSecrets;
 pub(super) use hookgate_net::http::endpoint::Endpoint;
 pub(crate) use hookgate_net::http::endpoint::Wording;
 use hookgate_net::http::response::Excerpt;
@@ -88,6 +87,8 @@ impl Destination for Http {
             if let Ok(value) = HeaderValue::from_str(key) {
                 headers.insert("idempotency-key", value);
             }
+            // A cache in between must not answer with an earlier 404.
+            headers.insert(http::header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
             let response = self.request(Method::GET, url, &mut headers, Bytes::new(), deadline).await?;
             if response.status() == StatusCode::NOT_FOUND {
                 return Ok(None);
@@ -108,7 +109,9 @@ impl Http {
         deadline: Instant,
     ) -> Result<Response<Incoming>, Failure> {
         self.credentials.add(&method, &mut url, headers, &body, deadline).await?;
-        self.endpoint.request(method, &url, headers.clone(), body, || MaskedSecrets::of(&self.forward, headers)).await
+        self.endpoint
+            .request(method, &url, headers.clone(), body, || self.endpoint.secrets(&self.forward, headers))
+            .await
     }
 
     /// Decides the outcome by the response's status. The body of an error response is just quoted, without the secrets
@@ -124,7 +127,7 @@ impl Http {
         let limit = left(deadline) / 2;
         if !status.is_success() {
             let (head, body) = response.into_parts();
-            let excerpt = excerpt(body, EXPLAIN.min(limit)).await.without(&MaskedSecrets::of(&self.forward, sent));
+            let excerpt = excerpt(body, EXPLAIN.min(limit)).await.without(&self.endpoint.secrets(&self.forward, sent));
             let advice = self.credentials.refused(status, &excerpt.text(), sent);
             let permanent = if advice.is_some() { &Permanent::default() } else { &self.forward.permanent };
             let mut refusal = hookgate_net::http::response::refusal(

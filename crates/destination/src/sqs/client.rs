@@ -18,7 +18,6 @@ use hookgate_config::{ForwardSettings, Permanent};
 use hookgate_net::dialer::Dialer;
 use hookgate_net::failure::{BoxError, Failure};
 use hookgate_net::http::endpoint::{Endpoint, Wording, quoted, short_body};
-use hookgate_net::masking::MaskedSecrets;
 
 const WORDING: Wording = Wording { secure: "sqs://", plain: "sqs+http://", ..Wording::DESTINATION };
 
@@ -52,7 +51,7 @@ impl Destination for Sqs {
                 (USER_AGENT, HeaderValue::from_static(concat!("hookgate/", env!("CARGO_PKG_VERSION")))),
             ]);
             self.credentials.add(&Method::POST, &mut url, &mut headers, &body, message.deadline).await?;
-            let secrets = || MaskedSecrets::of(&self.forward, &headers);
+            let secrets = || self.endpoint.secrets(&self.forward, &headers);
             let response = self.endpoint.request(Method::POST, &url, headers.clone(), body, secrets).await?;
             let status = response.status();
             let answered = short_body(response.into_body()).await;

@@ -1,25 +1,20 @@
-//! Gives `reqsign` what it needs of the world: our HTTP client, files, programs and `ring`. It sees no variable of the
+//! Gives `reqsign` what it needs of the world: our HTTP client, files and `ring`. It sees no variable of the
 //! process.
 
-use std::process::Stdio;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Request, Response};
 use reqsign_core::crypto::CryptoProvider;
-use reqsign_core::{CommandExecute, CommandOutput, Context, Error, FileRead, HttpSend, Result};
+use reqsign_core::{Context, Error, FileRead, HttpSend, Result};
 use reqwest::Url;
 use ring::{digest, hmac};
-use secrecy::{ExposeSecret, SecretString};
 
-use super::transport::{Failure, Transport, printable};
+use super::transport::{Failure, Transport};
 use crate::dialer::Dialer;
 use hookgate_base::lock::locked;
 use hookgate_config::ForwardTls;
-
-/// How long a `credential_process` may run. Some wait for a person.
-const PROCESS_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Sends the requests of one renewal.
 #[derive(Debug, Clone)]
@@ -39,7 +34,7 @@ impl Http {
     }
 
     pub(super) fn context(&self) -> Context {
-        Context::new().with_http_send(self.clone()).with_file_read(Files).with_crypto(Ring)
+        Context::new().with_http_send(self.clone()).with_file_read(Files(None)).with_crypto(Ring)
     }
 
     /// Why a request has failed, if one has.
@@ -66,34 +61,20 @@ fn unexpected(error: impl std::error::Error + Send + Sync + 'static) -> Error {
     Error::unexpected(error.to_string()).with_source(error)
 }
 
+/// The name under which the library finds the text in [`Files`].
+pub(super) const SSO_CONFIG: &str = "the SSO settings";
+
+/// Reads files. The library's own reading of AWS's configuration differs from ours, so it gets this text instead.
 #[derive(Debug)]
-struct Files;
+pub(super) struct Files(pub(super) Option<String>);
 
 impl FileRead for Files {
     async fn file_read(&self, path: &str) -> Result<Vec<u8>> {
+        if let Some(text) = self.0.as_ref().filter(|_| path == SSO_CONFIG) {
+            return Ok(text.clone().into());
+        }
         let unreadable = |error| Error::unexpected(format!("{path} cannot be read")).with_source(error);
         tokio::fs::read(path).await.map_err(unreadable)
-    }
-}
-
-/// Runs a `credential_process`, and adds these variables to its environment.
-#[derive(Debug)]
-pub(super) struct Programs(pub(super) Vec<(&'static str, SecretString)>);
-
-impl CommandExecute for Programs {
-    async fn command_execute(&self, program: &str, args: &[&str]) -> Result<CommandOutput> {
-        let mut command = tokio::process::Command::new(program);
-        command.args(args).envs(self.0.iter().map(|(name, value)| (name, value.expose_secret())));
-        let running = command.stdin(Stdio::null()).kill_on_drop(true).output();
-        let output = (tokio::time::timeout(PROCESS_TIMEOUT, running).await)
-            .map_err(|_| Error::unexpected(format!("{program} did not end within a minute")))?
-            .map_err(|error| Error::unexpected(format!("{program} can't be started")).with_source(error))?;
-        // The library's message could quote a secret.
-        if output.status.success() && !output.stdout.trim_ascii_start().starts_with(b"{") {
-            return Err(Error::unexpected(format!("{program} printed no JSON object")));
-        }
-        let stderr = printable(&String::from_utf8_lossy(&output.stderr).trim().replace('\n', " ")).into();
-        Ok(CommandOutput { status: output.status.code().unwrap_or(-1), stdout: output.stdout, stderr })
     }
 }
 

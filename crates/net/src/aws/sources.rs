@@ -1,6 +1,8 @@
 //! Asks one source for credentials. `reqsign` speaks the protocols. Its own chain is not used, because that goes on to
 //! the next identity when a source fails, and can't tell `check` which source it will take.
 
+use std::process::Stdio;
+use std::sync::Mutex;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
@@ -9,7 +11,7 @@ use object_store::aws::AwsCredential;
 use object_store::client::HttpRequestBody;
 use reqsign_aws_v4::{
     AssumeRoleCredentialProvider, AssumeRoleWithWebIdentityCredentialProvider, Credential, IMDSv2CredentialProvider,
-    ProcessCredentialProvider, RequestSigner, SSOCredentialProvider, StaticCredentialProvider,
+    RequestSigner, SSOCredentialProvider, StaticCredentialProvider,
 };
 use reqsign_core::{ProvideCredential, Signer, StaticEnv};
 use reqwest::Url;
@@ -17,18 +19,23 @@ use secrecy::ExposeSecret;
 use serde::Deserialize;
 
 use super::credentials::{NoCredentials, RENEW_AFTER};
-use super::library::{Http, Programs};
+use super::library::{Files, Http, SSO_CONFIG};
+use super::transport::printable;
 use super::{Failure, Transport};
 use crate::dialer::Dialer;
 use crate::failure::{BoxError, cause};
 use crate::http::caller::request;
 use hookgate_base::error::with_causes;
-use hookgate_config::aws::{Access, Authorization, Credentials, Keys};
+use hookgate_base::lock::locked;
+use hookgate_config::aws::{Access, Authorization, Credentials, Keys, Variables};
 
 /// The time limit for a request to a service that hands out credentials.
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// The same for an instance's metadata service. It is near, or not there at all.
 const INSTANCE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How long a `credential_process` may run. Some wait for a person.
+const PROCESS_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Credentials, and when they expire.
 type Expiring = (AwsCredential, DateTime<Utc>);
@@ -38,7 +45,7 @@ pub(super) struct Asker {
     pub(super) access: Access,
     pub(super) dialer: Dialer,
     /// It and its clones remember a login that they have refreshed.
-    pub(super) sso: SSOCredentialProvider,
+    pub(super) sso: Mutex<SSOCredentialProvider>,
 }
 
 impl Asker {
@@ -90,20 +97,21 @@ impl Asker {
                 }
                 provider.provide_credential(&http.context()).await
             }
-            Credentials::Sso { profile, home, portal, oidc } => {
+            Credentials::Sso { settings, home, portal, oidc, .. } => {
                 http.refresh_at = oidc.as_ref().map(|oidc| below(oidc, "/token"));
-                let mut provider = self.sso.clone().with_profile(&profile.name);
+                let mut provider = locked(&self.sso).clone();
                 if let Some(portal) = portal {
                     provider = provider.with_endpoint(below(portal, "/federation/credentials"));
                 }
-                let file = profile.config.iter().map(|path| ("AWS_CONFIG_FILE".to_owned(), path.display().to_string()));
-                let env = StaticEnv { home_dir: Some(home.clone()), envs: file.collect() };
-                provider.provide_credential(&http.context().with_env(env)).await
+                let envs = [("AWS_CONFIG_FILE".to_owned(), SSO_CONFIG.to_owned())].into();
+                let context = http.context().with_env(StaticEnv { home_dir: Some(home.clone()), envs });
+                let provided =
+                    provider.provide_credential(&context.with_file_read(Files(Some(settings.clone())))).await;
+                // It would keep a withdrawn login until that expires, and so miss a new one.
+                provided.inspect_err(|_| *locked(&self.sso) = SSOCredentialProvider::new())
             }
             Credentials::Process { command, variables, .. } => {
-                let programs = Programs(variables.each().map(|(name, value)| (name, value.into())).collect());
-                let provider = ProcessCredentialProvider::new().with_command(command.expose_secret());
-                provider.provide_credential(&http.context().with_command_execute(programs)).await
+                return ask_program(command.expose_secret(), variables).await;
             }
         };
         let provided =
@@ -160,20 +168,52 @@ fn handed_out(id: &str, secret: &str, token: Option<&str>, until: Option<DateTim
     Ok(lasting(&Keys::of(parts)?.ok_or(NONE)?, until))
 }
 
+/// What a container's agent answers, or a program prints.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Answer {
+    access_key_id: String,
+    secret_access_key: String,
+    #[serde(alias = "SessionToken")]
+    token: Option<String>,
+    expiration: Option<DateTime<Utc>>,
+}
+
+impl Answer {
+    /// Drops serde's message, which could quote a secret.
+    fn read(json: &[u8]) -> Option<Result<Expiring, BoxError>> {
+        let answer: Self = serde_json::from_slice(json).ok()?;
+        Some(handed_out(&answer.access_key_id, &answer.secret_access_key, answer.token.as_deref(), answer.expiration))
+    }
+}
+
+/// `reqsign` knows no single quotes, which AWS's own command line does, and takes an expiry that it can't read for none:
+/// <https://github.com/boto/botocore/blob/develop/botocore/compat.py>, `compat_shell_split`.
+async fn ask_program(command: &str, variables: &Variables) -> Result<Expiring, BoxError> {
+    let words = shlex::split(command).unwrap_or_default();
+    let (program, arguments) = words.split_first().ok_or("it has a quote that is not closed")?;
+    let mut command = tokio::process::Command::new(program);
+    let running = command.args(arguments).envs(variables.each()).stdin(Stdio::null()).kill_on_drop(true).output();
+    let output = (tokio::time::timeout(PROCESS_TIMEOUT, running).await)
+        .map_err(|_| format!("{program} did not end within a minute"))?
+        .map_err(|error| format!("{program} can't be started: {error}"))?;
+    if !output.status.success() {
+        let said = printable(&String::from_utf8_lossy(&output.stderr).trim().replace('\n', " "));
+        return Err(format!("{program} failed with status {}: {said}", output.status.code().unwrap_or(-1)).into());
+    }
+    Answer::read(&output.stdout).ok_or_else(|| {
+        format!(
+            "{program} printed no JSON object with AccessKeyId and SecretAccessKey, or an Expiration without a zone"
+        )
+    })?
+}
+
 /// `reqsign` refuses an agent's answer without a token or an expiry.
 async fn ask_agent(
     transport: &Transport,
     url: &Url,
     authorization: Option<&Authorization>,
 ) -> Result<Expiring, BoxError> {
-    #[derive(Deserialize)]
-    #[serde(rename_all = "PascalCase")]
-    struct Answer {
-        access_key_id: String,
-        secret_access_key: String,
-        token: Option<String>,
-        expiration: Option<DateTime<Utc>>,
-    }
     let mut request = request(Method::GET, url);
     if let Some(authorization) = authorization {
         let text = match authorization {
@@ -185,7 +225,5 @@ async fn ask_agent(
     }
     let request = request.body(HttpRequestBody::empty())?;
     let response = transport.send(&request).await?;
-    // serde's message could quote a secret.
-    let answer: Answer = serde_json::from_slice(response.body()).map_err(|_| NONE)?;
-    handed_out(&answer.access_key_id, &answer.secret_access_key, answer.token.as_deref(), answer.expiration)
+    Answer::read(response.body()).ok_or(NONE)?
 }

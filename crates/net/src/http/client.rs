@@ -33,16 +33,18 @@ pub(super) struct Client {
     pool: Pool,
     /// The proxy that is in use: the connection's own, or that of `[outbound]`.
     pub(super) proxy: Option<Url>,
+    /// Whether the proxy reads each request and may answer it itself, as it does without a tunnel.
+    pub(super) is_relayed: bool,
     /// Proxy credentials to add to each plain HTTP request. For HTTPS, the connector sends the credentials when it
     /// opens the tunnel.
-    proxy_auth: Option<HeaderValue>,
+    pub(super) proxy_auth: Option<HeaderValue>,
 }
 
 impl Client {
     /// Builds a client for the destination `to`. The client has no request timeout, so the caller must enforce one.
     pub(super) fn new(to: &Uri, connection: &Connection, idle: Duration, dialer: &Dialer) -> Result<Self, BoxError> {
         let outbound = dialer.outbound.as_deref();
-        let via = match (&connection.proxy, outbound.and_then(|it| it.proxy_for(to.host()?))) {
+        let mut via = match (&connection.proxy, outbound.and_then(|it| it.proxy_for(to.host()?))) {
             (Some(own), _) => Some(Via::new(own, connection.proxy_auth.as_ref(), connection.tls.as_ref(), dialer)?),
             (None, Some(shared)) => {
                 let login = outbound.and_then(|it| it.proxy_auth.as_ref());
@@ -65,7 +67,10 @@ impl Client {
             };
             tls.alpn_protocols = spoken.iter().map(|protocol| protocol.to_vec()).collect();
         }
-        let proxy_auth = via.as_ref().filter(|_| !is_secure).and_then(|via| via.auth.clone());
+        // A proxy speaks HTTP/1.1, so HTTP/2 needs a tunnel as TLS does.
+        via.iter_mut().for_each(|via| via.tunnels = is_secure || connection.http2 == Http2::PriorKnowledge);
+        let is_relayed = via.as_ref().is_some_and(|via| !via.tunnels);
+        let proxy_auth = via.as_ref().filter(|_| is_relayed).and_then(|via| via.auth.clone());
         let proxy = via.as_ref().map(|via| via.url.clone());
         let connector = Connector::new(resolver.clone(), tls, via, connection.connect_timeout);
         let mut builder = legacy::Client::builder(TokioExecutor::new());
@@ -74,7 +79,7 @@ impl Client {
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(idle)
             .http2_only(connection.http2 == Http2::PriorKnowledge);
-        Ok(Self { pool: Pool::new(to.clone(), builder, connector, &resolver), proxy, proxy_auth })
+        Ok(Self { pool: Pool::new(to.clone(), builder, connector, &resolver), proxy, is_relayed, proxy_auth })
     }
 
     /// Sends one request. hyper retries on another connection only if no byte of the request has been written yet.

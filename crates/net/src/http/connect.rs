@@ -38,6 +38,8 @@ type Io = TokioIo<Box<dyn Stream>>;
 pub(super) struct Via {
     pub(super) url: Url,
     proxy: Uri,
+    /// Whether connections are tunnels, opened with `CONNECT`.
+    pub(super) tunnels: bool,
     pub(super) auth: Option<HeaderValue>,
     /// For a proxy that uses TLS. It has no ALPN, because the configured protocols apply only to the destination.
     tls: Option<Arc<ClientConfig>>,
@@ -53,6 +55,7 @@ impl Via {
         Ok(Self {
             url: url.clone(),
             proxy: url.as_str().parse()?,
+            tunnels: true,
             auth: auth.map(|auth| auth.value.clone()),
             tls: (url.scheme() == "https").then(|| dialer.tls(tls)).transpose()?.map(Arc::new),
         })
@@ -112,7 +115,7 @@ impl Connector {
             let tcp = self.reach(&to).await?;
             return if secure { self.secure(tcp, &to).await } else { Ok(Wire::new(tcp, Speaks::Http1)) };
         };
-        if !secure {
+        if !via.tunnels {
             return Ok(Wire::new(self.reach_proxy(via.proxy).await?.into_inner(), Speaks::Http1ToProxy));
         }
         let reach = self.clone();
@@ -121,8 +124,8 @@ impl Connector {
         if let Some(auth) = via.auth {
             tunnel = tunnel.with_auth(auth);
         }
-        let through = tunnel.call(to.clone()).await?;
-        self.secure(through.into_inner(), &to).await
+        let through = tunnel.call(to.clone()).await?.into_inner();
+        if secure { self.secure(through, &to).await } else { Ok(Wire::new(through, Speaks::Http1)) }
     }
 
     async fn reach(&self, to: &Uri) -> Result<Box<dyn Stream>, BoxError> {

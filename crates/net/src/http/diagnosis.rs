@@ -114,6 +114,8 @@ fn advice(error: &legacy::Error, chain: &[&DynError], host: &str, heard: &[u8], 
         )
     } else if says("dns error") {
         format!("the name of {host} could not be resolved: is `{url}` right, and does DNS answer here?")
+    } else if is_io(io::ErrorKind::ConnectionRefused) && endpoint.client.proxy.is_some() {
+        format!("{host} could not be reached: is the proxy running, and is the port in `proxy` right?")
     } else if is_io(io::ErrorKind::ConnectionRefused) {
         format!("nothing listens at {host}: is the destination running, and is the port in `{url}` right?")
     } else {

@@ -16,7 +16,7 @@ const LONG: usize = 16;
 
 impl MaskedSecrets {
     /// Collects the secrets in a request's URL, its configured headers, and the headers that were actually sent.
-    pub fn of(forward: &ForwardSettings, sent: &HeaderMap) -> Self {
+    pub(super) fn of(forward: &ForwardSettings, sent: &HeaderMap) -> Self {
         let is_signature = |name: &str| matches!(&forward.signing, Signing::Provider { provider, .. } if provider.vouches_in_header(name));
         let configured = forward.headers.iter().chain(&forward.auth).map(|header| &header.value);
         let sent = sent.iter().filter(|(name, _)| is_sensitive(name.as_str()) || is_signature(name.as_str()));

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
-use http::{HeaderMap, Method, Request, Response};
+use http::header::PROXY_AUTHORIZATION;
+use http::{HeaderMap, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use reqwest::Url;
@@ -16,7 +17,7 @@ use super::response::{Excerpt, LONGEST_READ};
 use super::service::NoAnswer;
 use crate::dialer::Dialer;
 use crate::failure::{BoxError, Failure};
-use hookgate_config::Connection;
+use hookgate_config::{Connection, ForwardSettings};
 
 /// The words in which errors about an endpoint differ.
 pub struct Wording {
@@ -88,19 +89,37 @@ impl Endpoint {
         secrets: impl FnOnce() -> MaskedSecrets,
     ) -> Result<Response<Incoming>, Failure> {
         let uri = url.parse().map_err(|_| invalid_url())?;
-        self.client.request(method, uri, headers, body).await.map_err(|error| {
+        let response = self.client.request(method, uri, headers, body).await.map_err(|error| {
             let why = diagnosis::attempt_error(&error, self, &secrets());
             if error.is_connect() { Failure::Unreachable(why) } else { Failure::Unanswered(why) }
-        })
+        })?;
+        self.past_proxy(response).map_err(Failure::Unreachable)
     }
 
     /// Sends a request as it is. An error quotes nothing of what the server sent.
     pub(super) async fn pass(&self, request: Request<Body>) -> Result<Response<Incoming>, NoAnswer> {
-        self.client.pass(request).await.map_err(|error| {
+        let response = self.client.pass(request).await.map_err(|error| {
             let mut why = diagnosis::attempt_error(&error, self, &MaskedSecrets::escaped_too(Vec::new()));
             why.truncate(why.find(diagnosis::QUOTE).unwrap_or(why.len()));
             NoAnswer { why, was_sent: !error.is_connect() }
-        })
+        })?;
+        self.past_proxy(response).map_err(|why| NoAnswer { why, was_sent: false })
+    }
+
+    /// Only a proxy answers 407, and it has then passed nothing on: <https://www.rfc-editor.org/rfc/rfc9110#section-15.5.8>.
+    fn past_proxy(&self, response: Response<Incoming>) -> Result<Response<Incoming>, String> {
+        if self.client.is_relayed && response.status() == StatusCode::PROXY_AUTHENTICATION_REQUIRED {
+            let through = diagnosis::through(self.client.proxy.as_ref());
+            return Err(format!("not sent{through}: the proxy answered 407, so check `proxy_auth`"));
+        }
+        Ok(response)
+    }
+
+    /// The secrets of a forward's request with the headers `sent`. A proxy's error page may repeat its login too.
+    pub fn secrets(&self, forward: &ForwardSettings, sent: &HeaderMap) -> MaskedSecrets {
+        let mut sent = sent.clone();
+        sent.extend(self.client.proxy_auth.clone().map(|login| (PROXY_AUTHORIZATION, login)));
+        MaskedSecrets::of(forward, &sent)
     }
 }
 

@@ -1,7 +1,12 @@
 //! Tests forwarding through a configured HTTP proxy.
 
+use std::time::Duration;
+
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use hookgate_testkit::tunnel::Tunnel;
+use http::request::Parts;
+use http::{Method, StatusCode, Version};
 
 use super::forward;
 use super::wire::{Does, Wire};
@@ -49,5 +54,48 @@ async fn a_secure_destination_is_reached_through_a_tunnel_that_shows_the_proxy_n
     let error = super::first_error(&pool).await.expect("an error");
     let host = format!("nowhere.invalid:443 (through the proxy {})", proxy.addr);
     assert!(error.contains(&format!("{host} could not be reached")) && !error.contains("s3cret"), "{error}");
+    gateway.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_proxys_demand_for_a_login_is_not_the_destinations_refusal_and_its_page_shows_no_password() {
+    let (database, pool) = database_with_effects().await;
+    let proxy = Wire::doing(&[
+        Does::AnswerAndClose("HTTP/1.1 407 Who\r\nconnection: close\r\ncontent-length: 0\r\n\r\n"),
+        Does::AnswerAndClose("HTTP/1.1 403 No\r\ncontent-length: 22\r\n\r\nBasic Z2F0ZTpzZXNhbWU="),
+    ])
+    .await;
+    let options = format!("proxy = 'http://{}'\n{SAID}\npermanent = '4xx'", proxy.addr);
+    let gateway = start(&database, &forward("http://nowhere.invalid/hooks", &options), vec![]).await;
+    Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+    eventually("both attempts", 2, async || attempts(&pool).await.len()).await;
+    let errors = sqlx::query_scalar("select error from hookgate.attempts order by attempt").fetch_all(&pool);
+    let errors: Vec<String> = errors.await.unwrap();
+    assert!(errors[0].contains("not sent") && errors[0].contains("`proxy_auth`"), "{errors:?}");
+    assert!(errors[1].contains("403") && errors[1].contains("***") && !errors[1].contains("Z2F0"), "{errors:?}");
+    gateway.shutdown().await;
+}
+
+#[tokio::test]
+async fn http2_without_tls_goes_through_a_tunnel_and_a_lookup_passes_every_cache() {
+    let (database, _) = database_with_effects().await;
+    let (seen, mut requests) = tokio::sync::mpsc::unbounded_channel();
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let proxy = Tunnel::start(&[("nowhere.invalid:8080", listener.local_addr().unwrap())]).await;
+    let answer = async move |head: Parts| {
+        let status = if head.method == Method::GET { StatusCode::OK } else { StatusCode::INTERNAL_SERVER_ERROR };
+        seen.send(head).unwrap();
+        status
+    };
+    tokio::spawn(axum::serve(listener, axum::Router::new().fallback(answer)).into_future());
+    let options = format!(
+        "proxy = 'http://{}'\n{SAID}\nhttp2 = 'prior-knowledge'\nlookup = 'http://nowhere.invalid:8080/{{key}}'",
+        proxy.addr
+    );
+    let gateway = start(&database, &forward("http://nowhere.invalid:8080/hooks", &options), vec![]).await;
+    Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+    let mut next = async || tokio::time::timeout(Duration::from_secs(60), requests.recv()).await.unwrap().unwrap();
+    assert_eq!(next().await.version, Version::HTTP_2);
+    assert_eq!(next().await.headers["cache-control"], "no-cache");
     gateway.shutdown().await;
 }

@@ -130,7 +130,7 @@ async fn a_role_is_assumed_with_its_source_profile_which_may_be_a_role() {
 #[tokio::test]
 async fn an_sso_login_is_exchanged_and_refreshed_and_a_lost_one_is_named() {
     let world = World::with(&format!(
-        "[profile dev]\nsso_session = company\nsso_account_id = 111122223333\nsso_role_name = dev\n\
+        "[profile \"dev\"]\nsso_session = company # ours\nsso_account_id = 111122223333\nsso_role_name = dev\n\
          [sso-session company]\nsso_start_url = https://company.invalid/start\nsso_region = eu-west-1\n\
          [profile above]\nrole_arn = {ROLE}/one\nsource_profile = dev\n"
     ))
@@ -145,14 +145,18 @@ async fn an_sso_login_is_exchanged_and_refreshed_and_a_lost_one_is_named() {
     world.log_in("old", "2020-01-01T00:00:00Z", "stale");
     assert_fault(&world.open("dev"), "400 Bad Request: run `aws sso login`").await;
     world.log_in("withdrawn", "2100-01-01T00:00:00Z", "stale");
-    assert_fault(&world.open("dev"), "the SSO login of the AWS profile \"dev\" gave no credentials: 401").await;
+    let bucket = world.open("dev");
+    assert_fault(&bucket, "the SSO login of the AWS profile \"dev\" gave no credentials: 401").await;
+    world.log_in("valid", "2100-01-01T00:00:00Z", "stale");
+    assert_eq!(signer(&world.s3, &bucket).await, "test-key-dev t-sso");
 }
 
 #[tokio::test]
 async fn a_credential_process_runs_once_for_all_requests_and_its_failure_is_named() {
     let world = World::with(
         "[profile tool]\ncredential_process = /bin/sh \"HOME/a tool\"\n\
-         [profile locked]\ncredential_process = /bin/sh -c \"echo the vault is locked >&2 && exit 3\"\n\
+         [profile locked]\ncredential_process = /bin/sh -c 'echo the vault is locked >&2 && exit 3'\n\
+         [profile zoneless]\ncredential_process = /bin/cat HOME/zoneless\n\
          [profile chatty]\ncredential_process = /bin/echo hunter2\n\
          [profile missing]\ncredential_process = HOME/missing\n",
     )
@@ -167,5 +171,7 @@ async fn a_credential_process_runs_once_for_all_requests_and_its_failure_is_name
 
     assert_fault(&world.open("locked"), "status 3: the vault is locked").await;
     assert_fault(&world.open("chatty"), "gave no credentials: /bin/echo printed no JSON object").await;
+    world.write("zoneless", r#"{"AccessKeyId": "a", "SecretAccessKey": "s", "Expiration": "2020-01-01T00:00:00"}"#);
+    assert_fault(&world.open("zoneless"), "an Expiration without a zone").await;
     assert_fault(&world.open("missing"), "missing can't be started: No such file").await;
 }
