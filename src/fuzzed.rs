@@ -8,22 +8,21 @@ use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use chrono::DateTime;
-use hookgate_providers::{
-    ALL, Coding, Headers, Provider, Request, Secret, SignedForm, Unsigned, Verdict, Verified, find, sign, verify,
-};
-use serde_json::{Value, json};
-use sqlx::types::Json;
-use uuid::Uuid;
-
 use hookgate_base::headers;
 use hookgate_deliver as deliver;
 use hookgate_deliver::handler::{Context, FromDelivery, Handler, Raw, on};
+use hookgate_providers::{
+    ALL, Coding, Headers, Provider, Request, Secret, SignedForm, Unsigned, Verdict, Verified, find, sign, verify,
+};
 use hookgate_receive::arrival::{Arrival, RawRequest, Verification};
 use hookgate_store::registry::RoutingTable;
 use hookgate_store::sql::deliveries::Stored;
 use hookgate_store::sql::jobs::Job;
 use hookgate_store::sql::record::{NewJob, NewRows};
 use hookgate_store::sql::registry::{Snapshot, SubscriptionRow};
+use serde_json::{Value, json};
+use sqlx::types::Json;
+use uuid::Uuid;
 
 const NOW: i64 = 1_764_500_000;
 /// A secret whose format is valid for every signature scheme.

@@ -9,9 +9,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sqlx::PgPool;
-
-use crate::Error;
 use hookgate_base::outbound::Names;
 use hookgate_base::sealing::DataKeys;
 use hookgate_config::{self as config, Config, ConfigError, Mode, Problem, ProcessRole, Settings, Severity};
@@ -23,6 +20,9 @@ use hookgate_receive::intake::bucket::{Resealed, reseal};
 use hookgate_receive::keys::TestServer;
 use hookgate_store::database::{self, Pools, Route};
 use hookgate_store::sql::registry;
+use sqlx::PgPool;
+
+use crate::Error;
 
 mod acceptance;
 mod completion;
@@ -42,7 +42,6 @@ mod worker;
 
 use acceptance::AcceptedConfig;
 pub use endpoints::{Endpoint, EndpointError, EndpointFilter, EndpointSpec, Endpoints};
-use hookgate_base::internal::*;
 use hookgate_config::internal::*;
 use listeners::Listeners;
 use provided::Provided;

@@ -37,6 +37,12 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use hookgate_base::outbound::Names;
+use hookgate_deliver::handler::{Context, ContextParts, Delivery, Handler, Journal, Rehearsal, SharedState};
+use hookgate_deliver::internal::*;
+use hookgate_receive::keys::TestServer;
+use hookgate_store::database::begin_with;
+use hookgate_store::sql::{JobKey, Token, handler_tx, outbox};
 use http::header::CONTENT_TYPE;
 use http::{HeaderName, HeaderValue};
 use sqlx::postgres::{PgConnection, PgPool};
@@ -44,12 +50,6 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::gateway::Builder;
-use hookgate_base::outbound::Names;
-use hookgate_deliver::handler::{Context, ContextParts, Delivery, Handler, Journal, Rehearsal, SharedState};
-use hookgate_deliver::internal::*;
-use hookgate_receive::keys::TestServer;
-use hookgate_store::database::begin_with;
-use hookgate_store::sql::{JobKey, Token, handler_tx, outbox};
 pub use outcome::Outcome;
 pub use torture::{Torn, torture};
 

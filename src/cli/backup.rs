@@ -3,17 +3,16 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use hookgate_base::error::with_causes;
+use hookgate_base::git_ignore;
+use hookgate_config::{LoadOptions, Mode, Settings};
+use hookgate_embedded::{Embedded, EmbeddedError, Options, Restore};
+use hookgate_operations::terminal::{Exit, Failure, Invocation, print_stderr};
 use serde_json::json;
 use sqlx::postgres::PgPoolOptions;
 
 use super::serve::{Stop, refused};
 use crate::gateway::{Builder, Gateway};
-use hookgate_base::error::with_causes;
-use hookgate_base::git_ignore;
-use hookgate_config::{LoadOptions, Mode, Settings};
-use hookgate_embedded::{Embedded, EmbeddedError, Options, Restore};
-use hookgate_operations::terminal::exit::{Exit, Failure};
-use hookgate_operations::terminal::{Invocation, print_stderr};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\

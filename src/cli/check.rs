@@ -1,11 +1,10 @@
 //! `check`: prints the options that are set, and reports what is wrong with them.
 
+use hookgate_config::{ConfigError, LoadOptions, Mode, Problem, ProcessRole, Settings, Severity};
+use hookgate_operations::terminal::{Exit, Failure, Invocation};
 use serde_json::json;
 
 use crate::gateway::Builder;
-use hookgate_config::{ConfigError, LoadOptions, Mode, Problem, ProcessRole, Settings, Severity};
-use hookgate_operations::terminal::Invocation;
-use hookgate_operations::terminal::exit::{Exit, Failure};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Exits with 0 when the gateway would start, and with 1 when it would refuse to.")]

@@ -1,9 +1,7 @@
 //! `completions`: prints a script that lets a shell complete commands and options.
 
 use clap_complete::Shell;
-
-use hookgate_operations::terminal::Invocation;
-use hookgate_operations::terminal::exit::{Exit, Failure};
+use hookgate_operations::terminal::{Exit, Failure, Invocation};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\

@@ -1,10 +1,10 @@
 //! `dev`: runs everything in one process on a developer's machine.
 
+use hookgate_config::{LogFormat, Mode, ProcessRole};
+use hookgate_operations::terminal::{Exit, Failure, Invocation};
+
 use super::{demo, serve};
 use crate::gateway::Builder;
-use hookgate_config::{LogFormat, Mode, ProcessRole};
-use hookgate_operations::terminal::Invocation;
-use hookgate_operations::terminal::exit::{Exit, Failure};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\

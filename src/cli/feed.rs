@@ -6,12 +6,9 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
-use uuid::Uuid;
-
 use hookgate_operations::features::deliveries::api::{Delivery, DeliverySummary};
-use hookgate_operations::terminal::client::{ApiResponse, Client};
-use hookgate_operations::terminal::exit::{Exit, Failure};
-use hookgate_operations::terminal::print_stderr;
+use hookgate_operations::terminal::{ApiResponse, Client, Exit, Failure, print_stderr};
+use uuid::Uuid;
 
 /// Time between two requests to the API.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);

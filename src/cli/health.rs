@@ -3,18 +3,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use hookgate_base::error::with_causes;
+use hookgate_config::{ServerSettings, Settings};
+use hookgate_net::Dialer;
+use hookgate_net::http::caller::{Limits, request};
+use hookgate_operations::terminal::{Exit, Failure, Invocation, caller, local_url, sanitize};
 use http::{Method, Response};
 use reqwest::Url;
 use serde_json::{Value, json};
-
-use hookgate_base::error::with_causes;
-use hookgate_config::{ServerSettings, Settings};
-use hookgate_net::dialer::Dialer;
-use hookgate_net::http::caller::{Limits, request};
-use hookgate_operations::terminal::client::caller;
-use hookgate_operations::terminal::exit::{Exit, Failure};
-use hookgate_operations::terminal::table::sanitize;
-use hookgate_operations::terminal::{Invocation, local_url};
 
 /// A gateway answers within a second, even if its database does not.
 const TIME_LIMIT: Duration = Duration::from_millis(2500);

@@ -1,6 +1,6 @@
 //! `--help`: shows the commands grouped by purpose, examples, and the exit codes.
 
-use hookgate_operations::terminal::exit::Exit;
+use hookgate_operations::terminal::Exit;
 
 /// The group without names gets every command that no other group names.
 const GROUPS: [(&str, &[&str]); 5] = [

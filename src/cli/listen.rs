@@ -7,14 +7,6 @@
 use std::time::Instant;
 
 use chrono::{TimeDelta, Utc};
-use hookgate_providers::{Headers, Provider, Secret, Unsigned, find, resign};
-use http::Method;
-use reqwest::Url;
-use serde_json::json;
-use uuid::Uuid;
-
-use super::feed::{Contact, Feed, POLL_INTERVAL, Start};
-use super::watch::clock;
 use hookgate_base::error::with_causes;
 use hookgate_base::headers::{HeaderPattern, is_kept};
 use hookgate_config::internal::*;
@@ -23,11 +15,17 @@ use hookgate_net::http::caller::{Caller, request};
 use hookgate_operations::api::masking::HeaderLine;
 use hookgate_operations::features::deliveries::api::{Delivery, DeliveryState};
 use hookgate_operations::features::sources::api::SourceDetail;
-use hookgate_operations::terminal::client::{self, Api, ApiResponse, Client};
-use hookgate_operations::terminal::exit::{Exit, Failure};
 use hookgate_operations::terminal::format::text;
-use hookgate_operations::terminal::{Invocation, print_stderr};
+use hookgate_operations::terminal::{Api, ApiResponse, Client, Exit, Failure, Invocation, http_client, print_stderr};
+use hookgate_providers::{Headers, Provider, Secret, Unsigned, find, resign};
 use hookgate_store::envelope::{Envelope, FORM};
+use http::Method;
+use reqwest::Url;
+use serde_json::json;
+use uuid::Uuid;
+
+use super::feed::{Contact, Feed, POLL_INTERVAL, Start};
+use super::watch::clock;
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -70,7 +68,7 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
     }
     let api = Client::connect(invocation, &args.api)?;
     let source = api.get::<SourceDetail>(&format!("sources/{}", args.source), &[]).await?;
-    let listener = Listener { args, api, http: client::http(&args.to)?, signer: signer(invocation, args, &source)? };
+    let listener = Listener { args, api, http: http_client(&args.to)?, signer: signer(invocation, args, &source)? };
     let since = args.since.and_then(|ago| Utc::now().checked_sub_signed(TimeDelta::from_std(ago).ok()?));
     let start = args.after.unwrap_or(Start::At(since.unwrap_or_else(Utc::now)));
     let mut filters = vec![("source", args.source.to_string())];

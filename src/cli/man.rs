@@ -6,10 +6,9 @@ use std::collections::HashSet;
 use clap::{Arg, Command};
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, bold, roman};
+use hookgate_operations::terminal::{Exit, Failure, Invocation};
 
 use super::help;
-use hookgate_operations::terminal::Invocation;
-use hookgate_operations::terminal::exit::{Exit, Failure};
 
 /// The heading of the options that many commands repeat. The page lists them once.
 const OPERATOR_API: &str = "Operator API";

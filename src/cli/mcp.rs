@@ -7,6 +7,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hookgate_base::backoff::Backoff;
+use hookgate_base::error::with_causes;
+use hookgate_net::Dialer;
+use hookgate_net::http::caller::{CallError, Caller, Limits, request};
+use hookgate_operations::terminal::{Exit, Failure, Invocation, caller, print_stderr};
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use reqwest::Url;
@@ -14,14 +19,6 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
-
-use hookgate_base::backoff::Backoff;
-use hookgate_base::error::with_causes;
-use hookgate_net::dialer::Dialer;
-use hookgate_net::http::caller::{CallError, Caller, Limits, request};
-use hookgate_operations::terminal::client::caller;
-use hookgate_operations::terminal::exit::{Exit, Failure};
-use hookgate_operations::terminal::{Invocation, print_stderr};
 
 /// Not `HOOKGATE_TOKEN`: an agent must never be handed an operator's token by accident.
 const TOKEN: &str = "HOOKGATE_MCP_TOKEN";

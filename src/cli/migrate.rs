@@ -1,12 +1,11 @@
 //! `migrate`: updates the database's schema before a rolling deploy starts new gateways.
 
+use hookgate_config::Mode;
+use hookgate_operations::terminal::{Exit, Failure, Invocation};
+use hookgate_telemetry as telemetry;
 use serde_json::json;
 
 use crate::gateway::Builder;
-use hookgate_config::Mode;
-use hookgate_operations::terminal::Invocation;
-use hookgate_operations::terminal::exit::{Exit, Failure};
-use hookgate_telemetry as telemetry;
 
 pub(super) async fn run(invocation: &Invocation, builder: Builder) -> Result<Exit, Failure> {
     let config = invocation.config(Mode::Serve)?;

@@ -3,14 +3,12 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use hookgate_operations::terminal::{Exit, Failure, Invocation, sanitize};
 use hookgate_probe::{Call, Mock, Routes};
 use serde_json::json;
 
 use super::probe::{read, refused};
 use super::serve::Stop;
-use hookgate_operations::terminal::Invocation;
-use hookgate_operations::terminal::exit::{Exit, Failure};
-use hookgate_operations::terminal::table::sanitize;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "GET /mock/state returns the number of effects and all requests. Press Ctrl-C to stop.")]

@@ -37,11 +37,10 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
+use hookgate_operations::features::{self as operations, FEATURES};
+use hookgate_operations::terminal::{Exit, Failure, Invocation, print_stderr};
 
 use crate::gateway::Builder;
-use hookgate_operations::features::{self as operations, FEATURES};
-use hookgate_operations::terminal::exit::{Exit, Failure};
-use hookgate_operations::terminal::{Invocation, print_stderr};
 
 /// Receives webhooks: verified, deduplicated, durably queued, processed in order, replayed.
 #[derive(Debug, Parser)]

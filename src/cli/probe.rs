@@ -4,12 +4,9 @@ use std::fs::File;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
-use hookgate_probe::{Finding, Outcome, Refused, Scenario, Surroundings};
-
 use hookgate_config::{from_other_toml, read_utf8};
-use hookgate_operations::terminal::exit::{Exit, Failure};
-use hookgate_operations::terminal::table::Table;
-use hookgate_operations::terminal::{Invocation, print_stderr};
+use hookgate_operations::terminal::{Exit, Failure, Invocation, Table, print_stderr};
+use hookgate_probe::{Finding, Outcome, Refused, Scenario, Surroundings};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Exits with 0 if every check passed, 1 if one failed, and 2 if the scenario can't be run.")]

@@ -1,11 +1,10 @@
 //! `rewrap`: re-encrypts stored keys and secrets with a new `secrets.sealing_key`, so that the old key can be removed.
 
+use hookgate_config::Mode;
+use hookgate_operations::terminal::{Exit, Failure, Invocation};
 use serde_json::json;
 
 use crate::gateway::Builder;
-use hookgate_config::Mode;
-use hookgate_operations::terminal::Invocation;
-use hookgate_operations::terminal::exit::{Exit, Failure};
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -1,12 +1,12 @@
 //! Makes a signed request as a provider would send it, for `send` and for the demo.
 
+use hookgate_operations::terminal::Failure;
 use hookgate_providers::scheme::{Scheme, Token};
 use hookgate_providers::{Headers, Locate, Provider, Secret, Unsigned, sign, signature_headers};
+use hookgate_transform::of_delivery::tokens;
 use serde_json::{Value, json};
 
 use super::send::unsignable;
-use hookgate_operations::terminal::exit::Failure;
-use hookgate_transform::of_delivery::tokens;
 
 /// The parameters for building a sample webhook request.
 #[derive(Debug, Clone, Copy)]

@@ -6,19 +6,17 @@ use std::io::{IsTerminal as _, stderr, stdin};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use hookgate_base::error::with_causes;
+use hookgate_base::startup::Stage;
+use hookgate_config::{ConfigError, LogFormat, Mode, ProcessRole, Settings, TokenHash};
+use hookgate_operations::terminal::{Client, Exit, Failure, Invocation, local_url, print_stderr};
+use hookgate_telemetry as telemetry;
 use serde_json::json;
 use tokio::signal::unix::{Signal, SignalKind};
 
 use super::service_manager::ServiceManager;
 use super::watch;
 use crate::gateway::{Builder, Running};
-use hookgate_base::error::with_causes;
-use hookgate_base::startup::Stage;
-use hookgate_config::{ConfigError, LogFormat, Mode, ProcessRole, Settings, TokenHash};
-use hookgate_operations::terminal::client::Client;
-use hookgate_operations::terminal::exit::{Exit, Failure};
-use hookgate_operations::terminal::{Invocation, local_url, print_stderr};
-use hookgate_telemetry as telemetry;
 
 /// Stop signals within this time count as one. A wrapper such as `npx` passes on a ctrl-C that the terminal has already
 /// sent to the gateway.

@@ -1,14 +1,12 @@
 //! `tail`: prints a gateway's events as they arrive.
 
 use chrono::Utc;
+use hookgate_config::Name;
+use hookgate_config::internal::*;
+use hookgate_operations::terminal::{Api, Client, Exit, Failure, Invocation};
 
 use super::feed::{Feed, Start};
 use super::watch;
-use hookgate_config::Name;
-use hookgate_config::internal::*;
-use hookgate_operations::terminal::Invocation;
-use hookgate_operations::terminal::client::{Api, Client};
-use hookgate_operations::terminal::exit::{Exit, Failure};
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -1,7 +1,8 @@
 //! Tests of command-line parsing and of local URLs.
 
-use super::*;
 use hookgate_operations::terminal::local_url;
+
+use super::*;
 
 fn parsed(line: &str) -> Result<(Cli, ArgMatches), clap::Error> {
     parse("0.1.0", line.split_whitespace().map(OsString::from))

@@ -2,11 +2,9 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use serde_json::json;
-
 use hookgate_config::TokenHash;
-use hookgate_operations::terminal::Invocation;
-use hookgate_operations::terminal::exit::{Exit, Failure};
+use hookgate_operations::terminal::{Exit, Failure, Invocation};
+use serde_json::json;
 
 pub(super) fn run(invocation: &Invocation) -> Result<Exit, Failure> {
     let random: [u8; 32] = rand::random();

@@ -7,20 +7,17 @@ use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
-use uuid::Uuid;
-
-use super::feed::{Contact, Feed};
 use hookgate_operations::api::cursor::Page;
 use hookgate_operations::features::deliveries::api::{
     Attempt, AttemptOutcome, Delivery, DeliveryState, DeliverySummary, Job, JobState,
 };
 use hookgate_operations::features::quarantine;
 use hookgate_operations::features::quarantine::api::RecentRefusals;
-use hookgate_operations::terminal::client::Client;
-use hookgate_operations::terminal::exit::Failure;
 use hookgate_operations::terminal::format::text;
-use hookgate_operations::terminal::print_stderr;
-use hookgate_operations::terminal::screen::Screen;
+use hookgate_operations::terminal::{Client, Failure, Screen, print_stderr};
+use uuid::Uuid;
+
+use super::feed::{Contact, Feed};
 
 /// Time between two requests to the API.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);

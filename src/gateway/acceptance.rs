@@ -3,10 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::Program;
-use crate::Error;
 use hookgate_base::condition::Pattern;
-use hookgate_base::internal::*;
 use hookgate_base::outbound::Resolver;
 use hookgate_config::{
     IntakeLog, Name, Order, Problem, ProcessRole, Settings, Severity, conditions_of_handler, events, events_of_handler,
@@ -14,9 +11,12 @@ use hookgate_config::{
 use hookgate_deliver::handler::{Handler, HandlerKind, pull, refuse_two_answers};
 use hookgate_deliver::internal::*;
 use hookgate_destination::forward;
-use hookgate_net::dialer::Dialer;
+use hookgate_net::Dialer;
 use hookgate_proxy::{self as proxy, Proxy};
 use hookgate_store::database::Route;
+
+use super::Program;
+use crate::Error;
 
 /// A configuration that a gateway can run with.
 pub(super) struct AcceptedConfig {

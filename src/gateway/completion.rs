@@ -9,11 +9,6 @@ use std::time::{Duration, Instant};
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use sqlx::PgPool;
-
-use super::parts::{ProcessState, forget_former_breakers};
-use super::reload::Reload;
-use crate::Error;
 use hookgate_base::error::with_causes;
 use hookgate_base::internal::*;
 use hookgate_base::startup::Stage;
@@ -29,6 +24,11 @@ use hookgate_store::database::{self, Loss, Pools, Route, begin, query, single};
 use hookgate_store::outage;
 use hookgate_store::sql::marks::Incarnation;
 use hookgate_store::sql::{configuration, gaps, registry};
+use sqlx::PgPool;
+
+use super::parts::{ProcessState, forget_former_breakers};
+use super::reload::Reload;
+use crate::Error;
 
 /// The pause between two tries.
 const PAUSE: Duration = Duration::from_millis(500);

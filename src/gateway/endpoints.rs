@@ -4,15 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use serde_json::{Map, Value};
-use sqlx::PgPool;
-
 use hookgate_base::startup::Startup;
 use hookgate_operations::admin::Settings;
 use hookgate_operations::features::endpoints::api::{Effect, EndpointChanged, EndpointShown};
 use hookgate_operations::features::endpoints::{self as actions, Asked, Change, Refusal, Selection, Values};
 use hookgate_store::database::single;
 use hookgate_store::endpoint::{EndpointName, EndpointState, RepairOptions};
+use serde_json::{Map, Value};
+use sqlx::PgPool;
 
 /// The name under which the audit trail shows a program's changes, unless it gives another.
 const PROGRAM: &str = "program";

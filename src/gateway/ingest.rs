@@ -4,15 +4,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use axum::Router;
-use sqlx::PgPool;
-use tokio::task::JoinSet;
-
-use super::operator_role::IngestState;
-use super::parts::ProcessState;
-use super::running::Running;
-use crate::Error;
 use hookgate_base::hops;
-use hookgate_base::internal::*;
 use hookgate_base::startup::Startup;
 use hookgate_config::IntakeLog;
 use hookgate_config::internal::*;
@@ -30,6 +22,13 @@ use hookgate_receive::secret_usage::Uses;
 use hookgate_receive::write::Writer;
 use hookgate_receive::{self as receive, Ingest, respond, secret_usage, strays};
 use hookgate_store::registry::RoutingTable;
+use sqlx::PgPool;
+use tokio::task::JoinSet;
+
+use super::operator_role::IngestState;
+use super::parts::ProcessState;
+use super::running::Running;
+use crate::Error;
 
 /// The routes of the ingest role, and the tasks that store what they receive.
 pub(super) struct Receiver {

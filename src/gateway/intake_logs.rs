@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use super::parts::ProcessState;
-use super::running::Running;
-use crate::Error;
 use hookgate_config::IntakeLog;
 use hookgate_receive::intake::bucket::Inspector;
 use hookgate_receive::intake::{Folder, Leftover, Occupancy};
 use hookgate_receive::write::Writer;
+
+use super::parts::ProcessState;
+use super::running::Running;
+use crate::Error;
 
 /// Starts watching the bucket log, if there is one.
 pub(super) fn inspect(

@@ -3,11 +3,11 @@
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
+use hookgate_base::internal::*;
+use hookgate_config::{Name, ProcessRole, ServerSettings, Settings};
 use tokio::net::{TcpListener, TcpSocket};
 
 use crate::Error;
-use hookgate_base::internal::*;
-use hookgate_config::{Name, ProcessRole, ServerSettings, Settings};
 
 /// The maximum number of connections waiting to be accepted. The kernel silently drops further connection attempts, and
 /// their senders retry only after a second. `net.core.somaxconn` (4096 by default on Linux) may lower this limit.

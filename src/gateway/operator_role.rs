@@ -3,12 +3,6 @@
 use std::sync::Arc;
 
 use axum::Router;
-use tokio::net::TcpListener;
-
-use super::parts::ProcessState;
-use super::reload::Reload;
-use super::running::Running;
-use crate::Error;
 use hookgate_config::ProcessRole;
 use hookgate_deliver::Pulls;
 use hookgate_operations::admin::{self, Operator, ReloadRequest, Reloader, Searches};
@@ -19,6 +13,12 @@ use hookgate_receive::release::Receiving;
 use hookgate_receive::serve;
 use hookgate_store::hashes::receipt_key;
 use hookgate_telemetry as telemetry;
+use tokio::net::TcpListener;
+
+use super::parts::ProcessState;
+use super::reload::Reload;
+use super::running::Running;
+use crate::Error;
 
 /// The ingest state that the operator API shows. Empty if this process has no ingest role.
 #[derive(Debug, Default)]

@@ -6,21 +6,10 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use futures_util::FutureExt;
-use tokio::sync::Mutex;
-use tokio_util::task::TaskTracker;
-
-use super::completion::Completion;
-use super::operator_role::{self, IngestState};
-use super::public_port;
-use super::reload::Reload;
-use super::running::Running;
-use super::{Database, Listeners, Program, ingest, worker};
-use crate::Error;
 use hookgate_base::answers::Answers;
 use hookgate_base::outbound::Resolver;
 use hookgate_base::sealing::DataKeys;
 use hookgate_base::startup::Startup;
-use hookgate_config::internal::*;
 use hookgate_config::{self as config, ProcessRole, Settings};
 use hookgate_deliver::handler::{Handler, SharedState};
 use hookgate_deliver::internal::*;
@@ -47,6 +36,15 @@ use hookgate_store::sql::breakers;
 use hookgate_store::wake;
 use hookgate_store::wake::Wake;
 use hookgate_telemetry::traces::Tracer;
+use tokio::sync::Mutex;
+use tokio_util::task::TaskTracker;
+
+use super::completion::Completion;
+use super::operator_role::{self, IngestState};
+use super::reload::Reload;
+use super::running::Running;
+use super::{Database, Listeners, Program, ingest, public_port, worker};
+use crate::Error;
 
 /// State shared by all roles in a process: the configuration, connection pools and notification channels.
 #[derive(Debug)]
@@ -123,7 +121,7 @@ pub(super) async fn start(
     let sources = Arc::new(Sources::new(&config));
     let resolver = Resolver::of_operators(&config.outbound.allow, program.names.clone());
     let repair = Arc::new(Scheduler::new(pools.operator.clone(), &config, &resolver));
-    let dialer = hookgate_net::dialer::Dialer::of(&config.outbound, resolver);
+    let dialer = hookgate_net::Dialer::of(&config.outbound, resolver);
     let tracer = Tracer::new(&config.traces, &dialer).map(|(tracer, sending)| {
         running.at_once(sending);
         tracer

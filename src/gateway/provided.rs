@@ -1,12 +1,11 @@
 //! Lets an application that embeds hookgate supply its own database pool and HTTP server.
 
+use hookgate_config::internal::*;
+use hookgate_config::{DatabaseUrl, DatabaseVariables, ProcessRole, Settings};
 use sqlx::PgPool;
 
 use super::Database;
 use crate::Error;
-use hookgate_base::internal::*;
-use hookgate_config::internal::*;
-use hookgate_config::{DatabaseUrl, DatabaseVariables, ProcessRole, Settings};
 
 /// The resources that the embedding application supplies itself. By default, it supplies none.
 #[derive(Debug, Clone, Default)]

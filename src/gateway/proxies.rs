@@ -2,18 +2,18 @@
 
 use std::sync::{Arc, Weak};
 
-use tokio::net::TcpListener;
-use tokio_util::task::TaskTracker;
-
-use super::parts::ProcessState;
-use super::running::Running;
-use crate::Error;
 use hookgate_config::Name;
 use hookgate_proxy as proxy;
 use hookgate_proxy::keys::ProxyKeys;
 use hookgate_receive::Ingest;
 use hookgate_receive::body::BodyLimits;
 use hookgate_receive::serve::{self, Certificates};
+use tokio::net::TcpListener;
+use tokio_util::task::TaskTracker;
+
+use super::parts::ProcessState;
+use super::running::Running;
+use crate::Error;
 
 pub(super) fn start(
     process: &Arc<ProcessState>,

@@ -5,16 +5,16 @@ use std::sync::{Arc, Weak};
 
 use axum::Router;
 use axum::middleware::from_fn_with_state;
+use hookgate_operations::admin::{probes, shared_port};
+use hookgate_operations::features::status::health::Vitals;
+use hookgate_receive as receive;
+use hookgate_receive::serve::{self, Certificates};
 use tokio::net::TcpListener;
 
 use super::ingest::Receiver;
 use super::parts::ProcessState;
 use super::running::Running;
 use crate::Error;
-use hookgate_operations::admin::{probes, shared_port};
-use hookgate_operations::features::status::health::Vitals;
-use hookgate_receive as receive;
-use hookgate_receive::serve::{self, Certificates};
 
 /// Starts the listener at `server.ingest`, which has the health checks too. On a platform, `operator` is the operator API.
 pub(super) fn start(

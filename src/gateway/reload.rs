@@ -8,14 +8,6 @@ use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde_json::json;
-use tokio::sync::Mutex;
-
-use super::acceptance::AcceptedConfig;
-use super::parts::{ProcessState, forget_former_breakers};
-use super::{Loader, Program, worker};
-use crate::Error;
-use hookgate_base::internal::*;
 use hookgate_base::outbound::Resolver;
 use hookgate_config::{Changes, ProcessRole, Settings};
 use hookgate_deliver::Worker;
@@ -29,6 +21,13 @@ use hookgate_repair::scheduler;
 use hookgate_store::database::{begin, polled, single, with_timeout};
 use hookgate_store::sql::audit::audit;
 use hookgate_store::sql::{configuration, workers};
+use serde_json::json;
+use tokio::sync::Mutex;
+
+use super::acceptance::AcceptedConfig;
+use super::parts::{ProcessState, forget_former_breakers};
+use super::{Loader, Program, worker};
+use crate::Error;
 
 /// How long the database may take to store the new sources and handlers.
 const TIME_LIMIT: Duration = Duration::from_secs(30);

@@ -7,6 +7,13 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use axum::Router;
+use hookgate_base::internal::*;
+use hookgate_base::startup::{Stage, Startup};
+use hookgate_config::Name;
+use hookgate_deliver::Worker;
+use hookgate_operations::admin::{self, ReloadRequest};
+use hookgate_store::database::{query, with_timeout};
+use hookgate_store::sql::workers;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
@@ -16,13 +23,6 @@ use super::completion::Completion;
 use super::endpoints::Endpoints;
 use super::reload::Reload;
 use crate::Error;
-use hookgate_base::internal::*;
-use hookgate_base::startup::{Stage, Startup};
-use hookgate_config::Name;
-use hookgate_deliver::Worker;
-use hookgate_operations::admin::{self, ReloadRequest};
-use hookgate_store::database::{query, with_timeout};
-use hookgate_store::sql::workers;
 
 /// The timeout for deleting the worker's row at shutdown. It applies even if `server.shutdown_grace` is shorter.
 const LEAVING: Duration = Duration::from_secs(5);

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-use super::running::Running;
-use crate::Error;
 use hookgate_base::internal::*;
 use hookgate_config::{BucketUrl, ProcessRole, Settings};
 use hookgate_net::bucket::{Bucket, DEED};
 use hookgate_operations::archive::{Archive, catalog};
 use hookgate_receive::ownership::{Ownership, Shelf, Stores};
 use hookgate_store::database::{Pools, polled, query};
+
+use super::running::Running;
+use crate::Error;
 
 /// The pause after the database could not be asked for its id.
 const PAUSE: Duration = Duration::from_secs(1);

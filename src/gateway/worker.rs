@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use super::parts::ProcessState;
-use super::running::Running;
 use hookgate_config::{self as config, Settings};
 use hookgate_deliver::handler::{Handler, SharedState};
 use hookgate_deliver::internal::*;
 use hookgate_deliver::{self as deliver, Worker};
 use hookgate_store::wake;
+
+use super::parts::ProcessState;
+use super::running::Running;
 
 /// The large payloads of all running jobs may together use `server.bytes_in_flight / RUNNING_PART` bytes of memory.
 /// This budget is separate from the budget for incoming request bodies.

@@ -2,10 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use hookgate_store::sql::sql;
 use serde_json::{Map, Value};
 use sqlx::{AssertSqlSafe, PgConnection};
-
-use hookgate_store::sql::statement::sql;
 
 /// Lists the tables that hookgate's migrations create, to tell them from the user's tables. The schema's name is not
 /// enough for that: a database role named `hookgate` creates its tables in the schema `hookgate` by default.

@@ -8,16 +8,16 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hookgate_deliver::handler::{Context, Handler, HandlerError, Records, Rehearsal};
+use hookgate_deliver::internal::*;
+use hookgate_store::job::Outcome;
+use hookgate_store::sql::{Token, handler_tx};
 use sqlx::postgres::PgPool;
 use sqlx::{AssertSqlSafe, Executor, Postgres, Transaction};
 use uuid::Uuid;
 
 use super::tables::{Tables, Volatile};
 use super::{Event, Trial};
-use hookgate_deliver::handler::{Context, Handler, HandlerError, Records, Rehearsal};
-use hookgate_deliver::internal::*;
-use hookgate_store::job::Outcome;
-use hookgate_store::sql::{Token, handler_tx};
 use other_system::OtherSystem;
 
 /// The maximum number of attempts per event. Only the first attempt is made to crash, so the second must succeed.

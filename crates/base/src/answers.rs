@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::lock::locked;
+use crate::locked;
 
 /// The largest body of an answer, in bytes.
 pub const LARGEST: usize = 256 * 1024;

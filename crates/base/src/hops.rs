@@ -8,7 +8,7 @@
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use crate::lock::locked;
+use crate::locked;
 
 pub const HEADER: &str = "hookgate-hops";
 

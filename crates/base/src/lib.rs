@@ -25,7 +25,7 @@ pub mod headers;
 pub mod hops;
 pub mod internal;
 pub mod jwt;
-pub mod lock;
+mod lock;
 pub mod lookup_wait;
 pub mod outbound;
 pub mod percent;
@@ -35,5 +35,8 @@ pub mod sealing;
 pub mod sqlstate;
 pub mod startup;
 pub mod states;
-pub mod text;
+mod text;
 pub mod unpack;
+
+pub use lock::locked;
+pub use text::{counted, misleads};

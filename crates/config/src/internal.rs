@@ -1,6 +1,8 @@
 //! Methods of `hookgate`'s public types that are only for its own crates. They are in traits, which `hookgate` does not
 //! export, so users neither see them nor can call them.
 
+pub use hookgate_base::internal::*;
+
 pub use crate::forward::retry_safety::{InternalMethod, InternalRepeats};
 pub use crate::forward::shown::InternalForward;
 pub use crate::load::InternalLoadOptions;

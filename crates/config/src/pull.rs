@@ -1,5 +1,6 @@
 //! `[[pull]]`: a handler whose jobs are fetched and run by external workers.
 
+use hookgate_base::condition::{Condition, Filter, HoldWhen, Pattern, When};
 use serde::Serialize;
 
 use super::declare::{options, settings};
@@ -9,7 +10,6 @@ use super::reader::{Entry, Reader, Stop};
 use super::rules::refuse_if;
 use super::value::Value;
 use super::{HandlerPolicy, Name};
-use hookgate_base::condition::{Condition, Filter, HoldWhen, Pattern, When};
 
 settings! {
     /// A handler whose jobs are run by your own workers, which ask for them at the operator listener.

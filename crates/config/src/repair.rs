@@ -7,6 +7,7 @@ use std::fmt;
 use std::ops::Deref;
 use std::time::Duration;
 
+use hookgate_base::condition::Pattern;
 use reqwest::Url;
 use serde::{Deserialize, Serialize};
 
@@ -17,7 +18,6 @@ use super::reader::{Entry, Reader, Stop};
 use super::rules::{Quantity, above_zero, refuse_if};
 use super::value::{Value, checked, shown, values};
 use super::{Connection, ForwardTls, Http2, Rate, Secret, has_credentials};
-use hookgate_base::condition::Pattern;
 
 const DAY: Duration = Duration::from_secs(86_400);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);

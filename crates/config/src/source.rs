@@ -4,6 +4,7 @@ mod hmac;
 
 use std::time::Duration;
 
+use hookgate_base::outbound::Network;
 use hookgate_providers::{IdNames, MAX_SECRETS, Overrides, Provider, Secret as Key, SignedForm, Warning};
 use serde::{Deserialize, Serialize, Serializer};
 
@@ -16,7 +17,6 @@ use super::value::{Size, values};
 use super::{Invalid, Name, Rate, RepairSettings, Reply, RetentionClass, provider, size};
 use crate::internal::*;
 use hmac::{HMAC_EXAMPLE, hmac_options};
-use hookgate_base::outbound::Network;
 
 pub(crate) const TOKEN_EXAMPLE: &str = "[source.ci]\nprovider = \"token\"\nsecrets = [{ env = \"CI_SECRET\" }]";
 

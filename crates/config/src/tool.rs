@@ -5,12 +5,13 @@ pub mod schema;
 
 use std::time::Duration;
 
+use hookgate_base::condition::HoldWhen;
+
 use super::check::ConfiguredHandler;
 use super::declare::settings;
 use super::forward::allows_approval;
 use super::rules::refuse_if;
 use super::{ApiProxySettings, Name, RouteSettings, Settings};
-use hookgate_base::condition::HoldWhen;
 use schema::InputSchema;
 
 settings! {

@@ -11,6 +11,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use hookgate_base::condition::{HoldWhen, Pattern, When};
+use hookgate_base::outbound::Network;
 use http::HeaderValue;
 use serde::{Deserialize, Serialize, Serializer};
 
@@ -18,8 +20,6 @@ use super::declare::{Declared, Fault, Group, Read};
 use super::reader::{Entry, Reader, Stop, unless_refused};
 use super::secret::{Secret, WrittenSecret};
 use super::{Name, Rate, duration, size};
-use hookgate_base::condition::{HoldWhen, Pattern, When};
-use hookgate_base::outbound::Network;
 
 /// The type of an option.
 #[doc(hidden)]

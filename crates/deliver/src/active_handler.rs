@@ -8,6 +8,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
+use hookgate_base::condition::HoldWhen;
+use hookgate_base::locked;
+use hookgate_store::registry::RoutingTable;
+use hookgate_store::sql::unserved::TOLERATED;
+use hookgate_store::sql::workers::Introduction;
+
 use super::Worker;
 use super::attempt::OpenBatches;
 use super::claim_request::Schedule;
@@ -16,11 +22,6 @@ use super::slots::Slots;
 use super::stall::Stages;
 use crate::handler::{Delivery, Handler, HandlerKind};
 use crate::internal::*;
-use hookgate_base::condition::HoldWhen;
-use hookgate_base::lock::locked;
-use hookgate_store::registry::RoutingTable;
-use hookgate_store::sql::unserved::TOLERATED;
-use hookgate_store::sql::workers::Introduction;
 
 /// How many jobs of a handler are prepared for batches at once. It bounds the scripts and queries that this may take.
 const PREPARING: usize = 16;

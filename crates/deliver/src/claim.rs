@@ -5,18 +5,18 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Instant;
 
-use tokio::sync::OwnedSemaphorePermit;
-
-use super::Worker;
-use super::active_handler::ActiveHandler;
-use super::own_claims::InUse;
-use super::slots::EndpointSlots;
 use hookgate_store::breaker::{Caller, EndpointKey};
 use hookgate_store::sql::deliveries::PayloadRow;
 use hookgate_store::sql::job_updates::Mark;
 use hookgate_store::sql::jobs::Job;
 use hookgate_store::sql::lanes::Sequence;
 use hookgate_store::sql::{ClaimTarget, Token};
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::Worker;
+use super::active_handler::ActiveHandler;
+use super::own_claims::InUse;
+use super::slots::EndpointSlots;
 
 /// A claim. While this value exists, it counts towards its handler's limit on claims (`slots.rs`), and the cleanup of
 /// orphaned claims (`unclaim::sweep`) leaves it alone.

@@ -6,6 +6,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
+use hookgate_base::locked;
+use hookgate_config::Order;
+use hookgate_store::breaker::{Availability, Breakers, EndpointKey};
+use hookgate_store::job::Policy;
+use hookgate_store::registry::RoutingTable;
+use hookgate_store::sql::pick::{Group, Picked, Queue, Scan};
 use sqlx::PgConnection;
 
 use super::active_handler::ActiveHandler;
@@ -15,12 +21,6 @@ use super::share::Shares;
 use super::{Worker, sooner, suspects};
 use crate::handler::Handler;
 use crate::internal::*;
-use hookgate_base::lock::locked;
-use hookgate_config::Order;
-use hookgate_store::breaker::{Availability, Breakers, EndpointKey};
-use hookgate_store::job::Policy;
-use hookgate_store::registry::RoutingTable;
-use hookgate_store::sql::pick::{Group, Picked, Queue, Scan};
 
 /// The minimum interval between two early retries. An early retry cuts a job's retry delay short, to test a failing
 /// destination (see [`ClaimRequest::needs_early_retry`]). It may have to be repeated, if that job can't be claimed.

@@ -4,6 +4,14 @@
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
+use hookgate_store::database::{Single, begin, single};
+use hookgate_store::job::LaneTransition;
+use hookgate_store::sql::deliveries::PayloadRow;
+use hookgate_store::sql::job_updates::{self, Applied, JobUpdate, NextJob, Rank};
+use hookgate_store::sql::jobs::{self, Job};
+use hookgate_store::sql::lanes::{self, ClaimedLane, Sequence};
+use hookgate_store::sql::workers::{self, Lease};
+use hookgate_store::sql::{ClaimTarget, LaneKey, Token, newest, pick};
 use sqlx::PgConnection;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -13,14 +21,6 @@ use super::permit::Permits;
 use super::unclaim::UnclaimReason;
 use super::{Worker, payload, sooner, suspects};
 use crate::internal::*;
-use hookgate_store::database::{Single, begin, single};
-use hookgate_store::job::LaneTransition;
-use hookgate_store::sql::deliveries::PayloadRow;
-use hookgate_store::sql::job_updates::{self, Applied, JobUpdate, NextJob, Rank};
-use hookgate_store::sql::jobs::{self, Job};
-use hookgate_store::sql::lanes::{self, ClaimedLane, Sequence};
-use hookgate_store::sql::workers::{self, Lease};
-use hookgate_store::sql::{ClaimTarget, LaneKey, Token, newest, pick};
 
 /// How long a lane is postponed if its first job is suspected of crashing workers, and this process is already running
 /// another such job.

@@ -8,12 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use sqlx::PgPool;
-use tracing::Instrument;
-
-use super::{Worker, event, payload};
-use crate::handler::{Context, ContextParts, Finding, Handler, HandlerError, HandlerKind, check_call};
-use crate::internal::*;
 use hookgate_base::backoff::Backoff;
 use hookgate_base::unpack::polled_aside;
 use hookgate_store::database::{begin, polled, query, with_timeout};
@@ -23,6 +17,12 @@ use hookgate_store::outage;
 use hookgate_store::sql::deliveries::PayloadRow;
 use hookgate_store::sql::open_calls::{self as store, Abandoned};
 use hookgate_store::sql::{Token, compensations, durable_steps};
+use sqlx::PgPool;
+use tracing::Instrument;
+
+use super::{Worker, event, payload};
+use crate::handler::{Context, ContextParts, Finding, Handler, HandlerError, HandlerKind, check_call};
+use crate::internal::*;
 
 /// The interval between searches, in a process with Rust handlers and in one without.
 const POLL: Duration = Duration::from_secs(2);

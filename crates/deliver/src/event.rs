@@ -1,17 +1,17 @@
 //! Turns a job's stored request into the [`Delivery`] that its handler gets.
 
-use hookgate_providers::{Provider, find};
-
-use super::payload::Payload;
-use crate::handler::{Delivery, Handler, HandlerError, HandlerKind};
-use crate::internal::*;
 use hookgate_base::headers;
+use hookgate_providers::{Provider, find};
 use hookgate_store::envelope::Envelope;
 use hookgate_store::registry::{Placement, RequestParts};
 use hookgate_store::sql::deliveries::Stored;
 use hookgate_store::sql::jobs::Job;
 use hookgate_store::sql::receipts::origins;
 use hookgate_store::sql::request_events;
+
+use super::payload::Payload;
+use crate::handler::{Delivery, Handler, HandlerError, HandlerKind};
+use crate::internal::*;
 
 /// The handler's input, or the error with which the attempt ends before the handler is called.
 pub(super) fn for_handler(payload: Payload, job: &Job, handler: &Handler) -> Result<Delivery, HandlerError> {

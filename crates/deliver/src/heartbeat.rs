@@ -9,16 +9,16 @@ use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
 use futures_util::future::select_ok;
+use hookgate_base::locked;
+use hookgate_store::database::{Single, single, with_timeout};
+use hookgate_store::lookout::NEXT_LOOK;
+use hookgate_store::outage;
+use hookgate_store::sql::workers;
 use sqlx::{PgPool, Row as _};
 use tokio::sync::Notify;
 
 use super::Worker;
 use super::unclaim::sweep;
-use hookgate_base::lock::locked;
-use hookgate_store::database::{Single, single, with_timeout};
-use hookgate_store::lookout::NEXT_LOOK;
-use hookgate_store::outage;
-use hookgate_store::sql::workers;
 
 /// How long a heartbeat waits for the operator pool before it also tries the engine's pool.
 const FALL_BACK_AFTER: Duration = Duration::from_millis(250);

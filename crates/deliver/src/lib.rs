@@ -53,13 +53,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use sqlx::PgPool;
-use tokio::sync::{Notify, Semaphore};
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
-use uuid::Uuid;
-
-use crate::handler::{Handler, SharedState};
 use hookgate_base::answers::Answers;
 use hookgate_base::sealing::DataKeys;
 use hookgate_store::breaker::{self, Breakers};
@@ -67,6 +60,13 @@ use hookgate_store::database::{Continuity, HandlersPool, Pools, Replication};
 use hookgate_store::registry::RoutingTable;
 use hookgate_store::wake::Wake;
 use hookgate_telemetry::traces::Tracer;
+use sqlx::PgPool;
+use tokio::sync::{Notify, Semaphore};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use uuid::Uuid;
+
+use crate::handler::{Handler, SharedState};
 use update_queues::UpdateQueues;
 
 pub use attempt::AttemptResult;

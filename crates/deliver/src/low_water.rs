@@ -14,7 +14,6 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
-
 use hookgate_store::sql::pick::Queue;
 
 /// The due time at which a scan from the front begins.

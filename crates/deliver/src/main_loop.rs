@@ -3,18 +3,18 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use tokio::task::JoinHandle;
-
-use super::claim::Claim;
-use super::claim_request::ClaimRequest;
-use super::unclaim::{unclaim_stopped, unclaim_stretch};
-use super::{Worker, attempt, claiming, sooner};
 use hookgate_store::database::{single, with_timeout};
 use hookgate_store::lookout::Sign;
 use hookgate_store::outage;
 use hookgate_store::registry::{self, RoutingTable};
 use hookgate_store::sql::jobs::Job;
 use hookgate_telemetry as telemetry;
+use tokio::task::JoinHandle;
+
+use super::claim::Claim;
+use super::claim_request::ClaimRequest;
+use super::unclaim::{unclaim_stopped, unclaim_stretch};
+use super::{Worker, attempt, claiming, sooner};
 
 /// The minimum sleep between two searches for work, even if a job is due sooner.
 const SHORTEST_SLEEP: Duration = Duration::from_millis(5);

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use hookgate_base::lock::locked;
+use hookgate_base::locked;
 use hookgate_store::sql::ClaimTarget;
 
 /// A claim number, and one lane or job that was claimed under that number. `None` stands for every lane and job with

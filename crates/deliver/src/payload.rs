@@ -9,11 +9,6 @@ use std::borrow::Borrow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
-
-use super::Worker;
-use crate::handler::{Handler, HandlerError};
-use crate::internal::*;
 use hookgate_base::sealing;
 use hookgate_base::sqlstate::ErrorClass;
 use hookgate_base::unpack::{Packed, Turns};
@@ -23,6 +18,11 @@ use hookgate_store::sql::deliveries::{self, PayloadRow, Stored};
 use hookgate_store::sql::jobs::Job;
 use hookgate_store::sql::pick::PayloadRoom;
 use hookgate_store::sql::receipts::origins;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+
+use super::Worker;
+use crate::handler::{Handler, HandlerError};
+use crate::internal::*;
 
 /// The largest payload that counts as small, in bytes.
 pub(super) const SMALL: usize = 32 * 1024;

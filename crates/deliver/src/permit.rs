@@ -11,14 +11,14 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
+use hookgate_store::breaker::{Breakers, PROBE_MARGIN, later};
+use hookgate_store::sql::Token;
+use hookgate_store::sql::breakers::{self, Named};
 use sqlx::PgConnection;
 
 use super::bucket::{self, Bucket, Limit};
 use super::claim_request::ClaimRequest;
 use crate::internal::*;
-use hookgate_store::breaker::{Breakers, PROBE_MARGIN, later};
-use hookgate_store::sql::Token;
-use hookgate_store::sql::breakers::{self, Named};
 
 /// The retry delay if another gateway has locked the row of a rate limit or circuit breaker.
 const ELSEWHERE: Duration = Duration::from_millis(20);

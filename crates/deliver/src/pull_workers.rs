@@ -13,6 +13,14 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
+use hookgate_base::unpack::aside;
+use hookgate_base::{locked, sealing};
+use hookgate_store::database::{query, with_timeout};
+use hookgate_store::sql::deliveries::PayloadRow;
+use hookgate_store::sql::outbox::Message;
+use hookgate_store::sql::pulled::{self, Leased};
+use hookgate_store::sql::workers::{self, Lease};
+use hookgate_store::sql::{JobKey, Token, deliveries, holds};
 use sqlx::PgConnection;
 
 use super::active_handler::ActiveHandler;
@@ -22,15 +30,6 @@ use super::claim_request::ClaimRequest;
 use super::unclaim::{UnclaimReason, unclaim};
 use super::{Worker, claiming, event, payload, sooner};
 use crate::handler::{Draft, HandlerError, Pulled, pull};
-use hookgate_base::lock::locked;
-use hookgate_base::sealing;
-use hookgate_base::unpack::aside;
-use hookgate_store::database::{query, with_timeout};
-use hookgate_store::sql::deliveries::PayloadRow;
-use hookgate_store::sql::outbox::Message;
-use hookgate_store::sql::pulled::{self, Leased};
-use hookgate_store::sql::workers::{self, Lease};
-use hookgate_store::sql::{JobKey, Token, deliveries, holds};
 
 /// The limit on a claim's total payload size. Jobs beyond it are requeued, but the first job is always included.
 const MOST_BYTES: usize = 8 << 20;

@@ -7,18 +7,19 @@
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
-use sqlx::{Connection, PgConnection, PgPool, Postgres, Transaction};
-use uuid::Uuid;
-
-use super::{IDLE_AT_MOST, cut_off, query_timeout, savepoints};
 use hookgate_store::database::{begin, engine_session_names, query, single, with_timeout, without_rows};
 use hookgate_store::job::{self, LaneTransition, Transition};
 use hookgate_store::outage;
 use hookgate_store::sql::job_updates::{AttemptRow, JobUpdate};
 use hookgate_store::sql::jobs::{self, Lost};
-use hookgate_store::sql::{ClaimTarget, JobKey, LaneKey, Token};
-use hookgate_store::sql::{attempts, compensations, lanes, partitions, session, stretches, workers};
+use hookgate_store::sql::{
+    ClaimTarget, JobKey, LaneKey, Token, attempts, compensations, lanes, partitions, session, stretches, workers,
+};
 use hookgate_telemetry as telemetry;
+use sqlx::{Connection, PgConnection, PgPool, Postgres, Transaction};
+use uuid::Uuid;
+
+use super::{IDLE_AT_MOST, cut_off, query_timeout, savepoints};
 
 /// The maximum number of lanes, and separately of single jobs, that one transaction recovers.
 const BATCH: i64 = 100;

@@ -2,14 +2,13 @@
 //! Postgres refuses either, the job's new state is still stored. The caller owns the transaction (see `commit_alone` in
 //! `attempt/store_result.rs`).
 
-use sqlx::{Connection, PgConnection};
-
 use hookgate_base::answers::Answer;
 use hookgate_base::sealing::DataKeys;
 use hookgate_store::database::without_rows;
 use hookgate_store::sql::job_updates::{self, Applied, JobUpdate};
 use hookgate_store::sql::{JobKey, answers};
 use hookgate_telemetry as telemetry;
+use sqlx::{Connection, PgConnection};
 
 /// Applies these job updates under a savepoint. If Postgres refuses them, retries without writing the attempt log.
 pub(super) async fn apply(tx: &mut PgConnection, updates: &[&JobUpdate]) -> sqlx::Result<Vec<Option<Applied>>> {

@@ -6,11 +6,12 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::{Worker, low_water};
-use hookgate_base::lock::locked;
+use hookgate_base::locked;
 use hookgate_store::database::{single, with_timeout};
 use hookgate_store::outage;
 use hookgate_store::sql::pick;
+
+use super::{Worker, low_water};
 
 /// The pause after a scan that was quick or has failed. Claims also set marks when only the load makes them slow.
 const UNNEEDED: Duration = Duration::from_secs(1);

@@ -10,10 +10,9 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
+use hookgate_base::locked;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
-
-use hookgate_base::lock::locked;
 
 /// The most claims that a worker prefetches. The limit is divided equally among the handlers.
 const MOST_AHEAD: usize = 1000;

@@ -6,17 +6,17 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use sqlx::PgPool;
-use uuid::Uuid;
-
-use super::Worker;
-use crate::internal::*;
-use hookgate_base::lock::locked;
+use hookgate_base::locked;
 use hookgate_store::breaker::Availability;
 use hookgate_store::database::{single, with_timeout};
 use hookgate_store::lookout::Sign;
 use hookgate_store::sql::unserved;
 use hookgate_telemetry as telemetry;
+use sqlx::PgPool;
+use uuid::Uuid;
+
+use super::Worker;
+use crate::internal::*;
 
 /// A worker is stalled if jobs are due, but none has started or finished for `LEASES` times `worker.lease`. By default,
 /// that is one minute.

@@ -7,15 +7,15 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use hookgate_base::locked;
+use hookgate_store::database::{query, with_timeout};
+use hookgate_store::outage;
+use hookgate_store::sql::streaks::{self, Streak};
 use sqlx::PgPool;
 use tokio::sync::Notify;
 use uuid::Uuid;
 
 use super::Worker;
-use hookgate_base::lock::locked;
-use hookgate_store::database::{query, with_timeout};
-use hookgate_store::outage;
-use hookgate_store::sql::streaks::{self, Streak};
 
 /// The shortest time between two writes.
 const EVERY: Duration = Duration::from_secs(5);

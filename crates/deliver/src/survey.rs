@@ -12,12 +12,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
+use hookgate_base::locked;
+use hookgate_store::database::single;
+use hookgate_store::sql::due::{self, Declared, Found, Position, START};
 use sqlx::PgConnection;
 
 use super::{Worker, low_water};
-use hookgate_base::lock::locked;
-use hookgate_store::database::single;
-use hookgate_store::sql::due::{self, Declared, Found, Position, START};
 
 /// With at most this many subscriptions in the file, trying all their queues is cheaper than a survey.
 const FEW: usize = 32;

@@ -3,16 +3,16 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use sqlx::{PgConnection, PgPool};
-
-use super::claim::Claim;
-use super::{Worker, cut_off, rescue};
 use hookgate_config::OnFailure;
 use hookgate_store::database::{begin, single, with_timeout};
 use hookgate_store::job::{self, LaneTransition, Policy, Transition};
 use hookgate_store::outage;
 use hookgate_store::sql::job_updates::{AttemptRow, JobUpdate};
 use hookgate_store::sql::{ClaimTarget, JobKey, Token, attempts, jobs, lanes, stretches, workers};
+use sqlx::{PgConnection, PgPool};
+
+use super::claim::Claim;
+use super::{Worker, cut_off, rescue};
 
 const STOPPED: &str = "its worker stopped before it ended";
 

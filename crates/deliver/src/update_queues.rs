@@ -6,12 +6,11 @@
 
 use std::time::Duration;
 
-use sqlx::PgPool;
-
 use hookgate_base::batcher::{self, Awaited, Batcher, Batches};
 use hookgate_store::database::{KeptConnection, with_timeout};
 use hookgate_store::sql::ClaimTarget;
 use hookgate_store::sql::job_updates::{self, Applied, JobUpdate};
+use sqlx::PgPool;
 
 /// The maximum number of updates in one commit. Larger batches do not improve throughput.
 const MOST_UPDATES: usize = 250;

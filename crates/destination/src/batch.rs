@@ -8,20 +8,20 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use chrono::Utc;
+use hookgate_base::hops;
+use hookgate_config::{BatchFormat, BatchSettings, ForwardSettings};
+use hookgate_deliver::handler::Delivery;
+use hookgate_deliver::internal::*;
+use hookgate_net::BoxError;
 use hookgate_providers::{Headers, Request, decoded};
+use hookgate_store::sql::derived_keys::derived;
+use hookgate_telemetry::traces::TRACEPARENT;
 use http::{HeaderMap, HeaderValue, header};
 use serde_json::value::RawValue;
 
 use super::compose::Outgoing;
 use super::sign::Signer;
 use super::{Route, headers};
-use hookgate_base::hops;
-use hookgate_config::{BatchFormat, BatchSettings, ForwardSettings};
-use hookgate_deliver::handler::Delivery;
-use hookgate_deliver::internal::*;
-use hookgate_net::failure::BoxError;
-use hookgate_store::sql::derived_keys::derived;
-use hookgate_telemetry::traces::TRACEPARENT;
 
 /// The headers of a message that say nothing about an event in a batch.
 const OF_A_REQUEST: [&str; 6] =

@@ -17,15 +17,14 @@ use super::compose::{Cause, Composer, Occasion, Outgoing, Unmade};
 use super::pace::Paces;
 use super::{Destination, Kind, Message, retry_safety};
 use hookgate_base::condition::Pattern;
-use hookgate_base::lock::locked;
-use hookgate_config::internal::*;
+use hookgate_base::locked;
 use hookgate_config::{self as config, ForwardSettings};
 use hookgate_deliver::handler::{
     Batch, Batching, Context, Handler, HandlerError, HandlerKind, Named, Part, Run, RunMany, on,
 };
 use hookgate_deliver::internal::*;
-use hookgate_net::dialer::Dialer;
-use hookgate_net::failure::{BoxError, Failure, Refusal, Retry};
+use hookgate_net::Dialer;
+use hookgate_net::{BoxError, Failure, Refusal, Retry};
 use hookgate_store::breaker::names;
 use hookgate_store::sql::scripts::{ScriptRow, Transformed};
 use hookgate_transform::Start;

@@ -1,19 +1,17 @@
 //! Builds the headers that a forward sends. This module does no I/O.
 
-use http::header::{self, HeaderMap, HeaderName, HeaderValue};
-
-use hookgate_providers::{Provider, SignError};
-
-use super::sign::Signer;
-use super::{Route, indexes};
 use hookgate_base::headers::{is_kept, is_login, is_of_a_proxy, is_secret};
 use hookgate_base::hops;
 use hookgate_base::percent::{IN_HEADER, percent_encoded};
-use hookgate_config::internal::*;
 use hookgate_config::{ForwardSettings, Signing, is_of_a_hop, is_ours};
 use hookgate_deliver::handler::Delivery;
 use hookgate_deliver::internal::*;
+use hookgate_providers::{Provider, SignError};
 use hookgate_telemetry::traces::TRACEPARENT;
+use http::header::{self, HeaderMap, HeaderName, HeaderValue};
+
+use super::sign::Signer;
+use super::{Route, indexes};
 
 /// The maximum length of a header value that hookgate generates. A header with a longer value is omitted, because some
 /// servers reject the whole request if one header is too large.

@@ -2,16 +2,14 @@
 
 use std::sync::{Arc, Mutex};
 
+use hookgate_base::error::with_causes;
+use hookgate_base::locked;
+use hookgate_base::outbound::Resolver;
+use hookgate_config::ForwardSettings;
+use hookgate_net::{BoxError, Dialer, Failure, left};
 use reqwest::Url;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
-
-use hookgate_base::error::with_causes;
-use hookgate_base::lock::locked;
-use hookgate_base::outbound::Resolver;
-use hookgate_config::ForwardSettings;
-use hookgate_net::dialer::Dialer;
-use hookgate_net::failure::{BoxError, Failure, left};
 
 /// The time for a message, as a fraction of what is left of its attempt. The rest is for reporting a failure.
 pub(super) const PART: f64 = 0.9;

@@ -54,14 +54,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use tokio::time::Instant;
-
 use hookgate_base::answers::Answer;
 use hookgate_config::{ForwardSettings, Rules};
-pub(crate) use hookgate_net::dialer::Dialer;
-use hookgate_net::failure::{BoxError, Failure};
+pub(crate) use hookgate_net::Dialer;
+use hookgate_net::{BoxError, Failure};
 use kept::Kept;
 use message::{Message, Route};
+use tokio::time::Instant;
 
 /// Every kind of destination.
 const KINDS: &[&Kind] =

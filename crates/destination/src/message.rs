@@ -3,14 +3,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use hookgate_config::{declared_name, is_ours};
+use hookgate_deliver::handler::{Delivery, Interruption, Printed};
+use hookgate_net::Failure;
 use http::header::{CONTENT_LENGTH, USER_AGENT};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use tokio::time::Instant;
-
-use hookgate_config::declared_name;
-use hookgate_config::is_ours;
-use hookgate_deliver::handler::{Delivery, Interruption, Printed};
-use hookgate_net::failure::Failure;
 
 /// The attributes that a destination with room for only a few must get, in this order.
 const FIRST: [&str; 10] = [

@@ -8,17 +8,17 @@
 use std::time::Duration;
 
 use chrono::Utc;
-use tokio::time::Instant;
-
-use super::Accepted;
-use super::forward::Forwarder;
 use hookgate_base::lookup_wait;
 use hookgate_base::lookup_wait::is_empty;
 use hookgate_config as config;
 use hookgate_deliver::handler::{CHOICES, Context, HandlerError};
 use hookgate_deliver::internal::*;
-use hookgate_net::failure::Failure;
+use hookgate_net::Failure;
 use hookgate_store::sql::attempts::EarlierAttempts;
+use tokio::time::Instant;
+
+use super::Accepted;
+use super::forward::Forwarder;
 
 /// The request timeout when `hold` is enabled, as a fraction of the attempt's remaining time. The request must time out
 /// before the attempt does, so that there is still time to mark the job as needing approval.

@@ -2,11 +2,10 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use reqwest::Url;
-
 use hookgate_base::error::with_causes;
 use hookgate_config::{ForwardSettings, show_duration};
-use hookgate_net::failure::BoxError;
+use hookgate_net::BoxError;
+use reqwest::Url;
 
 /// The position in the list of the server to try first.
 #[derive(Default)]

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use hookgate_config::{ForwardSettings, Signing};
 use hookgate_providers::scheme::SharedKey;
 use hookgate_providers::{Headers, SignError, Unsigned, resign};
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 
 use super::Route;
 use super::compose::target;
-use hookgate_config::{ForwardSettings, Signing};
 
 /// Signs the messages of one forward, as its setting `sign` says.
 pub(super) struct Signer {

@@ -8,6 +8,8 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use hookgate_base::outbound::Resolver;
+use hookgate_config::{Connection, ForwardTls, OutboundSettings};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
@@ -21,9 +23,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::TlsConnector;
 
-use crate::failure::{BoxError, left};
-use hookgate_base::outbound::Resolver;
-use hookgate_config::{Connection, ForwardTls, OutboundSettings};
+use crate::{BoxError, left};
 
 /// The interval between TCP keepalive probes on an idle connection, so that firewalls keep the connection open and a
 /// dead peer is noticed.

@@ -15,7 +15,12 @@ extern crate hookgate_base;
 
 pub mod aws;
 pub mod bucket;
-pub mod dialer;
-pub mod failure;
+mod dialer;
+mod failure;
 pub mod http;
 pub mod masking;
+
+pub use dialer::{Dialer, Stream};
+use dialer::{PROBE, PROBES};
+use failure::cause;
+pub use failure::{BoxError, Failure, Refusal, Retry, left};

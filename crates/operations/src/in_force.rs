@@ -15,14 +15,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use chrono::TimeDelta;
-use sqlx::PgConnection;
-
-use crate::sql::removed_sources;
 use hookgate_config::{OUTBOX, ProcessRole, RetentionClass};
 use hookgate_store::registry;
 use hookgate_store::sql::configuration::{self as store, Limits};
 use hookgate_store::sql::registry::{self as registry_rows, HandlerRow, SourceRow};
 use hookgate_store::sql::{gaps, partitions};
+use sqlx::PgConnection;
+
+use crate::sql::removed_sources;
 use taking_back::Part;
 pub use written::FileSettings;
 

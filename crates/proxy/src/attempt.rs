@@ -5,6 +5,9 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
+use hookgate_base::lookup_wait::is_empty as found_nothing;
+use hookgate_base::{fields, lookup_wait};
+use hookgate_config::{Applied, RouteSettings};
 use hookgate_idempotency::contract::REPLAYED;
 use http::header::ACCEPT_ENCODING;
 use http::request::Parts;
@@ -15,10 +18,6 @@ use uuid::Uuid;
 
 use super::{Answer, Proxy, RequestOutcome, Silence, message, outcome, stream};
 use crate::keys::Claimed;
-use hookgate_base::fields;
-use hookgate_base::lookup_wait;
-use hookgate_base::lookup_wait::is_empty as found_nothing;
-use hookgate_config::{Applied, RouteSettings};
 
 pub(super) struct Attempt<'a> {
     pub(super) proxy: &'a Proxy,

@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use hookgate_config::{ApiProxySettings, Credentials, only_names_a_caller};
 use hookgate_idempotency::contract::Covers;
+use hookgate_net::http::echoed_secrets::in_header as credential_forms;
 use http::header::{CONTENT_TYPE, COOKIE};
 use http::request::Parts;
 use percent_encoding::percent_decode_str;
 use sha2::{Digest, Sha256};
-
-use hookgate_config::{ApiProxySettings, Credentials, only_names_a_caller};
-use hookgate_net::http::echoed_secrets::in_header as credential_forms;
 
 /// A credential: its place (`h`eader, `c`ookie or `q`uery), its name and its value.
 type Part<'a> = (u8, &'a [u8], &'a [u8]);

@@ -8,8 +8,13 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::response::IntoResponse;
 use bytes::Bytes;
+use hookgate_base::fields;
+use hookgate_base::unpack::{Packed, polled_aside};
+use hookgate_config::{KeyField, RouteSettings};
 use hookgate_idempotency::Problem;
 use hookgate_idempotency::contract::{Taken, named_key, preferred_wait};
+use hookgate_providers::fields::Fields;
+use hookgate_receive::body::BodyError;
 use http::request::Parts;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use sha2::{Digest, Sha256};
@@ -18,11 +23,6 @@ use super::attempt::Attempt;
 use super::caller::{self, Caller};
 use super::{Answer, AskApproval, DerivedKey, Matched, Proxy, RequestOutcome, Shared, message, outcome};
 use crate::keys::{Found, Request, Resend};
-use hookgate_base::fields;
-use hookgate_base::unpack::{Packed, polled_aside};
-use hookgate_config::{KeyField, RouteSettings};
-use hookgate_providers::fields::Fields;
-use hookgate_receive::body::BodyError;
 
 /// How much longer a lease is than the calls to the API, so that their result can be stored.
 const TO_STORE: Duration = Duration::from_secs(10);

@@ -34,23 +34,22 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::Response;
+use hookgate_base::error::{Error, InternalError};
+use hookgate_base::unpack::Turns;
+use hookgate_base::{hops, locked};
+use hookgate_config::{ApiProxySettings, Name, RouteSettings, Settings, climbs};
+use hookgate_net::Dialer;
+use hookgate_net::http::service::NoAnswer;
+use hookgate_net::http::upstream::Upstream;
+use hookgate_receive::body::BodyLimits;
+use hookgate_receive::serve::Line;
+use hookgate_telemetry as telemetry;
 use http::request::Parts;
 use hyper::body::Incoming;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::keys::ProxyKeys;
-use hookgate_base::error::{Error, InternalError};
-use hookgate_base::hops;
-use hookgate_base::lock::locked;
-use hookgate_base::unpack::Turns;
-use hookgate_config::{ApiProxySettings, Name, RouteSettings, Settings, climbs};
-use hookgate_net::dialer::Dialer;
-use hookgate_net::http::service::NoAnswer;
-use hookgate_net::http::upstream::Upstream;
-use hookgate_receive::body::BodyLimits;
-use hookgate_receive::serve::Line;
-use hookgate_telemetry as telemetry;
 pub(crate) use outcome::RequestOutcome;
 
 /// The least time between two log lines of one kind about one proxy.

@@ -6,14 +6,13 @@ use std::net::SocketAddr;
 use axum::body::{Body, HttpBody as _};
 use axum::extract::ConnectInfo;
 use bytes::Bytes;
+use hookgate_base::hops;
+use hookgate_config::is_of_a_hop;
 use hookgate_providers::{Headers, decoded};
 use http::header::{CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH, COOKIE, HOST, LOCATION, TRANSFER_ENCODING};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Version};
 use reqwest::Url;
-
-use hookgate_base::hops;
-use hookgate_config::is_of_a_hop;
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const HOPS: HeaderName = HeaderName::from_static(hops::HEADER);

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use axum::response::{IntoResponse, Response};
 use hookgate_idempotency::contract::{Refusal, Retry};
+use hookgate_receive::body::BodyError;
 use http::header::{ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_ORIGIN, CONTENT_TYPE, ORIGIN, RETRY_AFTER};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 
 use super::Answer;
-use hookgate_receive::body::BodyError;
 
 /// What became of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -9,14 +9,13 @@ use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
+use hookgate_receive::serve::Line;
 use http::HeaderMap;
 use http::header::CONTENT_TYPE;
 use http_body_util::BodyExt as _;
 use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
 use tokio::time::{Instant, Sleep, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
-
-use hookgate_receive::serve::Line;
 
 /// How often a silent stream checks that it is still wanted.
 const CHECK: Duration = Duration::from_secs(1);

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use hookgate_base::hops;
 use tokio::time::Instant;
 
 use super::arrival::{Arrival, RawRequest, Verification};
 use super::body::Memory;
 use super::request_spans::Spans;
 use super::{Answered, Ingest, SourceRequest, command, reply, respond};
-use hookgate_base::hops;
 
 impl Ingest {
     /// Hands a verified request to the intake, and responds once it is durable. The two limits here count only verified

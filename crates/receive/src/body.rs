@@ -5,14 +5,13 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
+use hookgate_base::unpack::{self, Packed, Turns};
 use http::request::Parts;
 use http::{HeaderMap, Version};
 use http_body_util::{BodyExt, Limited};
 use memmap2::{MmapMut, MmapOptions};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
-
-use hookgate_base::unpack::{self, Packed, Turns};
 
 /// The memory budget is a semaphore with one permit per page of this many bytes. With one permit per byte, a large
 /// budget would exceed the maximum number of permits.

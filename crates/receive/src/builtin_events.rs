@@ -5,7 +5,9 @@ use std::sync::atomic::Ordering;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use chrono::{DateTime, Utc};
+use hookgate_config::builtin_source::{PROVIDER, SOURCE};
 use hookgate_providers::{Headers, Provider, Request, Secret, Unsigned, Verdict, Verified, find, sign, verify};
+use hookgate_store::sql::incidents::Heard;
 use uuid::Uuid;
 
 use super::arrival::{Arrival, RawRequest, Verification};
@@ -14,8 +16,6 @@ use super::release::Receiving;
 use super::request_spans::Spans;
 use super::source::Declared;
 use super::strays::StrayPath;
-use hookgate_config::builtin_source::{PROVIDER, SOURCE};
-use hookgate_store::sql::incidents::Heard;
 
 impl Receiving {
     /// Lists the sources and templates of this process's file. Each comes with the time of its last event, and the ids

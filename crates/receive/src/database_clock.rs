@@ -8,14 +8,13 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, TimeDelta, Utc};
-use sqlx::PgPool;
-use uuid::{ContextV7, Timestamp, Uuid};
-
-use hookgate_base::lock::locked;
+use hookgate_base::locked;
 use hookgate_store::database::{self, single};
 use hookgate_store::lookout::Lookout;
 use hookgate_store::outage;
 use hookgate_store::sql::partitions;
+use sqlx::PgPool;
+use uuid::{ContextV7, Timestamp, Uuid};
 
 /// How often the database's clock is read.
 const TICK: Duration = Duration::from_secs(5);

@@ -4,10 +4,9 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use hookgate_store::database::{self, Replication};
 use sqlx::pool::PoolConnection;
 use sqlx::{PgConnection, PgPool, Postgres};
-
-use hookgate_store::database::{self, Replication};
 
 /// The client-side query timeout: the `statement_timeout` of ingest sessions, plus one second for the network. The model
 /// test (`tests/engine/model`) raises it, because it delays ingest on purpose and may run on slow machines.

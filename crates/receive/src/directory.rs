@@ -18,7 +18,7 @@ use super::write::Writer;
 use crate::sql::pairing;
 use follower::Follower;
 pub use follower::follow_forever;
-use hookgate_base::lock::locked;
+use hookgate_base::locked;
 use hookgate_base::sealing::{KeyAge, SealingKeys, Unopened};
 use hookgate_config::{declared_name, template_of};
 use hookgate_store::endpoint::{Credentials, EndpointState, Hidden};

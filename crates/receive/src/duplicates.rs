@@ -19,11 +19,11 @@ mod together;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 
+use hookgate_base::locked;
 use tokio::sync::Semaphore;
 
 use super::pending::Pending;
 use super::write::Writer;
-use hookgate_base::lock::locked;
 pub(super) use known::is_past;
 use together::Pass;
 

@@ -6,14 +6,14 @@
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError, RwLock};
 
-use sqlx::{PgConnection, PgPool};
-
-use super::arrival::Arrival;
 use hookgate_store::database::single_on;
 use hookgate_store::endpoint::EndpointState;
 use hookgate_store::registry::{RoutingTable, Subscription};
 use hookgate_store::sql::endpoints::EndpointRow;
 use hookgate_store::sql::sources::{self, OwnIds};
+use sqlx::{PgConnection, PgPool};
+
+use super::arrival::Arrival;
 
 /// The ids of endpoints, by name.
 #[derive(Debug, Default)]

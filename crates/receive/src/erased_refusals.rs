@@ -1,14 +1,14 @@
 //! Keeps repair from bringing back what an erasure deletes from the quarantine. A refused request has no receipt, so
 //! its events would look as if they had never arrived.
 
+use hookgate_base::sealing::DataKeys;
 use hookgate_providers::find;
+use hookgate_store::hashes::receipt_key;
+use hookgate_store::sql::{missing, refusals};
 use sqlx::PgConnection;
 use uuid::Uuid;
 
 use super::stored_keys::claimed_events;
-use hookgate_base::sealing::DataKeys;
-use hookgate_store::hashes::receipt_key;
-use hookgate_store::sql::{missing, refusals};
 
 /// Notes the ids that these refused requests claim. The caller deletes the requests in the same transaction.
 pub async fn note(tx: &mut PgConnection, keys: &DataKeys, ids: &[Uuid]) -> sqlx::Result<()> {

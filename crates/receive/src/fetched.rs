@@ -5,7 +5,11 @@
 
 use bytes::Bytes;
 use chrono::{DateTime, Utc};
+use hookgate_base::headers::URL_KEY_REMOVED as KEY_REMOVED;
 use hookgate_providers::{Headers, Request, Unsigned, sign, signature_headers};
+use hookgate_store::database::query;
+use hookgate_store::hashes::receipt_key;
+use hookgate_store::sql::missing;
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -19,10 +23,6 @@ use super::reply::Status;
 use super::request_spans::Spans;
 use super::source::Source;
 use super::verify::{Authentic, NotAccepted};
-use hookgate_base::headers::URL_KEY_REMOVED as KEY_REMOVED;
-use hookgate_store::database::query;
-use hookgate_store::hashes::receipt_key;
-use hookgate_store::sql::missing;
 
 /// Headers that describe how the webhook's own bytes were sent.
 const OF_TRANSPORT: [&str; 5] = ["host", "connection", "content-length", "content-encoding", "transfer-encoding"];

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use axum::response::Response;
 use hookgate_providers::{Reply, Secret};
+use hookgate_store::outage;
+use hookgate_telemetry as telemetry;
 use tokio::time::Instant;
 
 use super::keys::KeyStore;
@@ -12,8 +14,6 @@ use super::pairing_handshake::Pairing;
 use super::rate_limit::Pace;
 use super::reply;
 use super::source::Source;
-use hookgate_store::outage;
-use hookgate_telemetry as telemetry;
 
 /// The rate limit for one source's handshakes. Anybody can send an unsigned handshake, and some replies require
 /// computing a MAC or making an outgoing request. The limit leaves room for real providers, which send a few handshakes

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use hookgate_config::declared_name;
 use tokio::time::Instant;
 
 use super::address::{Address, PathError};
@@ -9,7 +10,6 @@ use super::directory::Absent;
 use super::origin::Origin;
 use super::source::{Declared, Source};
 use super::{Answered, Ingest, reply};
-use hookgate_config::declared_name;
 
 /// A source, and the request target to store if the path follows its rules.
 pub(super) type Found = (Arc<Source>, Result<String, PathError>);

@@ -6,11 +6,10 @@
 
 use std::sync::Arc;
 
-use hookgate_providers::{Provider, Request, elements};
-
 use hookgate_base::condition::{Filter, Miss, Subject};
 use hookgate_base::headers;
 use hookgate_providers::fields::Fields;
+use hookgate_providers::{Provider, Request, elements};
 use hookgate_store::registry::{RequestParts, Subscription};
 use hookgate_store::sql::deliveries::Stored;
 use hookgate_store::sql::request_events;

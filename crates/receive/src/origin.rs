@@ -5,9 +5,8 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use hookgate_providers::Headers;
-
 use hookgate_base::outbound::Network;
+use hookgate_providers::Headers;
 
 /// The origin of a request, as far as known.
 #[derive(Debug, Clone, PartialEq, Eq)]

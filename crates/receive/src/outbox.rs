@@ -15,14 +15,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use sqlx::{PgConnection, PgPool};
-use uuid::Uuid;
-
-use crate::arrival::Arrival;
-use crate::database_clock::DatabaseClock;
-use crate::recorder::Recorded;
-use crate::reply::Status;
-use crate::request_spans::Spans;
 use hookgate_base::sealing::DataKeys;
 use hookgate_config::OUTBOX;
 use hookgate_store::database::{begin, polled, single, with_timeout};
@@ -33,6 +25,14 @@ use hookgate_store::registry::{self, RoutingTable};
 use hookgate_store::sql::{erase, outbox as store, record, session};
 use hookgate_store::wake::Wake;
 use hookgate_telemetry::traces::Tracer;
+use sqlx::{PgConnection, PgPool};
+use uuid::Uuid;
+
+use crate::arrival::Arrival;
+use crate::database_clock::DatabaseClock;
+use crate::recorder::Recorded;
+use crate::reply::Status;
+use crate::request_spans::Spans;
 
 /// How often to poll for messages that another process published, or left behind when it exited.
 const POLL: Duration = Duration::from_secs(1);

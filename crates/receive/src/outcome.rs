@@ -4,6 +4,11 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
+use hookgate_config::declared_name;
+use hookgate_store::registry::{RoutedSource, RoutingTable};
+use hookgate_store::sql::record::RecordedRows;
+use hookgate_store::sql::repeats::Repeat;
+use hookgate_telemetry as telemetry;
 use uuid::Uuid;
 
 use super::arrival::Arrival;
@@ -11,11 +16,6 @@ use super::duplicates;
 use super::pending::{NotDurable, Pending, Recorded};
 use super::reply::Status;
 use super::write::Writer;
-use hookgate_config::declared_name;
-use hookgate_store::registry::{RoutedSource, RoutingTable};
-use hookgate_store::sql::record::RecordedRows;
-use hookgate_store::sql::repeats::Repeat;
-use hookgate_telemetry as telemetry;
 
 /// Responds at once to the requests that were recorded as new. Possible duplicates are checked in the background
 /// while the next batch is written.

@@ -9,7 +9,13 @@ use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use hookgate_base::locked;
+use hookgate_base::sealing::SealingKeys;
 use hookgate_providers::Secret;
+use hookgate_store::database::{self, Replication, acquire, begin_on, single};
+use hookgate_store::outage;
+use hookgate_store::sql::audit::audit;
+use hookgate_store::sql::endpoints;
 use serde_json::json;
 use sqlx::{PgConnection, PgPool};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -19,12 +25,6 @@ use super::handshake::HandshakeOutcome;
 use super::source::Source;
 use super::sources::Sources;
 use crate::sql::pairing::{self, row_name};
-use hookgate_base::lock::locked;
-use hookgate_base::sealing::SealingKeys;
-use hookgate_store::database::{self, Replication, acquire, begin_on, single};
-use hookgate_store::outage;
-use hookgate_store::sql::audit::audit;
-use hookgate_store::sql::endpoints;
 
 /// How often the paired secrets are read again.
 const REFRESH: Duration = Duration::from_secs(2);

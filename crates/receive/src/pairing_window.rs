@@ -5,14 +5,14 @@
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
-use serde_json::json;
-use sqlx::PgPool;
-
-use crate::sql::pairing;
 use hookgate_config::{is_endpoint, show_duration};
 use hookgate_store::database::begin;
 use hookgate_store::sql::audit::audit;
 use hookgate_store::sql::endpoints;
+use serde_json::json;
+use sqlx::PgPool;
+
+use crate::sql::pairing;
 
 /// Opens a window in which a source accepts one secret, replacing any current window. Returns the new window's closing
 /// time, or `None` if there is no such source.

@@ -13,7 +13,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
+use hookgate_base::batcher::{self, Batcher, Batches};
+use hookgate_base::sealing::{DataKeys, TooLarge};
+use hookgate_config as config;
 use hookgate_providers::{Headers, Provider};
+use hookgate_store::database::{begin, with_timeout};
+use hookgate_store::outage;
+use hookgate_store::sql::refusals::{self as store, NewRefusal};
+use hookgate_store::sql::{configuration, ordering_keys, partitions, storable};
+use hookgate_telemetry as telemetry;
 use sqlx::PgPool;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
@@ -22,14 +30,6 @@ use uuid::Uuid;
 use super::arrival::RawRequest;
 use super::source::Source;
 use super::stored_keys;
-use hookgate_base::batcher::{self, Batcher, Batches};
-use hookgate_base::sealing::{DataKeys, TooLarge};
-use hookgate_config as config;
-use hookgate_store::database::{begin, with_timeout};
-use hookgate_store::outage;
-use hookgate_store::sql::refusals::{self as store, NewRefusal};
-use hookgate_store::sql::{configuration, ordering_keys, partitions, storable};
-use hookgate_telemetry as telemetry;
 
 /// The size limit for a quarantined request. Without it, a few large requests could push all of their source's other
 /// requests out of the quarantine.

@@ -4,11 +4,11 @@ use std::collections::HashMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use hookgate_base::locked;
+use hookgate_config::Rate;
 use tokio::time::Instant;
 
 use crate::serve::Peer;
-use hookgate_base::lock::locked;
-use hookgate_config::Rate;
 
 /// The number of peers that each of the rate limiter's two maps can hold. With more peers than this, some are
 /// forgotten, so limits become approximate.

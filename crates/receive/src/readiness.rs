@@ -4,7 +4,7 @@
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use hookgate_base::lock::locked;
+use hookgate_base::locked;
 use hookgate_store::database::Replication;
 
 /// How long a failure keeps the gateway unready. Without this limit, the gateway could stay unready forever: only a

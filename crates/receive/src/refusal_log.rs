@@ -9,13 +9,12 @@ use std::net::IpAddr;
 use std::sync::Mutex;
 
 use chrono::{DateTime, Utc};
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-
-use hookgate_base::lock::locked;
+use hookgate_base::locked;
 use hookgate_config::{declared_name, is_endpoint};
 use hookgate_store::sql::search::Stamp;
 use hookgate_telemetry as telemetry;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
 const KEPT: usize = 500;
 /// For how many endpoints the refusals outside the quarantine are remembered, and how many for each.

@@ -4,8 +4,16 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use hookgate_base::sealing::DataKeys;
+use hookgate_base::{headers, hops};
+use hookgate_config::explain::{self, CapturedRequest, Treatment};
+use hookgate_config::is_endpoint;
 use hookgate_idempotency::Problem;
 use hookgate_providers::Request;
+use hookgate_store::database::{begin, partition_creation, query, single};
+use hookgate_store::registry;
+use hookgate_store::sql::audit::audit;
+use hookgate_store::sql::refusals::{self as store, StoredRefusal};
 use serde_json::Value;
 use sqlx::PgPool;
 use tokio::sync::Mutex;
@@ -22,14 +30,6 @@ use super::request_spans::Spans;
 use super::source::Source;
 use super::verify::Authentic;
 use super::{Ingest, command};
-use hookgate_base::sealing::DataKeys;
-use hookgate_base::{headers, hops};
-use hookgate_config::explain::{self, CapturedRequest, Treatment};
-use hookgate_config::is_endpoint;
-use hookgate_store::database::{begin, partition_creation, query, single};
-use hookgate_store::registry;
-use hookgate_store::sql::audit::audit;
-use hookgate_store::sql::refusals::{self as store, StoredRefusal};
 
 /// The time limit for one API call that releases quarantined requests.
 const TURN: Duration = Duration::from_secs(5);

@@ -5,14 +5,14 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use hookgate_base::answers::Answer;
+use hookgate_base::hops;
+use hookgate_config as config;
 use hookgate_providers::{Coding, MAX_EVENTS, Reply};
 use http::{HeaderValue, StatusCode, header};
 
 use super::body::BodyError;
 use super::recorder::Recorded;
-use hookgate_base::answers::Answer;
-use hookgate_base::hops;
-use hookgate_config as config;
 
 /// The outcome of a request, as reported in the response's `status` field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,10 +3,10 @@
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use hookgate_telemetry as telemetry;
 use metrics::{Key, Label, Level, Metadata};
 
 use super::reply::Status;
-use hookgate_telemetry as telemetry;
 
 static METADATA: Metadata<'static> = Metadata::new(module_path!(), Level::INFO, Some(module_path!()));
 

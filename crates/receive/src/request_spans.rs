@@ -4,14 +4,14 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use hookgate_base::headers;
+use hookgate_config::declared_name;
+use hookgate_telemetry::traces::{Span, SpanContext, SpanKind, TRACEPARENT, Tracer, attribute};
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::arrival::Arrival;
 use super::recorder::{NotDurable, Recorded};
-use hookgate_base::headers;
-use hookgate_config::declared_name;
-use hookgate_telemetry::traces::{Span, SpanContext, SpanKind, TRACEPARENT, Tracer, attribute};
 
 /// The spans of one delivery. Does nothing if the delivery is not traced.
 #[derive(Debug)]

@@ -10,17 +10,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use hookgate_base::answers::{Answer, AnswerKey, Answers, Waited};
+use hookgate_base::sealing::DataKeys;
+use hookgate_store::database::Replication;
+use hookgate_store::sql::answers as store;
+use hookgate_telemetry as telemetry;
 use sqlx::PgPool;
 use tokio::time::Instant;
 
 use super::SourceRequest;
 use super::database_timeouts::confirmed_query;
 use super::recorder::Recorded;
-use hookgate_base::answers::{Answer, AnswerKey, Answers, Waited};
-use hookgate_base::sealing::DataKeys;
-use hookgate_store::database::Replication;
-use hookgate_store::sql::answers as store;
-use hookgate_telemetry as telemetry;
 
 /// To allow for network latency, the gateway responds before the provider's timeout. The safety margin is `MARGIN` or
 /// `timeout / PART`, whichever is longer.

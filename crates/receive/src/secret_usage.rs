@@ -8,16 +8,16 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
+use hookgate_base::locked;
 use hookgate_providers::Secret;
+use hookgate_store::database::query;
+use hookgate_store::outage;
 use sha2::{Digest, Sha256};
 use sqlx::PgPool;
 use tokio::sync::Notify;
 
 use super::database_timeouts::with_ingest_timeout;
 use crate::sql::secret_uses::{self, Use};
-use hookgate_base::lock::locked;
-use hookgate_store::database::query;
-use hookgate_store::outage;
 
 /// The minimum interval between two writes. The last-use time that operators see can lag by this much.
 const EVERY: Duration = Duration::from_secs(60);

@@ -5,7 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
+use hookgate_base::outbound::Network;
+use hookgate_config::{self as config, Rate, ReplayGuard};
 use hookgate_providers::Provider;
+use hookgate_store::endpoint::Hidden;
+use hookgate_store::sql::repeats::Guard;
 use http::HeaderValue;
 
 use super::address::PathRules;
@@ -16,10 +20,6 @@ use super::reply::Acknowledgement;
 use super::request_metrics::RequestMetrics;
 use super::respond::wait_limit;
 use super::secrets::LiveSecrets;
-use hookgate_base::outbound::Network;
-use hookgate_config::{self as config, Rate, ReplayGuard};
-use hookgate_store::endpoint::Hidden;
-use hookgate_store::sql::repeats::Guard;
 
 /// What the file says about a source. The endpoints of a template share it.
 #[derive(Debug)]

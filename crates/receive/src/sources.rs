@@ -5,11 +5,11 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use hookgate_config::{Settings, declared_name};
 use hookgate_providers::Provider;
 
 use super::source::{Declared, Source};
 use super::strays::Index;
-use hookgate_config::{Settings, declared_name};
 
 /// The sources that currently accept requests.
 #[derive(Debug)]

@@ -9,14 +9,9 @@
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use hookgate_providers::{Coding, Event, Placed, Provider, Request, find};
-use serde_json::{Map, Value, json};
-use sha2::{Digest, Sha256};
-use sqlx::{PgConnection, PgPool};
-use uuid::Uuid;
-
 use hookgate_base::headers;
 use hookgate_base::sealing::DataKeys;
+use hookgate_providers::{Coding, Event, Placed, Provider, Request, find};
 use hookgate_store::database::{begin, query, single};
 use hookgate_store::hashes::storable_key;
 use hookgate_store::registry::{Placement, RequestParts};
@@ -25,6 +20,10 @@ use hookgate_store::sql::ordering_keys::{self as store, Unread};
 use hookgate_store::sql::refusals::{self, StoredRefusal};
 use hookgate_store::sql::search::hours;
 use hookgate_store::sql::search::scan::{self, Order, Range, Window};
+use serde_json::{Map, Value, json};
+use sha2::{Digest, Sha256};
+use sqlx::{PgConnection, PgPool};
+use uuid::Uuid;
 
 /// The number of requests that one query examines.
 const EXAMINED: i64 = 5_000;

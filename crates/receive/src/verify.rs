@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chrono::{DateTime, Utc};
+use hookgate_base::unpack::{self, Packed};
 use hookgate_providers::{KeyRequest, Keys, Reject, Reply, Request, Verdict, Verified};
 use tokio::time::Instant;
 
@@ -16,7 +17,6 @@ use super::keys::{KeyStore, Unavailable};
 use super::secrets::Live;
 use super::source::Source;
 use super::{Answered, Ingest, SourceRequest, reply};
-use hookgate_base::unpack::{self, Packed};
 
 /// The maximum number of key lookups for one request. Fetching an access token for a key server counts as a separate
 /// lookup.

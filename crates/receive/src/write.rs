@@ -6,18 +6,6 @@ use std::time::Instant;
 
 use arc_swap::ArcSwap;
 use futures_util::future::join_all;
-use sqlx::pool::PoolConnection;
-use sqlx::{PgConnection, PgPool, Postgres};
-use uuid::Uuid;
-
-use super::arrival::{doubt_old_places, find_missed};
-use super::database_clock::{DatabaseClock, query_time};
-use super::database_timeouts::{give_back, keep_if_writable, with_ingest_timeout};
-use super::duplicates::Duplicates;
-use super::endpoint_ids::EndpointIds;
-use super::outcome;
-use super::pending::{NotDurable, Pending};
-use super::readiness::Recording;
 use hookgate_base::sealing::DataKeys;
 use hookgate_base::sqlstate::ErrorClass;
 use hookgate_base::startup::Startup;
@@ -30,6 +18,18 @@ use hookgate_store::sql::record::{self as store, NewRows, RecordedRows};
 use hookgate_store::sql::scope;
 use hookgate_store::wake::Wake;
 use hookgate_telemetry as telemetry;
+use sqlx::pool::PoolConnection;
+use sqlx::{PgConnection, PgPool, Postgres};
+use uuid::Uuid;
+
+use super::arrival::{doubt_old_places, find_missed};
+use super::database_clock::{DatabaseClock, query_time};
+use super::database_timeouts::{give_back, keep_if_writable, with_ingest_timeout};
+use super::duplicates::Duplicates;
+use super::endpoint_ids::EndpointIds;
+use super::outcome;
+use super::pending::{NotDurable, Pending};
+use super::readiness::Recording;
 
 /// The state that all writers share.
 #[derive(Debug)]

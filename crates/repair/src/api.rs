@@ -5,9 +5,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use chrono::{DateTime, Utc};
+use hookgate_config::{Rate, RepairSettings};
 
 use super::client::{ApiError, Client};
-use hookgate_config::{Rate, RepairSettings};
 
 pub type Answer<T> = Result<T, ApiError>;
 

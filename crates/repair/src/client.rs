@@ -24,10 +24,10 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 
 pub use error::{ApiError, ErrorKind};
-use hookgate_base::lock::locked;
+use hookgate_base::locked;
 use hookgate_config::{Connection, Rate};
-use hookgate_net::dialer::Dialer;
-use hookgate_net::failure::BoxError;
+use hookgate_net::BoxError;
+use hookgate_net::Dialer;
 use hookgate_net::http::endpoint::Wording;
 use hookgate_net::http::service::{Echoes, NoAnswer, Service};
 pub(crate) use pace::Pace;

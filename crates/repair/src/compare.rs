@@ -6,6 +6,9 @@ use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
+use hookgate_store::sql::derived_keys::receipt_key;
+use hookgate_store::sql::missing::unknown;
+use hookgate_store::sql::{expired, place, storable};
 use sqlx::PgConnection;
 use sqlx::types::Json;
 use tracing::field::display;
@@ -20,9 +23,6 @@ use super::survey::Survey;
 use super::ties::{Tied, Ties, place_among_received};
 use super::turn::{TEXT, Trouble, Turn};
 use super::window::{Asked, Bound, Cursor, Window, first_look, lagging};
-use hookgate_store::sql::derived_keys::receipt_key;
-use hookgate_store::sql::missing::unknown;
-use hookgate_store::sql::{expired, place, storable};
 
 /// What a page has shown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

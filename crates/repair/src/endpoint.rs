@@ -4,15 +4,15 @@
 use std::collections::HashSet;
 
 use chrono::{DateTime, TimeDelta, Utc};
+use hookgate_base::condition::Pattern;
+use hookgate_config::events::{doubt, widened};
+use hookgate_config::{Server, Source};
 use reqwest::Url;
 use serde::{Deserialize, Serialize};
 
 use super::api::Endpoint;
 use super::state::{EndpointProblem, ProblemKind};
 use super::window::is_from;
-use hookgate_base::condition::Pattern;
-use hookgate_config::events::{doubt, widened};
-use hookgate_config::{Server, Source};
 
 /// No provider lists events for longer.
 const REMEMBERED: TimeDelta = TimeDelta::days(100);

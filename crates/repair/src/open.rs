@@ -2,15 +2,14 @@
 
 use std::time::Duration;
 
+use hookgate_base::outbound::{Controller, Resolver, Unexpected, judge};
+use hookgate_config::{RepairMethod, Settings, SourceSettings};
+use hookgate_net::{BoxError, Dialer};
 use reqwest::Url;
 
 use super::api::{Abilities, Answer, Asked, Endpoint, Kind, Listed, ProviderApi};
 use super::client::Client;
 use super::providers::KINDS;
-use hookgate_base::outbound::{Controller, Resolver, Unexpected, judge};
-use hookgate_config::{RepairMethod, Settings, SourceSettings};
-use hookgate_net::dialer::Dialer;
-use hookgate_net::failure::BoxError;
 
 /// Why a source's settings give no client for its provider.
 #[derive(Debug, thiserror::Error)]

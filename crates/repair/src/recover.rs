@@ -6,6 +6,9 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
+use hookgate_receive::fetched::{Admission, Fetched};
+use hookgate_store::sql::missing::{stop_awaiting, unknown};
+use hookgate_store::sql::storable;
 use sqlx::PgConnection;
 
 use super::api::{Asked, Endpoint, Listed, Webhook};
@@ -16,9 +19,6 @@ use super::survey::Survey;
 use super::turn::{TEXT, Trouble, Turn};
 use super::ways::{PATIENCE, Situation, Way, backoff};
 use super::window::Bound;
-use hookgate_receive::fetched::{Admission, Fetched};
-use hookgate_store::sql::missing::{stop_awaiting, unknown};
-use hookgate_store::sql::storable;
 
 /// The most events, and the longest time, between two commits of the progress.
 const BATCH: (i64, Duration) = (100, Duration::from_secs(1));

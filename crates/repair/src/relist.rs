@@ -7,10 +7,10 @@ use std::collections::HashMap;
 use std::sync::Mutex;
 
 use chrono::{DateTime, TimeDelta, Utc};
+use hookgate_base::locked;
 
 use super::api::{Asked, Endpoint, Listed, Listing, ProviderApi, Webhook};
 use super::client::ApiError;
-use hookgate_base::lock::locked;
 
 const WINDOW: TimeDelta = TimeDelta::minutes(1);
 /// Beyond this many bytes of payloads, earlier pages are dropped.

@@ -1,15 +1,15 @@
 //! Reads how complete each source is, for the API, the findings and the metrics.
 
 use chrono::{DateTime, Utc};
+use hookgate_base::counted;
+use hookgate_store::sql::processes::RUNNING;
+use hookgate_store::sql::search::Stamp;
+use hookgate_store::sql::sql;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
 use super::state::{COMPLETE_UP_TO, EndpointProblem};
-use hookgate_base::text::counted;
-use hookgate_store::sql::processes::RUNNING;
-use hookgate_store::sql::search::Stamp;
-use hookgate_store::sql::statement::sql;
 
 /// The most sources that are read for each cause of a finding.
 const REMARKABLE: usize = 5_000;

@@ -17,7 +17,7 @@ pub use super::sql::sources::enrol_endpoints;
 use super::sql::sources::{self, Claim};
 use super::target::Target;
 use super::turn;
-use hookgate_base::lock::locked;
+use hookgate_base::locked;
 use hookgate_base::outbound::Resolver;
 use hookgate_config::{ProcessRole, RepairSettings, Settings, SourceSettings, declared_name};
 use hookgate_receive::release::Receiving;

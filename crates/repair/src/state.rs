@@ -1,12 +1,11 @@
 //! What operators see of repair, and what they can ask of it. Any process can do both, because all of it is rows.
 
 use chrono::{DateTime, Utc};
+use hookgate_base::states::states;
+use hookgate_store::sql::sql;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::PgConnection;
-
-use hookgate_base::states::states;
-use hookgate_store::sql::statement::sql;
 
 /// SQL for the time up to which the source of `repair_sources r` lacks no event, apart from those in its gaps. It is
 /// null before the first comparison.

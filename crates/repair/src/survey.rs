@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use chrono::{DateTime, Utc};
+use hookgate_base::condition::Pattern;
+use hookgate_store::sql::storable;
 use sqlx::PgConnection;
 
 use super::api::{Endpoint, Listed, Remark};
@@ -12,8 +14,6 @@ use super::sql::{gaps, missing, sources};
 use super::state::{EndpointProblem, ProblemKind};
 use super::turn::{TEXT, Trouble, Turn};
 use super::window::Skew;
-use hookgate_base::condition::Pattern;
-use hookgate_store::sql::storable;
 
 /// The source's endpoints, of which there is at least one, and the types that matter.
 pub(super) struct Survey {

@@ -3,17 +3,17 @@
 use std::sync::{Arc, OnceLock};
 
 use chrono::Utc;
-use sqlx::PgPool;
-use tokio_util::sync::CancellationToken;
-
-use super::endpoint::SourceUrl;
-use super::{PacedApi, open};
 use hookgate_base::outbound::Resolver;
 use hookgate_config::internal::*;
 use hookgate_config::{Group, RepairSettings, Settings, SourceSettings};
 use hookgate_store::database::{polled, query};
 use hookgate_store::endpoint::Credentials;
 use hookgate_store::sql::endpoints;
+use sqlx::PgPool;
+use tokio_util::sync::CancellationToken;
+
+use super::endpoint::SourceUrl;
+use super::{PacedApi, open};
 
 /// A source with `repair`, as this process has it.
 pub(super) struct Target {

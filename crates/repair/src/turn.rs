@@ -6,6 +6,10 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use hookgate_store::database::{begin, with_timeout, without_rows};
+use hookgate_store::lease::Lease;
+use hookgate_store::outage;
+use hookgate_store::sql::storable;
 use sqlx::{Postgres, Transaction};
 
 use super::PacedApi;
@@ -17,10 +21,6 @@ use super::sql::sources::{self, Claim, Standing};
 use super::survey::Survey;
 use super::target::Target;
 use super::ways::{PATIENCE, backoff};
-use hookgate_store::database::{begin, with_timeout, without_rows};
-use hookgate_store::lease::Lease;
-use hookgate_store::outage;
-use hookgate_store::sql::storable;
 
 /// How often a turn looks whether resent webhooks have arrived.
 const TICK: Duration = Duration::from_millis(200);

@@ -1,8 +1,9 @@
 //! Takes `repair.endpoint` and `repair.events` at their word, where the credentials may not list the endpoints.
 
+use hookgate_config::RepairSettings;
+
 use super::api::Endpoint;
 use super::client::{ApiError, ErrorKind};
-use hookgate_config::RepairSettings;
 
 /// The endpoint that the options describe. A list of what was sent to the endpoint needs no `events`.
 pub(super) fn described(repair: &RepairSettings, has_own_list: bool) -> Option<Endpoint> {

@@ -5,9 +5,10 @@
 
 use std::time::Duration;
 
-use super::api::Abilities;
 use hookgate_base::backoff::Backoff;
 use hookgate_config::RepairMethod;
+
+use super::api::Abilities;
 
 /// How long a resent webhook may take to arrive.
 pub(super) const PATIENCE: Duration = Duration::from_secs(10);

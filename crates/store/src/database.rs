@@ -20,11 +20,11 @@ mod unchecked;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hookgate_config as config;
 use sqlx::postgres::{PgPool, PgPoolOptions};
 use tokio_util::task::TaskTracker;
 
 use crate::sql::session::forget;
-use hookgate_config as config;
 
 pub use client_timeouts::{is_spent, polled, serves, with_timeout};
 pub use connections::{

@@ -2,6 +2,8 @@
 //! the tenant, an endpoint's metadata, and whether it was fetched. This module alone decides which parts of a URL are
 //! credentials, and so are never passed on.
 
+use hookgate_base::headers::{URL_KEY_REMOVED, is_sensitive};
+use hookgate_base::percent::{INVISIBLE, percent_encoded};
 use hookgate_providers::{Provider, Scheme, find};
 use percent_encoding::percent_decode_str;
 use schemars::JsonSchema;
@@ -9,8 +11,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::sql::deliveries::{Sender, Stored};
-use hookgate_base::headers::{URL_KEY_REMOVED, is_sensitive};
-use hookgate_base::percent::{INVISIBLE, percent_encoded};
 
 /// The content type of the body that an event by GET is given.
 pub const FORM: &str = "application/x-www-form-urlencoded";

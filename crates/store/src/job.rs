@@ -35,10 +35,9 @@ mod policy;
 use std::borrow::Cow;
 use std::time::Duration;
 
-use uuid::Uuid;
-
 use hookgate_config::{GIVE_UP_AFTER, OnFailure, show_duration as show};
 pub use policy::{Policy, scheduled};
+use uuid::Uuid;
 
 /// How an attempt ended.
 #[derive(Debug, Clone, PartialEq, Eq)]

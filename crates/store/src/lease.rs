@@ -7,12 +7,12 @@
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use hookgate_base::locked;
 use sqlx::{AssertSqlSafe, PgConnection, PgPool};
 use uuid::Uuid;
 
 use crate::database::{query, with_timeout};
-use crate::sql::statement::{Statement, sql};
-use hookgate_base::lock::locked;
+use crate::sql::{Statement, sql};
 
 /// The row in which a lease is stored. It has the column `leased_until`.
 #[derive(Debug)]

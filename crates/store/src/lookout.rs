@@ -22,11 +22,11 @@ use tokio::time::{sleep, timeout};
 
 use crate::database::{LookConnection, polled, single, without_rows};
 use crate::outage;
+use crate::sql::Statement;
 pub(crate) use crate::sql::signs::Sight;
 pub use crate::sql::signs::Sign;
 use crate::sql::signs::{self, Signs};
-use crate::sql::statement::Statement;
-use hookgate_base::lock::locked;
+use hookgate_base::locked;
 
 /// Every process asks for a look each second. So an errand that can wait this long needs no look of its own.
 pub const NEXT_LOOK: Duration = Duration::from_millis(1200);

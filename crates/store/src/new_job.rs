@@ -1,12 +1,12 @@
 //! Builds a subscription's job for an event. Used both when the event arrives and when an operator queues it later.
 
+use hookgate_config::Order;
 use uuid::Uuid;
 
 use super::hashes::lane;
 use crate::registry::Subscription;
 use crate::sql::record::NewJob;
 use crate::sql::registry::SubscriptionRow;
-use hookgate_config::Order;
 
 /// The options of a subscription that decide what its jobs look like.
 #[derive(Debug, Clone, Copy)]

@@ -12,9 +12,10 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::database::{Unreplicated, without_rows};
-use hookgate_base::lock::locked;
+use hookgate_base::locked;
 use hookgate_base::sqlstate::{ErrorClass, is_at_connection_limit, is_login_refused};
+
+use crate::database::{Unreplicated, without_rows};
 pub use timeouts::examine;
 
 /// Time between two log lines about the same outage.

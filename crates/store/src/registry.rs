@@ -15,14 +15,13 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use chrono::{DateTime, Utc};
+use hookgate_base::condition::{Filter, HoldWhen, Pattern};
+use hookgate_config::{OUTBOX, builtin_source, declared_name};
 use sqlx::{PgConnection, PgPool};
 
 use crate::database::{begin, single};
 use crate::sql::pauses;
 use crate::sql::registry::{self as store, HandlerRow, Routing, SourceRow};
-use hookgate_base::condition::Pattern;
-use hookgate_base::condition::{Filter, HoldWhen};
-use hookgate_config::{OUTBOX, builtin_source, declared_name};
 pub use routing::{Placement, RequestParts};
 
 /// A copy of the registry at one generation. The recording transaction uses the copy to decide which jobs to

@@ -12,6 +12,7 @@ use std::collections::HashSet;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use hookgate_base::locked;
 use sqlx::postgres::{PgListener, PgPoolOptions};
 use sqlx::{Acquire as _, Connection as _, PgPool};
 use tokio::sync::Notify;
@@ -21,7 +22,6 @@ use crate::lookout::Lookout;
 use crate::outage;
 use crate::sql::pick::Queue;
 use crate::sql::session;
-use hookgate_base::lock::locked;
 
 const CHANNEL: &str = "hookgate_wake";
 /// The shortest time between two notifications.

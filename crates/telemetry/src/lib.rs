@@ -19,15 +19,14 @@ use std::backtrace::Backtrace;
 use std::io::IsTerminal;
 use std::sync::OnceLock;
 
+use hookgate_base::error::Error;
+use hookgate_base::internal::*;
 use metrics::{Unit, describe_counter, describe_gauge, describe_histogram};
 use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
 use tracing::{Level, Metadata};
 use tracing_subscriber::filter::{ParseError, filter_fn};
 use tracing_subscriber::prelude::*;
 use tracing_subscriber::{EnvFilter, fmt};
-
-use hookgate_base::error::Error;
-use hookgate_base::internal::*;
 
 /// The format of log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,8 +3,9 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use super::{Input, Limits, Script};
 use hookgate_config::ScriptSource;
+
+use super::{Input, Limits, Script};
 
 static IDENTITY: LazyLock<Script> = LazyLock::new(|| {
     let source = ScriptSource { name: "identity".to_owned(), text: "event => ({ body: [event.body] })".to_owned() };

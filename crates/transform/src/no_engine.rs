@@ -1,7 +1,8 @@
 //! Takes the engine's place in a build without it, and refuses every script.
 
-use super::{Input, Limits, ScriptError, ScriptRun};
 use hookgate_config::ScriptSource;
+
+use super::{Input, Limits, ScriptError, ScriptRun};
 
 pub(super) enum Threads {}
 

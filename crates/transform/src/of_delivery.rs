@@ -1,6 +1,10 @@
 //! What a script gets of an event. It has none of the source's credentials, and is the same in every attempt and replay.
 
 use bytes::Bytes;
+use hookgate_base::headers::is_credential;
+use hookgate_config::{ScriptEnv, is_of_a_hop, is_ours};
+use hookgate_deliver::handler::{Delivery, FromDelivery, HandlerError, Raw};
+use hookgate_deliver::internal::*;
 use hookgate_providers::scheme::Token;
 use hookgate_providers::{Headers, Locate, Provider, Request, Scheme, document, element};
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
@@ -8,10 +12,6 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use sha2::{Digest, Sha256};
 
 use crate::{Input, Start};
-use hookgate_base::headers::is_credential;
-use hookgate_config::{ScriptEnv, is_of_a_hop, is_ours};
-use hookgate_deliver::handler::{Delivery, FromDelivery, HandlerError, Raw};
-use hookgate_deliver::internal::*;
 
 /// The type of an element of a batch, even if the batch came in a form.
 pub const JSON: &str = "application/json";

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hookgate_config::{ForwardSettings, Reference, ScriptEnv, ScriptSource};
+use hookgate_store::sql::derived_keys::derived;
+use hookgate_store::sql::scripts::ScriptRow;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::{Limits, Output, Script, ScriptError};
-use hookgate_config::{ForwardSettings, Reference, ScriptEnv, ScriptSource};
-use hookgate_store::sql::derived_keys::derived;
-use hookgate_store::sql::scripts::ScriptRow;
 
 /// All that is needed to run a script again. It is stored as JSON, so members may be added, but never changed.
 #[derive(Clone, Serialize, Deserialize)]

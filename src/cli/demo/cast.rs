@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use hookgate_config::{OUTBOX, Settings, builtin_source};
 use hookgate_providers::{Provider, Secret};
 
 use crate::{Context, Handler, HandlerError, Raw, on};
-use hookgate_config::{OUTBOX, Settings, builtin_source};
 
 /// The source that uses a custom `hmac` scheme instead of a built-in provider.
 const DESCRIBED: &str = "partner";

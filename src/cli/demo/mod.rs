@@ -11,15 +11,12 @@ mod verdict;
 
 use std::path::Path;
 
+use hookgate_operations::terminal::{Client, Exit, Failure, Invocation, Screen, local_url};
 use serde_json::json;
 
 use super::serve::{self, Stop};
 use crate::gateway::{Builder, Gateway, Running};
 use cast::Sender;
-use hookgate_operations::terminal::client::Client;
-use hookgate_operations::terminal::exit::{Exit, Failure};
-use hookgate_operations::terminal::screen::Screen;
-use hookgate_operations::terminal::{Invocation, local_url};
 use stage::Stage;
 use stand_in::StandIn;
 use story::Story;

@@ -8,12 +8,12 @@ use axum::http::StatusCode;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use chrono::{DateTime, Utc};
+use hookgate_base::locked;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
 use super::cast::REPAIRED;
-use hookgate_base::lock::locked;
 
 /// It stops when it is dropped.
 pub(super) struct StandIn {

@@ -4,6 +4,12 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
+use hookgate_net::http::caller::Caller;
+use hookgate_operations::features::deliveries::api::{Attempt, AttemptOutcome, Delivery, DeliveryState};
+use hookgate_operations::features::quarantine::api::RecentRefusals;
+use hookgate_operations::terminal::format::text;
+use hookgate_operations::terminal::{Client, Failure, Screen, http_client};
+use hookgate_repair::report::Completeness;
 use reqwest::Url;
 use serde::de::IgnoredAny;
 use serde_json::json;
@@ -15,14 +21,6 @@ use super::stand_in::StandIn;
 use super::verdict::{Repair, RequestKind, Sent};
 use crate::cli::sample::{Signed, Wish, signed};
 use crate::cli::send;
-use hookgate_net::http::caller::Caller;
-use hookgate_operations::features::deliveries::api::{Attempt, AttemptOutcome, Delivery, DeliveryState};
-use hookgate_operations::features::quarantine::api::RecentRefusals;
-use hookgate_operations::terminal::client::{self, Client};
-use hookgate_operations::terminal::exit::Failure;
-use hookgate_operations::terminal::format::text;
-use hookgate_operations::terminal::screen::Screen;
-use hookgate_repair::report::Completeness;
 
 /// How long to wait for the last jobs after everything was sent.
 const DEADLINE: Duration = Duration::from_secs(30);
@@ -47,7 +45,7 @@ pub(super) struct Story {
 
 impl Story {
     pub(super) fn new(screen: Screen, ingest: Url, api: Client) -> Result<Self, Failure> {
-        let http = client::http(&ingest)?;
+        let http = http_client(&ingest)?;
         Ok(Self { screen, http, ingest, api, begun: Utc::now(), sent: Vec::new(), told: HashSet::new() })
     }
 

@@ -1,9 +1,9 @@
 //! Compares the demo's results with the expected results. This module does no I/O.
 
+use hookgate_operations::features::deliveries::api::{Attempt, Delivery, DeliveryState};
 use serde::Serialize;
 
 use super::cast::FAILS_ONCE;
-use hookgate_operations::features::deliveries::api::{Attempt, Delivery, DeliveryState};
 
 /// The kind of request that the demo sends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

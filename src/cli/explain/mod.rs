@@ -7,15 +7,14 @@ mod captured;
 use std::path::PathBuf;
 
 use chrono::{DateTime, SecondsFormat, Utc};
+use hookgate_config::explain::{self, CapturedRequest, Treatment};
+use hookgate_config::internal::*;
+use hookgate_config::{Mode, Name, Settings, SourceSettings, fault};
+use hookgate_operations::terminal::{Exit, Failure, Invocation, local_url};
 use hookgate_providers::{Request, Secret};
 use serde_json::json;
 
 use captured::Captured;
-use hookgate_config::explain::{self, CapturedRequest, Treatment};
-use hookgate_config::internal::*;
-use hookgate_config::{Mode, Name, Settings, SourceSettings, fault};
-use hookgate_operations::terminal::exit::{Exit, Failure};
-use hookgate_operations::terminal::{Invocation, local_url};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\

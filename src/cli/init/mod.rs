@@ -12,6 +12,9 @@ mod register;
 use std::path::{Path, PathBuf};
 
 use clap::ArgMatches;
+use hookgate_base::git_ignore;
+use hookgate_config::Name;
+use hookgate_operations::terminal::{Exit, Failure, Invocation, local_url};
 use hookgate_providers::find;
 use serde_json::json;
 
@@ -19,10 +22,6 @@ use super::{providers, send};
 use crate::gateway::Builder;
 use files::Existing;
 use guide::{Guide, SecretOrigin, guide, tunnels};
-use hookgate_base::git_ignore;
-use hookgate_config::Name;
-use hookgate_operations::terminal::exit::{Exit, Failure};
-use hookgate_operations::terminal::{Invocation, local_url};
 
 const ENV_FILE: &str = ".env";
 

@@ -1,8 +1,7 @@
 //! `providers show hmac`: how to describe a sender that is not built in.
 
+use hookgate_operations::terminal::Screen;
 use serde_json::{Value, json};
-
-use hookgate_operations::terminal::screen::Screen;
 
 /// The options of `[source.NAME.hmac]`, as tuples of name, default value and description.
 const OPTIONS: [(&str, &str, &str); 12] = [

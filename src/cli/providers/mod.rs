@@ -3,11 +3,9 @@
 mod hmac;
 mod properties;
 
+use hookgate_operations::terminal::{Exit, Failure, Invocation, Table};
 use hookgate_providers::{ALL, Provider, Warning, find};
 
-use hookgate_operations::terminal::Invocation;
-use hookgate_operations::terminal::exit::{Exit, Failure};
-use hookgate_operations::terminal::table::Table;
 use properties::LONGEST_LABEL;
 
 #[derive(Debug, clap::Subcommand)]

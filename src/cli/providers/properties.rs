@@ -1,10 +1,9 @@
 //! Formats a provider's properties, such as its signature scheme, as text and as JSON.
 
+use hookgate_config::{show_duration, show_size};
 use hookgate_providers::handshake::{Answer, Handshake, Member, Proof, When};
 use hookgate_providers::{Acknowledgement, Events, IdNames, Locate, Provider};
 use serde_json::{Value, json};
-
-use hookgate_config::{show_duration, show_size};
 
 /// The provider's facts as pairs of label and text, in display order. No label is longer than [`LONGEST_LABEL`].
 pub(super) fn facts(provider: &Provider) -> Vec<(&'static str, String)> {

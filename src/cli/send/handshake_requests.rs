@@ -1,12 +1,12 @@
 //! Builds a provider's handshake requests, so that users can test the gateway's responses before they connect the
 //! provider.
 
+use hookgate_operations::terminal::Failure;
 use hookgate_providers::handshake::{Answer, Handshake, Member, Proof, When};
 use hookgate_providers::{Headers, Locate, Provider, Secret, Unsigned, sign};
 use serde_json::{Value, json};
 
 use crate::cli::sample::{Signed, put, query};
-use hookgate_operations::terminal::exit::Failure;
 
 /// The challenge to send. A string of 32 hex digits is a valid challenge for every provider.
 const CHALLENGE: &str = "0123456789abcdef0123456789abcdef";

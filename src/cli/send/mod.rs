@@ -6,6 +6,11 @@ pub(super) mod unsignable;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use hookgate_base::error::with_causes;
+use hookgate_config::{Mode, Settings, SourceSettings, declared_name, is_endpoint};
+use hookgate_net::http::caller::{self, CallError, Caller};
+use hookgate_operations::features::endpoints::api::EndpointShown;
+use hookgate_operations::terminal::{Api, Client, Exit, Failure, Invocation, Table, http_client, local_url, sanitize};
 use hookgate_providers::{Provider, Secret as Key, SignError};
 use http::{Method, StatusCode};
 use reqwest::Url;
@@ -14,14 +19,6 @@ use uuid::Uuid;
 
 use super::sample::{Signed, Wish, signed};
 use super::{named_source, providers};
-use hookgate_base::error::with_causes;
-use hookgate_config::{Mode, Settings, SourceSettings, declared_name, is_endpoint};
-use hookgate_net::http::caller::{self, CallError, Caller};
-use hookgate_operations::features::endpoints::api::EndpointShown;
-use hookgate_operations::terminal::client::{Api, Client};
-use hookgate_operations::terminal::exit::{Exit, Failure};
-use hookgate_operations::terminal::table::{Table, sanitize};
-use hookgate_operations::terminal::{Invocation, client, local_url};
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -125,7 +122,7 @@ struct Plan<'a> {
 
 impl Plan<'_> {
     async fn carry_out(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let http = client::http(&self.to)?;
+        let http = http_client(&self.to)?;
         let mut shown = Vec::new();
         let mut as_told = true;
         let (mut id, mut request) = self.request()?;
@@ -167,7 +164,7 @@ impl Plan<'_> {
     }
 
     async fn shake_hands(&self, invocation: &Invocation) -> Result<Exit, Failure> {
-        let http = client::http(&self.to)?;
+        let http = http_client(&self.to)?;
         let verify_token = self.source.secrets.iter().find_map(|secret| secret.expose().strip_prefix("verify:"));
         let wish = handshake_requests::Wish {
             provider: &self.source.provider,

@@ -1,10 +1,9 @@
 //! Advice for testing a source when `hookgate send` can't produce the provider's signature.
 
+use hookgate_operations::terminal::Failure;
 use hookgate_providers::scheme::jwt::JwtAlgorithm;
 use hookgate_providers::scheme::{Algorithm, PublicKey, Scheme};
 use hookgate_providers::{Provider, SignError};
-
-use hookgate_operations::terminal::exit::Failure;
 
 /// Converts a signing error to a CLI failure. For some errors, adds advice on another way to test the source.
 pub(in crate::cli) fn failure(provider: &Provider, error: SignError) -> Failure {

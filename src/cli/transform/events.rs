@@ -3,12 +3,6 @@
 use std::path::Path;
 
 use bytes::Bytes;
-use hookgate_providers::{ALL, Headers, Provider, Request, find};
-use uuid::Uuid;
-
-use super::Args;
-use crate::cli::sample::{Wish, unsigned};
-use crate::cli::{file_or_stdin, listen, providers};
 use hookgate_base::headers;
 use hookgate_config::{ForwardSettings, Settings, is_utf16};
 use hookgate_deliver::handler::Delivery;
@@ -16,10 +10,15 @@ use hookgate_deliver::internal::*;
 use hookgate_operations::api::Page;
 use hookgate_operations::features::deliveries::api;
 use hookgate_operations::features::deliveries::events::DeliveryEvent;
-use hookgate_operations::terminal::exit::Failure;
-use hookgate_operations::terminal::{Api, Client, Id, Invocation};
+use hookgate_operations::terminal::{Api, Client, Failure, Id, Invocation};
+use hookgate_providers::{ALL, Headers, Provider, Request, find};
 use hookgate_store::envelope::Envelope;
 use hookgate_store::registry::{Placement, RequestParts};
+use uuid::Uuid;
+
+use super::Args;
+use crate::cli::sample::{Wish, unsigned};
+use crate::cli::{file_or_stdin, listen, providers};
 
 /// A request and its events.
 pub(super) struct Received {

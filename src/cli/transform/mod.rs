@@ -6,12 +6,10 @@ mod report;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use serde_json::json;
-
 use hookgate_config::{ForwardSettings, Mode, Reference, ScriptSource, Settings};
 use hookgate_destination::compose::{Composer, OwnSchemes, Verdict};
-use hookgate_operations::terminal::exit::{Exit, Failure};
-use hookgate_operations::terminal::{Api, Id, Invocation};
+use hookgate_operations::terminal::{Api, Exit, Failure, Id, Invocation};
+use serde_json::json;
 
 /// The forward in which a script runs that is tried without one.
 const STAND_IN: &str = "[source.any]\nprovider = 'telegram'\nsecrets = ['unused']\n\

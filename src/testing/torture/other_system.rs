@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chrono::{DateTime, NaiveDateTime, Utc};
+use hookgate_deliver::handler::SharedState;
 use serde_json::Value;
 use uuid::Uuid;
 
 use crate::testing::Event;
-use hookgate_deliver::handler::SharedState;
 
 const FAULT: &str = "a new idempotency key for every call";
 /// Parts of the names of members that describe a request, not the object that the request made.

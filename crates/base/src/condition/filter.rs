@@ -6,12 +6,12 @@ mod verdict;
 
 use std::cmp::Ordering;
 
+use hookgate_providers::fields::Field;
 use http::HeaderName;
 
 use super::decimal::Decimal;
 use super::scalar::{Scalar, ScalarValue};
 use super::{Condition, Pattern, Patterns};
-use hookgate_providers::fields::Field;
 pub use misses::{Flaw, Miss};
 pub use verdict::Subject;
 

@@ -3,13 +3,13 @@
 //! Promise: a request goes ahead only if it is certain not to meet the condition. A refund without an amount is a full
 //! refund, so a test of a value that is missing or unreadable has no result, and a condition without a result holds.
 
+use hookgate_providers::fields::Fields;
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Unexpected, Visitor};
 use serde::{Serialize, Serializer};
 
 use super::filter::{Filter, Subject};
 use super::{Condition, When};
-use hookgate_providers::fields::Fields;
 
 const ALWAYS: &str = "always";
 

@@ -8,11 +8,10 @@ mod moves;
 pub(crate) mod network;
 mod place;
 
-use std::fmt;
-use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, io};
 
 pub use moves::{RECHECK, Renewable, is_address};
 pub use network::Network;

@@ -11,7 +11,7 @@ use arc_swap::ArcSwap;
 use tokio::time::Instant;
 
 use super::Resolver;
-use crate::lock::locked;
+use crate::locked;
 
 /// The pause between two checks. It leaves most of a minute for a slow lookup, or for a second try after a failed one.
 pub const RECHECK: Duration = Duration::from_secs(15);

@@ -2,13 +2,12 @@
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 
+use hookgate_base::outbound::{Controller, Network, judge};
 use reqwest::Url;
 
 use super::Findings;
 use crate::internal::*;
 use crate::{ForwardSettings, Settings};
-use hookgate_base::internal::*;
-use hookgate_base::outbound::{Controller, Network, judge};
 
 pub(super) fn check(config: &Settings, found: &mut Findings) {
     if config.outbound.allow.iter().any(Network::is_everybody) {

@@ -1,10 +1,11 @@
 //! Reports the options of forwards and pull handlers that contradict each other. `deliver/handler/validation.rs` words the same
 //! findings for handlers in Rust.
 
+use hookgate_base::condition::Pattern;
+
 use super::Findings;
 use crate::internal::*;
 use crate::{Conflict, HandlerPolicy, OnFailure, Order, Settings, show_duration as show};
-use hookgate_base::condition::Pattern;
 
 pub(super) fn check(config: &Settings, found: &mut Findings) {
     let defaults = &config.handler_defaults;

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
+use hookgate_base::fields;
+use hookgate_providers::fields::Field;
 use percent_encoding::percent_decode_str;
 
 use super::Findings;
@@ -10,8 +12,6 @@ use super::destinations::{reachable, reaches};
 use super::wiring::overlap;
 use crate::rules::refuse_if;
 use crate::{ApiProxySettings, KeyField, RouteSettings, Settings};
-use hookgate_base::fields;
-use hookgate_providers::fields::Field;
 
 pub(super) fn check(config: &Settings, found: &mut Findings) {
     let server = &config.server;

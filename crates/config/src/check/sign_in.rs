@@ -39,7 +39,7 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
         );
     }
     refuse_forbidden("operator.oidc.issuer", &Url::parse(&oidc.issuer), config, found);
-    refuse_forbidden("operator.oidc.proxy", &oidc.proxy, config, found);
+    refuse_forbidden("operator.oidc.proxy", &oidc.connection().proxy, config, found);
     if oidc.proxy_auth.is_some() && oidc.proxy.is_none() {
         found.error("`operator.oidc.proxy_auth` has no `operator.oidc.proxy` to go to: write both or none");
     }

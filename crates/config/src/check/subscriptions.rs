@@ -1,12 +1,12 @@
 //! Compares the `events` and `when` of handlers with what their sources send.
 
+use hookgate_base::condition::{Condition, Filter, Pattern};
+use hookgate_base::internal::*;
 use hookgate_providers::{Provider, Request, Sample, document, element};
 
 use super::{Findings, Problem, Severity};
 use crate::Settings;
 use crate::events::{self, Doubt, doubt};
-use hookgate_base::condition::{Condition, Filter, Pattern};
-use hookgate_base::internal::*;
 
 pub(super) fn check(config: &Settings, found: &mut Findings) {
     for handler in config.handlers() {

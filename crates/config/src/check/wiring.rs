@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
+use hookgate_base::outbound::Network;
+
 use super::{ConfiguredHandler, Findings};
 use crate::internal::*;
 use crate::phrase::nearest;
 use crate::{IntakeLog, OUTBOX, ProcessRole, ServerTls, Settings, builtin_source, declared_name};
-use hookgate_base::internal::*;
-use hookgate_base::outbound::Network;
 
 pub(super) fn check(config: &Settings, found: &mut Findings) {
     listeners(config, found);

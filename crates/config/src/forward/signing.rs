@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use hookgate_base::condition::Pattern;
+use hookgate_base::internal::*;
 use hookgate_providers::scheme::SharedKey;
 use hookgate_providers::{Headers, Provider, Secret as Key, SignError, signature_headers};
 use serde::{Deserialize, Serialize};
@@ -12,8 +14,6 @@ use crate::error::Errors;
 use crate::secret::{Keyring, Secret, WrittenSecret};
 use crate::value::values;
 use crate::{Name, SourceSettings};
-use hookgate_base::condition::Pattern;
-use hookgate_base::internal::*;
 
 /// How a forwarded request is signed.
 #[derive(Debug, Clone, Serialize)]

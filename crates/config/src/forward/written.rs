@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use hookgate_base::condition::{Filter, Pattern, When};
+
 use super::address::{Address, Addressed, WrittenTo};
 use super::aws::or_queue;
 use super::signing::WrittenSigning;
@@ -12,7 +14,6 @@ use crate::reader::{Reader, Table};
 use crate::rules::refuse_if;
 use crate::secret::{SecretLocation, WrittenSecret};
 use crate::{HandlerPolicy, Name, SourceSettings};
-use hookgate_base::condition::{Filter, Pattern, When};
 
 options! {
     /// A forward as it is written. New options go into `ForwardSettings`.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
+use hookgate_base::condition::Pattern;
 use toml::Spanned;
 use toml::de::DeValue;
 
@@ -12,7 +13,6 @@ use super::{merged, read_layers};
 use crate::reader::{Entry, Reader, Stop, Table};
 use crate::secret::{Keyring, SecretLocation, WrittenSecret};
 use crate::{ConfigError, Mode, Reference, Secret, Settings, SourceSettings, env_file};
-use hookgate_base::condition::Pattern;
 
 /// Takes the place of the source's secrets.
 const STAND_IN: &str = "['whsec_bm90IHRoZSBzZWNyZXQgb2YgYW55IHNvdXJjZQ==']";

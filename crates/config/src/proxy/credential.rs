@@ -1,11 +1,11 @@
 //! Which parts of a proxied request say who its caller is.
 
+use hookgate_base::headers::is_sensitive;
 use http::HeaderName;
 use serde::Deserialize;
 
 use super::ApiProxySettings;
 use crate::value::{shown, values};
-use hookgate_base::headers::is_sensitive;
 
 /// Parts of names that choose whom a request is made for, as `Stripe-Account` and `OpenAI-Organization` do, or that a
 /// proxy in front sets once it has checked a login, as in `X-Forwarded-User` and `X-Forwarded-Client-Cert`.

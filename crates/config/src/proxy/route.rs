@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use hookgate_base::condition::HoldWhen;
+use hookgate_providers::fields::Field;
 use serde::{Deserialize, Serialize};
 
 use super::path::PathPattern;
@@ -11,8 +13,6 @@ use crate::internal::*;
 use crate::rules::above_zero;
 use crate::value::{Inner, shown, values};
 use crate::{Name, Repeats};
-use hookgate_base::condition::HoldWhen;
-use hookgate_providers::fields::Field;
 
 settings! {
     /// The options of one route.

@@ -1,7 +1,8 @@
 //! The options that each provider's repair takes, and their checks.
 
-use super::{RepairMethod, RepairRules, RepairSettings};
 use hookgate_base::jwt::Key;
+
+use super::{RepairMethod, RepairRules, RepairSettings};
 
 pub(crate) const ALL: [RepairRules; 8] = [CHARGEBEE, GITHUB, GITLAB, PADDLE, PAYPAL, SQUARE, STRIPE, WORKOS];
 

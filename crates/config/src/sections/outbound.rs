@@ -1,5 +1,6 @@
 //! `[outbound]`: the addresses that hookgate may connect to, and the proxy and certificates of all its calls.
 
+use hookgate_base::outbound::{Network, is_public};
 use reqwest::Url;
 use serde::{Deserialize, Serialize};
 
@@ -7,7 +8,6 @@ use crate::ForwardTls;
 use crate::declare::{options, settings};
 use crate::forward::{Proxy, ProxyLogin};
 use crate::rules::refuse_if;
-use hookgate_base::outbound::{Network, is_public};
 
 settings! {
     /// Where hookgate may connect to, and how. An address written in `to` may be private. A name may resolve to a private

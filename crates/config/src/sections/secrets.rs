@@ -1,12 +1,12 @@
 //! `[secrets]`: the keys that encrypt payloads and handshake secrets, so that access to the database alone does not
 //! reveal that data.
 
+use hookgate_base::sealing::{SealingKey, SealingKeys};
 use serde::Serialize;
 
 use crate::declare::{Read, declare, settings};
 use crate::reader::{Reader, Stop, Table};
 use crate::{Mode, Secret};
-use hookgate_base::sealing::{SealingKey, SealingKeys};
 
 settings! {
     /// The keys that encrypt stored secrets and payloads. The database never holds them.

@@ -5,13 +5,13 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use hookgate_base::outbound::Network;
 use serde::{Deserialize, Serialize};
 
 use crate::declare::{options, settings};
 use crate::rules::{above_zero, at_least_one, base_url, refuse_if};
 use crate::value::Size;
 use crate::{ServerTls, duration, size};
-use hookgate_base::outbound::Network;
 
 settings! {
     /// The listeners, and the limits that apply before a request is matched to a source.

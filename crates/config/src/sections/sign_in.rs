@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use hookgate_base::internal::*;
+use hookgate_base::outbound::Network;
 use http::HeaderName;
 use reqwest::Url;
 
@@ -10,8 +12,6 @@ use crate::declare::settings;
 use crate::forward::{Proxy, ProxyLogin, is_loopback};
 use crate::rules::refuse_if;
 use crate::{ClientAuth, Connection, ForwardTls, Http2, Secret, TokenRole, has_credentials};
-use hookgate_base::internal::*;
-use hookgate_base::outbound::Network;
 
 settings! {
     /// Sign-in with OpenID Connect.

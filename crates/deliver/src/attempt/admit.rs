@@ -3,6 +3,9 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use hookgate_store::breaker::{Availability, HealthReport};
+use hookgate_store::sql::deliveries::PayloadRow;
+use hookgate_store::sql::jobs::Job;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::Worker;
@@ -11,9 +14,6 @@ use crate::payload::{self, Payload};
 use crate::slots::Slot;
 use crate::stall::Stage;
 use crate::unclaim::{UnclaimReason, unclaim};
-use hookgate_store::breaker::{Availability, HealthReport};
-use hookgate_store::sql::deliveries::PayloadRow;
-use hookgate_store::sql::jobs::Job;
 
 /// How long a claimed job waits for a concurrency slot before being requeued, so that another process can run the job.
 pub(super) const SLOT_WAIT: Duration = Duration::from_secs(1);

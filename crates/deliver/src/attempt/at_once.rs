@@ -1,12 +1,12 @@
 //! Ends a job and commits its handler's transaction in one round trip. This is a shortcut for a success outside lanes
 //! that has nothing else to store. Whatever stands in its way is left to `commit_alone` in `store_result.rs`.
 
-use sqlx::{Postgres, Transaction};
-
-use super::Attempt;
 use hookgate_store::database::Ended;
 use hookgate_store::sql::handler_tx;
 use hookgate_store::sql::job_updates::JobUpdate;
+use sqlx::{Postgres, Transaction};
+
+use super::Attempt;
 
 /// The shortcut waits for a lock for this fraction of the query timeout. Its commit is already sent, and would follow
 /// however long after the worker died or gave up. The long way has the rest of the time.

@@ -5,13 +5,14 @@
 
 use std::time::Duration;
 
-use super::{Attempt, AttemptResult};
-use crate::handler::Interruption;
-use crate::unclaim::unclaim_stopped;
 use hookgate_store::breaker::HealthReport;
 use hookgate_store::database::{query, with_timeout};
 use hookgate_store::outage;
 use hookgate_store::sql::{cancel, workers};
+
+use super::{Attempt, AttemptResult};
+use crate::handler::Interruption;
+use crate::unclaim::unclaim_stopped;
 
 /// How often a running program's claim is looked up.
 const LOOK: Duration = Duration::from_secs(1);

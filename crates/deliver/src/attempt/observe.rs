@@ -1,12 +1,12 @@
 //! Tells the circuit breaker, the metrics and the log how an attempt ended.
 
 use chrono::Utc;
-
-use super::{Attempt, AttemptResult};
 use hookgate_store::breaker::{self, Availability, Caller, HealthReport};
 use hookgate_store::job::{Outcome, Transition};
 use hookgate_store::sql::partitions::stamped_at;
 use hookgate_telemetry as telemetry;
+
+use super::{Attempt, AttemptResult};
 
 impl Attempt<'_> {
     pub(super) async fn tell_breaker(&self, result: &AttemptResult) {

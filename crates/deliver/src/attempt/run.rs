@@ -8,6 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use hookgate_base::answers::Answer;
+use hookgate_base::unpack::{Packed, polled_aside};
+use hookgate_store::job::Outcome;
+use hookgate_store::sql::jobs::Job;
+use hookgate_store::sql::outbox::Message;
+use hookgate_store::sql::scripts::Transformed;
+use hookgate_store::sql::{Token, handler_tx};
+use hookgate_telemetry::traces::SpanContext;
 use sqlx::{Postgres, Transaction};
 use tokio::time::Instant;
 use tracing::Instrument;
@@ -24,14 +32,6 @@ use crate::payload::Payload;
 use crate::slots::Slot;
 use crate::stall::{InStage, Stage};
 use crate::{Worker, event};
-use hookgate_base::answers::Answer;
-use hookgate_base::unpack::{Packed, polled_aside};
-use hookgate_store::job::Outcome;
-use hookgate_store::sql::jobs::Job;
-use hookgate_store::sql::outbox::Message;
-use hookgate_store::sql::scripts::Transformed;
-use hookgate_store::sql::{Token, handler_tx};
-use hookgate_telemetry::traces::SpanContext;
 
 /// The cap on a handler's timeout, so that adding it to the current time can't overflow.
 const LONGEST: Duration = Duration::from_secs(365 * 24 * 3600);

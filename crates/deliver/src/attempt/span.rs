@@ -2,14 +2,14 @@
 
 use std::time::SystemTime;
 
+use hookgate_store::job::Outcome;
+use hookgate_store::sql::jobs::Job;
+use hookgate_telemetry::traces::{Span, SpanContext, SpanKind, TRACEPARENT, Tracer, attribute, number};
 use http::HeaderMap;
 
 use super::AttemptResult;
 use crate::handler::{Delivery, Handler, HandlerKind};
 use crate::internal::*;
-use hookgate_store::job::Outcome;
-use hookgate_store::sql::jobs::Job;
-use hookgate_telemetry::traces::{Span, SpanContext, SpanKind, TRACEPARENT, Tracer, attribute, number};
 
 /// A traced attempt. If the process exits during the attempt, no span is exported.
 pub(super) struct AttemptSpan<'w> {

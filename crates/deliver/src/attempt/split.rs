@@ -6,12 +6,6 @@
 use std::time::Duration;
 
 use hookgate_providers::{Provider, find};
-
-use super::Attempt;
-use crate::event;
-use crate::handler::{CHOICES, Delivery, Handler, HandlerError};
-use crate::internal::*;
-use crate::payload::Payload;
 use hookgate_store::database::{begin, with_timeout, without_rows};
 use hookgate_store::hashes::storable_key;
 use hookgate_store::new_job::JobOptions;
@@ -21,6 +15,12 @@ use hookgate_store::sql::jobs::{self, Job};
 use hookgate_store::sql::record::NewJob;
 use hookgate_store::sql::replays::{self, Queued};
 use hookgate_store::sql::{attempts, lanes, registry, request_events};
+
+use super::Attempt;
+use crate::event;
+use crate::handler::{CHOICES, Delivery, Handler, HandlerError};
+use crate::internal::*;
+use crate::payload::Payload;
 
 /// The retry delay if the jobs could not be written.
 const UNWRITTEN: Duration = Duration::from_secs(1);

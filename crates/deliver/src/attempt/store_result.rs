@@ -7,12 +7,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use sqlx::{Postgres, Transaction};
-
-use super::{Attempt, AttemptResult};
-use crate::handler::Approval;
-use crate::unclaim::{UnclaimReason, unclaim};
-use crate::{IDLE_AT_MOST, payload, savepoints};
 use hookgate_base::answers::{Answer, AnswerKey};
 use hookgate_base::sealing::sealed_text;
 use hookgate_base::sqlstate::ErrorClass;
@@ -25,6 +19,12 @@ use hookgate_store::sql::lanes::{self, Sequence};
 use hookgate_store::sql::scripts::{self, ScriptRow, Transformed};
 use hookgate_store::sql::{ClaimTarget, JobKey, compensations, dead, handler_tx, holds, outbox, storable};
 use hookgate_telemetry as telemetry;
+use sqlx::{Postgres, Transaction};
+
+use super::{Attempt, AttemptResult};
+use crate::handler::Approval;
+use crate::unclaim::{UnclaimReason, unclaim};
+use crate::{IDLE_AT_MOST, payload, savepoints};
 
 /// How many times to try storing a result that the database refuses. The cause may be temporary, such as a locked table
 /// or a missing privilege.

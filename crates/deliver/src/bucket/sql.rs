@@ -2,9 +2,8 @@
 //! jobs locks the buckets in order of handler name, before any other row.
 
 use chrono::{DateTime, Utc};
+use hookgate_store::sql::sql;
 use sqlx::{FromRow, PgConnection};
-
-use hookgate_store::sql::statement::sql;
 
 /// The stored state of a token bucket, with the current database time.
 #[derive(Debug, Clone, PartialEq, FromRow)]

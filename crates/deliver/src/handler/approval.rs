@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use hookgate_base::condition::HoldWhen;
+
 use super::{Approval, Delivery, Handler};
 use crate::internal::*;
-use hookgate_base::condition::HoldWhen;
 
 impl Handler {
     /// Whether the job for this delivery runs only with a person's approval. The condition is evaluated for each

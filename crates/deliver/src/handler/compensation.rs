@@ -3,18 +3,16 @@
 //! A compensation is published as a message, in the transaction that marks the job dead or rejected. The compensation
 //! handler then processes the message in a separate job.
 
+use hookgate_config::{OUTBOX, Order};
+use hookgate_store::sql::durable_steps::StepRequest;
+use hookgate_store::sql::outbox::Message;
+use hookgate_store::sql::{JobKey, derived_keys as keys};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use uuid::Uuid;
 
 use super::{Context, Named, on};
 use crate::internal::*;
-use hookgate_config::OUTBOX;
-use hookgate_config::Order;
-use hookgate_store::sql::JobKey;
-use hookgate_store::sql::derived_keys as keys;
-use hookgate_store::sql::durable_steps::StepRequest;
-use hookgate_store::sql::outbox::Message;
 
 /// The event that a compensation handler receives. It describes the step to undo.
 ///

@@ -4,16 +4,15 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use uuid::Uuid;
-
-use super::{Batching, Call, Context, HandlerError, Run};
 use hookgate_base::condition::{Condition, HoldWhen};
-use hookgate_base::internal::*;
 use hookgate_config::internal::*;
 use hookgate_config::{HandlerPolicy, OnFailure, Order, Rate};
 use hookgate_store::job::Policy;
 use hookgate_store::registry::Placement;
 use hookgate_store::sql::registry::{HandlerRow, Routing};
+use uuid::Uuid;
+
+use super::{Batching, Call, Context, HandlerError, Run};
 
 /// The kind of code that a handler runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

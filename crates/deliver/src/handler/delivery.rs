@@ -4,16 +4,15 @@ use std::fmt;
 
 use bytes::Bytes;
 use chrono::{DateTime, Utc};
-use hookgate_providers::Provider;
-use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
-use http::{HeaderMap, HeaderValue};
-use uuid::Uuid;
-
 use hookgate_base::fields;
 use hookgate_base::headers::OPERATION;
 use hookgate_config::OUTBOX;
+use hookgate_providers::Provider;
 use hookgate_providers::fields::Fields;
 use hookgate_store::envelope::{Envelope, FORM};
+use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
+use http::{HeaderMap, HeaderValue};
+use uuid::Uuid;
 
 /// An event's stored request and metadata.
 #[derive(Clone)]

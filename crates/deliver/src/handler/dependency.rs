@@ -4,11 +4,12 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::HandlerError;
-use crate::internal::*;
 use hookgate_store::breaker::{Breakers, Caller, EndpointKey, HealthReport, PROBE_MARGIN, names};
 use hookgate_store::job::Outcome;
 use hookgate_store::sql::Token;
+
+use super::HandlerError;
+use crate::internal::*;
 
 /// An external system that handlers call through a circuit breaker. Created by
 /// [`Context::dependency`](super::Context::dependency).

@@ -5,9 +5,8 @@ use std::error::Error;
 use std::fmt;
 use std::time::Duration;
 
-use uuid::Uuid;
-
 use hookgate_store::job::Outcome;
+use uuid::Uuid;
 
 /// Why a handler did not finish, and what should happen next.
 ///

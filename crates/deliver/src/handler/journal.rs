@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use hookgate_base::sealing::DataKeys;
+use hookgate_store::database::{begin, query, single};
+use hookgate_store::sql::compensations::{self, Undoing};
+use hookgate_store::sql::durable_steps::{self as store, Begun, Left, StepRequest, StepState};
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
 use super::compensation::{Undo, message_id};
 use super::rehearsal::Rehearsal;
-use hookgate_base::sealing::DataKeys;
-use hookgate_store::database::{begin, query, single};
-use hookgate_store::sql::compensations::{self, Undoing};
-use hookgate_store::sql::durable_steps::{self as store, Begun, Left, StepRequest, StepState};
 
 /// The storage for the results of durable steps (`cx.step`).
 #[derive(Clone)]

@@ -8,14 +8,14 @@
 use std::collections::{BTreeMap, HashMap};
 
 use hookgate_providers::without_repeated_keys;
+use hookgate_store::sql::derived_keys::{READABLE, derived};
+use hookgate_store::sql::receipts::earlier_messages::{self, EarlierMessage};
+use hookgate_store::sql::storable;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
 use super::journal::Journal;
 use super::{Context, HandlerError};
-use hookgate_store::sql::derived_keys::{READABLE, derived};
-use hookgate_store::sql::receipts::earlier_messages::{self, EarlierMessage};
-use hookgate_store::sql::storable;
 
 /// How many positions are looked up at once.
 const PAGE: u32 = 64;

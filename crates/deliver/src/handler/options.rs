@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::Run;
-use super::definition::{Approval, Handler, HandlerKind};
 use hookgate_base::condition::Condition;
 use hookgate_config::internal::*;
 use hookgate_config::{self as config, HandlerPolicy, OnFailure, Order, Rate};
 use hookgate_store::job::Policy;
+
+use super::Run;
+use super::definition::{Approval, Handler, HandlerKind};
 
 /// Starts defining a handler for a source's events.
 ///

@@ -3,12 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Mutex;
 
-use tokio::sync::Notify;
-use uuid::Uuid;
-
-use hookgate_base::lock::locked;
+use hookgate_base::locked;
 use hookgate_store::sql::durable_steps::{Begun, StepRequest, StepState};
 use hookgate_store::sql::outbox::Message;
+use tokio::sync::Notify;
+use uuid::Uuid;
 
 /// A simulated delay, in seconds, after which every idempotency key has expired: a century.
 const LONG_AGO: f64 = 100.0 * 365.0 * 86_400.0;

@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use super::Handler;
-use hookgate_base::condition::Filter;
-use hookgate_base::condition::Pattern;
+use hookgate_base::condition::{Filter, Pattern};
 use hookgate_config::internal::*;
 use hookgate_config::{Conflict, Fault, Group, HandlerPolicy, Name, OUTBOX, Order, shared_event};
+
+use super::Handler;
 
 impl Handler {
     /// Runs the checks of `[handler_defaults]`, and words the first finding for a program.

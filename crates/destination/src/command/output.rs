@@ -1,14 +1,13 @@
 //! Reads what a program prints, and masks its secrets before anything is kept.
 
 use bytes::Bytes;
+use hookgate_base::answers::{Answer, LARGEST};
+use hookgate_deliver::handler::Printed;
+use hookgate_net::masking::MaskedSecrets;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, StatusCode};
 use serde::de::IgnoredAny;
 use tokio::io::{AsyncRead, AsyncReadExt};
-
-use hookgate_base::answers::{Answer, LARGEST};
-use hookgate_deliver::handler::Printed;
-use hookgate_net::masking::MaskedSecrets;
 
 /// The capacity of a pipe on Linux.
 const PIECE: usize = 64 * 1024;

@@ -8,6 +8,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use hookgate_config::{ForwardSettings, Program, Reference, show_duration};
+use hookgate_deliver::handler::Interruption;
+use hookgate_net::masking::MaskedSecrets;
+use hookgate_net::{BoxError, Dialer, Failure, Refusal, Retry};
+use hookgate_store::sql::dead;
 use tokio::io::AsyncWriteExt;
 use tokio::process::{ChildStdin, Command};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -17,12 +22,6 @@ use super::output::{self, Stream};
 use super::process::{DYING, GRACE, Pipes, Process};
 use super::{orphans, variables};
 use crate::{Accepted, Destination, Message};
-use hookgate_config::{ForwardSettings, Program, Reference, show_duration};
-use hookgate_deliver::handler::Interruption;
-use hookgate_net::dialer::Dialer;
-use hookgate_net::failure::{BoxError, Failure, Refusal, Retry};
-use hookgate_net::masking::MaskedSecrets;
-use hookgate_store::sql::dead;
 
 /// How long output may still come after the program has ended, as from a `tee` that it started.
 const LINGER: Duration = Duration::from_secs(1);

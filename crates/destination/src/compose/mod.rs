@@ -12,20 +12,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chrono::Utc;
+use hookgate_base::fields::FieldError;
+use hookgate_base::fields::url::{self, Values};
+use hookgate_config::{self as config, ForwardSettings};
+use hookgate_deliver::handler::Delivery;
+use hookgate_deliver::internal::*;
+use hookgate_net::{BoxError, Failure};
 use hookgate_providers::Provider;
+use hookgate_transform::{Input, Limits, Output, Script, ScriptError, Start};
 use http::HeaderMap;
 use http::header::CONTENT_LENGTH;
 
 use super::sign::Signer;
 use super::{Kind, Route, headers};
-use hookgate_base::fields::FieldError;
-use hookgate_base::fields::url::{self, Values};
-use hookgate_config::internal::*;
-use hookgate_config::{self as config, ForwardSettings};
-use hookgate_deliver::handler::Delivery;
-use hookgate_deliver::internal::*;
-use hookgate_net::failure::{BoxError, Failure};
-use hookgate_transform::{Input, Limits, Output, Script, ScriptError, Start};
 pub use preview::{Preview, Shown, Verdict};
 use reshape::Reshaped;
 

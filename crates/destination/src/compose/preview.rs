@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use http::{HeaderName, HeaderValue};
-
-use super::{Composer, Occasion, Outgoing, OwnSchemes, target};
 use hookgate_base::headers::is_credential;
 use hookgate_config::internal::*;
 use hookgate_config::{ForwardSettings, Signing};
 use hookgate_deliver::handler::Delivery;
-use hookgate_net::failure::BoxError;
+use hookgate_net::BoxError;
 use hookgate_transform::Start;
+use http::{HeaderName, HeaderValue};
+
+use super::{Composer, Occasion, Outgoing, OwnSchemes, target};
 
 /// What would become of an event.
 pub struct Preview {

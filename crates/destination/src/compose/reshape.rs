@@ -5,18 +5,18 @@
 //! with it unless the script or the settings ask for it: no header, and no ordering key, path or query in hookgate's.
 
 use bytes::Bytes;
+use hookgate_base::headers::{is_credential, is_kept};
+use hookgate_config::{ForwardSettings, Signing, is_of_a_hop, is_ours};
+use hookgate_deliver::handler::Delivery;
+use hookgate_deliver::internal::*;
 use hookgate_providers::Provider;
+use hookgate_transform::Output;
+use hookgate_transform::of_delivery::{self as input, JSON, is_visible};
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue};
 
 use super::target::expects_no_body;
 use crate::Route;
-use hookgate_base::headers::{is_credential, is_kept};
-use hookgate_config::{ForwardSettings, Signing, is_of_a_hop, is_ours};
-use hookgate_deliver::handler::Delivery;
-use hookgate_deliver::internal::*;
-use hookgate_transform::Output;
-use hookgate_transform::of_delivery::{self as input, JSON, is_visible};
 
 /// Headers that describe the received bytes, besides signatures.
 const OF_THE_BYTES: [&str; 11] = [

@@ -3,15 +3,15 @@
 //! A script only adds to `to`: its path goes below that of `to`, and its query behind. So a secret in `to` is neither
 //! lost nor needed. Errors don't quote what the script returned, which may hold a secret.
 
+use hookgate_base::fields;
+use hookgate_base::percent::{IN_PATH, is_escape, percent_encoded};
+use hookgate_config::internal::*;
+use hookgate_config::{self as config, ForwardSettings};
 use http::Method;
 use percent_encoding::percent_decode_str;
 use reqwest::Url;
 
 use crate::Route;
-use hookgate_base::fields;
-use hookgate_base::percent::{IN_PATH, is_escape, percent_encoded};
-use hookgate_config::internal::*;
-use hookgate_config::{self as config, ForwardSettings};
 
 const METHODS: [Method; 5] = [Method::GET, Method::POST, Method::PUT, Method::PATCH, Method::DELETE];
 

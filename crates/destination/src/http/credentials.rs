@@ -3,17 +3,16 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use hookgate_config::ForwardSettings;
+use hookgate_net::aws::{Rejection, Signer};
+use hookgate_net::http::endpoint::invalid_url;
+use hookgate_net::{BoxError, Dialer, Failure, left};
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, Method, StatusCode};
 use reqwest::Url;
 use tokio::time::Instant;
 
 use super::oauth2::Tokens;
-use hookgate_config::ForwardSettings;
-use hookgate_net::aws::{Rejection, Signer};
-use hookgate_net::dialer::Dialer;
-use hookgate_net::failure::{BoxError, Failure, left};
-use hookgate_net::http::endpoint::invalid_url;
 
 pub(crate) struct Credentials(Source);
 

@@ -27,11 +27,11 @@ pub(super) use credentials::Credentials;
 use hookgate_config::internal::*;
 use hookgate_config::kinds;
 use hookgate_config::{self as config, ForwardSettings, Permanent};
-use hookgate_net::dialer::Dialer;
-use hookgate_net::failure::{BoxError, Failure, left};
+use hookgate_net::Dialer;
 pub(super) use hookgate_net::http::endpoint::Endpoint;
 pub(crate) use hookgate_net::http::endpoint::Wording;
 use hookgate_net::http::response::Excerpt;
+use hookgate_net::{BoxError, Failure, left};
 
 pub(super) const KIND: Kind = Kind {
     rules: kinds::http::RULES,

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
+use hookgate_base::answers::{Answer, LARGEST};
 use http::header::{CACHE_CONTROL, CONTENT_ENCODING, CONTENT_LANGUAGE, CONTENT_TYPE};
 use http::{HeaderName, Response};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::body::Incoming;
-
-use hookgate_base::answers::{Answer, LARGEST};
 
 /// The response headers that are relayed to the sender. They all describe the body. Other headers, such as `Set-Cookie`
 /// and `Location`, are meant for hookgate and not for the sender.

@@ -3,6 +3,10 @@
 use std::io;
 use std::net::SocketAddr;
 
+use hookgate_deliver::handler::{Context, ContextParts, Delivery, Journal, Run, SharedState, sample};
+use hookgate_deliver::internal::*;
+use hookgate_store::job::Outcome;
+use hookgate_store::sql::{JobKey, Token};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -11,10 +15,6 @@ use uuid::Uuid;
 use super::*;
 use crate::forward::Forwarder;
 use crate::testing::{UNSIGNED, settings};
-use hookgate_deliver::handler::{Context, ContextParts, Delivery, Journal, Run, SharedState, sample};
-use hookgate_deliver::internal::*;
-use hookgate_store::job::Outcome;
-use hookgate_store::sql::{JobKey, Token};
 
 /// Answers every request with `answer`, and sends the raw bytes it received to the returned channel.
 async fn destination(answer: &'static [u8]) -> (SocketAddr, mpsc::UnboundedReceiver<Vec<u8>>) {

@@ -18,8 +18,9 @@ mod producer;
 
 use std::time::Duration;
 
-use super::Kind;
 use hookgate_config::kinds;
+
+use super::Kind;
 
 pub(super) const KIND: Kind = Kind {
     rules: kinds::kafka::RULES,

@@ -3,15 +3,14 @@
 use std::sync::Arc;
 
 use async_nats::{Client, ConnectOptions, Event, ServerAddr, ServerError};
+use hookgate_config::kinds::nats as settings;
+use hookgate_config::{ForwardSettings, Login};
+use hookgate_net::{BoxError, Dialer};
 use reqwest::Url;
 use rustls::ClientConfig;
 use tokio::sync::broadcast;
 
 use crate::rotation::Rotation;
-use hookgate_config::kinds::nats as settings;
-use hookgate_config::{ForwardSettings, Login};
-use hookgate_net::dialer::Dialer;
-use hookgate_net::failure::BoxError;
 
 /// The size of the client's read buffer. Acknowledgements are short, and with small reads the client soon yields to
 /// other tasks if a server sends without end.

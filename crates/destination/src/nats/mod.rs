@@ -17,6 +17,9 @@ use async_nats::connection::State;
 use async_nats::{Client, Request, RequestErrorKind};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use hookgate_base::error::with_causes;
+use hookgate_config::{ForwardSettings, Permanent, StaticHeader, kinds};
+use hookgate_net::{BoxError, Dialer, Failure, left};
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::sync::broadcast::Receiver;
@@ -24,11 +27,6 @@ use tokio::sync::broadcast::error::RecvError;
 
 use super::{Accepted, Destination, Kept, Kind, Message};
 use connect::{Connection, Servers};
-use hookgate_base::error::with_causes;
-use hookgate_config::kinds;
-use hookgate_config::{ForwardSettings, Permanent, StaticHeader};
-use hookgate_net::dialer::Dialer;
-use hookgate_net::failure::{BoxError, Failure, left};
 
 pub(super) const KIND: Kind = Kind {
     rules: kinds::nats::RULES,

@@ -3,6 +3,10 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use hookgate_config::ForwardSettings;
+use hookgate_config::kinds::rabbitmq::{self as settings, LONGEST_NAME};
+use hookgate_deliver::internal::*;
+use hookgate_net::{BoxError, Dialer, Failure, Refusal, Retry, left};
 use reqwest::Url;
 use tokio::time::Instant;
 
@@ -13,11 +17,6 @@ use super::wire::{Publication, Reason, Short};
 use crate::kept::Kept;
 use crate::rotation::Rotation;
 use crate::{Accepted, Destination, Message};
-use hookgate_config::ForwardSettings;
-use hookgate_config::kinds::rabbitmq::{self as settings, LONGEST_NAME};
-use hookgate_deliver::internal::*;
-use hookgate_net::dialer::Dialer;
-use hookgate_net::failure::{BoxError, Failure, Refusal, Retry, left};
 
 const ACCESS_REFUSED: u16 = 403;
 const NOT_FOUND: u16 = 404;

@@ -1,12 +1,11 @@
 //! Logs in to a broker, agrees on the connection's limits, and opens a virtual host.
 
 use bytes::BytesMut;
+use hookgate_config::Login;
+use hookgate_net::{BoxError, Stream};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::wire::{self, Incoming, NotAmqp, Outgoing, Reason, Short, Tuning};
-use hookgate_config::Login;
-use hookgate_net::dialer::Stream;
-use hookgate_net::failure::BoxError;
 
 /// The smallest `frame_max` that AMQP allows.
 const SMALLEST_FRAME: usize = 4096;

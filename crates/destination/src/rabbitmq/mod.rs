@@ -22,8 +22,9 @@ mod wire;
 
 use std::time::Duration;
 
-use super::Kind;
 use hookgate_config::kinds;
+
+use super::Kind;
 
 pub(super) const KIND: Kind = Kind {
     rules: kinds::rabbitmq::RULES,

@@ -1,8 +1,9 @@
 //! Turns an event's headers into the properties of an AMQP message. This module does no I/O.
 
+use hookgate_config::StaticHeader;
+
 use super::wire::{Fields, Properties, Short};
 use crate::Message;
-use hookgate_config::StaticHeader;
 
 /// The beginnings of the headers by which RabbitMQ and its plugins route, delay, drop or count messages, or which
 /// consumers trust because the broker writes them.

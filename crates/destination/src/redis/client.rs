@@ -4,6 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::future::BoxFuture;
+use hookgate_base::error::with_causes;
+use hookgate_config::ForwardSettings;
+use hookgate_net::{BoxError, Dialer, Failure};
 use redis::{Cmd, Value};
 
 use super::KIND;
@@ -12,10 +15,6 @@ use super::link::{Complaint, Link, TOO_LONG, refuses_size};
 use crate::kept::Kept;
 use crate::rotation::Rotation;
 use crate::{Accepted, Destination, Message};
-use hookgate_base::error::with_causes;
-use hookgate_config::ForwardSettings;
-use hookgate_net::dialer::Dialer;
-use hookgate_net::failure::{BoxError, Failure};
 
 /// The limit on one argument of a command, such as the body.
 const BULK_LIMIT: &str = "proto-max-bulk-len";

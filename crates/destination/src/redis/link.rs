@@ -2,17 +2,14 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use hookgate_config::kinds::redis as settings;
+use hookgate_config::{ForwardSettings, Login};
+use hookgate_net::{BoxError, Dialer, Stream};
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, Cmd, RedisConnectionInfo, RedisError, Value, cmd};
 use reqwest::Url;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_util::task::AbortOnDropHandle;
-
-use hookgate_config::kinds::redis as settings;
-use hookgate_config::{ForwardSettings, Login};
-use hookgate_net::dialer::Dialer;
-use hookgate_net::dialer::Stream;
-use hookgate_net::failure::BoxError;
 
 /// What the server says of an argument above `proto-max-bulk-len`.
 pub(super) const TOO_LONG: &str = "invalid bulk length";

@@ -2,13 +2,12 @@
 //!
 //! <https://docs.aws.amazon.com/AWSSimpleQueueService/latest/APIReference/CommonErrors.html>
 
+use hookgate_config::Permanent;
+use hookgate_net::aws::element;
+use hookgate_net::{Failure, Refusal, Retry};
 use http::StatusCode;
 use md5::{Digest, Md5};
 use serde::Deserialize;
-
-use hookgate_config::Permanent;
-use hookgate_net::aws::element;
-use hookgate_net::failure::{Failure, Refusal, Retry};
 
 /// Checks that a successful answer is SQS's, and is about this body. The checksum of the attributes is not compared,
 /// because they differ between attempts, and a FIFO queue keeps those of the first.

@@ -5,6 +5,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use hookgate_config::kinds::sqs as settings;
+use hookgate_config::{ForwardSettings, Permanent};
+use hookgate_net::http::endpoint::{Endpoint, Wording, quoted, short_body};
+use hookgate_net::{BoxError, Dialer, Failure};
 use http::header::{CONTENT_TYPE, USER_AGENT};
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use reqwest::Url;
@@ -13,11 +17,6 @@ use super::answer;
 use super::request::SendMessage;
 use crate::http::Credentials;
 use crate::{Accepted, Destination, Message};
-use hookgate_config::kinds::sqs as settings;
-use hookgate_config::{ForwardSettings, Permanent};
-use hookgate_net::dialer::Dialer;
-use hookgate_net::failure::{BoxError, Failure};
-use hookgate_net::http::endpoint::{Endpoint, Wording, quoted, short_body};
 
 const WORDING: Wording = Wording { secure: "sqs://", plain: "sqs+http://", ..Wording::DESTINATION };
 

@@ -15,8 +15,9 @@ mod request;
 
 use std::time::Duration;
 
-use super::Kind;
 use hookgate_config::kinds;
+
+use super::Kind;
 
 pub(super) const KIND: Kind = Kind {
     rules: kinds::sqs::RULES,

@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use hookgate_net::Failure;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
 use crate::Message;
-use hookgate_net::failure::Failure;
 
 /// The most bytes of a message, with its attributes. A queue may allow fewer.
 const LARGEST: usize = 1024 * 1024;

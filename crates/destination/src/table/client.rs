@@ -6,6 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use hookgate_base::batcher::{self, Batcher, Batches, UNLIMITED};
+use hookgate_base::error::with_causes;
+use hookgate_config::ForwardSettings;
+use hookgate_net::{BoxError, Dialer, Failure, left};
+use hookgate_store::database::{Addresses, Route};
 use tokio::sync::{Mutex, OnceCell, oneshot};
 use tokio::time::{Instant, timeout};
 
@@ -13,12 +18,6 @@ use super::failure::Fault;
 use super::row::Row;
 use super::writer::{TargetTable, Writer};
 use crate::{Accepted, Destination, Message};
-use hookgate_base::batcher::{self, Batcher, Batches, UNLIMITED};
-use hookgate_base::error::with_causes;
-use hookgate_config::ForwardSettings;
-use hookgate_net::dialer::Dialer;
-use hookgate_net::failure::{BoxError, Failure, left};
-use hookgate_store::database::{Addresses, Route};
 
 /// The most connections of one forward in one process.
 const WRITERS: usize = 2;

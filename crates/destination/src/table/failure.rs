@@ -1,10 +1,11 @@
 //! Says what an error of a forward's database means for the event. This module does no I/O.
 
-use super::sql;
 use hookgate_base::sqlstate::{ErrorClass, lacks_unique_key};
 use hookgate_config::{ForwardSettings, TableName};
-use hookgate_net::failure::Failure;
+use hookgate_net::Failure;
 use hookgate_store::database::{failure_of_relay, without_rows};
+
+use super::sql;
 
 /// Why rows were not written.
 pub(super) enum Fault {

@@ -20,8 +20,9 @@ mod writer;
 
 use std::time::Duration;
 
-use super::Kind;
 use hookgate_config::kinds;
+
+use super::Kind;
 
 pub(super) const KIND: Kind = Kind {
     rules: kinds::table::RULES,

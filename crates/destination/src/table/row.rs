@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use chrono::{DateTime, Utc};
+use hookgate_deliver::internal::*;
 use hookgate_providers::{Headers, Request, decoded};
 use http::header::CONTENT_ENCODING;
 use serde::de::IgnoredAny;
 use uuid::Uuid;
 
 use crate::Message;
-use hookgate_deliver::internal::*;
 
 /// This type has no `Debug`, because it contains the payload.
 pub(super) struct Row {

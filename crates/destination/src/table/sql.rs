@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
+use hookgate_config::TableName;
+use hookgate_store::sql::{Statement, sql};
 use sqlx::{AssertSqlSafe, PgConnection};
 
 use super::row::Row;
-use hookgate_config::TableName;
-use hookgate_store::sql::statement::{Statement, sql};
 
 /// A column that hookgate writes if the table has it.
 struct Column {

@@ -3,6 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use hookgate_base::sqlstate::ErrorClass;
+use hookgate_config::target::Target;
+use hookgate_config::{ForwardSettings, TableName};
+use hookgate_net::{Failure, left};
+use hookgate_store::database::with_timeout;
 use sqlx::postgres::PgConnectOptions;
 use sqlx::{AssertSqlSafe, ConnectOptions, Connection, Executor, PgConnection};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -10,11 +15,6 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::failure::{Fault, text};
 use super::row::Row;
 use super::sql::{self, Layout};
-use hookgate_base::sqlstate::ErrorClass;
-use hookgate_config::target::Target;
-use hookgate_config::{ForwardSettings, TableName};
-use hookgate_net::failure::{Failure, left};
-use hookgate_store::database::with_timeout;
 
 /// The server's time for a statement, as a fraction of ours. So it is the server that gives up, and it says why.
 const PART: f64 = 0.9;

@@ -5,14 +5,14 @@ use std::sync::{Arc, Mutex};
 use chrono::{DateTime, TimeDelta, Utc};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
+use hookgate_base::locked;
+use hookgate_config::aws::{Access, Credentials};
 use object_store::CredentialProvider;
 use object_store::aws::{AwsCredential, AwsCredentialProvider};
 use tokio::task::AbortHandle;
 
 use super::sources::Asker;
-use crate::dialer::Dialer;
-use hookgate_base::lock::locked;
-use hookgate_config::aws::{Access, Credentials};
+use crate::Dialer;
 
 /// How long credentials are used at least before their source is asked again.
 pub(super) const RENEW_AFTER: TimeDelta = TimeDelta::seconds(60);

@@ -5,6 +5,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use hookgate_base::locked;
+use hookgate_config::ForwardTls;
 use http::{Request, Response};
 use reqsign_core::crypto::CryptoProvider;
 use reqsign_core::{Context, Error, FileRead, HttpSend, Result};
@@ -12,9 +14,7 @@ use reqwest::Url;
 use ring::{digest, hmac};
 
 use super::transport::{Failure, Transport};
-use crate::dialer::Dialer;
-use hookgate_base::lock::locked;
-use hookgate_config::ForwardTls;
+use crate::Dialer;
 
 /// Sends the requests of one renewal.
 #[derive(Debug, Clone)]

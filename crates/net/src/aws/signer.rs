@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use hookgate_config::aws::{Access, Credentials};
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, Method, Request};
 use object_store::aws::{AwsAuthorizer, AwsCredential};
@@ -13,9 +14,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_e
 use reqwest::Url;
 
 use super::credentials::Renewing;
-use crate::dialer::Dialer;
-use crate::failure::BoxError;
-use hookgate_config::aws::{Access, Credentials};
+use crate::{BoxError, Dialer};
 
 /// All but the unreserved characters of RFC 3986.
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');

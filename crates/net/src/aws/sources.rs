@@ -6,6 +6,9 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
+use hookgate_base::error::with_causes;
+use hookgate_base::locked;
+use hookgate_config::aws::{Access, Authorization, Credentials, Keys, Variables};
 use http::{Method, header};
 use object_store::aws::AwsCredential;
 use object_store::client::HttpRequestBody;
@@ -22,12 +25,8 @@ use super::credentials::{NoCredentials, RENEW_AFTER};
 use super::library::{Files, Http, SSO_CONFIG};
 use super::transport::printable;
 use super::{Failure, Transport};
-use crate::dialer::Dialer;
-use crate::failure::{BoxError, cause};
 use crate::http::caller::request;
-use hookgate_base::error::with_causes;
-use hookgate_base::lock::locked;
-use hookgate_config::aws::{Access, Authorization, Credentials, Keys, Variables};
+use crate::{BoxError, Dialer, cause};
 
 /// The time limit for a request to a service that hands out credentials.
 const TIMEOUT: Duration = Duration::from_secs(3);

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use axum::body::Body;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use hookgate_config::ForwardTls;
 use http::{Response, StatusCode, header};
 use object_store::ClientOptions;
 use object_store::client::{
@@ -15,10 +16,8 @@ use object_store::client::{
 };
 use reqwest::Url;
 
-use crate::dialer::Dialer;
-use crate::failure::cause;
 use crate::http::caller::{CallError, Caller, Limits, USER_AGENT};
-use hookgate_config::ForwardTls;
+use crate::{Dialer, cause};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// A request that fails within this time is sent once more. That covers a stale connection and a stray 500.

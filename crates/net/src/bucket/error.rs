@@ -1,12 +1,12 @@
 //! Tells an outage from a lasting fault, and says what to do about each answer of the store:
 //! <https://docs.aws.amazon.com/AmazonS3/latest/API/ErrorResponses.html#ErrorCodeList>.
 
+use hookgate_base::error::with_causes;
+use hookgate_config::BucketUrl;
 use http::StatusCode;
 
 use crate::aws::{Failure, NoCredentials};
-use crate::failure::cause;
-use hookgate_base::error::with_causes;
-use hookgate_config::BucketUrl;
+use crate::cause;
 
 /// Why a call to a bucket failed. The text names the bucket, the cause and the remedy.
 #[derive(Debug, Clone, thiserror::Error)]

@@ -23,8 +23,8 @@ use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt, RetryConfig};
 use reqwest::Url;
 
+use crate::Dialer;
 use crate::aws::{self, Transport};
-use crate::dialer::Dialer;
 pub use error::BucketError;
 use error::{Action, BucketLabel};
 use hookgate_base::error::with_causes;

@@ -10,11 +10,11 @@ use bytes::Bytes;
 use chrono::{TimeDelta, Utc};
 use futures_util::TryStreamExt;
 use futures_util::future::try_join_all;
+use hookgate_config::{Mode, Settings};
+use hookgate_testkit::s3::{Action, Fault, Quirk, S3, Seaweed};
 use http::Method;
 
 use super::Bucket;
-use hookgate_config::{Mode, Settings};
-use hookgate_testkit::s3::{Action, Fault, Quirk, S3, Seaweed};
 
 fn open_with(section: &str, url: &str, env: &[(&str, &str)]) -> Bucket {
     let env: BTreeMap<_, _> = env.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();

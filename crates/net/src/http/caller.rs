@@ -8,6 +8,7 @@ use axum::body::Body;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
+use hookgate_config::{Connection, ForwardTls, Http2, has_credentials};
 use http::header::{ACCEPT, AUTHORIZATION};
 use http::request::Builder;
 use http::{HeaderValue, Method, Request, Response, StatusCode};
@@ -19,9 +20,7 @@ use reqwest::Url;
 
 use super::client::{Client, IDLE};
 use super::diagnosis::through;
-use crate::dialer::Dialer;
-use crate::failure::{BoxError, cause};
-use hookgate_config::{Connection, ForwardTls, Http2, has_credentials};
+use crate::{BoxError, Dialer, cause};
 
 pub const USER_AGENT: HeaderValue = HeaderValue::from_static(concat!("hookgate/", env!("CARGO_PKG_VERSION")));
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
+use hookgate_config::{Connection, Http2};
 use http::header::{ACCEPT, HeaderMap, HeaderValue, PROXY_AUTHORIZATION};
 use http::uri::Scheme;
 use http::{Method, Request, Uri};
@@ -18,9 +19,7 @@ use reqwest::Url;
 
 use super::connect::{Connector, Via};
 use super::pool::Pool;
-use crate::dialer::Dialer;
-use crate::failure::BoxError;
-use hookgate_config::{Connection, Http2};
+use crate::{BoxError, Dialer};
 
 /// How long an idle connection is kept. If the server closes a connection just as an attempt reuses it, the attempt
 /// fails. So hookgate should close idle connections first. The value is therefore just below the 5 s after which a

@@ -7,6 +7,9 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use hookgate_base::locked;
+use hookgate_base::outbound::{Resolver, is_address};
+use hookgate_config::{ForwardTls, StaticHeader};
 use http::uri::Scheme;
 use http::{HeaderValue, Uri};
 use hyper_util::client::legacy::connect::HttpConnector;
@@ -21,11 +24,7 @@ use tokio_rustls::TlsConnector;
 use tower::{Service, ServiceExt as _};
 
 use super::wire::{Speaks, Wire};
-use crate::dialer::{Dialer, PROBE, PROBES};
-use crate::failure::BoxError;
-use hookgate_base::lock::locked;
-use hookgate_base::outbound::{Resolver, is_address};
-use hookgate_config::{ForwardTls, StaticHeader};
+use crate::{BoxError, Dialer, PROBE, PROBES};
 
 /// A connection's byte stream, with or without TLS.
 pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}

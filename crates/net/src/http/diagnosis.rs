@@ -5,6 +5,7 @@
 use std::error::Error;
 use std::io;
 
+use hookgate_base::outbound::Unexpected;
 use http::Extensions;
 use hyper_util::client::legacy;
 use reqwest::Url;
@@ -14,8 +15,7 @@ use super::echoed_secrets::MaskedSecrets;
 use super::endpoint::{Endpoint, Wording};
 use super::response::Excerpt;
 use super::wire::Heard;
-use crate::failure::cause;
-use hookgate_base::outbound::Unexpected;
+use crate::cause;
 
 type DynError = dyn Error + 'static;
 

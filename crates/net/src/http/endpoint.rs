@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
+use hookgate_config::{Connection, ForwardSettings};
 use http::header::PROXY_AUTHORIZATION;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Limited};
@@ -15,9 +16,7 @@ use super::diagnosis;
 use super::echoed_secrets::MaskedSecrets;
 use super::response::{Excerpt, LONGEST_READ};
 use super::service::NoAnswer;
-use crate::dialer::Dialer;
-use crate::failure::{BoxError, Failure};
-use hookgate_config::{Connection, ForwardSettings};
+use crate::{BoxError, Dialer, Failure};
 
 /// The words in which errors about an endpoint differ.
 pub struct Wording {

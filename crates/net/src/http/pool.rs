@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use axum::body::Body;
+use hookgate_base::outbound::{Renewable, Resolver};
 use http::{Request, Uri};
 use hyper_util::client::legacy::{self, ResponseFuture};
 
 use super::connect::Connector;
-use hookgate_base::outbound::{Renewable, Resolver};
 
 pub(super) struct Pool {
     to: Uri,

@@ -3,16 +3,15 @@
 use std::ops::ControlFlow;
 
 use chrono::{DateTime, Utc};
+use hookgate_base::retry_after::retry_after;
+use hookgate_base::{hops, misleads};
+use hookgate_config::Permanent;
 use http::StatusCode;
 use http::header::{self, HeaderMap};
 use reqwest::Url;
 
 use super::echoed_secrets::MaskedSecrets;
-use crate::failure::{Refusal, Retry};
-use hookgate_base::hops;
-use hookgate_base::retry_after::retry_after;
-use hookgate_base::text::misleads;
-use hookgate_config::Permanent;
+use crate::{Refusal, Retry};
 
 /// The maximum number of bytes to read from a response body. Reading the whole body allows the connection to be reused.
 /// If the body is longer, the connection is closed instead.

@@ -2,15 +2,14 @@
 //! say what to check.
 
 use bytes::Bytes;
+use hookgate_config::{Connection, show_size};
 use http::{HeaderMap, Method, Response};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use reqwest::Url;
 
 use super::echoed_secrets::{MaskedSecrets, in_header};
 use super::endpoint::{Endpoint, Wording, quoted};
-use crate::dialer::Dialer;
-use crate::failure::{BoxError, Failure};
-use hookgate_config::{Connection, show_size};
+use crate::{BoxError, Dialer, Failure};
 
 /// One server. Redirects are not followed, and the caller sets the time limit.
 pub struct Service(Endpoint);

@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use axum::body::Body;
+use hookgate_config::{ApiProxySettings, Connection};
 use http::{Request, Response};
 use hyper::body::Incoming;
 
 use super::endpoint::{Endpoint, Wording};
 use super::service::NoAnswer;
-use crate::dialer::Dialer;
-use crate::failure::BoxError;
-use hookgate_config::{ApiProxySettings, Connection};
+use crate::{BoxError, Dialer};
 
 /// How long an idle connection is kept. A request that meets the API's closing of it is uncertain, and may need a person.
 /// Gunicorn closes one after 2 s: <https://docs.gunicorn.org/en/stable/settings.html#keepalive>

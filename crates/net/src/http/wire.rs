@@ -16,12 +16,12 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 
 use futures_util::future::BoxFuture;
+use hookgate_base::locked;
 use hyper_util::client::legacy::connect::{Connected, Connection};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::connect::Stream;
 use super::response::LONGEST_KEPT;
-use hookgate_base::lock::locked;
 
 /// How many bytes a connection may read in a row, before other tasks get their turn.
 const TURN: usize = 4096;

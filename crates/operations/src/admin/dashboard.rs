@@ -12,7 +12,7 @@ use http::{HeaderMap, HeaderName, StatusCode, header};
 use include_dir::{Dir, include_dir};
 use sha2::{Digest, Sha256};
 
-use crate::api::error::ApiError;
+use crate::api::ApiError;
 
 const PAGE: &str = "index.html";
 

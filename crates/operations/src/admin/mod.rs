@@ -25,13 +25,13 @@ pub use openapi::openapi;
 pub use sampler::miss_samples;
 pub use sampler::sample_forever;
 
-pub use crate::api::auth::{OperatorToken, Role};
+use crate::api::ApiError;
 pub use crate::api::configured::Configured;
-use crate::api::error::ApiError;
 pub use crate::api::reading::Searches;
 pub use crate::api::settings::Settings;
 use crate::api::{LARGEST_BODY, auth, routes};
 pub use crate::api::{Operator, Reload};
+pub use crate::api::{OperatorToken, Role};
 pub use crate::features::reload::api::{ReloadRequest, Reloaded};
 pub use crate::features::reload::routes::Reloader;
 pub use hookgate_base::sealing::DataKeys;

@@ -10,13 +10,13 @@ use axum::routing::get;
 use axum::{Json, Router};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
+use hookgate_base::locked;
 use http::{StatusCode, header};
 use serde_json::json;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use crate::features::status::health::{self, Vitals};
-use hookgate_base::lock::locked;
 
 /// How long a check's result is reused. A check takes no longer, so two never run at once.
 const FRESH: Duration = health::TIME_LIMIT;

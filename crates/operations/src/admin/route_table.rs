@@ -1,9 +1,7 @@
 //! Collects the routes of the operator listener. The index page (`/`) and `/openapi.json` are generated from them.
 
 use super::openapi;
-use crate::api::auth::Role;
-use crate::api::login;
-use crate::api::routes::{Route, Routes};
+use crate::api::{Role, Route, Routes, login};
 use crate::features::FEATURES;
 use crate::features::status::health;
 

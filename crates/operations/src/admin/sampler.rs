@@ -4,20 +4,19 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use metrics::{counter, gauge};
-use sqlx::PgConnection;
-use tokio_util::sync::CancellationToken;
-
-use crate::api::Operator;
-use crate::features::deliveries::api::JobState;
-use crate::features::status;
-use crate::features::traffic;
 use hookgate_base::startup::Startup;
 use hookgate_repair::report::{self, Which};
 use hookgate_store::outage;
 use hookgate_store::sql::session::{self, Oldest};
 use hookgate_store::sql::{breakers, lanes, pauses, unserved, workers};
 use hookgate_telemetry as telemetry;
+use metrics::{counter, gauge};
+use sqlx::PgConnection;
+use tokio_util::sync::CancellationToken;
+
+use crate::api::Operator;
+use crate::features::deliveries::api::JobState;
+use crate::features::{status, traffic};
 
 const EVERY: Duration = Duration::from_secs(15);
 

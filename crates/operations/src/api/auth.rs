@@ -6,16 +6,15 @@ use std::sync::Arc;
 use axum::extract::{FromRequestParts, Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
+use hookgate_config::{TokenHash, TokenRole};
 use http::request::Parts;
 use http::{HeaderMap, Method, Uri, header};
 use secrecy::{ExposeSecret, SecretString};
 use subtle::{Choice, ConstantTimeEq};
 
-use super::Operator;
 use super::error::ApiError;
 use super::login::{self, Logouts};
-use super::tenant_tokens;
-use hookgate_config::{TokenHash, TokenRole};
+use super::{Operator, tenant_tokens};
 
 /// The role of a token's holder. Each role includes the ones before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

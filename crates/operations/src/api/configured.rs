@@ -3,18 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use hookgate_base::sealing::SealingKeys;
+use hookgate_config::internal::*;
+use hookgate_config::{self as config, ForwardSettings, Settings};
 use hookgate_providers::Provider;
+use hookgate_receive::secret_usage::usage_id_of;
+use hookgate_store::breaker;
 use reqwest::Url;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::login::SignIn;
 use crate::archive::Archive;
-use hookgate_base::sealing::SealingKeys;
-use hookgate_config::internal::*;
-use hookgate_config::{self as config, ForwardSettings, Settings};
-use hookgate_receive::secret_usage::usage_id_of;
-use hookgate_store::breaker;
 
 /// The parts of this process's configuration that the API needs: the sources, the encryption keys, the archive, and each
 /// forward's destination and circuit breaker.

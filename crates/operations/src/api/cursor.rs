@@ -3,12 +3,12 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use hookgate_store::sql::{JobKey, LaneKey};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::error::ApiError;
-use hookgate_store::sql::{JobKey, LaneKey};
 
 /// A page of a list. If `next` is set there may be more rows, even if this page is short or empty.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]

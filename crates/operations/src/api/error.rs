@@ -3,11 +3,10 @@
 mod response;
 
 use chrono::{DateTime, SecondsFormat, Utc};
-use http::StatusCode;
-
 use hookgate_base::sealing::missing_key;
 use hookgate_base::sqlstate::ErrorClass;
 use hookgate_store::database::Unreplicated;
+use http::StatusCode;
 pub(crate) use response::Problem;
 use response::ProblemType;
 

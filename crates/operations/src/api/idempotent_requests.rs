@@ -13,8 +13,13 @@ use axum::body::{Body, to_bytes};
 use axum::extract::{Extension, MatchedPath, Request};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use hookgate_base::headers;
+use hookgate_base::sealing::{KeyId, SealingKeys};
 use hookgate_idempotency::Problem;
 use hookgate_idempotency::contract::{self, Covers, Taken};
+use hookgate_store::database::single;
+use hookgate_store::outage;
+use hookgate_store::sql::request_keys::{self as store, EarlierRequest};
 use http::StatusCode;
 use sha2::{Digest, Sha256};
 use tracing::Instrument;
@@ -23,11 +28,6 @@ use uuid::Uuid;
 use super::auth::Caller;
 use super::routes::{API, Route};
 use super::{LARGEST_BODY, LARGEST_BULK_BODY, Operator};
-use hookgate_base::headers;
-use hookgate_base::sealing::{KeyId, SealingKeys};
-use hookgate_store::database::single;
-use hookgate_store::outage;
-use hookgate_store::sql::request_keys::{self as store, EarlierRequest};
 
 /// If a claimed key has no stored response after this many seconds, the gateway that claimed it has probably crashed.
 const LONGEST_RUN: f64 = 60.0;

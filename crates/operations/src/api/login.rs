@@ -15,21 +15,20 @@ use std::time::Duration;
 use axum::response::NoContent;
 use axum::{Extension, Json};
 use chrono::Utc;
+use hookgate_config::TokenHash;
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq;
 
-use super::Operator;
 use super::auth::{self, Caller};
 use super::body::{Body, RequestBody};
 use super::error::ApiError;
 use super::openapi::{Answers, Description, Reads};
 use super::routes::{JsonResult, OperatorState};
-use super::tenant_tokens;
+use super::{Operator, tenant_tokens};
 use cookie::Signed;
-use hookgate_config::TokenHash;
 pub(crate) use logouts::Logouts;
 pub(crate) use people::SignIn;
 

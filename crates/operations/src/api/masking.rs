@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use hookgate_base::headers::{is_credential, is_of_a_proxy, is_sensitive};
+use hookgate_config::{is_of_a_hop, is_ours};
 use hookgate_providers::{Headers, Provider};
 use http::header::{CONTENT_ENCODING, HeaderMap};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use hookgate_base::headers::{is_credential, is_of_a_proxy, is_sensitive};
-use hookgate_config::{is_of_a_hop, is_ours};
 
 const MASK: &str = "***";
 

@@ -8,17 +8,17 @@
 //! - Errors are problem documents (RFC 9457) that say what to do.
 
 pub(crate) mod auth;
-pub(crate) mod body;
+mod body;
 pub(crate) mod configured;
 pub(crate) mod confirmation;
 pub mod cursor;
-pub(crate) mod error;
+mod error;
 mod idempotent_requests;
 pub(crate) mod login;
 pub mod masking;
 pub(crate) mod openapi;
-pub(crate) mod parameters;
-pub(crate) mod path;
+mod parameters;
+mod path;
 pub(crate) mod reading;
 pub(crate) mod routes;
 pub(crate) mod settings;
@@ -29,9 +29,6 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use futures_util::future::BoxFuture;
-use metrics_exporter_prometheus::PrometheusHandle;
-use sqlx::PgPool;
-
 use hookgate_base::error::Error;
 use hookgate_base::sealing::DataKeys;
 use hookgate_deliver::Pulls;
@@ -39,15 +36,21 @@ use hookgate_receive::intake::Occupancy;
 use hookgate_receive::readiness::Recording;
 use hookgate_receive::refusal_log::Refusals;
 use hookgate_receive::release::Receiving;
+use metrics_exporter_prometheus::PrometheusHandle;
+use sqlx::PgPool;
+
 use reading::Searches;
 use settings::Settings;
 
-pub(crate) use auth::{Caller, Role};
+pub(crate) use auth::Caller;
+pub use auth::{OperatorToken, Role};
 pub(crate) use axum::Json;
 pub(crate) use body::{Body, RequestBody};
 pub use cursor::Page;
 pub(crate) use error::ApiError;
-pub(crate) use routes::{JsonResult, OperatorState, Routes};
+pub(crate) use parameters::{AFTER, BEFORE, CURSOR, HANDLER, LIMIT, Parameter, Parameters, SOURCE, TENANT, bound};
+pub(crate) use path::{ActionPath, Number, Path, Segment};
+pub(crate) use routes::{JsonResult, OperatorState, Route, Routes};
 
 /// The maximum size of a request body, in bytes.
 pub(crate) const LARGEST_BODY: usize = 64 * 1024;

@@ -3,13 +3,13 @@
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
+use hookgate_base::sqlstate::ErrorClass;
+use hookgate_store::database;
+use hookgate_store::sql::session;
 use sqlx::{PgConnection, PgPool, Postgres, Transaction};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::Operator;
-use hookgate_base::sqlstate::ErrorClass;
-use hookgate_store::database;
-use hookgate_store::sql::session;
 
 /// How long a read may wait for a connection. An error is better than a dashboard that hangs.
 const WAIT: Duration = Duration::from_secs(5);

@@ -9,13 +9,13 @@ use axum::middleware::{Next, from_fn};
 use axum::response::Response;
 use axum::routing::{self, MethodRouter};
 use axum::{Json, Router};
+use hookgate_base::startup::Startup;
 
 use super::auth::{Caller, Role};
 use super::error::ApiError;
 use super::openapi::{Description, Typed};
 use super::parameters::{Parameter, Parameters};
 use super::{Operator, idempotent_requests};
-use hookgate_base::startup::Startup;
 
 /// The path prefix of all API routes.
 pub(crate) const API: &str = "/api/v1";

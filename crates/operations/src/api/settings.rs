@@ -1,10 +1,10 @@
 //! Holds the part of the configuration that the API uses. A reload replaces these settings as a whole.
 
+use hookgate_config as config;
 use secrecy::SecretString;
 
 use super::auth::{OperatorToken, Role};
 use super::configured::Configured;
-use hookgate_config as config;
 
 /// The tokens that are accepted, and the sources and forwards that this process is configured with.
 #[derive(Debug, Default)]

@@ -7,10 +7,10 @@ use std::collections::HashMap;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use hookgate_config::{self as config, TokenHash};
 
 use super::{Caller, Operator, Role};
 use crate::sql::tenant_tokens as store;
-use hookgate_config::{self as config, TokenHash};
 
 /// How the tokens begin that are made at run time. No other text causes a query.
 const PREFIX: &str = "hgc_";

@@ -6,13 +6,13 @@
 use std::time::Duration;
 
 use chrono::{DateTime, NaiveDate, Utc};
+use hookgate_base::sealing::DataKey;
+use hookgate_store::sql::scope::may_be_held;
+use hookgate_store::sql::{Statement, sql};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::{Contents, Manifest, Provenance, Replacement};
-use hookgate_base::sealing::DataKey;
-use hookgate_store::sql::scope::may_be_held;
-use hookgate_store::sql::statement::{Statement, sql};
 
 /// The columns of an [`Object`].
 pub(crate) const COLUMNS: &str =

@@ -1,14 +1,14 @@
 //! The manifest beside each object. With it, the object can be checked and restored without the database that wrote it.
 
 use chrono::NaiveDate;
+use hookgate_base::sealing::{DataKey, SealingKeys, Unopened};
+use hookgate_store::sql::search::Stamp;
 use serde::{Deserialize, Serialize};
 use sqlx::FromRow;
 use uuid::Uuid;
 
 use super::record::Base64;
 use super::{ArchiveError, Record};
-use hookgate_base::sealing::{DataKey, SealingKeys, Unopened};
-use hookgate_store::sql::search::Stamp;
 
 /// The version of the format. It changes only if an earlier reader would misread an object.
 pub(super) const FORMAT: u32 = 1;

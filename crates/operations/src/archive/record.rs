@@ -6,15 +6,14 @@ use std::fmt;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use hookgate_base::headers;
+use hookgate_base::sealing::{OVERHEAD, sealed_text};
 use hookgate_providers::Headers;
+use hookgate_store::sql::search::Stamp;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
-
-use hookgate_base::headers;
-use hookgate_base::sealing::{OVERHEAD, sealed_text};
-use hookgate_store::sql::search::Stamp;
 
 /// A delivery with its history. The `Debug` output omits the content.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]

@@ -2,10 +2,10 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-
-use super::*;
 use hookgate_base::headers;
 use hookgate_base::sealing::{DataKeys, SealedRequest, SealingKey, sealed_text};
+
+use super::*;
 
 fn sample(name: &str) -> Bytes {
     std::fs::read(format!("{}/src/archive/samples/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap().into()

@@ -1,11 +1,10 @@
 //! One thing that an operator should know.
 
+use hookgate_base::states::states;
+use hookgate_config::builtin_source;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-
-use hookgate_base::states::states;
-use hookgate_config::builtin_source;
 
 states! {
     /// The severities, the highest first. Only `info` needs no attention.

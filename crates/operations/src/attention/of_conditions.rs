@@ -2,20 +2,19 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use hookgate_providers::{Coding, Provider, find};
-use serde_json::json;
-use sqlx::PgConnection;
-
-use super::Finding;
-use hookgate_base::condition::Pattern;
-use hookgate_base::condition::{Filter, Flaw, Miss};
+use hookgate_base::condition::{Filter, Flaw, Miss, Pattern};
 use hookgate_base::headers;
 use hookgate_base::sealing::DataKeys;
+use hookgate_providers::{Coding, Provider, find};
 use hookgate_receive::matching;
 use hookgate_receive::release::Receiving;
 use hookgate_store::sql::deliveries::{self, Stored};
 use hookgate_store::sql::registry::{self, SubscriptionRow};
 use hookgate_store::sql::search::filtered::{self, Recent};
+use serde_json::json;
+use sqlx::PgConnection;
+
+use super::Finding;
 
 /// Fewer excluded events may be chance.
 const FEWEST: usize = 5;

@@ -1,12 +1,12 @@
 //! Findings about a database that was restored or copied.
 
+use hookgate_receive::release::Receiving;
+use hookgate_store::sql::marks::{self, WentBack};
+use hookgate_store::sql::search::Stamp;
 use serde_json::json;
 use sqlx::PgConnection;
 
 use super::Finding;
-use hookgate_receive::release::Receiving;
-use hookgate_store::sql::marks::{self, WentBack};
-use hookgate_store::sql::search::Stamp;
 
 /// Needs attention for an hour if deliveries are known to be lost. Nothing can bring back what the database had, so no
 /// command could end the finding.

@@ -1,13 +1,13 @@
 //! Findings about the database: failures that are certain to come, although webhooks may still flow.
 
+use hookgate_store::database::ownership::missing_privilege;
+use hookgate_store::sql::partitions;
 use serde_json::json;
 use sqlx::PgConnection;
 
 use super::Finding;
 use crate::sql::archived;
 use crate::sql::failing_steps::{self, ARCHIVE_BUCKET, FailingStep, OF_OTHERS, UNADOPTED};
-use hookgate_store::database::ownership::missing_privilege;
-use hookgate_store::sql::partitions;
 
 pub(super) async fn privileges(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
     let finding = |sentence: String| {

@@ -5,14 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
+use hookgate_base::counted;
+use hookgate_config::{is_endpoint, template_of};
+use hookgate_receive::refusal_log::is_fault_of_gateway;
 use serde_json::json;
 use sqlx::PgConnection;
 
 use super::sql::{self as facts, Sampled};
 use super::{Finding, of_sources};
-use hookgate_base::text::counted;
-use hookgate_config::{is_endpoint, template_of};
-use hookgate_receive::refusal_log::is_fault_of_gateway;
 
 /// How many endpoints a finding names in its detail, and how many others in its summary.
 const NAMED: usize = 20;

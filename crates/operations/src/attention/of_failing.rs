@@ -5,14 +5,14 @@
 
 use std::time::Duration;
 
+use hookgate_base::counted;
+use hookgate_config::show_duration;
+use hookgate_store::sql::streaks::{self, Failing};
 use serde_json::json;
 use sqlx::PgConnection;
 
 use super::Finding;
 use super::sql::Backlog;
-use hookgate_base::text::counted;
-use hookgate_config::show_duration;
-use hookgate_store::sql::streaks::{self, Failing};
 
 /// For how many seconds nothing must have succeeded. A restart of the application takes less.
 const FAILING: i64 = 30;

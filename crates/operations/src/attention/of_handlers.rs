@@ -5,15 +5,15 @@
 
 use std::time::Duration;
 
+use hookgate_base::counted;
+use hookgate_config::{is_endpoint, show_duration};
+use hookgate_store::sql::open_calls::{self, Unsettled};
+use hookgate_store::sql::pauses;
 use serde_json::json;
 use sqlx::PgConnection;
 
 use super::sql::{self as facts, Backlog, Dead, Stopped};
 use super::{Finding, of_failing};
-use hookgate_base::text::counted;
-use hookgate_config::{is_endpoint, show_duration};
-use hookgate_store::sql::open_calls::{self, Unsettled};
-use hookgate_store::sql::pauses;
 
 /// How long a job may be due before it counts as late.
 const LATE: Duration = Duration::from_secs(300);

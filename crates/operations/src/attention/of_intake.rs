@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chrono::{TimeDelta, Utc};
-use serde_json::json;
-use sqlx::PgConnection;
-
-use super::Finding;
-use crate::in_force::report;
-use hookgate_base::text::counted;
+use hookgate_base::counted;
 use hookgate_config::show_duration;
 use hookgate_receive::intake::bucket::Inspector;
 use hookgate_receive::intake::{BucketReport, Leftover, LogStatus};
 use hookgate_receive::release::Receiving;
 use hookgate_store::sql::processes;
+use serde_json::json;
+use sqlx::PgConnection;
+
+use super::Finding;
+use crate::in_force::report;
 
 /// How long it is shown that the order of a request was not checked.
 const RECENT: TimeDelta = TimeDelta::minutes(10);

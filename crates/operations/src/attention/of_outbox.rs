@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use hookgate_base::counted;
+use hookgate_config::{OUTBOX, show_duration};
+use hookgate_store::sql::outbox;
 use serde_json::json;
 use sqlx::PgConnection;
 
 use super::Finding;
-use hookgate_base::text::counted;
-use hookgate_config::{OUTBOX, show_duration};
-use hookgate_store::sql::outbox;
 
 /// How long a message may wait in the outbox before it counts as late.
 const LATE: Duration = Duration::from_secs(60);

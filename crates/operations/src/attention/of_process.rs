@@ -2,17 +2,15 @@
 
 use std::time::Duration;
 
+use hookgate_base::counted;
+use hookgate_deliver::stall;
+use hookgate_store::sql::{gaps, processes, workers};
 use serde_json::json;
 use sqlx::PgConnection;
 
-use super::Finding;
-use super::sql as facts;
+use super::{Finding, sql as facts};
 use crate::in_force::report::{self, About, Notice};
 use crate::sql::missed::{self, Missed};
-use hookgate_base::text::counted;
-use hookgate_deliver::stall;
-use hookgate_store::sql::gaps;
-use hookgate_store::sql::{processes, workers};
 
 /// Finds that no worker has sent a heartbeat within `lease`. This also happens during a deploy, so it causes no alert:
 /// `handler.unserved` does that after a minute.

@@ -1,11 +1,11 @@
 //! Findings about proxied requests.
 
+use hookgate_base::counted;
+use hookgate_proxy::sql::proxy_holds;
 use serde_json::json;
 use sqlx::PgConnection;
 
 use super::Finding;
-use hookgate_base::text::counted;
-use hookgate_proxy::sql::proxy_holds;
 
 /// The requests that wait for a person. They are in the list of held jobs, so the finding is of the same kind.
 pub(super) async fn held(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {

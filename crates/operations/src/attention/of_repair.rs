@@ -1,14 +1,14 @@
 //! Findings about events that never arrived, and about the endpoints at the providers.
 
 use chrono::TimeDelta;
+use hookgate_base::counted;
+use hookgate_repair::report::{self, Completeness, Which};
+use hookgate_repair::state::ProblemKind;
+use hookgate_store::sql::search::Stamp;
 use serde_json::json;
 use sqlx::PgConnection;
 
 use super::Finding;
-use hookgate_base::text::counted;
-use hookgate_repair::report::{self, Completeness, Which};
-use hookgate_repair::state::ProblemKind;
-use hookgate_store::sql::search::Stamp;
 
 /// For this long, a failure or a missing event may pass by itself, and causes no alert.
 const PATIENCE: TimeDelta = TimeDelta::minutes(5);

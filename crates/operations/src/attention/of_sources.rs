@@ -3,16 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chrono::TimeDelta;
+use hookgate_base::counted;
+use hookgate_config::is_endpoint;
+use hookgate_receive::release::Receiving;
+use hookgate_receive::sql::misdirected::{self, Misdirected};
+use hookgate_store::sql::partitions;
 use serde_json::json;
 use sqlx::PgConnection;
 
 use super::Finding;
 use super::sql::{self as facts, RefusedRequests};
-use hookgate_base::text::counted;
-use hookgate_config::is_endpoint;
-use hookgate_receive::release::Receiving;
-use hookgate_receive::sql::misdirected::{self, Misdirected};
-use hookgate_store::sql::partitions;
 
 /// This many refusals within ten minutes cause an alert.
 const BURST: i64 = 10;

@@ -5,16 +5,15 @@
 use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
-use sqlx::{AssertSqlSafe, FromRow, PgConnection};
-
 use hookgate_config::OUTBOX;
 use hookgate_config::builtin_source::SOURCE;
 use hookgate_store::sql::incidents::{Heard, are_wanted};
 use hookgate_store::sql::partitions::{first_id_at, now};
 use hookgate_store::sql::search::{EXAMINED, Stamp, state};
 use hookgate_store::sql::sources::under;
-use hookgate_store::sql::statement::sql;
+use hookgate_store::sql::sql;
 use hookgate_store::sql::unserved::TOLERATED;
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
 /// How long a death, a refusal or a conflict counts as recent.
 const RECENT: TimeDelta = TimeDelta::minutes(10);

@@ -30,7 +30,7 @@ use hookgate_store::lease::{Lease, LeaseRow};
 use hookgate_store::lookout::{Lookout, Sign};
 use hookgate_store::outage;
 use hookgate_store::sql::audit::audit;
-use hookgate_store::sql::statement::{DecodeRow, Statement};
+use hookgate_store::sql::{DecodeRow, Statement};
 
 /// The pause between two rounds if there is nothing to do.
 const IDLE: Duration = Duration::from_secs(1);

@@ -4,16 +4,6 @@
 use std::time::{Duration, Instant};
 
 use chrono::TimeDelta;
-use schemars::JsonSchema;
-use serde::de::Error as _;
-use serde::{Deserialize, Deserializer, Serialize};
-use sqlx::PgConnection;
-use uuid::Uuid;
-
-use super::deliveries::api::DeliveryState;
-use crate::api::parameters::bound;
-use crate::api::{ApiError, Operator};
-use crate::terminal::format::ago;
 use hookgate_config::parse_duration;
 use hookgate_receive::stored_keys;
 use hookgate_store::hashes::{NO_KEY, storable_key};
@@ -21,6 +11,15 @@ use hookgate_store::sql::partitions::{first_id_at, now};
 use hookgate_store::sql::scope::{self, Scope};
 use hookgate_store::sql::search::like;
 use hookgate_store::sql::search::scan::{Range, just_before};
+use schemars::JsonSchema;
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize};
+use sqlx::PgConnection;
+use uuid::Uuid;
+
+use super::deliveries::api::DeliveryState;
+use crate::api::{ApiError, Operator, bound};
+use crate::terminal::format::ago;
 
 /// The time limit for counting the deliveries that a filter selects, and for reading their keys.
 pub(super) const COUNTING: Duration = Duration::from_secs(20);

@@ -37,12 +37,12 @@ pub(crate) mod traffic;
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches};
 use futures_util::future::LocalBoxFuture;
+use hookgate_config::declared_name;
+use hookgate_store::sql::registry;
 use sqlx::PgConnection;
 
 use crate::api::{ApiError, Routes};
 use crate::terminal::{Api, Client, Context, Exit, Failure, Invocation, Run};
-use hookgate_config::declared_name;
-use hookgate_store::sql::registry;
 
 /// Every feature, in the order of `hookgate --help` and of the API's index page.
 pub const FEATURES: &[Feature] = &[

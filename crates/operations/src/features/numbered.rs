@@ -3,11 +3,9 @@
 mod sql;
 
 pub(super) use self::sql::read;
-use crate::api::Json;
-use crate::api::parameters::Parameters;
-use crate::api::path::{Number, Path};
-use crate::api::{ApiError, JsonResult, OperatorState, Page, cursor};
-use hookgate_store::sql::statement::DecodeRow;
+use hookgate_store::sql::DecodeRow;
+
+use crate::api::{ApiError, Json, JsonResult, Number, OperatorState, Page, Parameters, Path, cursor};
 
 /// A row of a table whose primary key is a growing number, `id`.
 pub(super) trait Numbered: DecodeRow + Send {

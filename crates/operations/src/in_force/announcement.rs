@@ -3,6 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use hookgate_store::database::{begin, single};
+use hookgate_store::sql::audit::audit;
+use hookgate_store::sql::configuration::{self as store, Announced, Limits};
+use hookgate_store::sql::registry;
+use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -10,11 +15,6 @@ use sha2::{Digest, Sha256};
 use sqlx::{PgConnection, PgPool, PgTransaction};
 
 use super::written::{class_of, shown};
-use hookgate_store::database::{begin, single};
-use hookgate_store::sql::audit::audit;
-use hookgate_store::sql::configuration::{self as store, Announced, Limits};
-use hookgate_store::sql::registry;
-use hookgate_store::sql::search::Stamp;
 
 /// The most changes that a sentence names.
 const NAMED: usize = 10;

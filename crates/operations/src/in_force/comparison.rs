@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use sqlx::PgConnection;
-
-use super::taking_back::{Contested, order_of};
-use super::written::{FileSettings, class_setting, shown};
 use hookgate_config::ProcessRole;
 use hookgate_store::sql::configuration::{self as store, Limits, StoredHandler, StoredSource};
 use hookgate_store::sql::registry::{HandlerRow, SourceRow};
 use hookgate_store::sql::treatments::Treatment;
+use sqlx::PgConnection;
+
+use super::taking_back::{Contested, order_of};
+use super::written::{FileSettings, class_setting, shown};
 
 /// The most differences that are named one by one.
 const NAMED: usize = 10;

@@ -7,16 +7,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use hookgate_providers::Provider;
-use sqlx::{PgPool, Row as _};
-use tokio::sync::{Mutex, MutexGuard, Notify};
-use uuid::Uuid;
-
-use super::comparison::compare;
-use super::report::{self, About, Notice};
-use super::taking_back::{self, Contested};
-use super::{FileSettings, announcement};
 use hookgate_config::{ProcessRole, Retention};
+use hookgate_providers::Provider;
 use hookgate_receive::intake::Logs;
 use hookgate_store::database::{begin, polled, query, single, with_timeout};
 use hookgate_store::lookout::{Lookout, Sign};
@@ -25,6 +17,14 @@ use hookgate_store::sql::configuration::Limits;
 use hookgate_store::sql::processes::{self, ProcessRow};
 use hookgate_store::sql::search::Stamp;
 use hookgate_store::sql::{readings, registry, treatments};
+use sqlx::{PgPool, Row as _};
+use tokio::sync::{Mutex, MutexGuard, Notify};
+use uuid::Uuid;
+
+use super::comparison::compare;
+use super::report::{self, About, Notice};
+use super::taking_back::{self, Contested};
+use super::{FileSettings, announcement};
 
 /// How often to look whether the configuration in force has changed.
 const POLL: Duration = Duration::from_secs(1);

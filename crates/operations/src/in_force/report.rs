@@ -1,10 +1,10 @@
 //! Says what an operator must know about the configuration in force. The log, `reload` and `status` use these words.
 
+use hookgate_store::sql::processes::{self, ProcessRow};
+use hookgate_store::sql::{configuration, partitions, renames};
 use sqlx::PgConnection;
 
 use super::announcement;
-use hookgate_store::sql::processes::{self, ProcessRow};
-use hookgate_store::sql::{configuration, partitions, renames};
 
 /// The most sources that a sentence names.
 const NAMED: usize = 10;

@@ -6,7 +6,14 @@
 
 use std::time::Duration;
 
+use hookgate_config::ProcessRole;
 use hookgate_providers::{Locate, Provider, find};
+use hookgate_store::database::begin;
+use hookgate_store::sql::audit::audit;
+use hookgate_store::sql::configuration::{StoredHandler, StoredSource};
+use hookgate_store::sql::readings::Reading;
+use hookgate_store::sql::treatments::{Aspect, Treatment};
+use hookgate_store::sql::{processes, registry};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use sqlx::{PgConnection, PgPool};
@@ -14,13 +21,6 @@ use uuid::Uuid;
 
 use super::comparison::compare;
 use super::{Claim, FileSettings};
-use hookgate_config::ProcessRole;
-use hookgate_store::database::begin;
-use hookgate_store::sql::audit::audit;
-use hookgate_store::sql::configuration::{StoredHandler, StoredSource};
-use hookgate_store::sql::readings::Reading;
-use hookgate_store::sql::treatments::{Aspect, Treatment};
-use hookgate_store::sql::{processes, registry};
 
 /// The most parts that the log and the audit trail name.
 const NAMED: usize = 20;

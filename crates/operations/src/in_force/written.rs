@@ -4,18 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hookgate_providers::Provider;
-use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
-
 use hookgate_config::{
     OnConflict, ProcessRole, Reference, RetentionClass, Settings, SourceSettings, show_duration, show_size, significant,
 };
+use hookgate_providers::Provider;
 use hookgate_receive::secret_usage::usage_id_of;
 use hookgate_store::sql::configuration::{
     ARCHIVE, FOR_EVER, KEEP, LONG, Limits, RECEIPTS, REQUESTS, SHORT, SIZE, STANDARD, StoredSource,
 };
 use hookgate_store::sql::registry::{HandlerRow, SourceRow};
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 
 /// What a process's file says, whether or not the process has the roles that put it in force.
 #[derive(Debug)]

@@ -6,17 +6,17 @@
 use std::time::Duration;
 
 use chrono::SecondsFormat;
-use serde_json::json;
-use sqlx::PgPool;
-
-use super::incidents;
-use crate::sql::approval_alerts::{self as store, Unalerted};
 use hookgate_config::builtin_source::{APPROVAL_NEEDED, SOURCE};
 use hookgate_receive::release::Receiving;
 use hookgate_store::database::{begin, polled, single, with_timeout};
 use hookgate_store::lookout::{Lookout, Sign};
 use hookgate_store::outage;
 use hookgate_store::sql::incidents::{Problem, are_wanted};
+use serde_json::json;
+use sqlx::PgPool;
+
+use super::incidents;
+use crate::sql::approval_alerts::{self as store, Unalerted};
 
 const POLL: Duration = Duration::from_secs(1);
 const TIME_LIMIT: Duration = Duration::from_secs(30);

@@ -3,11 +3,10 @@
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
-use sqlx::PgPool;
-
 use hookgate_store::database::{partition_creation, query, single};
 use hookgate_store::lookout::Seen;
 use hookgate_store::sql::{clock_corrections, partitions as days};
+use sqlx::PgPool;
 
 /// Clock jumps up to this size are ignored, because they delay jobs only briefly.
 const JUMP: Duration = Duration::from_secs(5);

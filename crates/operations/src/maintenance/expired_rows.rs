@@ -5,16 +5,16 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use chrono::TimeDelta;
-use sqlx::PgPool;
-use uuid::Uuid;
-
-use super::sweep::Sweep;
 use hookgate_receive::sql::{calls, secret_uses};
 use hookgate_store::database::{query, single};
 use hookgate_store::sql::expired::{self, GUARDS};
 use hookgate_store::sql::partitions::{self, first_id_at};
 use hookgate_store::sql::receipts::origins;
 use hookgate_store::sql::{lanes, missing, receipts, replays, restored};
+use sqlx::PgPool;
+use uuid::Uuid;
+
+use super::sweep::Sweep;
 
 /// The time between two sweeps of `secret_uses`, which has a row for each endpoint.
 const SELDOM: Duration = Duration::from_secs(3600);

@@ -7,17 +7,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use hookgate_base::sealing::DataKeys;
+use hookgate_receive::stored_keys;
+use hookgate_store::database::{begin, single};
+use hookgate_store::sql::expired::Day;
+use hookgate_store::sql::restored;
 use sqlx::PgPool;
 use uuid::Uuid;
 
 use super::archiving::{self, Pass};
 use super::retention::Expiry;
 use crate::features::legal_hold::{self, HoldCounts};
-use hookgate_base::sealing::DataKeys;
-use hookgate_receive::stored_keys;
-use hookgate_store::database::{begin, single};
-use hookgate_store::sql::expired::Day;
-use hookgate_store::sql::restored;
 
 /// `EXAMINED` is the maximum number of deliveries that one query checks for legal holds. `BATCH` is the maximum number
 /// that one transaction deletes.

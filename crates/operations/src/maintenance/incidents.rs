@@ -7,16 +7,16 @@
 use std::time::Duration;
 
 use chrono::{DateTime, SecondsFormat, Utc};
-use serde_json::{Value, json};
-use sqlx::PgPool;
-
-use crate::attention::{self, Finding};
 use hookgate_config::builtin_source;
 use hookgate_receive::release::Receiving;
 use hookgate_store::database::{begin, query, single, with_timeout};
 use hookgate_store::lookout::{Lookout, Sign};
 use hookgate_store::outage;
 use hookgate_store::sql::incidents::{self as store, Incident, Problem};
+use serde_json::{Value, json};
+use sqlx::PgPool;
+
+use crate::attention::{self, Finding};
 
 /// The interval between checks for problems.
 const POLL: Duration = Duration::from_secs(10);

@@ -6,10 +6,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde_json::json;
-use sqlx::PgPool;
-use tokio::time::Instant;
-
 use hookgate_base::sealing::{DataKey, DataKeys, KeyAge, SealingKeys, Unopened};
 use hookgate_config::Secrets;
 use hookgate_config::internal::*;
@@ -18,8 +14,10 @@ use hookgate_store::database::{Continuity, begin, query, single};
 use hookgate_store::endpoint::Credentials;
 use hookgate_store::outage;
 use hookgate_store::sql::audit::audit;
-use hookgate_store::sql::data_keys as store;
-use hookgate_store::sql::endpoints;
+use hookgate_store::sql::{data_keys as store, endpoints};
+use serde_json::json;
+use sqlx::PgPool;
+use tokio::time::Instant;
 
 /// How long a data key is used to encrypt new payloads.
 const DAY: Duration = Duration::from_secs(24 * 3600);

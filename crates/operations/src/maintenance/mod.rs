@@ -20,10 +20,6 @@ mod sweep;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use sqlx::PgPool;
-use tokio::sync::Notify;
-
-use crate::archive::Archive;
 use hookgate_base::sealing::DataKeys;
 use hookgate_base::startup::Startup;
 use hookgate_deliver::rescue::{self, Contact};
@@ -31,6 +27,10 @@ use hookgate_store::database::{Pools, single, sparing, with_timeout};
 use hookgate_store::lookout::{Lookout, Sign};
 use hookgate_store::outage;
 use hookgate_store::sql::unserved;
+use sqlx::PgPool;
+use tokio::sync::Notify;
+
+use crate::archive::Archive;
 
 /// How often to reject jobs whose approval deadline has passed.
 const EXPIRE: Duration = Duration::from_secs(10);

@@ -7,13 +7,13 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use hookgate_store::database::{begin, query, single};
+use hookgate_store::sql::{endpoints, registry};
 use sqlx::PgPool;
 use uuid::Uuid;
 
 use super::expired_rows::first_kept;
 use crate::sql::removed_sources as store;
-use hookgate_store::database::{begin, query, single};
-use hookgate_store::sql::{endpoints, registry};
 
 /// The time from the end of one pass to the next.
 const REST: Duration = Duration::from_secs(86_400);

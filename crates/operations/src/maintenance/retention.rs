@@ -7,6 +7,11 @@
 use std::time::Instant;
 
 use chrono::TimeDelta;
+use hookgate_base::sqlstate::ErrorClass;
+use hookgate_config::{Retention, RetentionClass};
+use hookgate_store::database::{begin, single};
+use hookgate_store::sql::expired::{self, Attachment, Day};
+use hookgate_store::sql::{configuration, erasures, partitions, restored};
 use sqlx::{PgPool, Postgres, Transaction};
 use uuid::Uuid;
 
@@ -15,11 +20,6 @@ use super::held_days::HeldDays;
 use super::kept_days::{Keeper, KeptDays};
 use crate::features::archive;
 use crate::features::legal_hold::{self, HoldCounts};
-use hookgate_base::sqlstate::ErrorClass;
-use hookgate_config::{Retention, RetentionClass};
-use hookgate_store::database::{begin, single};
-use hookgate_store::sql::expired::{self, Attachment, Day};
-use hookgate_store::sql::{configuration, erasures, partitions, restored};
 
 /// The partitioned tables, in deletion order. `deliveries` comes first: once a day's deliveries are gone, no replay can
 /// queue a new job for that day.

@@ -4,6 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use hookgate_base::sealing::DataKeys;
+use hookgate_base::sqlstate::ErrorClass;
+use hookgate_config::Retention;
+use hookgate_proxy::sql::{proxy_holds, proxy_keys};
+use hookgate_store::database::{Pools, begin, partition_creation, query, single, with_timeout, without_rows};
+use hookgate_store::outage;
+use hookgate_store::sql::{
+    breakers, compensations, configuration, erasures, lanes, pages, refusals, request_keys, scripts,
+};
+use hookgate_telemetry as telemetry;
 use sqlx::PgPool;
 use tokio::sync::Notify;
 use tokio::time::interval;
@@ -12,15 +22,6 @@ use super::expired_rows::ExpiredRows;
 use super::removed_sources::RemovedSources;
 use super::{TIME_LIMIT, archiving, held_days, kept_days, retention};
 use crate::sql::failing_steps::{self, FailingStep};
-use hookgate_base::sealing::DataKeys;
-use hookgate_base::sqlstate::ErrorClass;
-use hookgate_config::Retention;
-use hookgate_proxy::sql::{proxy_holds, proxy_keys};
-use hookgate_store::database::{Pools, begin, partition_creation, query, single, with_timeout, without_rows};
-use hookgate_store::outage;
-use hookgate_store::sql::pages;
-use hookgate_store::sql::{breakers, compensations, configuration, erasures, lanes, refusals, request_keys, scripts};
-use hookgate_telemetry as telemetry;
 
 /// The interval between runs of the slower maintenance tasks.
 const SLOW: Duration = Duration::from_secs(60);

@@ -6,16 +6,16 @@
 use std::time::{Duration, Instant};
 
 use chrono::TimeDelta;
+use hookgate_store::database::{acquire, begin, is_pooled, query, single, with_timeout};
+use hookgate_store::sql::search::days::{self, Index, Partition};
+use hookgate_store::sql::search::hours::{self, Due};
+use hookgate_store::sql::{ordering_keys, partitions, session};
 use sqlx::PgPool;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use super::TIME_LIMIT;
 use super::round::Round;
 use crate::features::traffic;
-use hookgate_store::database::{acquire, begin, is_pooled, query, single, with_timeout};
-use hookgate_store::sql::search::days::{self, Index, Partition};
-use hookgate_store::sql::search::hours::{self, Due};
-use hookgate_store::sql::{ordering_keys, partitions, session};
 
 /// The interval between two looks for work.
 const ROUND: Duration = Duration::from_secs(60);

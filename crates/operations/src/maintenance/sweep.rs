@@ -7,11 +7,10 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
-use sqlx::{PgConnection, PgPool};
-
 use hookgate_base::sqlstate::ErrorClass;
 use hookgate_store::database::{query, single};
 use hookgate_store::sql::pages;
+use sqlx::{PgConnection, PgPool};
 
 /// How long a step should take. A request for a lane that a step has locked waits for as long.
 const STEP: Duration = Duration::from_millis(250);

@@ -1,10 +1,9 @@
 //! Finds the jobs and proxied requests that wait for a person who has not been told yet.
 
 use chrono::{DateTime, Utc};
+use hookgate_store::sql::sql;
 use sqlx::{FromRow, PgConnection};
 use uuid::Uuid;
-
-use hookgate_store::sql::statement::sql;
 
 /// A hold without an alert.
 #[derive(Debug, Clone, FromRow)]

@@ -1,14 +1,13 @@
 //! Applies the filters of erasures and legal holds to deliveries that are in the archive. Their columns come as JSON, so
 //! that the same SQL selects them as selects those in Postgres.
 
-use serde_json::Value;
-use sqlx::{AssertSqlSafe, FromRow, PgConnection};
-use uuid::Uuid;
-
 use hookgate_store::sql::erase::{Member, kind};
 use hookgate_store::sql::ordering_keys::{KEYS, Unread, is_unread, places};
 use hookgate_store::sql::scope::{Scope, covers, given, is_held};
-use hookgate_store::sql::statement::sql;
+use hookgate_store::sql::sql;
+use serde_json::Value;
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
+use uuid::Uuid;
 
 /// SQL: the deliveries `d` that $1 describes, each with its source `s`. None of them is erased.
 const GIVEN: &str = "(

@@ -1,8 +1,7 @@
 //! Queries for the table `failing_steps`, which has the maintenance steps that failed in their last run.
 
+use hookgate_store::sql::sql;
 use sqlx::{FromRow, PgConnection};
-
-use hookgate_store::sql::statement::sql;
 
 /// The steps that find objects in the archive which the catalog lacks: this database's, and those of other databases.
 pub(crate) const UNADOPTED: &str = "adoption";

@@ -1,8 +1,7 @@
 //! Queries for the table `logouts`, which has the dashboard's logins that were ended before they expired.
 
+use hookgate_store::sql::sql;
 use sqlx::PgConnection;
-
-use hookgate_store::sql::statement::sql;
 
 /// The most rows of one token. While a token has this many, all its logins that are older than these count as ended, so
 /// the rows of those can go.

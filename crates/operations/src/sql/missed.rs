@@ -3,14 +3,13 @@
 use std::collections::HashMap;
 
 use chrono::{DateTime, Utc};
-use sqlx::{AssertSqlSafe, FromRow, PgConnection};
-use uuid::Uuid;
-
 use hookgate_store::sql::gaps::{Candidate, Gap};
 use hookgate_store::sql::place::Place;
 use hookgate_store::sql::replays::Queued;
 use hookgate_store::sql::search::Stamp;
-use hookgate_store::sql::statement::sql;
+use hookgate_store::sql::sql;
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
+use uuid::Uuid;
 
 /// An event that missed a handler, with the type that it is to get, if that is not the stored one.
 pub(crate) type Found<'a> = (&'a Candidate, i32, Option<&'a str>);

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
+use hookgate_store::sql::processes::{RECENT, RUNNING};
+use hookgate_store::sql::sql;
 use sqlx::{AssertSqlSafe, PgConnection};
 use uuid::Uuid;
-
-use hookgate_store::sql::processes::{RECENT, RUNNING};
-use hookgate_store::sql::statement::sql;
 
 /// Whether the processes' rows tell which sources are in use: some gateway receives webhooks, and every process says
 /// that its intake log is empty.

@@ -1,8 +1,7 @@
 //! Finds the tokens in the table `tenant_tokens`, which were made at run time. Only their hashes are stored.
 
+use hookgate_store::sql::sql;
 use sqlx::{FromRow, PgConnection};
-
-use hookgate_store::sql::statement::sql;
 
 /// SQL condition: the token has neither expired nor been revoked.
 pub(crate) const IS_VALID: &str = "revoked_at is null and expires_at > clock_timestamp()";

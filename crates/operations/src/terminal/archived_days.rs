@@ -1,11 +1,11 @@
 //! Tells the user of a command which of the selected deliveries are in the archive, and how to restore them.
 
+use hookgate_base::counted;
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::client::Client;
 use super::table::sanitize;
-use hookgate_base::text::counted;
 
 /// The most days of sources that are counted.
 const MOST: usize = 1_000;

@@ -7,6 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use hookgate_base::error::with_causes;
+use hookgate_config::{Settings, env_file, fault};
+use hookgate_net::Dialer;
+use hookgate_net::http::caller::{CallError, Caller, Limits, request};
 use http::header::{AUTHORIZATION, CONTENT_TYPE, LOCATION, WWW_AUTHENTICATE};
 use http::{Method, Response, StatusCode};
 use reqwest::Url;
@@ -19,10 +23,6 @@ use super::exit::{Exit, Failure};
 use super::table::sanitize;
 use crate::api::cursor::Page;
 use api_url::ApiUrl;
-use hookgate_base::error::with_causes;
-use hookgate_config::{Settings, env_file, fault};
-use hookgate_net::dialer::Dialer;
-use hookgate_net::http::caller::{CallError, Caller, Limits, request};
 
 /// The default environment variable for the bearer token. `--token-env` overrides this name.
 const TOKEN: &str = "HOOKGATE_TOKEN";
@@ -95,7 +95,7 @@ impl Client {
             return Err(Failure::usage("--api has a user or password, but the token needs the Authorization header")
                 .advise(PAST_BASIC));
         }
-        Ok(Self { http: Arc::new(http(&base.of("")?)?), base, token })
+        Ok(Self { http: Arc::new(http_client(&base.of("")?)?), base, token })
     }
 
     /// Builds the client from the command line, the environment and the configuration.
@@ -261,7 +261,7 @@ fn default_address(invocation: &Invocation) -> Result<Url, Failure> {
 
 /// A command's client for the server of `url`. It follows no redirects, so that a token reaches only the gateway it was
 /// meant for. The user has named the server, so `[outbound]` does not apply.
-pub fn http(url: &Url) -> Result<Caller, Failure> {
+pub fn http_client(url: &Url) -> Result<Caller, Failure> {
     caller(url, Limits::within(Duration::from_secs(60)), &Dialer::direct())
 }
 

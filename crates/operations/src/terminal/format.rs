@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use hookgate_store::sql::search::Stamp;
 use serde::Serialize;
 use serde_json::Value;
 
 use super::table::sanitize;
-use hookgate_store::sql::search::Stamp;
 
 /// The current time minus `length`, in RFC 3339 for the API.
 pub(crate) fn ago(length: Duration) -> Option<String> {

@@ -4,32 +4,32 @@
 //! carries one sentence about what went wrong and what to do. The exit code is one of [`exit::Exit`].
 
 pub(crate) mod archived_days;
-pub mod client;
-pub mod exit;
+mod client;
+mod exit;
 pub mod format;
 mod id;
 mod job_count;
 #[cfg(test)]
 pub(crate) mod samples;
-pub mod screen;
-pub mod table;
+mod screen;
+mod table;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
+use hookgate_config::internal::*;
+use hookgate_config::{ConfigError, LoadOptions, Mode, Rereader, Settings, env_file};
 use reqwest::Url;
 use serde::de::DeserializeOwned;
 
-use hookgate_config::internal::*;
-use hookgate_config::{ConfigError, LoadOptions, Mode, Rereader, Settings, env_file};
-
-pub(crate) use client::ApiResponse;
-pub use client::{Api, Client};
-pub(crate) use exit::{Exit, Failure};
+pub use client::{Api, ApiResponse, Client, caller, http_client};
+pub(crate) use client::{refuse_unknown_source, segment};
+pub use exit::{Exit, Failure};
 pub use id::Id;
 pub(crate) use job_count::JobCount;
 pub use screen::Screen;
-pub(crate) use table::{Columns, Table};
+pub(crate) use table::Columns;
+pub use table::{Table, sanitize};
 
 /// An operator's subcommand. Its name, its help and its arguments come from `#[derive(clap::Parser)]`. It gets the
 /// options of [`Api`] without declaring them.

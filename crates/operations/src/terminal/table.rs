@@ -1,6 +1,6 @@
 //! Formats text output as aligned columns. Scripts should use `--json` instead.
 
-use hookgate_base::text::misleads;
+use hookgate_base::misleads;
 
 /// A text table. Column widths are computed after all rows have been added.
 #[derive(Debug)]

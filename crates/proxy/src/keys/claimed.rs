@@ -8,13 +8,13 @@ use axum::response::{IntoResponse, Response};
 use chrono::{DateTime, Utc};
 use hookgate_idempotency::Problem;
 use hookgate_idempotency::contract::Kept;
+use hookgate_store::database::{begin, polled, query};
 use uuid::Uuid;
 
 use super::writers::persist;
 use super::{ProxyKeys, stored};
 use crate::sql::proxy_holds;
 use crate::sql::proxy_keys::{self as store, Attempt};
-use hookgate_store::database::{begin, polled, query};
 
 /// How long a caller waits for the end of its attempt to be stored. After that, it is stored in the background.
 const PATIENCE: Duration = Duration::from_secs(5);

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use hookgate_base::sealing::{DataKeys, TooLarge};
 use hookgate_idempotency::contract::key_id;
 use http::Method;
 use uuid::Uuid;
 
 use super::stored::{self, Shown};
 use crate::sql::proxy_keys::{Attempt, Claim, seconds};
-use hookgate_base::sealing::{DataKeys, TooLarge};
 
 /// A changing request, and the settings of its route. `Debug` is not implemented, because it holds credentials.
 #[derive(Clone)]

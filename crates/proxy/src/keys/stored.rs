@@ -1,15 +1,15 @@
 //! The form in which proxied requests and responses are stored: without their caller's credentials, and sealed if
 //! payloads are.
 
+use hookgate_base::headers::is_sensitive;
+use hookgate_base::sealing::{DataKeys, TooLarge, Unopened};
 use hookgate_idempotency::contract::Kept;
+use hookgate_store::sql::data_keys;
 use serde::{Deserialize, Serialize};
 use sqlx::PgConnection;
 use uuid::Uuid;
 
 use super::Request;
-use hookgate_base::headers::is_sensitive;
-use hookgate_base::sealing::{DataKeys, TooLarge, Unopened};
-use hookgate_store::sql::data_keys;
 
 const MASK: &str = "***";
 /// A shorter credential would also be found by chance, and cutting it out would hide what a person must see.

@@ -4,19 +4,19 @@ use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use hookgate_base::backoff::Backoff;
+use hookgate_base::batcher::{self, Awaited, Batcher, Batches, UNLIMITED};
+use hookgate_base::locked;
+use hookgate_config::Retention;
 use hookgate_idempotency::contract::Kept;
+use hookgate_store::database::{Pools, Replication, acquire, polled, query, single_on};
+use hookgate_store::outage;
+use hookgate_store::sql::configuration;
 use sqlx::pool::PoolConnection;
 use sqlx::{PgConnection, PgPool, Postgres};
 use tokio::sync::{Mutex as AsyncMutex, oneshot};
 
 use crate::sql::proxy_keys::{self as store, Attempt, Claim, ClaimRow};
-use hookgate_base::backoff::Backoff;
-use hookgate_base::batcher::{self, Awaited, Batcher, Batches, UNLIMITED};
-use hookgate_base::lock::locked;
-use hookgate_config::Retention;
-use hookgate_store::database::{Pools, Replication, acquire, polled, query, single_on};
-use hookgate_store::outage;
-use hookgate_store::sql::configuration;
 
 /// The name under which failures are logged.
 pub(super) const STEP: &str = "proxy_keys";

@@ -5,9 +5,8 @@
 
 use std::cmp::Ordering;
 
-use serde_json::{Map, Number, Value};
-
 use hookgate_config::tool::schema::{Additional, Kind, Schema};
+use serde_json::{Map, Number, Value};
 
 /// From here on, a number that was read as a float may have lost digits.
 const EXACT_BELOW: f64 = 9_007_199_254_740_992.0;

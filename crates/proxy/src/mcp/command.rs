@@ -6,7 +6,10 @@ use axum::Router;
 use axum::body::to_bytes;
 use axum::extract::Request;
 use axum::response::Response;
+use hookgate_config::ToolSettings;
 use hookgate_idempotency::contract::REPLAYED;
+use hookgate_receive::command::{Admitted, AskApproval, ForTool, NoState};
+use hookgate_receive::reply;
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use http::{HeaderValue, Method, StatusCode};
@@ -18,9 +21,6 @@ use super::caller::Caller;
 use super::key::TaskStep;
 use super::outcome::{IN_BASE64, NOT_KEPT, State, ToolResult};
 use super::server::Call;
-use hookgate_config::ToolSettings;
-use hookgate_receive::command::{Admitted, AskApproval, ForTool, NoState};
-use hookgate_receive::reply;
 
 /// The source's `respond_within` shortens this. The official TypeScript client gives up after a minute:
 /// <https://github.com/modelcontextprotocol/typescript-sdk> (`DEFAULT_REQUEST_TIMEOUT_MSEC`).

@@ -2,10 +2,10 @@
 //!
 //! Promise: a value stays within its segment or field, so a model can't reach another path of the API.
 
+use hookgate_base::percent::{RESERVED, percent_encoded};
 use serde_json::{Map, Value};
 
 use super::arguments::Arguments;
-use hookgate_base::percent::{RESERVED, percent_encoded};
 
 /// Returns the path with an argument in place of each `{NAME}`, and the other arguments.
 pub(super) fn path(pattern: &str, arguments: &Arguments) -> Result<(String, Map<String, Value>), String> {

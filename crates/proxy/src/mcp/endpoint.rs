@@ -8,6 +8,9 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
+use hookgate_config::declared_name;
+use hookgate_receive::body::BodyLimits;
+use hookgate_receive::{Ingest, reply};
 use http::header::{HOST, ORIGIN, WWW_AUTHENTICATE};
 use http::request::Parts;
 use http::{HeaderValue, StatusCode};
@@ -21,9 +24,6 @@ use super::caller::Caller;
 use super::command::Source;
 use super::route::Proxy;
 use super::server::{Message, Server, Target};
-use hookgate_config::declared_name;
-use hookgate_receive::body::BodyLimits;
-use hookgate_receive::{Ingest, reply};
 
 #[derive(Clone)]
 struct Sources {

@@ -6,6 +6,9 @@ use axum::Router;
 use axum::body::to_bytes;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
+use hookgate_config::{ApiProxySettings, RouteSettings};
+use hookgate_receive::Ingest;
+use hookgate_receive::command::ProxiedCall;
 use http::header::CONTENT_TYPE;
 use http::{HeaderName, HeaderValue, Method, StatusCode};
 use serde_json::value::RawValue;
@@ -18,9 +21,6 @@ use super::outcome::{IN_BASE64, NOT_KEPT, State, ToolResult};
 use super::server::Call;
 use super::{Tool, encoding};
 use crate::{AskApproval, DerivedKey, RequestOutcome as Proxied};
-use hookgate_config::{ApiProxySettings, RouteSettings};
-use hookgate_receive::Ingest;
-use hookgate_receive::command::ProxiedCall;
 
 /// The largest response that a model is given.
 const LARGEST: usize = 1 << 20;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use hookgate_base::fields;
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
@@ -22,7 +23,6 @@ use super::key::{self, TaskStep};
 use super::outcome::{State, ToolResult};
 use super::rounding::first_rounded;
 use super::route::{Logged, Proxy};
-use hookgate_base::fields;
 
 const INSTRUCTIONS: &str = "Each of these tools that changes something takes effect once, however often a call is \
     repeated. After an error, a timeout or a restart, call it again with exactly the same arguments: that is safe, and \

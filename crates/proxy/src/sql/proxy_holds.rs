@@ -2,12 +2,12 @@
 //! them. Lock a request's key before its hold.
 
 use chrono::{DateTime, Utc};
+use hookgate_config::Retention;
+use hookgate_store::sql::sql;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::proxy_keys::{Attempt, seconds};
-use hookgate_config::Retention;
-use hookgate_store::sql::statement::sql;
 
 /// Opens a hold for each uncertain key that has none, or only for the key `only`. `why` is stored in the clear.
 pub async fn open_uncertain(conn: &mut PgConnection, only: Option<Uuid>, why: &str) -> sqlx::Result<()> {

@@ -9,12 +9,11 @@
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
+use hookgate_config::Retention;
 use hookgate_idempotency::contract::{Kept, statements};
+use hookgate_store::sql::{Statement, sql};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
-
-use hookgate_config::Retention;
-use hookgate_store::sql::statement::{Statement, sql};
 
 const TABLE: &str = "hookgate.proxy_keys";
 

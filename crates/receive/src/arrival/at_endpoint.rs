@@ -5,11 +5,12 @@
 
 use std::sync::Arc;
 
-use super::Arrival;
-use super::event::describe;
 use hookgate_config::is_endpoint;
 use hookgate_store::registry::{RoutedSource, RoutingTable};
 use hookgate_store::sql::sources::OwnIds;
+
+use super::Arrival;
+use super::event::describe;
 
 impl Arrival {
     pub(crate) fn is_at_endpoint(&self) -> bool {

@@ -1,10 +1,11 @@
 //! Turns an arrival into a command: a request from the user's own service, with an idempotency key chosen by the
 //! caller.
 
-use super::Arrival;
-use crate::command::{AskApproval, Command};
 use hookgate_store::hashes::{READABLE, receipt_key};
 use hookgate_store::sql::storable;
+
+use super::Arrival;
+use crate::command::{AskApproval, Command};
 
 impl Arrival {
     /// Identifies the request by the caller's idempotency key. The path after the source's name, if any, becomes the

@@ -1,17 +1,17 @@
 //! Computes the values that the recording transaction writes for each event of a request.
 
-use hookgate_providers::{Event, IdNames, Provider};
-use serde::{Deserialize, Serialize};
-use sqlx::types::Json;
-use uuid::Uuid;
-
-use super::Arrival;
 use hookgate_base::headers;
+use hookgate_providers::{Event, IdNames, Provider};
 use hookgate_store::hashes::{READABLE, first_16, object_key, receipt_key, short_hash};
 use hookgate_store::sql::receipts::of_objects::ObjectReceipt;
 use hookgate_store::sql::repeats::Guard;
 use hookgate_store::sql::request_events::{RequestEvent, RequestEvents};
 use hookgate_store::sql::storable;
+use serde::{Deserialize, Serialize};
+use sqlx::types::Json;
+use uuid::Uuid;
+
+use super::Arrival;
 
 /// An event whose id, type and ordering key are truncated and sanitized for storage.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
-use sqlx::{PgConnection, PgPool};
-
-use super::Arrival;
 use hookgate_store::database::single_on;
 use hookgate_store::sql::expired;
 use hookgate_store::sql::lanes::IDLE_LANE;
 use hookgate_store::sql::place::Place;
+use sqlx::{PgConnection, PgPool};
+
+use super::Arrival;
 
 impl Arrival {
     /// Notes that the sender has its answer at about this time, even if the request is not in the database by then.

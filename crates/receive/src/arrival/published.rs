@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use chrono::{DateTime, Utc};
+use hookgate_base::{headers, hops};
 use hookgate_providers::{Headers, Provider};
+use hookgate_store::hashes::{first_16, receipt_key, storable_key};
+use hookgate_store::sql::outbox::Message;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
 use super::event::ArrivedEvent;
 use super::{Arrival, RawRequest};
-use hookgate_base::{headers, hops};
-use hookgate_store::hashes::{first_16, receipt_key, storable_key};
-use hookgate_store::sql::outbox::Message;
 
 impl Arrival {
     /// Builds an arrival from a published message. No verification is needed, because only handlers, and roles that may

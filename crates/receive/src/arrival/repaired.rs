@@ -10,14 +10,14 @@ use std::sync::Arc;
 
 use chrono::{DateTime, Utc};
 use hookgate_providers::{Event, Provider};
-use sqlx::{PgConnection, PgPool};
-use uuid::Uuid;
-
-use super::{Arrival, RawRequest};
 use hookgate_store::database::single_on;
 use hookgate_store::registry::{RoutedSource, RoutingTable};
 use hookgate_store::sql::missing;
 use hookgate_store::sql::place::Place;
+use sqlx::{PgConnection, PgPool};
+use uuid::Uuid;
+
+use super::{Arrival, RawRequest};
 
 impl Arrival {
     /// Builds the arrival of an event that came from the provider's API. That vouches for its id, so its content is not

@@ -1,15 +1,15 @@
 //! Rebuilds a request that was taken for a duplicate, and so was not stored, from the delivery that it repeated.
 
 use chrono::TimeDelta;
+use hookgate_store::hashes::short_hash;
+use hookgate_store::sql::deliveries::Stored;
+use hookgate_store::sql::place::Place;
+use hookgate_store::sql::request_events::RequestEvent;
 use uuid::{Builder, Uuid};
 
 use super::event::ArrivedEvent;
 use super::{Arrival, RawRequest};
 use crate::sql::copies::Mistaken;
-use hookgate_store::hashes::short_hash;
-use hookgate_store::sql::deliveries::Stored;
-use hookgate_store::sql::place::Place;
-use hookgate_store::sql::request_events::RequestEvent;
 
 impl Arrival {
     /// Returns the request `copy`, which came with the receipt key `key` after this late one, and repeated `stored`.

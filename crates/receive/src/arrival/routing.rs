@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use hookgate_base::unpack::{Packed, aside};
 use hookgate_providers::Placed;
+use hookgate_store::hashes::storable_key;
+use hookgate_store::registry::{Placement, RequestParts, RoutedSource, RoutingTable, Subscription};
 
 use super::Arrival;
 use crate::matching;
 use crate::reply::Status;
-use hookgate_base::unpack::{Packed, aside};
-use hookgate_store::hashes::storable_key;
-use hookgate_store::registry::{Placement, RequestParts, RoutedSource, RoutingTable, Subscription};
 
 impl Arrival {
     /// Extracts the events' ordering keys and versions for handlers that override where these values are found.

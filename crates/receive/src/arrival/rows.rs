@@ -3,15 +3,16 @@
 //! A delivery notes which of its events were new. The others belong to an earlier delivery, and a replay of this one
 //! must not run them again.
 
-use super::Arrival;
-use super::event::ArrivedEvent;
-use crate::stored_keys;
 use hookgate_config::OUTBOX;
 use hookgate_store::hashes::storable_key;
 use hookgate_store::new_job::JobOptions;
 use hookgate_store::registry::{RoutedSource, RoutingTable};
 use hookgate_store::sql::receipts::origins;
 use hookgate_store::sql::record::{NewDelivery, NewJob, NewReceipt, NewRows};
+
+use super::Arrival;
+use super::event::ArrivedEvent;
+use crate::stored_keys;
 
 impl Arrival {
     /// The events' origins, one after another. A message's id stands for its content, which may differ between runs.

@@ -9,16 +9,16 @@ use std::borrow::Cow;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use chrono::{DateTime, Utc};
+use hookgate_base::sealing::{DataKeys, KeyId, Sealed};
 use hookgate_providers::Provider;
+use hookgate_store::sql::deliveries::Sender;
+use hookgate_store::sql::place::Place;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::event::ArrivedEvent;
 use super::{Arrival, RawRequest};
 use crate::intake::{LogEntry, StoredEntry};
-use hookgate_base::sealing::{DataKeys, KeyId, Sealed};
-use hookgate_store::sql::deliveries::Sender;
-use hookgate_store::sql::place::Place;
 
 const VERSION: u8 = 1;
 const SEALED: u8 = 2;

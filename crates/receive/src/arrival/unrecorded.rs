@@ -1,12 +1,12 @@
 //! Describes a request that the intake log has set aside, and that therefore has no row.
 
+use hookgate_base::sealing::DataKeys;
 use hookgate_providers::Provider;
+use hookgate_store::registry::RoutingTable;
+use hookgate_store::sql::set_aside::Unrecorded;
 
 use super::Arrival;
 use crate::intake::StoredEntry;
-use hookgate_base::sealing::DataKeys;
-use hookgate_store::registry::RoutingTable;
-use hookgate_store::sql::set_aside::Unrecorded;
 
 impl Arrival {
     /// Describes an entry for the filters of erasures and legal holds. Without a `table`, handlers' keys are unknown.

@@ -6,13 +6,13 @@
 
 use std::time::Duration;
 
+use hookgate_base::batcher::{self, Awaited, Batcher};
+use hookgate_store::outage;
 use sqlx::PgPool;
 use tokio::task::JoinSet;
 
 use crate::database_timeouts::ingest_query;
 use crate::sql::calls::{self, Called};
-use hookgate_base::batcher::{self, Awaited, Batcher};
-use hookgate_store::outage;
 
 /// The capacity of the queue of call records that wait to be stored. If the queue is full, new records are dropped.
 const QUEUE: usize = 1024;

@@ -3,13 +3,13 @@
 
 use axum::Extension;
 use axum::response::{IntoResponse, Response};
+use hookgate_store::sql::storable;
 use http::StatusCode;
 use http::request::Parts;
 
 use super::{LONGEST_NAME, behind};
 use crate::sql::calls::Called;
 use crate::{Ingest, SourceRequest, reply};
-use hookgate_store::sql::storable;
 
 /// An extension of a request. Only code in this process can set it.
 #[derive(Debug, Clone)]

@@ -5,11 +5,10 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use hookgate_idempotency::Problem;
-
 use hookgate_base::headers::URL_KEY_REMOVED as KEY_REMOVED;
 use hookgate_base::percent::strictly_decoded;
 use hookgate_config::{is_operation, is_plain_in_url as is_plain};
+use hookgate_idempotency::Problem;
 
 /// The identity of a command within its source.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -4,8 +4,13 @@
 //! those. If the bytes of a retry differ, its form is compared with the stored request. The receipt outlives that
 //! request, so the form's fingerprint is also noted in the table `once`, whose rows are kept as long as receipts.
 
+use hookgate_base::headers;
+use hookgate_base::sealing::DataKeys;
+use hookgate_base::unpack::{Packed, aside};
 use hookgate_idempotency::contract::Covers;
 use hookgate_providers::{Headers, Request, decoded};
+use hookgate_store::database::query;
+use hookgate_store::sql::{deliveries, derived_keys, once};
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
 use sqlx::{PgConnection, PgPool};
@@ -13,11 +18,6 @@ use uuid::Uuid;
 
 use crate::arrival::Arrival;
 use crate::database_timeouts::with_ingest_timeout;
-use hookgate_base::headers;
-use hookgate_base::sealing::DataKeys;
-use hookgate_base::unpack::{Packed, aside};
-use hookgate_store::database::query;
-use hookgate_store::sql::{deliveries, derived_keys, once};
 
 /// The fingerprint of a request's query and decompressed body, if its sender can write them in several ways. The path
 /// is left out, because only commands of one operation are compared.

@@ -2,6 +2,8 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use hookgate_base::answers::Answer;
+use hookgate_store::sql::search::Stamp;
 use http::header::CONTENT_TYPE;
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -9,8 +11,6 @@ use uuid::Uuid;
 
 use super::pointer::Pointer;
 use crate::sql::commands::HandlerProgress;
-use hookgate_base::answers::Answer;
-use hookgate_store::sql::search::Stamp;
 
 /// The result of looking up a command.
 #[derive(Debug)]

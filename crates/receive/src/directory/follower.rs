@@ -6,15 +6,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use hookgate_store::lookout::{Lookout, Sign};
+use hookgate_store::outage;
+use hookgate_store::sql::endpoints::{self, LastChange};
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Directory;
 use crate::database_timeouts::ingest_query;
 use crate::sql::pairing;
-use hookgate_store::lookout::{Lookout, Sign};
-use hookgate_store::outage;
-use hookgate_store::sql::endpoints::{self, LastChange};
 
 /// The pause between two readings, and the shortest one if a request waits.
 const PAUSE: Duration = Duration::from_millis(250);

@@ -7,6 +7,15 @@
 
 use std::sync::Arc;
 
+use hookgate_config::declared_name;
+use hookgate_store::database::{acquire, begin_on};
+use hookgate_store::outage;
+use hookgate_store::registry::{RoutedSource, RoutingTable};
+use hookgate_store::sql::dead::Requester;
+use hookgate_store::sql::receipts::{ConflictNote, Receipt, Receipts};
+use hookgate_store::sql::record::{NewDelivery, NewJob, NewReceipt};
+use hookgate_store::sql::{dead, deliveries, lanes, receipts, replays, waiting};
+use hookgate_telemetry as telemetry;
 use sqlx::PgConnection;
 use uuid::Uuid;
 
@@ -19,15 +28,6 @@ use crate::pending::{NotDurable, Pending, Recorded};
 use crate::sql::copies;
 use crate::sql::copies::DuplicateAction;
 use crate::write::Writer;
-use hookgate_config::declared_name;
-use hookgate_store::database::{acquire, begin_on};
-use hookgate_store::outage;
-use hookgate_store::registry::{RoutedSource, RoutingTable};
-use hookgate_store::sql::dead::Requester;
-use hookgate_store::sql::receipts::{ConflictNote, Receipt, Receipts};
-use hookgate_store::sql::record::{NewDelivery, NewJob, NewReceipt};
-use hookgate_store::sql::{dead, deliveries, lanes, receipts, replays, waiting};
-use hookgate_telemetry as telemetry;
 
 /// If one deduplication key arrives with more than this many different bodies, the key probably does not identify a
 /// single event. The warnings about its conflicts are then logged less often.

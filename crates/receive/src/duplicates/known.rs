@@ -1,5 +1,9 @@
 //! Compares a request's events with the stored deduplication records (receipts). This module does no I/O.
 
+use hookgate_store::registry::{RoutedSource, RoutingTable};
+use hookgate_store::sql::partitions::stamped_at;
+use hookgate_store::sql::receipts::{Receipt, Receipts};
+use hookgate_store::sql::record::NewReceipt;
 use uuid::Uuid;
 
 use crate::arrival::Arrival;
@@ -7,10 +11,6 @@ use crate::recorder::Recorded;
 use crate::reply::Status;
 use crate::sql::copies::DuplicateAction;
 use crate::write::Writer;
-use hookgate_store::registry::{RoutedSource, RoutingTable};
-use hookgate_store::sql::partitions::stamped_at;
-use hookgate_store::sql::receipts::{Receipt, Receipts};
-use hookgate_store::sql::record::NewReceipt;
 
 /// A delivery's id, and the index of one of its events.
 pub(super) type EventId = (Uuid, i32);

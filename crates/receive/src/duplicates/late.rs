@@ -3,15 +3,15 @@
 //! If a ticket went open, pending, open, and `pending` is late, the second `open` was taken for a duplicate. It was an
 //! event of its own, and is recorded together with `pending`.
 
-use sqlx::PgConnection;
-
-use crate::arrival::Arrival;
-use crate::sql::copies;
 use hookgate_base::sealing::DataKeys;
 use hookgate_store::registry::{RoutedSource, RoutingTable};
 use hookgate_store::sql::receipts::ReceiptBody;
 use hookgate_store::sql::record::NewReceipt;
 use hookgate_store::sql::{deliveries, receipts};
+use sqlx::PgConnection;
+
+use crate::arrival::Arrival;
+use crate::sql::copies;
 
 /// Finds the request that was wrongly taken for a duplicate after `event`, and its event. `event` must be the last one
 /// with its id in the late `arrival`.

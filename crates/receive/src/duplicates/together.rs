@@ -5,6 +5,15 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use hookgate_base::locked;
+use hookgate_config::declared_name;
+use hookgate_store::database::{acquire, begin_on};
+use hookgate_store::outage;
+use hookgate_store::registry::RoutingTable;
+use hookgate_store::sql::dead::{self, Requester};
+use hookgate_store::sql::record::NewReceipt;
+use hookgate_store::sql::{lanes, receipts, waiting};
+use hookgate_telemetry as telemetry;
 use sqlx::pool::PoolConnection;
 use sqlx::{PgConnection, Postgres};
 use uuid::Uuid;
@@ -14,15 +23,6 @@ use crate::database_timeouts::on_connection;
 use crate::pending::{NotDurable, Pending, Recorded};
 use crate::sql::copies::{self, Copy, DuplicateAction};
 use crate::write::Writer;
-use hookgate_base::lock::locked;
-use hookgate_config::declared_name;
-use hookgate_store::database::{acquire, begin_on};
-use hookgate_store::outage;
-use hookgate_store::registry::RoutingTable;
-use hookgate_store::sql::dead::{self, Requester};
-use hookgate_store::sql::record::NewReceipt;
-use hookgate_store::sql::{lanes, receipts, waiting};
-use hookgate_telemetry as telemetry;
 
 /// The work that a transaction does for a batch of duplicates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use hookgate_base::batcher::{self, Awaited, Batcher};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
@@ -10,7 +11,6 @@ use super::counts::Counts;
 use super::local::Local;
 use super::log::LogEntry;
 use crate::body::Memory;
-use hookgate_base::batcher::{self, Awaited, Batcher};
 
 /// The maximum number of entries in one append. Their senders all wait until the whole append is durable.
 const BATCH: usize = 256;

@@ -6,14 +6,14 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
+use hookgate_base::locked;
+use hookgate_config::declared_name;
+use hookgate_store::sql::search::Stamp;
+use hookgate_telemetry as telemetry;
 use tokio::sync::watch;
 
 use super::LogStatus;
 use super::log::{Contents, LogEntry, Part};
-use hookgate_base::lock::locked;
-use hookgate_config::declared_name;
-use hookgate_store::sql::search::Stamp;
-use hookgate_telemetry as telemetry;
 
 /// How long new entries are refused after a failed append. A full disk rarely recovers within seconds. Also, after each
 /// failure the log's file must be reopened, which may scan the whole file.

@@ -4,6 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hookgate_store::database::query;
+use hookgate_store::sql::{erase, missing, partitions};
 use tokio::sync::Notify;
 
 use super::counts::Counts;
@@ -13,8 +15,6 @@ use super::transfer::{EntryOutcome, Transfer, TransferLimit};
 use crate::arrival::Arrival;
 use crate::database_timeouts::with_ingest_timeout;
 use crate::ownership::{Ownership, Shelf};
-use hookgate_store::database::query;
-use hookgate_store::sql::{erase, missing, partitions};
 
 /// The interval between checks of whether the disk has recovered.
 const PAUSE: Duration = Duration::from_millis(500);

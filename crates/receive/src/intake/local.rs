@@ -19,11 +19,11 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use chrono::DateTime;
+use hookgate_base::locked;
 use redb::{Database, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::log::{Contents, LogEntry, LogError, Position, SetAside, StoredEntry};
-use hookgate_base::lock::locked;
 
 /// Each entry's source, arrival time in microseconds, and size. These are stored separately from the entry's bytes, so
 /// that counting entries does not read their payloads.

@@ -25,6 +25,7 @@ mod transfer;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hookgate_net::bucket::Bucket;
 use sqlx::PgPool;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -40,7 +41,6 @@ use append::Appender;
 use bucket::BucketSpool;
 use counts::{Counts, SpoolReason};
 use drain::Drain;
-use hookgate_net::bucket::Bucket;
 use occupancy::Kind;
 use transfer::Transfer;
 

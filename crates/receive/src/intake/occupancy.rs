@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
+use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::bucket::BucketLog;
 use super::counts::Counts;
 use super::log::Part;
-use hookgate_store::sql::search::Stamp;
 
 /// What a gateway knows of its intake log's contents.
 #[derive(Debug)]

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use hookgate_base::states::states;
+use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::bucket::Inspector;
 use super::leftover::Leftover;
 use super::{LogStatus, Occupancy};
-use hookgate_base::states::states;
-use hookgate_store::sql::search::Stamp;
 
 /// The intake logs that a process knows of.
 #[derive(Debug, Clone, Default)]

@@ -5,6 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::Days;
+use hookgate_config::is_endpoint;
+use hookgate_store::database::partition_creation::ensure_day;
+use hookgate_store::database::query;
+use hookgate_store::outage;
+use hookgate_store::sql::{endpoints, erasures, partitions};
 use uuid::Uuid;
 
 use super::log::{LogEntry, StoredEntry};
@@ -13,11 +18,6 @@ use crate::database_timeouts::with_ingest_timeout;
 use crate::pending::{NotDurable, Pending};
 use crate::sources::Sources;
 use crate::write::Writer;
-use hookgate_config::is_endpoint;
-use hookgate_store::database::partition_creation::ensure_day;
-use hookgate_store::database::query;
-use hookgate_store::outage;
-use hookgate_store::sql::{endpoints, erasures, partitions};
 
 /// The interval between checks of whether the database has recovered.
 const PAUSE: Duration = Duration::from_millis(250);

@@ -19,12 +19,12 @@ mod outbound;
 use std::sync::{Arc, Mutex};
 
 use futures_util::FutureExt;
+use hookgate_base::locked;
 use hookgate_providers::KeyRequest;
+use hookgate_telemetry as telemetry;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use hookgate_base::lock::locked;
-use hookgate_telemetry as telemetry;
 use key_cache::{CacheLookup, KeyCache, KeyFetch, Newer};
 pub(crate) use outbound::FetchError;
 use outbound::KeyServerRequest;

@@ -5,14 +5,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hookgate_base::outbound::Resolver;
+use hookgate_config::{ForwardTls, OutboundSettings, trusting};
+use hookgate_net::Dialer;
+use hookgate_net::http::caller::{CallError, Caller, Limits, USER_AGENT, request};
 use hookgate_providers::KeyRequest;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use reqwest::Url;
-
-use hookgate_base::outbound::Resolver;
-use hookgate_config::{ForwardTls, OutboundSettings, trusting};
-use hookgate_net::dialer::Dialer;
-use hookgate_net::http::caller::{CallError, Caller, Limits, USER_AGENT, request};
 
 /// The timeout for a whole fetch, from the DNS lookup to the last byte. It is short, because the webhook's sender waits
 /// during the fetch.

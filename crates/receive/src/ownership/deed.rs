@@ -5,10 +5,9 @@
 
 use std::time::Duration;
 
+use hookgate_store::sql::marks::Whereabouts;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-
-use hookgate_store::sql::marks::Whereabouts;
 
 const MOST_ADDRESSES: usize = 32;
 

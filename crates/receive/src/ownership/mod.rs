@@ -11,15 +11,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use hookgate_net::bucket::{BucketError, Standing};
+use hookgate_store::database::{Continuity, Pools, acquire, polled, query};
+use hookgate_store::sql::marks::{self, Whereabouts};
 use sqlx::PgPool;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
 use deed::{Database, Deed, Evidence, Verdict};
-use hookgate_net::bucket::{BucketError, Standing};
-use hookgate_store::database::{Continuity, Pools, acquire, polled, query};
-use hookgate_store::sql::marks::{self, Whereabouts};
 use shelf::Found;
 pub use shelf::Shelf;
 

@@ -4,11 +4,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use hookgate_net::bucket::{Bucket, BucketError};
 use tokio::fs;
 use tokio::io::AsyncWriteExt as _;
 
 use super::deed::Deed;
-use hookgate_net::bucket::{Bucket, BucketError};
 
 const FILE: &str = "owner.json";
 const NEW_FILE: &str = "owner.json.new";

@@ -8,6 +8,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::ConnectInfo;
 use axum::response::{IntoResponse, Response};
+use hookgate_config as config;
 use http::{HeaderValue, Request, StatusCode, Version, header};
 use http_body_util::BodyExt;
 use hyper::body::{Body as _, Incoming};
@@ -28,7 +29,6 @@ use super::hang_up::{Line, Socket};
 use super::progress::{Begun, Phase, Progress};
 use super::tls::Certificates;
 use super::wire::TimedStream;
-use hookgate_config as config;
 
 /// The maximum number of headers in a request. Providers and proxies send a few dozen.
 const MOST_HEADERS: usize = 256;

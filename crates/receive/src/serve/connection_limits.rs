@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 
+use hookgate_base::locked;
+use hookgate_base::outbound::Network;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio_util::sync::CancellationToken;
 
 use super::Peer;
-use hookgate_base::lock::locked;
-use hookgate_base::outbound::Network;
 
 /// The number of file descriptors reserved for database connections, files and outgoing requests.
 const OTHERS: u64 = 256;

@@ -9,10 +9,9 @@ use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll};
 
 use futures_util::FutureExt;
+use hookgate_base::locked;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
-
-use hookgate_base::lock::locked;
 
 /// A connection's socket, which the connection's requests can inspect through a [`Line`].
 #[derive(Debug)]

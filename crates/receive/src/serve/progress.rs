@@ -8,12 +8,12 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use futures_util::task::AtomicWaker;
+use hookgate_base::locked;
 use http::{Request, Version};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 
 use super::frames::Frames;
 use super::framing::Framing;
-use hookgate_base::lock::locked;
 
 /// The state of a connection, which decides its timeout.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]

@@ -4,16 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use hookgate_base::error::Error;
+use hookgate_config::ServerTls;
+use hookgate_config::internal::*;
 use rustls::ServerConfig;
 use rustls::crypto::ring;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use tokio_rustls::TlsAcceptor;
-
-use hookgate_base::error::Error;
-use hookgate_base::internal::*;
-use hookgate_config::ServerTls;
-use hookgate_config::internal::*;
 
 /// How often the certificate files are checked for changes. Reading them is cheap, and a short delay after a renewal is
 /// harmless.

@@ -2,10 +2,9 @@
 //! only if it names the task that it belongs to, or is a call of a tool.
 
 use chrono::{DateTime, Utc};
+use hookgate_store::sql::sql;
 use sqlx::PgConnection;
 use uuid::Uuid;
-
-use hookgate_store::sql::statement::sql;
 
 /// A request that a service or agent sent as part of a task.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

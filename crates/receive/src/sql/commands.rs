@@ -2,16 +2,14 @@
 //! result.
 
 use chrono::{DateTime, Utc};
-use sqlx::{AssertSqlSafe, FromRow, PgConnection};
-use uuid::Uuid;
-
 use hookgate_base::answers::Answer;
 use hookgate_base::sealing::DataKeys;
 use hookgate_store::sql::answers::Decided;
 use hookgate_store::sql::attempts::may_have_acted;
 use hookgate_store::sql::derived_keys::of_job;
-use hookgate_store::sql::statement::sql;
-use hookgate_store::sql::{data_keys, durable_steps};
+use hookgate_store::sql::{data_keys, durable_steps, sql};
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
+use uuid::Uuid;
 
 /// The progress and result of one handler for a command.
 #[derive(Debug, FromRow)]

@@ -3,14 +3,13 @@
 use std::collections::HashSet;
 
 use chrono::{DateTime, Utc};
-use sqlx::{AssertSqlSafe, FromRow, PgConnection};
-use uuid::Uuid;
-
 use hookgate_store::sql::dead::sender_requeues;
 use hookgate_store::sql::deliveries::sorted_unique;
 use hookgate_store::sql::receipts::BODIES;
 use hookgate_store::sql::record::NewReceipt;
-use hookgate_store::sql::statement::sql;
+use hookgate_store::sql::sql;
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
+use uuid::Uuid;
 
 /// The action taken when a duplicate of an event arrived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,9 +3,8 @@
 
 use std::time::Duration;
 
+use hookgate_store::sql::sql;
 use sqlx::PgConnection;
-
-use hookgate_store::sql::statement::sql;
 
 /// Takes the lock until the transaction ends, unless another session has it. Returns whether it did.
 ///

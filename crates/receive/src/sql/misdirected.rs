@@ -1,8 +1,7 @@
 //! Queries for the table `misdirected`, which counts authentic webhooks that went to a wrong path.
 
+use hookgate_store::sql::sql;
 use sqlx::{FromRow, PgConnection};
-
-use hookgate_store::sql::statement::sql;
 
 /// Requests for one source that went to one path.
 #[derive(Debug, Clone, FromRow)]

@@ -5,13 +5,12 @@
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
+use hookgate_base::sealing::Sealed;
+use hookgate_store::sql::search::Stamp;
+use hookgate_store::sql::sql;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::{FromRow, PgConnection};
-
-use hookgate_base::sealing::Sealed;
-use hookgate_store::sql::search::Stamp;
-use hookgate_store::sql::statement::sql;
 
 /// Secrets received in a pairing handshake are numbered from this value. Lower numbers identify secrets from the
 /// configuration.

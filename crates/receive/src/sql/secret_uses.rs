@@ -4,13 +4,12 @@ use std::ops::Range;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
-use serde::Serialize;
-use sqlx::{AssertSqlSafe, FromRow, PgConnection};
-
 use hookgate_store::sql::pages::ON_PAGES;
 use hookgate_store::sql::processes::RECENT;
 use hookgate_store::sql::search::Stamp;
-use hookgate_store::sql::statement::sql;
+use hookgate_store::sql::sql;
+use serde::Serialize;
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
 /// A record that one of a source's secrets verified a request.
 #[derive(Debug, Clone, PartialEq, Eq)]

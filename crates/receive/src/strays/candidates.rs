@@ -5,11 +5,11 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use hookgate_config::{Settings, declared_name};
 use hookgate_providers::Marks;
 use http::HeaderMap;
 
 use crate::directory::Directory;
-use hookgate_config::{Settings, declared_name};
 
 /// How many sources are named for a request that none has verified.
 const NAMED: usize = 3;

@@ -4,6 +4,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
+use hookgate_base::locked;
+use hookgate_store::database::query;
+use hookgate_store::outage;
+use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::PgPool;
@@ -11,10 +15,6 @@ use tokio::sync::Notify;
 
 use crate::database_timeouts::with_ingest_timeout;
 use crate::sql::misdirected::{self, Misdirected};
-use hookgate_base::lock::locked;
-use hookgate_store::database::query;
-use hookgate_store::outage;
-use hookgate_store::sql::search::Stamp;
 
 /// How many paths are kept that are proved, and how many others. Anybody can add to the others, and pushes out only those.
 const PROVED: usize = 50;

@@ -26,7 +26,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use super::Ingest;
 use super::source::Source;
 pub(super) use candidates::Index;
-use hookgate_base::lock::locked;
+use hookgate_base::locked;
 pub(crate) use list::List;
 pub use list::{StrayPath, store_forever};
 

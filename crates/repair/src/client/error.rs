@@ -4,13 +4,13 @@ use std::fmt;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
+use hookgate_base::retry_after::retry_after;
+use hookgate_config::show_duration;
+use hookgate_net::http::service::Echoes;
 use http::{HeaderMap, StatusCode, header};
 use serde_json::Value;
 
 use super::Response;
-use hookgate_base::retry_after::retry_after;
-use hookgate_config::show_duration;
-use hookgate_net::http::service::Echoes;
 
 /// A longer wait is taken for a mistake, which must not stop repair for good.
 const LONGEST_WAIT: Duration = Duration::from_secs(24 * 3600);

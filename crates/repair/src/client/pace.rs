@@ -3,9 +3,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use tokio::time::Instant;
-
 use hookgate_config::Rate;
+use tokio::time::Instant;
 
 /// Remembers the times of the latest requests. A token bucket would allow twice the rate in its first period, which
 /// providers refuse.

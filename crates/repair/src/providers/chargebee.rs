@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use chrono::{DateTime, Utc};
+use hookgate_config::{Rate, RepairSettings, Secret};
 use serde::Deserialize;
 use serde_json::json;
 use serde_json::value::{RawValue, to_raw_value};
@@ -18,7 +19,6 @@ use crate::api::{Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page
 use crate::client::{ApiError, Client, ErrorKind, Request, Response};
 use crate::relist::Relisting;
 use crate::unlisted;
-use hookgate_config::{Rate, RepairSettings, Secret};
 
 pub(super) const KIND: Kind = Kind { rules: hookgate_config::repair::providers::CHARGEBEE, open };
 

@@ -9,11 +9,16 @@
 
 mod register;
 
-use std::sync::atomic::{AtomicI64, AtomicU32, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicI64, AtomicU32};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use chrono::{DateTime, TimeDelta, Utc};
+use hookgate_base::backoff::Backoff;
+use hookgate_base::jwt::Key;
+use hookgate_base::locked;
+use hookgate_config::{Rate, RepairMethod, RepairSettings, Secret};
 use secrecy::{ExposeSecret, SecretString};
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -26,10 +31,6 @@ use crate::api::{
 };
 use crate::client::{ApiError, Client, ErrorKind, Pace, Request, Response, encoded, query_of};
 use crate::timestamp::Timestamp;
-use hookgate_base::backoff::Backoff;
-use hookgate_base::jwt::Key;
-use hookgate_base::lock::locked;
-use hookgate_config::{Rate, RepairMethod, RepairSettings, Secret};
 
 pub(super) const KIND: Kind = Kind { rules: hookgate_config::repair::providers::GITHUB, open };
 

@@ -14,14 +14,14 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use chrono::{DateTime, TimeDelta, Utc};
+use hookgate_base::backoff::Backoff;
+use hookgate_config::{Rate, RepairSettings, Secret};
 use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::api::{Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, Pause, ProviderApi};
 use crate::client::{ApiError, Client, ErrorKind, Request, Response, encoded};
-use hookgate_base::backoff::Backoff;
-use hookgate_config::{Rate, RepairSettings, Secret};
 
 pub(super) const KIND: Kind = Kind { rules: hookgate_config::repair::providers::GITLAB, open };
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
+use hookgate_config::{Rate, RepairSettings, Secret};
 use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -18,7 +19,6 @@ use crate::api::{Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page
 use crate::client::{ApiError, Client, ErrorKind, Request, Response, encoded};
 use crate::timestamp::Timestamp;
 use crate::unlisted;
-use hookgate_config::{Rate, RepairSettings, Secret};
 
 pub(super) const KIND: Kind = Kind { rules: hookgate_config::repair::providers::PADDLE, open };
 

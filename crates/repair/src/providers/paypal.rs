@@ -12,6 +12,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
+use hookgate_config::{Rate, RepairSettings};
 use secrecy::{ExposeSecret, SecretString};
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -21,7 +22,6 @@ use tokio::time::Instant;
 use crate::api::{Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Webhook};
 use crate::client::{ApiError, Client, ErrorKind, Request, Response, encoded};
 use crate::timestamp::Timestamp;
-use hookgate_config::{Rate, RepairSettings};
 
 pub(super) const KIND: Kind = Kind { rules: hookgate_config::repair::providers::PAYPAL, open };
 

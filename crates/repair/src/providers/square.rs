@@ -12,6 +12,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use chrono::TimeDelta;
+use hookgate_base::locked;
+use hookgate_config::{Rate, RepairSettings, Secret};
 use http::Method;
 use serde::Deserialize;
 use serde_json::json;
@@ -22,8 +24,6 @@ use crate::api::{Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page
 use crate::client::{ApiError, Client, ErrorKind, Request, Response};
 use crate::relist::Relisting;
 use crate::timestamp::Timestamp;
-use hookgate_base::lock::locked;
-use hookgate_config::{Rate, RepairSettings, Secret};
 
 pub(super) const KIND: Kind = Kind { rules: hookgate_config::repair::providers::SQUARE, open };
 

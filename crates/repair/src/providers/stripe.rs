@@ -12,11 +12,14 @@ mod register;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use chrono::{DateTime, Utc};
+use hookgate_base::locked;
+use hookgate_config::{Rate, RepairMethod, RepairSettings};
 use http::Method;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -28,8 +31,6 @@ use crate::api::{
 use crate::client::{ApiError, Client, ErrorKind, Request, Response, encoded, query_of};
 use crate::timestamp::Timestamp;
 use events::{handle, outcome, webhook};
-use hookgate_base::lock::locked;
-use hookgate_config::{Rate, RepairMethod, RepairSettings};
 
 pub(super) const KIND: Kind = Kind { rules: hookgate_config::repair::providers::STRIPE, open };
 

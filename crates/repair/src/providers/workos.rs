@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use chrono::TimeDelta;
+use hookgate_config::{Rate, RepairSettings, Secret};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
@@ -17,7 +18,6 @@ use crate::client::{Client, Request};
 use crate::relist::Relisting;
 use crate::timestamp::Timestamp;
 use crate::unlisted;
-use hookgate_config::{Rate, RepairSettings, Secret};
 
 pub(super) const KIND: Kind = Kind { rules: hookgate_config::repair::providers::WORKOS, open };
 

@@ -1,9 +1,8 @@
 //! Queries for the table `repair_gaps`, which reports what can no longer be repaired.
 
 use chrono::{DateTime, Utc};
+use hookgate_store::sql::sql;
 use sqlx::PgConnection;
-
-use hookgate_store::sql::statement::sql;
 
 /// Reports a time whose events nobody knows. It joins an open gap that it touches and that has the same reason. What was
 /// reported before is left out, so a dismissed gap does not return. Returns whether there is a new gap.

@@ -6,9 +6,8 @@
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
+use hookgate_store::sql::sql;
 use sqlx::{FromRow, PgConnection};
-
-use hookgate_store::sql::statement::sql;
 
 /// An event that a page has shown to be missing.
 #[derive(Debug, Clone, FromRow)]

@@ -1,6 +1,7 @@
 //! Queries for comparisons: the tables `repair_passes`, `repair_lists`, `repair_found` and `repair_cursors`.
 
 use chrono::{DateTime, Utc};
+use hookgate_store::sql::sql;
 use sqlx::types::Json;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
@@ -8,7 +9,6 @@ use super::missing::Found;
 use crate::state::PassState;
 use crate::ties::Ties;
 use crate::window::Window;
-use hookgate_store::sql::statement::sql;
 
 const PASS: &str = "id, cause = 'command' as is_command, cause = 'schedule' as is_regular, is_plan, asked_since, \
                     asked_until, before_source, state = 'comparing' as has_lists";

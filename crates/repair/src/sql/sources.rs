@@ -3,6 +3,10 @@
 use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
+use hookgate_store::lease::{Lease, LeaseRow};
+use hookgate_store::sql::partitions::{self, stamped_at};
+use hookgate_store::sql::processes::RUNNING;
+use hookgate_store::sql::{configuration, sql};
 use sqlx::types::Json;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
@@ -10,11 +14,6 @@ use uuid::Uuid;
 use crate::endpoint::Remembered;
 use crate::state::EndpointProblem;
 use crate::window::before;
-use hookgate_store::lease::{Lease, LeaseRow};
-use hookgate_store::sql::configuration;
-use hookgate_store::sql::partitions::{self, stamped_at};
-use hookgate_store::sql::processes::RUNNING;
-use hookgate_store::sql::statement::sql;
 
 /// The wait of a row that needs no turn.
 const NEVER: TimeDelta = TimeDelta::days(36_500);

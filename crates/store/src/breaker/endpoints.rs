@@ -6,8 +6,9 @@ use std::collections::HashMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::{Duration, Instant};
 
-use super::{HealthReport, Policy};
 use hookgate_config::is_endpoint;
+
+use super::{HealthReport, Policy};
 
 /// How long the end of an endpoint's pause is remembered.
 const REMEMBERED: Duration = Duration::from_secs(3600);

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use chrono::{DateTime, Utc};
+use hookgate_base::locked;
 use sqlx::PgPool;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -23,7 +24,6 @@ use crate::outage;
 use crate::sql::Token;
 use crate::sql::breakers::{self as store, Named};
 use crate::wake::Wake;
-use hookgate_base::lock::locked;
 
 /// How long cached breaker rows are used before they are read again. A change by another gateway takes up to this long
 /// to be noticed.

@@ -7,11 +7,11 @@
 use std::io;
 use std::time::Duration;
 
+use hookgate_base::sqlstate::ErrorClass;
 use sqlx::PgConnection;
 
 use super::Unreplicated;
 use crate::sql::session;
-use hookgate_base::sqlstate::ErrorClass;
 
 /// Waits for `exchange`, or returns an I/O error after the timeout `within`. After a timeout, the database may or may
 /// not have executed the statement.

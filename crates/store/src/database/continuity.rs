@@ -13,6 +13,8 @@ use std::io;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use hookgate_base::locked;
+use hookgate_base::sqlstate::ErrorClass;
 use sqlx::postgres::PgRow;
 use sqlx::{PgConnection, PgPool, Row as _};
 use tokio::sync::watch;
@@ -20,10 +22,7 @@ use uuid::Uuid;
 
 use super::{acquire, query};
 use crate::sql::marks::{self, Incarnation, Whereabouts};
-use crate::sql::session;
-use crate::sql::statement::Statement;
-use hookgate_base::lock::locked;
-use hookgate_base::sqlstate::ErrorClass;
+use crate::sql::{Statement, session};
 
 /// The pause before a new connection looks again, if Postgres has refused the look.
 const PAUSE: Duration = Duration::from_millis(100);

@@ -1,7 +1,8 @@
 //! Formats database errors so that they are safe to log.
 
-use super::Unreplicated;
 use hookgate_base::sqlstate::ErrorClass;
+
+use super::Unreplicated;
 
 /// Formats the error without exposing row values. Postgres quotes values in errors about data, constraints and
 /// triggers. If the failed statement came from a handler, these values may be event data. So for those errors, the text

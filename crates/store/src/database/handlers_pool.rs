@@ -14,13 +14,13 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use hookgate_base::locked;
 use sqlx::{PgPool, Postgres, Transaction};
 use tokio::sync::oneshot;
 
 use super::connections::{begin_again, begin_with, is_pooled};
 use super::{SILENT, with_timeout};
 use crate::sql::session::{self, Commit};
-use hookgate_base::lock::locked;
 
 /// How long a connection is kept for a handler that has not asked yet.
 const LINGER: Duration = Duration::from_millis(5);

@@ -1,14 +1,14 @@
 //! Brings the schema up to date, and checks that it is.
 
+use hookgate_base::error::Error;
+use hookgate_base::internal::*;
+use hookgate_base::sqlstate::ErrorClass;
 use hookgate_idempotency::contract::Turns;
 use sqlx::PgPool;
 use sqlx::migrate::{MigrateError, Migrator};
 
 use super::{begin, ownership, partition_creation, single};
 use crate::sql::{partitions, schema, session};
-use hookgate_base::error::Error;
-use hookgate_base::internal::*;
-use hookgate_base::sqlstate::ErrorClass;
 
 /// The schema migrations, which can't be reverted. For each migration, the docs say which locks it takes, and whether
 /// the previous release can still run afterwards.

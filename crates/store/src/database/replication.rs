@@ -21,7 +21,7 @@ use super::{polled, single, single_on, with_timeout};
 use crate::sql::replication::standing;
 pub use fault::Unreplicated;
 use hookgate_base::backoff::Backoff;
-use hookgate_base::lock::locked;
+use hookgate_base::locked;
 
 /// Standbys that need longer than this to get a commit count as gone. Postgres goes on listing a frozen standby until
 /// `wal_sender_timeout`, and each commit meanwhile would leave a session waiting.

@@ -33,7 +33,6 @@ use super::with_timeout;
 use crate::sql::session;
 use hookgate_base::error::Error;
 use hookgate_base::error::is_of_a_pooler;
-use hookgate_base::internal::*;
 use hookgate_base::sqlstate::is_at_connection_limit;
 use hookgate_config::internal::*;
 use hookgate_config::target::{Host, Target};

@@ -4,12 +4,11 @@
 use std::fmt;
 
 use chrono::{DateTime, Utc};
+use hookgate_base::sealing::{Sealed, SealingKeys, Unopened};
 use schemars::JsonSchema;
 use secrecy::zeroize::{Zeroize, Zeroizing};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
-
-use hookgate_base::sealing::{Sealed, SealingKeys, Unopened};
 
 /// The most secrets, and the most URLs, that are valid at once.
 const MOST_VALID: usize = 8;

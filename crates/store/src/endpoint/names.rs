@@ -3,10 +3,9 @@
 use std::fmt;
 use std::str::FromStr;
 
-use serde_json::{Map, Value};
-
 use hookgate_config::internal::*;
 use hookgate_config::{Name, declared_name};
+use serde_json::{Map, Value};
 
 /// The most bytes that metadata may have, as compact JSON.
 const LARGEST_METADATA: usize = 4096;

@@ -1,5 +1,6 @@
-use super::*;
 use proptest::prelude::*;
+
+use super::*;
 
 const fn secs(n: u64) -> Duration {
     Duration::from_secs(n)

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use hookgate_base::locked;
+use hookgate_base::sqlstate::{ErrorClass, is_at_connection_limit, is_login_refused};
 use sqlx::{Connection, PgConnection, PgPool};
 use tokio::sync::Notify;
 
 use super::{OutageCause, is_known_away, tell};
 use crate::database::{with_timeout, without_rows};
-use hookgate_base::lock::locked;
-use hookgate_base::sqlstate::{ErrorClass, is_at_connection_limit, is_login_refused};
 
 /// How long the database may take to accept a connection.
 const TIME_LIMIT: Duration = Duration::from_secs(3);

@@ -1,11 +1,11 @@
 //! Guesses the routing table of a process that has not read the registry yet. Nothing is recorded by this table. It only
 //! tells the intake which requests a handler must answer, and which must keep their order.
 
+use hookgate_config::{Settings, SourceSettings};
 use sqlx::types::Json;
 
 use super::{RoutingTable, takes};
 use crate::sql::registry::{HandlerRow, Routing, Snapshot, SubscriptionRow};
-use hookgate_config::{Settings, SourceSettings};
 
 /// No registry has this generation, so the database would record nothing that was routed by the guess.
 const NO_GENERATION: i64 = -1;

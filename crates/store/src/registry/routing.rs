@@ -2,11 +2,11 @@
 //! them. This happens when the event is recorded or replayed. The locations are read from the handler's database row,
 //! because the handler may run in another process.
 
+use hookgate_base::headers;
+use hookgate_base::unpack::{Packed, aside};
 use hookgate_providers::{Locate, Placed, Places, Provider, Request, find, place};
 
 use crate::sql::registry::Routing;
-use hookgate_base::headers;
-use hookgate_base::unpack::{Packed, aside};
 
 impl Routing {
     /// Returns the handler's own locations for the ordering key and version. They override the source's locations.

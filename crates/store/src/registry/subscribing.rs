@@ -3,12 +3,12 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
+use hookgate_base::condition::Pattern;
 use sqlx::PgConnection;
 
 use super::{is_internal, matches};
 use crate::sql::registry::{self as store, Candidates, HandlerRow, Link, SourceRow};
 use crate::sql::{pauses, renames};
-use hookgate_base::condition::Pattern;
 
 /// Subscribes every handler that is not retired to the sources that it takes, whichever gateway declared them, and
 /// deactivates the other subscriptions. Returns whether anything changed.

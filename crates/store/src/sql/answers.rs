@@ -6,15 +6,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use hookgate_base::answers::{Answer, AnswerKey};
+use hookgate_base::headers;
+use hookgate_base::sealing::{DataKeys, StoredAnswer};
 use http::StatusCode;
 use sqlx::{FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::statement::sql;
-use super::{JobKey, data_keys};
-use hookgate_base::answers::{Answer, AnswerKey};
-use hookgate_base::headers;
-use hookgate_base::sealing::{DataKeys, StoredAnswer};
+use super::{JobKey, data_keys, sql};
 
 /// Stores a handler's response to an event, replacing any earlier response. Returns `false` if the delivery was purged.
 pub async fn insert(

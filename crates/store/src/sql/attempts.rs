@@ -3,8 +3,7 @@
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::JobKey;
-use super::statement::sql;
+use super::{JobKey, sql};
 
 /// SQL condition: the attempt `a` may have taken effect. This is true if the attempt was interrupted, or if its HTTP
 /// status is inconclusive (see `retry_safety::is_unclear`). A failed attempt with a 2xx status counts too: the call

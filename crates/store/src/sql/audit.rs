@@ -3,7 +3,7 @@
 use sqlx::{AssertSqlSafe, PgConnection};
 use uuid::Uuid;
 
-use super::statement::sql;
+use super::sql;
 
 /// Adds a line to the audit trail. If `object` is an id, the line also says in words what that is, because the line
 /// outlasts the object.

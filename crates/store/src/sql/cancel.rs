@@ -6,11 +6,10 @@
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::JobKey;
 use super::jobs::Job;
 use super::scope::serves;
 use super::sources::is_among;
-use super::statement::sql;
+use super::{JobKey, sql};
 
 /// Selects unfinished jobs. `None` matches any value.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

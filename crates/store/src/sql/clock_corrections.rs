@@ -7,7 +7,7 @@
 
 use sqlx::PgConnection;
 
-use super::statement::sql;
+use super::sql;
 
 /// The statements that correct the rows. Each runs in its own transaction, so it never waits while holding an earlier
 /// statement's locks. The statements are safe to repeat.

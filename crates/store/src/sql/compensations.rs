@@ -3,15 +3,14 @@
 //!
 //! A row with an empty topic has no message. It only records that its job relies on a step shared with other jobs.
 
+use hookgate_base::sealing::DataKeys;
+use hookgate_config::OUTBOX;
 use sqlx::{FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::JobKey;
 use super::derived_keys::receipt_key;
 use super::outbox::Message;
-use super::statement::sql;
-use hookgate_base::sealing::DataKeys;
-use hookgate_config::OUTBOX;
+use super::{JobKey, sql};
 
 /// Whether the named handler subscribes to outbox messages with this topic.
 pub async fn is_taken(conn: &mut PgConnection, handler: &str, topic: &str) -> sqlx::Result<bool> {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
+use hookgate_config::Retention;
 use sqlx::types::Json;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
@@ -12,8 +13,7 @@ use uuid::Uuid;
 use super::processes::RUNNING;
 use super::registry::Routing;
 use super::search::Stamp;
-use super::statement::sql;
-use hookgate_config::Retention;
+use super::sql;
 
 pub const RECEIPTS: &str = "retention.receipts";
 pub const SHORT: &str = "retention.short";

@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
+use hookgate_base::sealing::{Cipher, DataKey, DataKeys, Sealed, Unopened, sealed_text};
 use sqlx::PgConnection;
 use uuid::Uuid;
 
-use super::statement::sql;
-use hookgate_base::sealing::{Cipher, DataKey, DataKeys, Sealed, Unopened, sealed_text};
+use super::sql;
 
 /// Returns the data keys, oldest first. If `within` is set, returns only keys younger than that.
 pub async fn made(conn: &mut PgConnection, within: Option<Duration>) -> sqlx::Result<Vec<DataKey>> {

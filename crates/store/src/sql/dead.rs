@@ -8,7 +8,7 @@ use std::process::ExitStatus;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::statement::sql;
+use super::sql;
 
 /// SQL condition: the dead job in the row `x` is uncertain. It did not fail: its writes or effects may be committed, and
 /// it is dead so that they are not repeated. It ended its transaction itself, or its last run was cut off for good: by a

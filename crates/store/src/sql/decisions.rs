@@ -1,12 +1,11 @@
 //! Stores that a call whose outcome was unknown did happen, and finds the decision about a durable step's call.
 
+use hookgate_base::sealing::DataKeys;
 use sqlx::{FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::holds::Hold;
-use super::statement::sql;
-use super::{JobKey, data_keys};
-use hookgate_base::sealing::DataKeys;
+use super::{JobKey, data_keys, sql};
 
 /// A person's decision about a call that may have taken effect.
 #[derive(Debug)]

@@ -4,6 +4,8 @@ use std::collections::HashMap;
 use std::fmt;
 
 use chrono::{DateTime, Utc};
+use hookgate_base::sealing::{Cipher, DataKeys, SealedRequest};
+use hookgate_base::sqlstate::ErrorClass;
 use serde::{Deserialize, Serialize};
 use sqlx::postgres::PgRow;
 use sqlx::types::Json;
@@ -15,10 +17,7 @@ use super::receipts::origins::NO_FORMER_WORKER;
 use super::record::{NewDelivery, NewReceipt};
 use super::request_events::RequestEvents;
 use super::restored::UNGUARDED;
-use super::statement::sql;
-use super::{data_keys, partitions};
-use hookgate_base::sealing::{Cipher, DataKeys, SealedRequest};
-use hookgate_base::sqlstate::ErrorClass;
+use super::{data_keys, partitions, sql};
 
 /// A stored request, with extracted values such as its event type. The `Debug` output omits the payload.
 #[derive(Clone, FromRow)]

@@ -6,7 +6,7 @@
 use sqlx::{FromRow, PgConnection};
 
 use super::pick::Queue;
-use super::statement::sql;
+use super::sql;
 
 /// A subscription of the file.
 #[derive(Debug, Clone, FromRow)]

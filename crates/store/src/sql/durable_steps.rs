@@ -7,12 +7,11 @@
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
+use hookgate_base::sealing::DataKeys;
 use sqlx::{FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::statement::sql;
-use super::{JobKey, data_keys};
-use hookgate_base::sealing::DataKeys;
+use super::{JobKey, data_keys, sql};
 
 /// Identifies an external call (a durable step) that a job is about to make.
 #[derive(Debug, Clone, Copy)]

@@ -5,12 +5,12 @@
 //! reader that has seen a version has seen all lower ones.
 
 use chrono::{DateTime, Utc};
+use hookgate_base::sealing::{Sealed, SealingKeys, Unopened};
 use serde_json::Value;
 use sqlx::{FromRow, PgConnection};
 
-use super::statement::sql;
+use super::sql;
 use crate::endpoint::{Credentials, EndpointState};
-use hookgate_base::sealing::{Sealed, SealingKeys, Unopened};
 
 /// How many endpoints one transaction changes. Sign-ups wait for it, and its session is idle while they are sealed.
 pub const AT_ONCE: usize = 200;

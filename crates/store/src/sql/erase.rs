@@ -8,16 +8,15 @@
 //! A delivery's row is emptied and not deleted. Its receipt still points to it, and the history must show that the
 //! event was handled and then erased.
 
+use hookgate_config::OUTBOX;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::LaneKey;
 use super::refusals::AS_DELIVERIES;
 use super::scope::{COLUMNS, RequestKind, Scope, covers, given, is_held};
 use super::search::Stamp;
 use super::search::scan::Window;
-use super::statement::sql;
-use hookgate_config::OUTBOX;
+use super::{LaneKey, sql};
 
 /// A delivery that an erasure may erase: one that matches its filter, or a message that came from such a delivery.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use sqlx::{AssertSqlSafe, PgConnection};
 use uuid::Uuid;
 
-use super::statement::sql;
+use super::sql;
 
 /// Returns the SQL assignments that restart an erasure and move its cursor back to the id `to`.
 ///

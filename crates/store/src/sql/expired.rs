@@ -11,7 +11,7 @@ use uuid::Uuid;
 use super::partitions::{CLASSES, PARENTS, first_id, first_id_at, name, stamped_at};
 use super::scope::{COLUMNS, is_held};
 use super::search::scan::Range;
-use super::statement::sql;
+use super::sql;
 
 /// Whether a daily partition is attached to its parent table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -13,7 +13,7 @@ use super::processes::RUNNING;
 use super::registry::HandlerRow;
 use super::search::like;
 use super::search::scan::{self, Order, Range, takes};
-use super::statement::sql;
+use super::sql;
 
 /// How long a former selection is remembered. A handler that gets its events back later was meant to miss them.
 pub(super) const REMEMBERED: &str = "interval '7 days'";

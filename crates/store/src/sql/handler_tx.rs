@@ -4,13 +4,12 @@
 
 use std::time::Duration;
 
+use hookgate_base::sqlstate::ErrorClass;
 use sqlx::{AssertSqlSafe, PgConnection, Row};
 
 use super::job_updates::{AttemptRow, JobUpdate};
 use super::session::ONCE_BY_INDEX;
-use super::statement::sql;
-use super::{JobKey, Token};
-use hookgate_base::sqlstate::ErrorClass;
+use super::{JobKey, Token, sql};
 
 /// The idle-in-transaction timeout is the job's remaining time plus this margin, so that the job times out first.
 const IDLE_MARGIN: Duration = Duration::from_secs(5);

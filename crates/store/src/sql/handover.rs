@@ -7,11 +7,10 @@
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::JobKey;
 use super::attempts::may_have_acted;
 use super::dead::is_uncertain;
 use super::sources::is_among;
-use super::statement::sql;
+use super::{JobKey, sql};
 
 /// A queued or dead job that may be moved to another handler.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]

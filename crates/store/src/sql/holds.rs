@@ -6,8 +6,7 @@ use std::time::Duration;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::JobKey;
-use super::statement::sql;
+use super::{JobKey, sql};
 
 /// Records that a job awaits approval. If approval is needed because an earlier attempt may have taken effect, `why`
 /// explains this. Otherwise `why` is `None`. `step` is the durable step whose call `why` describes.

@@ -5,7 +5,7 @@ use chrono::{DateTime, Utc};
 use serde_json::Value;
 use sqlx::{FromRow, PgConnection};
 
-use super::statement::sql;
+use super::sql;
 
 /// An operational problem that the gateway detected.
 #[derive(Debug, Clone, PartialEq, FromRow)]

@@ -13,8 +13,7 @@ use uuid::Uuid;
 
 use super::deliveries::PayloadRow;
 use super::jobs::Started;
-use super::statement::sql;
-use super::{ClaimTarget, JobKey, Token, storable};
+use super::{ClaimTarget, JobKey, Token, sql, storable};
 use crate::job::{HELD, LaneTransition, Transition};
 
 /// The longest error text that is stored, in bytes.

@@ -8,8 +8,7 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::pick::Queue;
-use super::statement::sql;
-use super::{ClaimTarget, JobKey, LaneKey, Token};
+use super::{ClaimTarget, JobKey, LaneKey, Token, sql};
 
 /// The columns of a job that a worker needs.
 #[derive(Debug, Clone, PartialEq, FromRow)]

@@ -3,8 +3,7 @@
 
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
-use super::statement::sql;
-use super::{JobKey, LaneKey};
+use super::{JobKey, LaneKey, sql};
 use crate::job::Death;
 
 /// The state of a lane whose row is locked.

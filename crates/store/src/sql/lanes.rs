@@ -13,8 +13,7 @@ use uuid::Uuid;
 use super::deliveries::sorted_unique;
 use super::pages::ON_PAGES;
 use super::record::NewJob;
-use super::statement::sql;
-use super::{LaneKey, Token};
+use super::{LaneKey, Token, sql};
 
 /// How long an idle lane is kept. A lane that stores its object's latest version is kept for `retention.receipts`
 /// instead, so that outdated events are still recognised.

@@ -8,7 +8,7 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection, Row};
 use uuid::Uuid;
 
 use super::session::IS_USABLE;
-use super::statement::{Statement, sql};
+use super::{Statement, sql};
 
 /// One database in one run of one server. No copy, standby or restored backup on another server has the same place.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow, Serialize, Deserialize)]
@@ -87,7 +87,7 @@ pub(crate) async fn has_delivery(conn: &mut PgConnection, id: Uuid) -> sqlx::Res
 }
 
 /// `query` must contain no input but ids and numbers.
-async fn plain<T: super::statement::DecodeValue>(conn: &mut PgConnection, query: String) -> sqlx::Result<T> {
+async fn plain<T: super::DecodeValue>(conn: &mut PgConnection, query: String) -> sqlx::Result<T> {
     sqlx::raw_sql(AssertSqlSafe(query)).fetch_one(conn).await?.try_get(0)
 }
 

@@ -8,7 +8,7 @@ use chrono::{DateTime, Utc};
 use sqlx::PgConnection;
 
 use super::set_aside::Unrecorded;
-use super::statement::sql;
+use super::sql;
 
 /// Returns the receipt keys of those events that the source has never received. `events` are pairs of a receipt key and
 /// the event's time. An event counts as received also if its receipt has expired, or if it was erased.

@@ -71,7 +71,7 @@ pub mod session;
 pub mod set_aside;
 pub(crate) mod signs;
 pub mod sources;
-pub mod statement;
+mod statement;
 pub mod streaks;
 pub mod stretches;
 pub mod treatments;
@@ -81,6 +81,8 @@ pub mod workers;
 
 use sqlx::FromRow;
 use uuid::Uuid;
+
+pub use statement::{Argument, DecodeRow, DecodeValue, Statement, sql};
 
 /// Proves who holds a claim on a lane or job. It consists of the worker process's id and a number that the process
 /// never reuses. All claims that one transaction makes get the same token.

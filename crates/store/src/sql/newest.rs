@@ -10,9 +10,8 @@
 
 use sqlx::{FromRow, PgConnection};
 
-use super::LaneKey;
 use super::jobs::Job;
-use super::statement::sql;
+use super::{LaneKey, sql};
 
 /// The next job of a lane.
 #[derive(Debug, FromRow)]

@@ -4,7 +4,7 @@
 use sqlx::PgConnection;
 use uuid::Uuid;
 
-use super::statement::sql;
+use super::sql;
 
 pub async fn is_known(conn: &mut PgConnection, key: Uuid) -> sqlx::Result<bool> {
     sql!("select exists (select from hookgate.once where key = $1)", key).value(conn).await

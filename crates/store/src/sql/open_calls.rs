@@ -3,14 +3,13 @@
 
 use std::time::Duration;
 
+use hookgate_base::sealing::DataKeys;
+use hookgate_config::builtin_source::SOURCE;
 use sqlx::{FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::jobs::Job;
-use super::statement::sql;
-use super::{data_keys, storable};
-use hookgate_base::sealing::DataKeys;
-use hookgate_config::builtin_source::SOURCE;
+use super::{data_keys, sql, storable};
 
 /// How much of a dead job's error is kept when a note is added, and the limit for the note, in bytes. Together they
 /// stay below the limit for encrypted text.

@@ -11,7 +11,7 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::search::scan::{Range, Window};
-use super::statement::sql;
+use super::sql;
 
 /// SQL condition: the request `d` has the ordering key that the SQL expression `key` gives.
 pub fn has_key(key: &str) -> String {

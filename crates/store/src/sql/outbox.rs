@@ -4,13 +4,12 @@ use std::fmt;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
+use hookgate_base::sealing::DataKeys;
+use hookgate_config::OUTBOX;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::statement::sql;
-use super::{data_keys, search};
-use hookgate_base::sealing::DataKeys;
-use hookgate_config::OUTBOX;
+use super::{data_keys, search, sql};
 
 /// A published message.
 #[derive(Clone, FromRow)]

@@ -2,7 +2,7 @@
 
 use sqlx::PgConnection;
 
-use super::statement::sql;
+use super::sql;
 
 /// SQL condition: the row is on a page from `$1` up to, but not including, `$2`.
 pub const ON_PAGES: &str = "ctid >= format('(%s,0)', $1)::tid and ctid < format('(%s,0)', $2)::tid";

@@ -7,7 +7,7 @@ use chrono::{DateTime, Days, NaiveDate, Utc};
 use sqlx::{AssertSqlSafe, PgConnection};
 use uuid::Uuid;
 
-use super::statement::sql;
+use super::sql;
 
 /// The partitioned tables.
 pub const PARENTS: [&str; 3] = ["deliveries", "copies", "attempts"];

@@ -1,13 +1,13 @@
 //! Stores pauses and who requested them. `subscriptions.paused` combines all pauses that apply to a subscription, so
 //! workers check only that column when they claim jobs.
 
+use hookgate_base::states::states;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
 use super::search::Stamp;
-use super::statement::sql;
-use hookgate_base::states::states;
+use super::sql;
 
 /// The scope of a pause.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,13 +4,12 @@
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
+use hookgate_config::GIVE_UP_AFTER;
 use sqlx::{FromRow, PgConnection, Row};
 
 use super::deliveries::PayloadRow;
 use super::jobs::Job;
-use super::statement::sql;
-use super::{LaneKey, Token};
-use hookgate_config::GIVE_UP_AFTER;
+use super::{LaneKey, Token, sql};
 
 /// A queue of claimable work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

@@ -11,7 +11,7 @@ use chrono::{DateTime, Utc};
 use sqlx::PgConnection;
 
 use super::lanes::IDLE_LANE;
-use super::statement::sql;
+use super::sql;
 
 /// The time in which a request happened, as far as order is concerned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

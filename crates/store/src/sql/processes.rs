@@ -7,7 +7,7 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::search::Stamp;
-use super::statement::{Statement, sql};
+use super::{Statement, sql};
 
 /// SQL condition: the process is running. A process reports every five seconds.
 pub const RUNNING: &str = "seen_at > clock_timestamp() - interval '20 seconds'";

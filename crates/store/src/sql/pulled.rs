@@ -5,10 +5,9 @@ use chrono::{DateTime, Utc};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::JobKey;
 use super::jobs::Job;
 use super::lanes::{SEQUENCE, Sequence};
-use super::statement::sql;
+use super::{JobKey, sql};
 
 /// A running job and its claim.
 #[derive(Debug, Clone, FromRow)]

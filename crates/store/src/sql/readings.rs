@@ -12,7 +12,7 @@ use super::gaps::{Period, REMEMBERED};
 use super::processes::RUNNING;
 use super::rivals::Rivals;
 use super::scope::is_held;
-use super::statement::sql;
+use super::sql;
 
 const READINGS: Rivals = Rivals { table: "hookgate.readings", subject: &["source"], counts: "true" };
 

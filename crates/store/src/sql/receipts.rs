@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::derived_keys::short_hash;
 use super::pages::ON_PAGES;
 use super::record::NewReceipt;
-use super::statement::sql;
+use super::sql;
 use origins::KEEP_EXPIRED;
 
 /// A deduplication record. It identifies the event that was first stored with this dedup key.

@@ -20,8 +20,7 @@ use super::place::Place;
 use super::repeats::{Guard, Repeat};
 use super::request_events::RequestEvents;
 use super::sources::OwnIds;
-use super::statement::Statement;
-use super::{LaneKey, receipts};
+use super::{LaneKey, Statement, receipts};
 
 /// The rows of the requests that are recorded together. `Debug` is not implemented, because they contain payloads.
 #[derive(Default)]

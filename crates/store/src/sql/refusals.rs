@@ -4,14 +4,13 @@ use std::fmt;
 
 use bytes::Bytes;
 use chrono::{DateTime, Utc};
+use hookgate_base::sealing::{DataKeys, SealedRequest};
+use hookgate_config::Retention;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::data_keys;
 use super::scope::RequestKind;
-use super::statement::sql;
-use hookgate_base::sealing::{DataKeys, SealedRequest};
-use hookgate_config::Retention;
+use super::{data_keys, sql};
 
 /// A refused request to store for operators. The payload is encrypted if `data_key` is set.
 pub struct NewRefusal {

@@ -12,7 +12,7 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::sources::subscribe_endpoints;
-use super::statement::sql;
+use super::sql;
 pub use declaring::subscribe_inactive;
 pub(crate) use declaring::{Candidates, Link, candidates, subscribe, upsert_handlers, upsert_sources};
 

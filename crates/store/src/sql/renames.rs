@@ -3,7 +3,7 @@
 use sqlx::PgConnection;
 use uuid::Uuid;
 
-use super::statement::sql;
+use super::sql;
 
 /// Notes that `new` is a new name of `old`, and so of all its other names. Returns both names. The caller has locked the
 /// registry.

@@ -12,7 +12,7 @@ use super::place::{self, FIRST, Place};
 use super::record::NewJob;
 use super::restored::all_dead;
 use super::search::Stamp;
-use super::statement::sql;
+use super::sql;
 
 /// The state of a subscription's job for an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, sqlx::Type)]

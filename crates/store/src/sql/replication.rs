@@ -5,7 +5,7 @@ use serde::Deserialize;
 use sqlx::types::Json;
 use sqlx::{FromRow, PgConnection};
 
-use super::statement::sql;
+use super::sql;
 
 /// The state of replication, as one session sees it. A position is a byte of the write-ahead log.
 #[derive(Debug, Clone, FromRow)]

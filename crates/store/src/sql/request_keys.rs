@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
+use hookgate_base::sealing::{DataKeys, SealedRequest};
 use sqlx::{FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::data_keys;
-use super::statement::sql;
-use hookgate_base::sealing::{DataKeys, SealedRequest};
+use super::{data_keys, sql};
 
 /// The request that first used a key. `Debug` is not implemented, because the stored response may quote a payload.
 #[derive(FromRow)]

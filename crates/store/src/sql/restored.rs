@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::dead::is_uncertain;
 use super::expired::Day;
-use super::statement::sql;
+use super::sql;
 
 /// The columns that `dead` and `restored_dead` share.
 const DEAD_COLUMNS: &str = "delivery, event, subscription, run, retention, lane, lane_label, seq, version, attempt, \

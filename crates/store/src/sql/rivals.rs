@@ -6,7 +6,7 @@
 use sqlx::{AssertSqlSafe, PgConnection};
 
 use super::processes::has_mark;
-use super::statement::sql;
+use super::sql;
 
 /// A table with the columns `mark` and `has_rival`.
 pub(super) struct Rivals {

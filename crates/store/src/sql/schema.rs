@@ -4,7 +4,7 @@
 
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
-use super::statement::sql;
+use super::sql;
 
 /// The migrations that were applied, or none if the database was never migrated.
 pub(crate) async fn applied(conn: &mut PgConnection) -> sqlx::Result<Vec<i64>> {

@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use super::ordering_keys::{has_key, hashed, is_unread};
 use super::search::scan::{Range, takes};
-use super::statement::sql;
+use super::sql;
 
 /// A filter on deliveries, with the source's name resolved to its id. A field that is `None` matches any value.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]

@@ -5,12 +5,12 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use hookgate_base::locked;
 use sqlx::PgConnection;
 use uuid::Uuid;
 
 use super::derived_keys::derived;
-use super::statement::sql;
-use hookgate_base::lock::locked;
+use super::sql;
 
 /// How often a script in use is written again. That renews `used_at`.
 const RENEWAL: Duration = Duration::from_secs(600);

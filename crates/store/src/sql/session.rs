@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use sqlx::{AssertSqlSafe, Either, Executor, FromRow, PgConnection, PgPool, Row};
 
-use super::statement::sql;
+use super::sql;
 
 /// Planner settings that make hookgate's own statements use the indexes they were written for.
 ///

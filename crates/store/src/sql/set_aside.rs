@@ -8,7 +8,7 @@ use uuid::Uuid;
 use super::partitions::first_id_at;
 use super::request_events::RequestEvents;
 use super::scope::{RequestKind, Scope, covers, given};
-use super::statement::sql;
+use super::sql;
 
 /// The columns that a request's row in `deliveries` would have, as far as filters read them.
 #[derive(Debug, Default)]

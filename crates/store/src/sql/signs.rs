@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
+use hookgate_config::builtin_source;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
 use super::registry::generation_sql;
-use super::statement::sql;
-use super::{endpoints, incidents, outbox, readings, treatments, unserved};
-use hookgate_config::builtin_source;
+use super::{endpoints, incidents, outbox, readings, sql, treatments, unserved};
 
 /// Something that a task waits for. A sign may show although its task then finds nothing to do. It must never be absent
 /// while the task would find something, so each condition is wider than the task's own.

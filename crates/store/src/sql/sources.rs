@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use sqlx::PgConnection;
 
-use super::statement::sql;
+use super::sql;
 
 /// SQL condition: the subscription whose id is `column` is in the array `ids`, or is an endpoint's and has its parent
 /// there. `column` must name its table. This is how the ids from [`super::registry::places`] select jobs.

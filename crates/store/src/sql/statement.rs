@@ -34,7 +34,7 @@ use super::scope::Scope;
 #[macro_export]
 macro_rules! sql {
     ($text:expr $(, $argument:expr)* $(,)?) => {
-        $crate::sql::statement::Statement::new($text)$(.bind($argument))*
+        $crate::sql::Statement::new($text)$(.bind($argument))*
     };
 }
 pub use sql;

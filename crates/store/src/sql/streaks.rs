@@ -5,7 +5,7 @@ use std::time::Instant;
 use sqlx::{FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::statement::sql;
+use super::sql;
 
 /// What a worker has seen of a handler since it last wrote.
 #[derive(Debug, Clone, Copy, Default)]

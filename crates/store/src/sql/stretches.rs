@@ -5,8 +5,7 @@
 
 use sqlx::PgConnection;
 
-use super::statement::sql;
-use super::{JobKey, LaneKey, Token};
+use super::{JobKey, LaneKey, Token, sql};
 
 /// Gives the token to the running job `jobs[0]`, and starts the others for as long as they are the lane's next, are due
 /// and have had `tried` attempts, none with a failure or a crash of their own. Returns how many of `jobs` now have the

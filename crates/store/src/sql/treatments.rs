@@ -5,13 +5,13 @@
 
 use std::time::Duration;
 
+use hookgate_base::states::states;
 use sqlx::{AssertSqlSafe, PgConnection};
 use uuid::Uuid;
 
 use super::gaps::REMEMBERED;
 use super::rivals::Rivals;
-use super::statement::sql;
-use hookgate_base::states::states;
+use super::sql;
 
 pub(super) const TREATMENTS: Rivals =
     Rivals { table: "hookgate.treatments", subject: &["name", "aspect"], counts: "not is_ended" };

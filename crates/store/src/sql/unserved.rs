@@ -5,7 +5,7 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
-use super::statement::sql;
+use super::sql;
 
 /// How long a handler may have no worker before this is reported. Short gaps are normal during a rolling deploy or
 /// after a crash.

@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use super::dead::Requester;
 use super::deliveries::sorted_unique;
-use super::statement::sql;
+use super::sql;
 
 /// Makes these events' waiting jobs due now, along with the jobs' lanes. `subscriptions` is an optional filter. Returns
 /// the jobs as (delivery, event, subscription). For an operator's request, each job's failure count is reduced by one,

@@ -7,8 +7,7 @@ use chrono::{DateTime, Utc};
 use sqlx::PgConnection;
 use uuid::Uuid;
 
-use super::statement::{Statement, sql};
-use super::{ClaimTarget, JobKey, Token};
+use super::{ClaimTarget, JobKey, Statement, Token, sql};
 
 /// The data with which a worker registers.
 #[derive(Debug, Clone)]

@@ -5,6 +5,12 @@ use std::time::Duration;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use hookgate_base::retry_after::retry_after;
+use hookgate_config::internal::*;
+use hookgate_config::{Connection, Http2, Traces};
+use hookgate_net::Dialer;
+use hookgate_net::http::endpoint::Wording;
+use hookgate_net::http::service::{Echoes, Service};
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use opentelemetry_proto::tonic::common::v1::KeyValue;
 use prost::Message;
@@ -12,12 +18,6 @@ use reqwest::Url;
 
 use super::messages::{Request, attribute, json_answer, number, protobuf_answer};
 use super::trouble::Trouble;
-use hookgate_base::retry_after::retry_after;
-use hookgate_config::internal::*;
-use hookgate_config::{Connection, Http2, Traces};
-use hookgate_net::dialer::Dialer;
-use hookgate_net::http::endpoint::Wording;
-use hookgate_net::http::service::{Echoes, Service};
 
 /// The most bytes that are read of a response.
 const LONGEST_BODY: usize = 4 * 1024 * 1024;

@@ -6,6 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use hookgate_base::backoff::Backoff;
+use hookgate_config::Traces;
+use hookgate_config::internal::*;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -14,9 +17,6 @@ use super::Item;
 use super::collector::Collector;
 use super::messages::{self, Ended};
 use super::trouble::{Trouble, TroubleLog};
-use hookgate_base::backoff::Backoff;
-use hookgate_config::Traces;
-use hookgate_config::internal::*;
 
 /// The waits between the attempts at a batch.
 const BACKOFF: Backoff = Backoff::doubling(Duration::from_secs(1), Duration::from_secs(16));

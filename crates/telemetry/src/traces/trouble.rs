@@ -5,9 +5,8 @@ use std::error::Error;
 use std::mem::{Discriminant, discriminant};
 use std::time::{Duration, Instant};
 
+use hookgate_net::BoxError;
 use http::StatusCode;
-
-use hookgate_net::failure::BoxError;
 
 /// A trouble is over after this long without it. Otherwise a collector that refuses every second request would flood
 /// the log.

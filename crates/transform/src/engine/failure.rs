@@ -1,11 +1,11 @@
 //! Why a script failed, and the sentence that tells its author what to do.
 
+use hookgate_config::{ScriptEnv, ScriptSource, show_duration, show_size};
 use rquickjs::{Coerced, Ctx, Value};
 
 use super::loops;
 use super::program::FILE;
 use crate::{Limits, ScriptError};
-use hookgate_config::{ScriptEnv, ScriptSource, show_duration, show_size};
 
 const LONGEST_MESSAGE: usize = 400;
 const FUNCTION: &str = "write `event => ({ body: … })` or `export default function (event, env) { … }`";

@@ -16,9 +16,10 @@ mod threads;
 
 use std::rc::Rc;
 
+use hookgate_config::{ScriptEnv, ScriptSource};
+
 use super::{Input, Limits, Output, ScriptError, ScriptRun};
 use failure::Failure;
-use hookgate_config::{ScriptEnv, ScriptSource};
 use realm::Realm;
 pub(super) use threads::Threads;
 

@@ -7,13 +7,13 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use hookgate_base::locked;
+use hookgate_config::ScriptSource;
 use tokio::sync::oneshot;
 
 use super::Compiled;
 use super::realm::{self, Realm};
 use crate::{Input, Limits, ScriptError, ScriptRun};
-use hookgate_base::lock::locked;
-use hookgate_config::ScriptSource;
 
 /// A thread ends when it has had no event for this long.
 const IDLE: Duration = Duration::from_secs(10);

@@ -9,10 +9,10 @@ mod same_bytes;
 use std::time::Duration;
 
 use chrono::DateTime;
+use hookgate_config::{Reference, ScriptSource};
 use http::HeaderMap;
 
 use super::{Input, Limits, Output, Script, ScriptError};
-use hookgate_config::{Reference, ScriptSource};
 
 const LIMITS: Limits = Limits { time: Duration::from_secs(20), memory: 32 << 20, output: 1 << 20 };
 const FORM: &str = "application/x-www-form-urlencoded";

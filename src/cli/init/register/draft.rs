@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use hookgate_config::OneSource;
+use hookgate_operations::terminal::{Failure, Invocation};
 use reqwest::Url;
 
 use super::super::files::{self, Existing};
@@ -10,9 +12,6 @@ use super::super::{block, notes};
 use super::edit::{self, quoted};
 use super::flags::{Flags, TOKENS, contradicts};
 use super::rewrite::{self, Rewrites, SHARED};
-use hookgate_config::OneSource;
-use hookgate_operations::terminal::Invocation;
-use hookgate_operations::terminal::exit::Failure;
 
 pub(super) struct Draft<'a> {
     invocation: &'a Invocation,

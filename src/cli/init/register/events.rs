@@ -3,7 +3,7 @@
 use hookgate_base::condition::Pattern;
 use hookgate_config::events::{Doubt, doubt};
 use hookgate_config::{Interest, Source};
-use hookgate_operations::terminal::exit::Failure;
+use hookgate_operations::terminal::Failure;
 
 /// The patterns to subscribe to: those that are `given` on the command line, and those of the source's handlers.
 /// `notes` gets a sentence for each that is left out.

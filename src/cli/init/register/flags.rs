@@ -1,12 +1,11 @@
 //! The flags of `--register`, and the options of the source that they become.
 
+use hookgate_base::condition::Pattern;
+use hookgate_config::{Reference, RepairSettings, has_credentials};
+use hookgate_operations::terminal::{Failure, Invocation};
 use reqwest::Url;
 
 use super::edit::quoted;
-use hookgate_base::condition::Pattern;
-use hookgate_config::{Reference, RepairSettings, has_credentials};
-use hookgate_operations::terminal::Invocation;
-use hookgate_operations::terminal::exit::Failure;
 
 /// The providers at which hookgate creates endpoints, with the variables that usually hold their tokens.
 pub(super) const TOKENS: [(&str, [&str; 2]); 2] =

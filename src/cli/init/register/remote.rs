@@ -1,15 +1,14 @@
 //! The provider's side of registering: which endpoints are the source's, and the requests that change them.
 
-use reqwest::Url;
-
 use hookgate_base::outbound::{Resolver, is_public};
 use hookgate_config::{OneSource, Reference, Severity, Source, has_credentials};
-use hookgate_operations::terminal::exit::Failure;
+use hookgate_operations::terminal::Failure;
 use hookgate_operations::terminal::format::text;
 use hookgate_repair::PacedApi;
 use hookgate_repair::api::{Endpoint, Registered, Wanted};
 use hookgate_repair::client::{ApiError, ErrorKind};
 use hookgate_repair::endpoint::{SourceUrl, lacking};
+use reqwest::Url;
 
 pub(super) struct Remote<'a> {
     loaded: &'a OneSource,

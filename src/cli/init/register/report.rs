@@ -1,5 +1,8 @@
 //! Says what registering has done, and what is left to do.
 
+use hookgate_config::{OneSource, Reference, env_file};
+use hookgate_operations::terminal::format::text;
+use hookgate_repair::api::Endpoint;
 use serde_json::json;
 
 use super::super::guide::SecretOrigin;
@@ -7,9 +10,6 @@ use super::super::run_options;
 use super::Task;
 use super::draft::Draft;
 use super::slot::Slot;
-use hookgate_config::{OneSource, Reference, env_file};
-use hookgate_operations::terminal::format::text;
-use hookgate_repair::api::Endpoint;
 
 pub(super) struct Report<'a> {
     pub(super) task: &'a Task<'a>,

@@ -5,8 +5,9 @@ use std::io::{self, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
+use hookgate_operations::terminal::Failure;
+
 use super::super::files::cannot;
-use hookgate_operations::terminal::exit::Failure;
 
 /// The modes of new files.
 pub(super) const PRIVATE: u32 = 0o600;

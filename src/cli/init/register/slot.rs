@@ -5,15 +5,14 @@ use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
+use hookgate_config::{OneSource, Reference, env_file};
+use hookgate_operations::terminal::{Failure, Invocation};
 use hookgate_providers::MAX_SECRETS;
 
 use super::super::block::variable_for;
 use super::super::files::refuse_utf16;
 use super::draft::Draft;
 use super::rewrite::{self, PRIVATE, Rewrites};
-use hookgate_config::{OneSource, Reference, env_file};
-use hookgate_operations::terminal::Invocation;
-use hookgate_operations::terminal::exit::Failure;
 
 /// It is longer than a secret, so storing that needs no more room on the disk.
 const RESERVED: &str =

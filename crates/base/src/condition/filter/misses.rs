@@ -3,12 +3,11 @@
 use std::fmt;
 
 use hookgate_providers::Provider;
-use hookgate_providers::fields::{Cause, Reading, Value as Sent};
+use hookgate_providers::fields::{Cause, Field, Found, Reading, Value as Sent};
 use serde_json::json;
 
 use super::{Filter, Is, Pattern, Subject, Test};
 use crate::headers::{is_credential, is_sensitive};
-use hookgate_providers::fields::{Field, Found};
 
 /// The most characters that are shown of a value or an operand.
 const SHOWN: usize = 120;

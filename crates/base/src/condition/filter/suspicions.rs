@@ -1,10 +1,10 @@
 //! Finds the tests that are probably mistakes, before any event has come.
 
 use hookgate_providers::element;
+use hookgate_providers::fields::{Field, Value as Sent};
 
 use super::misses::{other_type, shown};
 use super::{Filter, Is, Test, Value};
-use hookgate_providers::fields::{Field, Value as Sent};
 
 impl Filter {
     /// A clause for each suspicious test, and whether `samples`, the JSON of typical events, confirm the mistake.

@@ -1,9 +1,9 @@
 //! Tests how conditions are validated and evaluated.
 
 use hookgate_providers::Headers;
+use hookgate_providers::fields::Fields;
 
 use super::*;
-use hookgate_providers::fields::Fields;
 
 fn conditions(json: serde_json::Value) -> Vec<Condition> {
     serde_json::from_value(json).expect("conditions")

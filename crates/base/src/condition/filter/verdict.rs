@@ -1,9 +1,8 @@
 //! Evaluates conditions with three results: true, false, and `None` if the request does not tell.
 
-use hookgate_providers::fields::{Reading, Value as Sent};
+use hookgate_providers::fields::{Field, Fields, Found, Reading, Value as Sent};
 
 use super::{Decimal, Filter, Is, Test, Value};
-use hookgate_providers::fields::{Field, Fields, Found};
 
 /// An event, and how its fields are judged.
 #[derive(Clone, Copy)]

@@ -1,5 +1,9 @@
 //! Completes all jobs of a batch in the handler's transaction.
 
+use hookgate_store::database::with_timeout;
+use hookgate_store::outage;
+use hookgate_store::sql::job_updates::{Applied, JobUpdate};
+use hookgate_store::sql::{ClaimTarget, LaneKey, handler_tx, lanes};
 use sqlx::{Postgres, Transaction};
 
 use super::{Member, Ran};
@@ -7,10 +11,6 @@ use crate::attempt::Attempt;
 use crate::attempt::store_result::NotStored;
 use crate::stall::Stage;
 use crate::{IDLE_AT_MOST, payload, savepoints};
-use hookgate_store::database::with_timeout;
-use hookgate_store::outage;
-use hookgate_store::sql::job_updates::{Applied, JobUpdate};
-use hookgate_store::sql::{ClaimTarget, LaneKey, handler_tx, lanes};
 
 impl Attempt<'_> {
     /// Returns what became of each member. If a claim was lost, nothing commits, and the other members get `None`.

@@ -4,11 +4,11 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
+use hookgate_base::locked;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::handler::Batch;
-use hookgate_base::lock::locked;
 
 /// A batch whose time is up stays open while jobs keep joining, at most this often for [`A_MOMENT`]. The first of many
 /// jobs that were claimed together would otherwise be a batch of its own.

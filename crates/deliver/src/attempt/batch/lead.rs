@@ -8,6 +8,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chrono::Utc;
+use hookgate_store::database::{single, with_timeout};
+use hookgate_store::job::Outcome;
+use hookgate_store::sql::job_updates::Applied;
+use hookgate_store::sql::jobs::Job;
+use hookgate_store::sql::{JobKey, jobs};
+use hookgate_telemetry::traces::SpanContext;
 
 use super::gathering::Forming;
 use super::{Member, Ran, Storing};
@@ -16,12 +22,6 @@ use crate::attempt::store_result::NotStored;
 use crate::attempt::{Attempt, AttemptResult};
 use crate::handler::{Batching, Call, Delivery, HandlerKind};
 use crate::stall::Stage;
-use hookgate_store::database::{single, with_timeout};
-use hookgate_store::job::Outcome;
-use hookgate_store::sql::job_updates::Applied;
-use hookgate_store::sql::jobs::Job;
-use hookgate_store::sql::{JobKey, jobs};
-use hookgate_telemetry::traces::SpanContext;
 
 /// A batch that took longer than this to fill asks the database whether its jobs may still run.
 const UNCHECKED: Duration = Duration::from_millis(50);

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use hookgate_store::sql::jobs::Job;
+use hookgate_telemetry::traces::{SpanContext, Tracer};
+
 use super::Ran;
 use crate::attempt::span::AttemptSpan;
 use crate::attempt::{Attempt, AttemptResult};
 use crate::handler::{Batching, Call, Delivery, Part};
-use hookgate_store::sql::jobs::Job;
-use hookgate_telemetry::traces::{SpanContext, Tracer};
 
 /// An attempt that has come as far as a batch, or has ended before.
 pub(super) struct Ready<'w> {

@@ -5,9 +5,10 @@
 
 use std::time::Duration;
 
-use crate::handler::Batch;
 use hookgate_store::job::{self, Policy};
 use hookgate_store::sql::jobs::Job;
+
+use crate::handler::Batch;
 
 /// Each failure divides the limits by this.
 const SHRINK: usize = 4;

@@ -7,6 +7,15 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use hookgate_base::unpack::Packed;
+use hookgate_store::database::{begin, single, with_timeout};
+use hookgate_store::job::{Death, Outcome, Transition};
+use hookgate_store::outage;
+use hookgate_store::sql::job_updates::{Applied, JobUpdate};
+use hookgate_store::sql::jobs::Job;
+use hookgate_store::sql::lanes::{self, Sequence};
+use hookgate_store::sql::{ClaimTarget, JobKey, LaneKey, deliveries, stretches};
+
 use super::lead::{for_all, may_split};
 use super::ready::{Ready, prepare};
 use super::regroup::limits_after;
@@ -18,14 +27,6 @@ use crate::handler::{Batch, Batching, Call, Part};
 use crate::own_claims::InUse;
 use crate::payload::{Reserved, SMALL, keep_first_key};
 use crate::unclaim::UnclaimReason;
-use hookgate_base::unpack::Packed;
-use hookgate_store::database::{begin, single, with_timeout};
-use hookgate_store::job::{Death, Outcome, Transition};
-use hookgate_store::outage;
-use hookgate_store::sql::job_updates::{Applied, JobUpdate};
-use hookgate_store::sql::jobs::Job;
-use hookgate_store::sql::lanes::{self, Sequence};
-use hookgate_store::sql::{ClaimTarget, JobKey, LaneKey, deliveries, stretches};
 
 /// The jobs of a stretch that have not ended, in order, and their parts.
 pub(super) struct Stretch<'w> {

@@ -1,5 +1,12 @@
 //! Stores the ends of several jobs of one lane together.
 
+use hookgate_base::sqlstate::ErrorClass;
+use hookgate_store::database::{begin, with_timeout};
+use hookgate_store::job::Transition;
+use hookgate_store::outage;
+use hookgate_store::sql::job_updates::{Applied, JobUpdate};
+use hookgate_store::sql::jobs::Job;
+use hookgate_store::sql::{ClaimTarget, JobKey, LaneKey, handler_tx, lanes, stretches};
 use sqlx::{Postgres, Transaction};
 
 use super::ready::Ready;
@@ -8,13 +15,6 @@ use crate::attempt::Attempt;
 use crate::attempt::store_result::{FIRST_PAUSE, LONGEST_PAUSE, NotStored, REFUSALS};
 use crate::stall::Stage;
 use crate::{IDLE_AT_MOST, savepoints};
-use hookgate_base::sqlstate::ErrorClass;
-use hookgate_store::database::{begin, with_timeout};
-use hookgate_store::job::Transition;
-use hookgate_store::outage;
-use hookgate_store::sql::job_updates::{Applied, JobUpdate};
-use hookgate_store::sql::jobs::Job;
-use hookgate_store::sql::{ClaimTarget, JobKey, LaneKey, handler_tx, lanes, stretches};
 
 type Lent = Transaction<'static, Postgres>;
 

@@ -1,11 +1,11 @@
 //! What a function that takes many events gets: the events, and a context that they share.
 
 use std::collections::HashMap;
-use std::fmt;
-use std::mem;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::{fmt, mem};
 
+use hookgate_store::sql::JobKey;
 use serde::Serialize;
 use sqlx::PgConnection;
 use uuid::Uuid;
@@ -13,7 +13,6 @@ use uuid::Uuid;
 use crate::handler::message_ids::MessageIds;
 use crate::handler::{Context, Delivery, Dependency, HandlerError, Publish};
 use crate::internal::*;
-use hookgate_store::sql::JobKey;
 
 /// One event of a batch, with its payload of type `E`.
 pub struct BatchEvent<E>(pub(super) Arc<Prepared<E>>);

@@ -3,15 +3,15 @@
 
 use std::sync::atomic::Ordering;
 
-use uuid::Uuid;
-
-use crate::handler::{Context, Delivery, Dependency, HandlerError, HandlerKind};
-use crate::internal::*;
-use hookgate_base::lock::locked;
+use hookgate_base::locked;
 use hookgate_store::breaker::names;
 use hookgate_store::database::single;
 use hookgate_store::job::Outcome;
 use hookgate_store::sql::{attempts, derived_keys as keys, holds};
+use uuid::Uuid;
+
+use crate::handler::{Context, Delivery, Dependency, HandlerError, HandlerKind};
+use crate::internal::*;
 
 /// The maximum length of a step's name, in bytes.
 const LONGEST_NAME: usize = 200;

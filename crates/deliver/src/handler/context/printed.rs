@@ -5,7 +5,7 @@ use std::fmt;
 use std::process::ExitStatus;
 use std::sync::Mutex;
 
-use hookgate_base::lock::locked;
+use hookgate_base::locked;
 use hookgate_store::sql::storable;
 
 /// How many bytes are kept. They are the last ones, because that is where a program says why it failed.

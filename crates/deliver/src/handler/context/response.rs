@@ -1,13 +1,13 @@
 //! The response that a handler gives to the sender of a webhook or command.
 
 use bytes::Bytes;
+use hookgate_base::answers::{Answer, LARGEST};
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, StatusCode};
 use serde::Serialize;
 
 use crate::handler::{Context, HandlerError};
 use crate::internal::*;
-use hookgate_base::answers::{Answer, LARGEST};
 
 impl Context {
     /// Sets the HTTP response for the sender, replacing any response set earlier. If this attempt succeeds, the

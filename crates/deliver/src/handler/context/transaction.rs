@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use hookgate_store::database::begin_with;
+use hookgate_store::outage;
+use hookgate_store::sql::{derived_keys as keys, handler_tx, once};
 use sqlx::postgres::{PgConnection, Postgres};
 
 use crate::handler::{Context, HandlerError, Journal};
 use crate::internal::*;
-use hookgate_store::database::begin_with;
-use hookgate_store::outage;
-use hookgate_store::sql::{derived_keys as keys, handler_tx, once};
 
 /// The fraction of an attempt's remaining time that may be spent waiting for a database connection. If the wait times
 /// out, the job is postponed without counting a failure.

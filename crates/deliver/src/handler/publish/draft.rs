@@ -1,13 +1,13 @@
 //! The rules for a message that a job publishes, whether a Rust handler or a pull worker runs that job.
 
+use hookgate_base::hops;
+use hookgate_config::OUTBOX;
+use hookgate_store::sql::outbox::Message;
 use uuid::Uuid;
 
 use crate::handler::message_ids::{MessageContent, MessageIds};
 use crate::handler::{Delivery, HandlerError, downstream_key};
 use crate::internal::*;
-use hookgate_base::hops;
-use hookgate_config::OUTBOX;
-use hookgate_store::sql::outbox::Message;
 
 /// The longest topic, in bytes.
 const LONGEST_TOPIC: usize = 200;

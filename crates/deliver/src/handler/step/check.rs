@@ -9,6 +9,9 @@ use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use hookgate_base::lookup_wait;
+use hookgate_store::sql::durable_steps::{StepRequest, StepState};
+use hookgate_store::sql::outbox::Message;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
@@ -20,9 +23,6 @@ use super::run::{next_key, read};
 use crate::handler::compensation::Undo;
 use crate::handler::{Context, Handler, HandlerError};
 use crate::internal::*;
-use hookgate_base::lookup_wait;
-use hookgate_store::sql::durable_steps::{StepRequest, StepState};
-use hookgate_store::sql::outbox::Message;
 
 /// When to ask again about a call whose attempt has not reached its deadline. A cancelled job may still be running.
 const RUNNING: Duration = Duration::from_secs(5);

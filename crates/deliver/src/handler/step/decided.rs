@@ -1,5 +1,7 @@
 //! Reads what a person has decided about a durable step whose call may or may not have taken effect.
 
+use hookgate_store::database::single;
+use hookgate_store::sql::decisions::{self, Decided};
 use serde::de::DeserializeOwned;
 use uuid::Uuid;
 
@@ -7,8 +9,6 @@ use crate::handler::from_delivery::from_json;
 use crate::handler::journal::Journal;
 use crate::handler::{Context, HandlerError};
 use crate::internal::*;
-use hookgate_store::database::single;
-use hookgate_store::sql::decisions::{self, Decided};
 
 /// What a person who looks at a call can do, as the end of the message that holds its job.
 pub const CHOICES: &str = "If it did, say so with `hookgate held confirm ID --result JSON --reason TEXT`. If \

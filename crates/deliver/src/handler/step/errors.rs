@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use hookgate_config::show_duration;
+use hookgate_store::sql::durable_steps::Begun;
 use uuid::Uuid;
 
 use super::decided::CHOICES;
 use crate::handler::HandlerError;
 use crate::internal::*;
-use hookgate_config::show_duration;
-use hookgate_store::sql::durable_steps::Begun;
 
 /// How long a job is postponed while another job runs the step that they share.
 const BUSY: Duration = Duration::from_secs(1);

@@ -2,6 +2,12 @@
 
 use std::time::Duration;
 
+use hookgate_base::lookup_wait;
+use hookgate_store::job::Outcome;
+use hookgate_store::sql::compensations::Undoing;
+use hookgate_store::sql::decisions::Decided;
+use hookgate_store::sql::derived_keys as keys;
+use hookgate_store::sql::durable_steps::{Left, StepRequest, StepState};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use uuid::Uuid;
@@ -13,12 +19,6 @@ use crate::handler::compensation::Undo;
 use crate::handler::from_delivery::from_json;
 use crate::handler::{Context, HandlerError};
 use crate::internal::*;
-use hookgate_base::lookup_wait;
-use hookgate_store::job::Outcome;
-use hookgate_store::sql::compensations::Undoing;
-use hookgate_store::sql::decisions::Decided;
-use hookgate_store::sql::derived_keys as keys;
-use hookgate_store::sql::durable_steps::{Left, StepRequest, StepState};
 
 /// The shortest and the longest pause, in seconds, of a job that waits for a compensation. The pause grows, because a
 /// compensation may wait days for approval.

@@ -6,17 +6,15 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use chrono::Utc;
-use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
-use http::{HeaderMap, HeaderValue, Method, StatusCode};
-use serde_json::Value;
-
 use hookgate_base::percent::form_encoded;
 use hookgate_base::retry_after::retry_after;
 use hookgate_config::{ClientAuth, Connection, ForwardSettings, Http2, OAuth2Settings};
-use hookgate_net::dialer::Dialer;
-use hookgate_net::failure::{BoxError, Failure, Refusal};
 use hookgate_net::http::echoed_secrets::{MaskedSecrets, in_header};
 use hookgate_net::http::endpoint::{Endpoint, Wording, quoted, short_body};
+use hookgate_net::{BoxError, Dialer, Failure, Refusal};
+use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
+use serde_json::Value;
 
 /// The time limit for a request with its answer.
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -8,14 +8,13 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
+use hookgate_base::locked;
+use hookgate_config::{ForwardSettings, OAuth2Settings};
+use hookgate_net::{BoxError, Dialer};
 use http::HeaderValue;
 use tokio::time::Instant;
 
 use grant::{Grant, Granted, NotGranted};
-use hookgate_base::lock::locked;
-use hookgate_config::{ForwardSettings, OAuth2Settings};
-use hookgate_net::dialer::Dialer;
-use hookgate_net::failure::BoxError;
 use schedule::Schedule;
 
 /// A job waits this long for the end of a pause between requests for a token. During a longer one, it fails.

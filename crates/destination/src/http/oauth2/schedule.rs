@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
+use hookgate_base::backoff::Backoff;
 use http::HeaderValue;
 use tokio::time::Instant;
-
-use hookgate_base::backoff::Backoff;
 
 /// The lifetime of a token that comes without one.
 const UNSTATED: Duration = Duration::from_secs(300);

@@ -6,6 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::Utc;
+use hookgate_base::batcher::{self, Awaited, Batcher, Batches};
+use hookgate_base::error::with_causes;
+use hookgate_config::kinds::kafka::TLS_SCHEME;
+use hookgate_config::{ForwardSettings, Login, show_duration};
+use hookgate_net::{Dialer, left};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
@@ -14,12 +19,6 @@ use super::connection::{Connection, Lost};
 use super::login::log_in;
 use super::protocol::{Address, Produce, Record, Request, Verdict};
 use crate::kept::until_moved;
-use hookgate_base::batcher::{self, Awaited, Batcher, Batches};
-use hookgate_base::error::with_causes;
-use hookgate_config::kinds::kafka::TLS_SCHEME;
-use hookgate_config::{ForwardSettings, Login, show_duration};
-use hookgate_net::dialer::Dialer;
-use hookgate_net::failure::left;
 
 /// Records are combined up to this size for one partition, which is half of Kafka's default limit.
 const LARGEST_BATCH: usize = 512 << 10;

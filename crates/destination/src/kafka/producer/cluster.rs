@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use hookgate_base::locked;
+use hookgate_config::ForwardSettings;
+use hookgate_config::kinds::kafka::PORT;
+use hookgate_net::Dialer;
 use rand::seq::SliceRandom as _;
 use tokio::time::{Instant, timeout};
 
 use super::broker::Broker;
 use super::connection::Lost;
 use super::protocol::{Address, Metadata, Topic, code};
-use hookgate_base::lock::locked;
-use hookgate_config::ForwardSettings;
-use hookgate_config::kinds::kafka::PORT;
-use hookgate_net::dialer::Dialer;
 
 /// How long a broker may take to answer before the next one is asked too.
 const PATIENCE: Duration = Duration::from_millis(250);

@@ -4,12 +4,12 @@ use std::io;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use hookgate_base::error::with_causes;
+use hookgate_net::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::Instant;
 
 use super::protocol::{self, ApiVersions, Request, Versions};
-use hookgate_base::error::with_causes;
-use hookgate_net::dialer::Stream;
 
 /// A response is about one topic, or a few batches. The first bytes of other protocols read as greater lengths.
 const LONGEST_RESPONSE: u32 = 32 << 20;

@@ -1,11 +1,11 @@
 //! Logs in to a broker with SASL. <https://kafka.apache.org/protocol#sasl_handshake>
 
+use hookgate_base::scram::{Binding, Hash, Scram};
+use hookgate_config::Sasl;
 use tokio::time::Instant;
 
 use super::connection::{Connection, Lost};
 use super::protocol::{SaslAuthenticate, SaslHandshake, code};
-use hookgate_base::scram::{Binding, Hash, Scram};
-use hookgate_config::Sasl;
 
 /// The part of a login's lifetime for which its connection is used.
 const PART: f64 = 0.8;

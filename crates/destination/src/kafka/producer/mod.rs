@@ -11,6 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use hookgate_config::ForwardSettings;
+use hookgate_config::kinds::kafka as settings;
+use hookgate_net::{BoxError, Dialer, Failure, left};
 use rand::seq::IndexedRandom as _;
 use tokio::time::{Instant, timeout_at};
 
@@ -19,10 +22,6 @@ use crate::{Accepted, Destination, Message};
 use broker::{Parcel, Receipt};
 use cluster::Cluster;
 use connection::Lost;
-use hookgate_config::ForwardSettings;
-use hookgate_config::kinds::kafka as settings;
-use hookgate_net::dialer::Dialer;
-use hookgate_net::failure::{BoxError, Failure, left};
 use protocol::{Address, DescribeLimit, Record, Topic, Verdict, code, partition_of};
 
 /// The pauses before an attempt looks for a leader again, in milliseconds. After the last, the job's retries take over.

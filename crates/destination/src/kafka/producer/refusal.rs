@@ -1,8 +1,9 @@
 //! Turns a broker's errors into failures that say what to do. <https://kafka.apache.org/protocol#protocol_error_codes>
 
-use super::protocol::{Verdict, code};
 use hookgate_config::Permanent;
-use hookgate_net::failure::Failure;
+use hookgate_net::Failure;
+
+use super::protocol::{Verdict, code};
 
 /// Whether another broker, or the same one a moment later, is likely to take the record. A topic that is being created
 /// is unknown for a moment, too.

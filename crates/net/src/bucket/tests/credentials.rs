@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use axum::routing::{get, post, put};
 use axum::{Json, Router};
 use chrono::{TimeDelta, Utc};
+use hookgate_testkit::s3::S3;
 use http::{HeaderMap, StatusCode};
 use serde_json::{Value, json};
 
 use super::{Bucket, assert_fault, open_with, serve};
-use hookgate_testkit::s3::S3;
 
 /// `AWS_EC2_METADATA_DISABLED` keeps a broken chain from falling through to the real address.
 pub(super) fn open(s3: &S3, env: &[(&str, &str)]) -> Bucket {

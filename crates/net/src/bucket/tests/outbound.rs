@@ -2,11 +2,11 @@
 
 use axum::Router;
 use axum::routing::post;
+use hookgate_testkit::s3::S3;
+use hookgate_testkit::tunnel::Tunnel;
 
 use super::credentials::signer;
 use super::{assert_fault, keeps_objects, open, open_with, section, secured, serve};
-use hookgate_testkit::s3::S3;
-use hookgate_testkit::tunnel::Tunnel;
 
 #[tokio::test]
 async fn a_store_is_reached_through_the_proxy_and_trusted_by_the_shared_authority() {

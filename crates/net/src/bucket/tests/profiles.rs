@@ -6,12 +6,12 @@ use axum::extract::{Query, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use futures_util::future::try_join_all;
+use hookgate_testkit::s3::S3;
 use http::{HeaderMap, StatusCode};
 use serde_json::{Value, json};
 
 use super::credentials::{open, signer};
 use super::{BTreeMap, Bucket, assert_fault, serve};
-use hookgate_testkit::s3::S3;
 
 const ROLE: &str = "arn:aws:iam::111122223333:role";
 

@@ -12,17 +12,16 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use hmac::{Hmac, KeyInit, Mac};
+use hookgate_config::TokenHash;
 use http::{HeaderMap, HeaderValue, header};
 use secrecy::ExposeSecret;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
 use super::COOKIE;
-use crate::api::auth::{Caller, OperatorToken, Role};
-use crate::api::error::ApiError;
 use crate::api::settings::Settings;
+use crate::api::{ApiError, Caller, OperatorToken, Role};
 use crate::sql::logouts::Login;
-use hookgate_config::TokenHash;
 
 /// The most cookies of our name that are checked in one request. A browser has one for each path and domain.
 const MOST: usize = 16;

@@ -5,12 +5,12 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use chrono::Utc;
+use hookgate_base::locked;
+use hookgate_store::database::{query, with_timeout};
 use sqlx::PgPool;
 
 use crate::api::Operator;
 use crate::sql::logouts::{self, Login};
-use hookgate_base::lock::locked;
-use hookgate_store::database::{query, with_timeout};
 
 /// How long a request waits for the database.
 const WAIT: Duration = Duration::from_secs(5);

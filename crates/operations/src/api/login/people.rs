@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use hookgate_config as config;
 use http::request::Parts;
 
 use super::oidc::Oidc;
 use super::proxy::TrustedProxy;
-use crate::api::auth::{Caller, Role};
-use crate::api::error::ApiError;
-use hookgate_config as config;
+use crate::api::{ApiError, Caller, Role};
 
 /// The most characters of a person's name.
 const LONGEST_NAME: usize = 255;

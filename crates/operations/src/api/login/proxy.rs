@@ -6,13 +6,13 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::extract::ConnectInfo;
+use hookgate_config::ProxySettings;
 use http::request::Parts;
 use http::{HeaderMap, Method, header};
 
 use super::people::{Person, SignIn};
+use crate::api::ApiError;
 use crate::api::auth::{self, Caller};
-use crate::api::error::ApiError;
-use hookgate_config::ProxySettings;
 
 #[derive(Debug)]
 pub(super) struct TrustedProxy {

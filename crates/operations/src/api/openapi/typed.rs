@@ -8,9 +8,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::Description;
-use crate::api::auth::Caller;
-use crate::api::error::ApiError;
-use crate::api::parameters::Parameters;
+use crate::api::{ApiError, Caller, Parameters};
 
 /// An argument type of a route handler. The type documents which part of the request it reads.
 pub(crate) trait Reads {

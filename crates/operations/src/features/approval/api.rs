@@ -1,5 +1,7 @@
 //! The requests and responses of `/held`.
 
+use hookgate_base::states::states;
+use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -8,8 +10,6 @@ use sqlx::FromRow;
 use uuid::Uuid;
 
 use crate::api::RequestBody;
-use hookgate_base::states::states;
-use hookgate_store::sql::search::Stamp;
 
 states! {
     /// What was decided about a held job. `waiting` means that there is no decision yet.

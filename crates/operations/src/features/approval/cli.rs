@@ -1,5 +1,6 @@
 //! `held`: lists the jobs that wait for approval, and approves, confirms or rejects them.
 
+use hookgate_config::Name;
 use serde_json::json;
 use serde_json::value::RawValue;
 
@@ -7,7 +8,6 @@ use super::api::{DecisionMade, DecisionRequest, HeldJob, HeldRequest, HeldState}
 use crate::features::deliveries::api::Delivery;
 use crate::terminal::format::{query, text};
 use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, Run, Screen, Table};
-use hookgate_config::Name;
 
 /// See what waits for a person, and approve, confirm or reject it
 #[derive(Debug, clap::Parser)]

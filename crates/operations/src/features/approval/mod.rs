@@ -10,10 +10,6 @@ mod proxied;
 mod routes;
 pub(crate) mod sql;
 
-use serde_json::json;
-use sqlx::{PgConnection, PgPool};
-
-use super::{Command, Feature};
 use hookgate_base::answers::Answer;
 use hookgate_base::sealing::DataKeys;
 use hookgate_store::database::{begin, single};
@@ -21,6 +17,10 @@ use hookgate_store::sql::audit::audit;
 use hookgate_store::sql::cancel::{self, CancelNote};
 use hookgate_store::sql::holds::{self as store, Hold};
 use hookgate_store::sql::{answers, compensations, decisions};
+use serde_json::json;
+use sqlx::{PgConnection, PgPool};
+
+use super::{Command, Feature};
 
 pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Command>()] };
 

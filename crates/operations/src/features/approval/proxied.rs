@@ -8,19 +8,19 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::response::IntoResponse;
 use chrono::{DateTime, TimeDelta, Utc};
-use hookgate_idempotency::contract::Kept;
-use serde_json::json;
-use sqlx::{PgConnection, PgPool};
-
-use super::{CONFIRMED, Decision, GATEWAY, HeldError, MAX_EXPIRED_PER_CHECK, TOO_LATE};
 use hookgate_base::answers::Answer;
 use hookgate_base::sealing::DataKeys;
+use hookgate_idempotency::contract::Kept;
 use hookgate_proxy::keys::stored;
 use hookgate_proxy::sql::proxy_holds::{self as store, Hold};
 use hookgate_proxy::sql::proxy_keys;
 use hookgate_store::database::{begin, single};
 use hookgate_store::sql::audit::audit;
 use hookgate_store::sql::configuration;
+use serde_json::json;
+use sqlx::{PgConnection, PgPool};
+
+use super::{CONFIRMED, Decision, GATEWAY, HeldError, MAX_EXPIRED_PER_CHECK, TOO_LATE};
 
 /// Why a request is uncertain whose attempt never ended.
 const CUT_OFF: &str = "its gateway stopped, or lost the database, before it stored the response";

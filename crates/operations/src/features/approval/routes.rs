@@ -1,18 +1,18 @@
 //! `/held`: jobs that wait for a person to approve or reject them.
 
+use hookgate_deliver::handler::pull;
+use hookgate_proxy::sql::proxy_holds;
+use hookgate_store::database::single;
 use serde_json::{Value, json};
 
 use super::api::{DecisionMade, DecisionRequest, HeldJob, HeldState};
 use super::sql::{self, Search};
 use super::{CONFIRMED, Decision, HeldError, proxied};
-use crate::api::Json;
 use crate::api::confirmation::reason;
-use crate::api::parameters::{CURSOR, HANDLER, LIMIT, Parameter, Parameters, SOURCE, TENANT};
-use crate::api::path::{ActionPath, Number, Segment};
-use crate::api::{ApiError, Body, Caller, JsonResult, OperatorState, Page, Role, Routes, cursor};
-use hookgate_deliver::handler::pull;
-use hookgate_proxy::sql::proxy_holds;
-use hookgate_store::database::single;
+use crate::api::{
+    ActionPath, ApiError, Body, CURSOR, Caller, HANDLER, Json, JsonResult, LIMIT, Number, OperatorState, Page,
+    Parameter, Parameters, Role, Routes, SOURCE, Segment, TENANT, cursor,
+};
 
 #[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {

@@ -2,17 +2,16 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use hookgate_base::sealing::DataKeys;
+use hookgate_proxy::keys::stored::{self, Shown};
+use hookgate_proxy::sql::proxy_holds::WAITS;
+use hookgate_store::sql::scope::selects_by_name;
+use hookgate_store::sql::search::Stamp;
+use hookgate_store::sql::{data_keys, sql};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::api::{HeldJob, HeldRequest};
-use hookgate_base::sealing::DataKeys;
-use hookgate_proxy::keys::stored::{self, Shown};
-use hookgate_proxy::sql::proxy_holds::WAITS;
-use hookgate_store::sql::data_keys;
-use hookgate_store::sql::scope::selects_by_name;
-use hookgate_store::sql::search::Stamp;
-use hookgate_store::sql::statement::sql;
 
 /// Selects the holds with ids less than `below` that are in `state`, or the hold `id` in any state.
 #[derive(Debug, Clone, Copy)]

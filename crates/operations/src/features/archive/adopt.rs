@@ -6,6 +6,11 @@
 use std::time::Duration;
 
 use futures_util::TryStreamExt as _;
+use hookgate_base::sealing::DataKey;
+use hookgate_store::database::{begin, query, single};
+use hookgate_store::sql::audit::audit;
+use hookgate_store::sql::partitions::{CLASSES, stamped_at};
+use hookgate_store::sql::restored::{self, rows};
 use serde_json::json;
 use sqlx::PgConnection;
 use tokio::time::{Instant, timeout};
@@ -16,11 +21,6 @@ use super::{is_of_one_object, sql};
 use crate::api::{ApiError, Operator};
 use crate::archive::{Archive, ArchiveError, MANIFEST_SUFFIX, Manifest, OBJECT_SUFFIX, Object, catalog, computed};
 use crate::sql::failing_steps::{self, OF_OTHERS, UNADOPTED};
-use hookgate_base::sealing::DataKey;
-use hookgate_store::database::{begin, query, single};
-use hookgate_store::sql::audit::audit;
-use hookgate_store::sql::partitions::{CLASSES, stamped_at};
-use hookgate_store::sql::restored::{self, rows};
 
 /// How long one request goes on to further manifests, and when it is given up.
 const PAGE: Duration = Duration::from_secs(5);

@@ -5,6 +5,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use chrono::{Datelike as _, NaiveDate};
+use hookgate_store::sql::search::Stamp;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 use sqlx::FromRow;
@@ -12,7 +13,6 @@ use uuid::Uuid;
 
 use crate::api::RequestBody;
 use crate::features::bulk::BulkState;
-use hookgate_store::sql::search::Stamp;
 
 /// A day in UTC that delivery ids can have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, sqlx::Type)]

@@ -4,6 +4,8 @@ use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
 use chrono::Days;
+use hookgate_base::counted;
+use hookgate_config::{parse_duration, show_duration};
 use serde_json::json;
 use uuid::Uuid;
 
@@ -13,8 +15,6 @@ use super::api::{
 use crate::features::bulk::{self, BulkOperation, BulkState};
 use crate::terminal::format::{query, text, time};
 use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, Run, Screen, Table};
-use hookgate_base::text::counted;
-use hookgate_config::{parse_duration, show_duration};
 
 /// See the days in the archive, and restore them
 #[derive(Debug, clap::Parser)]

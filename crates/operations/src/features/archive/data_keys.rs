@@ -2,11 +2,11 @@
 //!
 //! An object names its keys by number. In a database that has adopted the object, they may have other numbers.
 
+use hookgate_base::sealing::{Cipher, DataKeys, SealedRequest, Unopened, missing_key};
+use hookgate_store::sql::data_keys;
 use sqlx::PgConnection;
 
 use crate::archive::Record;
-use hookgate_base::sealing::{Cipher, DataKeys, SealedRequest, Unopened, missing_key};
-use hookgate_store::sql::data_keys;
 
 /// Returns this database's number and the cipher of the key that passes the test `opens`. The key with the number
 /// `named` is tried first. Returns `None` if the key is gone, and an error if this gateway lacks its sealing key.

@@ -7,6 +7,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use hookgate_base::sealing::DataKeys;
+use hookgate_config::OUTBOX;
+use hookgate_store::database::{begin, query, single};
+use hookgate_store::lookout::{Lookout, Sign};
+use hookgate_store::sql::audit::audit;
+use hookgate_store::sql::expired::{Attachment, Day};
+use hookgate_store::sql::{erasures, partitions, restored};
 use serde_json::json;
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
@@ -19,13 +26,6 @@ use crate::api::ApiError;
 use crate::archive::{Archive, ArchiveError, Object};
 use crate::features::bulk::{self, BulkOperation, BulkState, Started};
 use crate::features::numbered;
-use hookgate_base::sealing::DataKeys;
-use hookgate_config::OUTBOX;
-use hookgate_store::database::{begin, query, single};
-use hookgate_store::lookout::{Lookout, Sign};
-use hookgate_store::sql::audit::audit;
-use hookgate_store::sql::expired::{Attachment, Day};
-use hookgate_store::sql::{erasures, partitions, restored};
 
 /// The pause between two objects.
 const TICK: Duration = Duration::from_millis(50);

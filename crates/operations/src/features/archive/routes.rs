@@ -5,6 +5,8 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use chrono::NaiveDate;
+use hookgate_config::parse_duration;
+use hookgate_store::sql::partitions::stamped_at;
 use uuid::Uuid;
 
 use super::api::{
@@ -12,16 +14,14 @@ use super::api::{
 };
 use super::sql::{self, Listing, Selection};
 use super::{adopt, lookup, restore};
-use crate::api::Json;
 use crate::api::confirmation::reason;
-use crate::api::parameters::{AFTER, BEFORE, CURSOR, LIMIT, Parameter, Parameters, SOURCE};
-use crate::api::path::{Number, Path};
-use crate::api::{ApiError, Body, Caller, JsonResult, Operator, OperatorState, Page, Role, Routes, cursor};
+use crate::api::{
+    AFTER, ApiError, BEFORE, Body, CURSOR, Caller, Json, JsonResult, LIMIT, Number, Operator, OperatorState, Page,
+    Parameter, Parameters, Path, Role, Routes, SOURCE, cursor,
+};
 use crate::archive::Archive;
 use crate::features::bulk::Started;
 use crate::features::numbered::{self, Numbered};
-use hookgate_config::parse_duration;
-use hookgate_store::sql::partitions::stamped_at;
 
 #[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {

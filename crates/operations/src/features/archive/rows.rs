@@ -5,16 +5,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use hookgate_base::sealing::{DataKeys, missing_key, renumbered_text};
+use hookgate_store::database::{begin, single};
+use hookgate_store::hashes::{NO_KEY, lane, receipt_key};
+use hookgate_store::sql::restored::rows::{self as store, JsonRows};
 use serde_json::{Value, json};
 use sqlx::{PgConnection, PgPool};
 
 use super::data_keys::{cipher_of, find};
 use crate::archive::record::Request;
 use crate::archive::{ArchiveError, Record, computed};
-use hookgate_base::sealing::{DataKeys, missing_key, renumbered_text};
-use hookgate_store::database::{begin, single};
-use hookgate_store::hashes::{NO_KEY, lane, receipt_key};
-use hookgate_store::sql::restored::rows::{self as store, JsonRows};
 
 /// One statement inserts at most this many deliveries, and takes no more once it has this many bytes.
 const DELIVERIES: usize = 500;

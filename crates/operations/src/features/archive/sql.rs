@@ -3,6 +3,12 @@
 use std::collections::BTreeSet;
 
 use chrono::NaiveDate;
+use hookgate_base::sealing::DataKey;
+use hookgate_store::sql::expired::Day;
+use hookgate_store::sql::partitions::{CLASSES, stamped_at};
+use hookgate_store::sql::restored::KEEPS;
+use hookgate_store::sql::scope::may_be_held;
+use hookgate_store::sql::sql;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
@@ -10,12 +16,6 @@ use super::api::{ArchivedDay, Date, Restore, RestorePlan};
 use crate::api::ApiError;
 use crate::archive::{Object, catalog};
 use crate::features::numbered::Numbered;
-use hookgate_base::sealing::DataKey;
-use hookgate_store::sql::expired::Day;
-use hookgate_store::sql::partitions::{CLASSES, stamped_at};
-use hookgate_store::sql::restored::KEEPS;
-use hookgate_store::sql::scope::may_be_held;
-use hookgate_store::sql::statement::sql;
 
 const COLUMNS: &str = r#"id, state, asked_at, asked_by, reason, source, first_day as "from", last_day as "to", expected,
     restored, present, unreadable, problems, case when state = 'running' then waits_for end as waits_for, ended_at,

@@ -1,11 +1,10 @@
 //! The type that `/audit` sends.
 
+use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sqlx::FromRow;
-
-use hookgate_store::sql::search::Stamp;
 
 /// An audit log entry, which records one change made by an operator.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, FromRow, JsonSchema)]

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use hookgate_config::parse_duration;
 use serde_json::{Value, json};
 
 use super::api::AuditEntry;
 use crate::terminal::format::{ago, at_least_one, query, text, time};
 use crate::terminal::{ApiResponse, Columns, Context, Exit, Failure, Run, Table};
-use hookgate_config::parse_duration;
 
 /// See what operators changed
 #[derive(Debug, clap::Parser)]

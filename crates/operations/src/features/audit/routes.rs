@@ -1,11 +1,10 @@
 //! `/audit`: lists the changes that operators made.
 
+use hookgate_store::sql::search::like;
+
 use super::api::AuditEntry;
 use super::sql::{self, Filter};
-use crate::api::Json;
-use crate::api::parameters::{CURSOR, LIMIT, Parameter, Parameters};
-use crate::api::{JsonResult, OperatorState, Page, Routes, cursor};
-use hookgate_store::sql::search::like;
+use crate::api::{CURSOR, Json, JsonResult, LIMIT, OperatorState, Page, Parameter, Parameters, Routes, cursor};
 
 pub(super) fn table(routes: Routes) -> Routes {
     routes.get("/audit", "Lists what operators changed, newest first", SEARCH, list)

@@ -1,10 +1,10 @@
 //! Searches the audit trail, which records who changed what, and when.
 
 use chrono::{DateTime, Utc};
+use hookgate_store::sql::sql;
 use sqlx::PgConnection;
 
 use super::api::AuditEntry;
-use hookgate_store::sql::statement::sql;
 
 /// Selects audit entries. `None` matches any value. The string fields are LIKE patterns.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use hookgate_base::states::states;
+use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::FromRow;
 
 use crate::api::RequestBody;
-use hookgate_base::states::states;
-use hookgate_store::sql::search::Stamp;
 
 states! {
     /// The state of a circuit breaker.

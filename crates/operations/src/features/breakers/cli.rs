@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use hookgate_config::{parse_duration, show_duration};
+
 use super::api::{Breaker, BreakerChange, BreakerRequest, BreakerState};
 use crate::terminal::format::text;
 use crate::terminal::{ApiResponse, Columns, Context, Exit, Failure, Run, Screen, Table, print_list};
-use hookgate_config::{parse_duration, show_duration};
 
 /// See which destinations failed, and open or close their circuit breakers
 #[derive(Debug, clap::Parser)]

@@ -10,11 +10,6 @@ mod sql;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use serde_json::json;
-use sqlx::{PgConnection, PgPool};
-
-use super::{Command, Feature};
-use api::{BreakerChange, BreakerState};
 use hookgate_config::show_duration;
 use hookgate_store::breaker::State;
 use hookgate_store::breaker::names::{BreakerTarget, at_host};
@@ -22,6 +17,11 @@ use hookgate_store::database::begin;
 use hookgate_store::sql::audit::audit;
 use hookgate_store::sql::breakers;
 use hookgate_store::sql::search::Stamp;
+use serde_json::json;
+use sqlx::{PgConnection, PgPool};
+
+use super::{Command, Feature};
+use api::{BreakerChange, BreakerState};
 
 pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Command>()] };
 

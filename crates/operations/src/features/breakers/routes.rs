@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use super::Selection;
-use super::api::{Breaker, BreakerChange, BreakerRequest, BreakerState};
-use super::sql;
-use crate::api::Json;
-use crate::api::settings::Settings;
-use crate::api::{ApiError, Body, Caller, JsonResult, OperatorState, Page, Role, Routes};
 use hookgate_config::parse_duration;
 use hookgate_store::breaker::names::{self, BreakerTarget};
+
+use super::api::{Breaker, BreakerChange, BreakerRequest, BreakerState};
+use super::{Selection, sql};
+use crate::api::settings::Settings;
+use crate::api::{ApiError, Body, Caller, Json, JsonResult, OperatorState, Page, Role, Routes};
 
 #[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {
@@ -83,7 +82,7 @@ fn length(text: Option<&str>) -> Result<Duration, ApiError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::body::RequestBody;
+    use crate::api::RequestBody;
 
     #[test]
     fn a_breaker_is_opened_for_a_while_and_by_a_name() {

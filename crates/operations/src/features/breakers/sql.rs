@@ -1,9 +1,9 @@
 //! Lists circuit breakers for the operator API.
 
+use hookgate_store::sql::sql;
 use sqlx::PgConnection;
 
 use super::api::Breaker;
-use hookgate_store::sql::statement::sql;
 /// Lists up to 1,000 breakers, sorted by name, with closed breakers last.
 pub(crate) async fn all(conn: &mut PgConnection) -> sqlx::Result<Vec<Breaker>> {
     let query = "\

@@ -1,10 +1,10 @@
 //! The statements that change a bulk operation's row.
 
+use hookgate_store::sql::sql;
 use sqlx::{AssertSqlSafe, PgConnection};
 use uuid::Uuid;
 
 use super::{BulkOperation, BulkState};
-use hookgate_store::sql::statement::sql;
 
 /// Moves an operation's cursor from `from` to `to`. If `to` is `None`, the operation is done. Returns `false` if it is
 /// no longer running, or another gateway moved the cursor.

@@ -1,5 +1,6 @@
 //! The requests and responses of `/replays`.
 
+use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -11,7 +12,6 @@ use crate::features::bulk::BulkState;
 use crate::features::filter::DeliveryFilter;
 use crate::features::replay::PartState;
 use crate::features::replay::api::Only;
-use hookgate_store::sql::search::Stamp;
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use chrono::{DateTime, DurationRound, SecondsFormat, TimeDelta, Utc};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
+use hookgate_base::counted;
 
 use super::api::{BulkReplay, BulkReplayRequest, ReplayPlan};
 use crate::api::confirmation::UNCONFIRMED;
@@ -15,7 +16,6 @@ use crate::features::filter::{DeliveryFilter, FilterArgs};
 use crate::features::replay::api::{Only, ReplayRequest};
 use crate::terminal::format::{query, text};
 use crate::terminal::{Client, Columns, Context, Exit, Failure, Run, Screen, Table, archived_days};
-use hookgate_base::text::counted;
 
 /// See bulk replays, and pause, resume or cancel one
 #[derive(Debug, clap::Parser)]

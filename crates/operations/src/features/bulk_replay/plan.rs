@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
+use hookgate_store::sql::ordering_keys::without_jit;
+use hookgate_store::sql::search::scan::Range;
 use sqlx::PgConnection;
 
 use super::api::{ReplayPart, ReplayPlan};
@@ -10,8 +12,6 @@ use super::{ReplaySelection, sql};
 use crate::features::bulk::EXAMINED;
 use crate::features::filter::COUNTING;
 use crate::features::replay::PartState;
-use hookgate_store::sql::ordering_keys::without_jit;
-use hookgate_store::sql::search::scan::Range;
 
 /// Counts the deliveries that a bulk replay would cover. Returns `None` if counting times out.
 pub(super) async fn plan(

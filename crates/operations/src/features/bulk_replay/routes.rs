@@ -9,12 +9,11 @@ use super::ReplaySelection;
 use super::api::{BulkReplay, BulkReplayRequest, ReplayPlan};
 use super::plan::plan;
 use super::sql::{self, NewBulkReplay};
-use crate::api::Json;
 use crate::api::confirmation::{UNCONFIRMED, is_confirmed, reason};
 use crate::api::openapi::{Description, Reads};
-use crate::api::parameters::{CURSOR, LIMIT};
-use crate::api::path::{ActionPath, Number, Segment};
-use crate::api::{ApiError, Body, Caller, JsonResult, OperatorState, Role, Routes};
+use crate::api::{
+    ActionPath, ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, Number, OperatorState, Role, Routes, Segment,
+};
 use crate::features::bulk::{self, Control, Started};
 use crate::features::deliveries::api::DeliveryState;
 use crate::features::filter::{DeliveryFilter, end_of_arrived, read_keys, stored_key};
@@ -183,7 +182,7 @@ async fn control(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::body::RequestBody;
+    use crate::api::RequestBody;
 
     #[test]
     fn large_and_forced_replays_want_their_count() {

@@ -1,6 +1,16 @@
 //! Queries for the table `bulk_replays`, which stores each bulk replay and its progress, and the search for the
 //! deliveries that a bulk replay selects.
 
+use hookgate_store::sql::attempts::SKIPPED;
+use hookgate_store::sql::dead::is_uncertain;
+use hookgate_store::sql::ordering_keys::has_key;
+use hookgate_store::sql::replays::orphaned_call;
+use hookgate_store::sql::restored::{UNGUARDED, all_dead};
+use hookgate_store::sql::scope::selects;
+use hookgate_store::sql::search::lookup::{self, Clue, Lead};
+use hookgate_store::sql::search::scan::{Order, Range, Window, takes};
+use hookgate_store::sql::search::{Stamp, like_stored, state};
+use hookgate_store::sql::{Statement, sql};
 use serde_json::Value;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
@@ -10,17 +20,6 @@ use crate::api::ApiError;
 use crate::features::numbered::Numbered;
 use crate::features::replay::PartState;
 use crate::features::replay::api::Replayed;
-use hookgate_store::sql::attempts::SKIPPED;
-use hookgate_store::sql::dead::is_uncertain;
-use hookgate_store::sql::ordering_keys::has_key;
-use hookgate_store::sql::replays::orphaned_call;
-use hookgate_store::sql::restored::{UNGUARDED, all_dead};
-use hookgate_store::sql::scope::selects;
-use hookgate_store::sql::search::Stamp;
-use hookgate_store::sql::search::lookup::{self, Clue, Lead};
-use hookgate_store::sql::search::scan::{Order, Range, Window, takes};
-use hookgate_store::sql::search::{like_stored, state};
-use hookgate_store::sql::statement::{Statement, sql};
 
 const COLUMNS: &str =
     "id, state, asked_at, asked_by, reason, request, rate, expected, replayed, queued, redriven, hastened,

@@ -1,12 +1,12 @@
 //! The requests and responses of `/configuration`.
 
+use hookgate_store::sql::processes::ProcessRow;
+use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::api::RequestBody;
 use crate::in_force::announcement::Announcement;
-use hookgate_store::sql::processes::ProcessRow;
-use hookgate_store::sql::search::Stamp;
 
 /// The configuration in force.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use hookgate_config::{show_duration, show_size};
+
 use super::api::{Configuration, ConfirmRequest, TakeOverRequest, TakenOver};
 use crate::in_force::announcement::Announcement;
 use crate::terminal::format::text;
 use crate::terminal::{Context, Exit, Failure, Run, Screen, Table};
-use hookgate_config::{show_duration, show_size};
 
 /// See which configuration is in force, and confirm a shorter retention
 #[derive(Debug, clap::Parser)]

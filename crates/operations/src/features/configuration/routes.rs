@@ -1,15 +1,14 @@
 //! `/configuration`: shows which configuration is in force, and confirms a shorter retention.
 
-use super::api::{Configuration, ConfirmRequest, KeptLimits, TakeOverRequest, TakenOver};
-use crate::api::Json;
-use crate::api::{ApiError, Body, Caller, JsonResult, OperatorState, Role, Routes};
-use crate::in_force::announcement::{self, Announcement};
-use crate::in_force::report::{self, Notice};
 use hookgate_receive::ownership::NotTaken;
 use hookgate_store::database::begin;
 use hookgate_store::sql::audit::audit;
-use hookgate_store::sql::configuration as store;
-use hookgate_store::sql::processes;
+use hookgate_store::sql::{configuration as store, processes};
+
+use super::api::{Configuration, ConfirmRequest, KeptLimits, TakeOverRequest, TakenOver};
+use crate::api::{ApiError, Body, Caller, Json, JsonResult, OperatorState, Role, Routes};
+use crate::in_force::announcement::{self, Announcement};
+use crate::in_force::report::{self, Notice};
 
 #[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {

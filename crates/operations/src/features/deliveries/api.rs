@@ -1,13 +1,13 @@
 //! The types that the routes of deliveries send.
 
+use hookgate_base::states::states;
+use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::FromRow;
 use uuid::Uuid;
 
 use crate::api::masking::HeaderLine;
-use hookgate_base::states::states;
-use hookgate_store::sql::search::Stamp;
 
 states! {
     enum DeliveryState {

@@ -3,6 +3,7 @@
 use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use hookgate_base::unpack::{Packed, aside};
 use hookgate_providers::{Coding, MAX_DECODED, Provider, Request, document, element, find};
 use http::{HeaderValue, StatusCode, header};
 use serde_json::json;
@@ -11,7 +12,6 @@ use uuid::Uuid;
 
 use super::api::Body;
 use crate::api::openapi::{Answers, Description};
-use hookgate_base::unpack::{Packed, aside};
 
 /// How many bytes of a body the preview shows.
 const PREVIEW: usize = 64 * 1024;

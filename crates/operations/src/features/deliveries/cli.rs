@@ -4,17 +4,18 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use hookgate_config::parse_duration;
+use hookgate_store::sql::search::Stamp;
 use serde_json::json;
 
 use super::api::{Attempt, Delivery, DeliveryState, DeliverySummary, Job, JobState, LaneStop, Moment, Occurrence};
 use super::export::{self, Export};
 use super::sent;
 use crate::features::sources::api::secret_name;
-use crate::terminal::client::refuse_unknown_source;
 use crate::terminal::format::{ago, at_least_one, query, text, time};
-use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, Id, Run, Screen, Table, archived_days};
-use hookgate_config::parse_duration;
-use hookgate_store::sql::search::Stamp;
+use crate::terminal::{
+    ApiResponse, Client, Columns, Context, Exit, Failure, Id, Run, Screen, Table, archived_days, refuse_unknown_source,
+};
 
 /// The time limit for a search that reads bodies, unless `--all` is given.
 const TIME_LIMIT: Duration = Duration::from_secs(10);

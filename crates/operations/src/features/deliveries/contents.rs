@@ -4,19 +4,18 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use hookgate_base::headers;
+use hookgate_config::OUTBOX;
 use hookgate_providers::{Provider, Request, document, element, elements, find};
+use hookgate_store::sql::deliveries::{self, Stored};
+use hookgate_store::sql::search::lookup;
+use hookgate_store::sql::search::scan::Order;
 use uuid::Uuid;
 
 use super::api::DeliverySummary;
 use super::sql::{self, Filter};
 use super::{EXAMINED, Range};
-use crate::api::parameters::Parameters;
-use crate::api::{ApiError, Operator, Page, cursor};
-use hookgate_base::headers;
-use hookgate_config::OUTBOX;
-use hookgate_store::sql::deliveries::{self, Stored};
-use hookgate_store::sql::search::lookup;
-use hookgate_store::sql::search::scan::Order;
+use crate::api::{ApiError, Operator, Page, Parameters, cursor};
 
 /// The time limit for one page. When it expires, the matches so far are returned and the next page resumes the search.
 const TIME: Duration = Duration::from_secs(2);

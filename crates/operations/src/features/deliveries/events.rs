@@ -1,17 +1,15 @@
 //! `/deliveries/{id}/events`: the events of a request, of which a batch has many.
 
+use hookgate_store::sql::receipts::origins;
+use hookgate_store::sql::request_events::RequestEvent;
+use hookgate_store::sql::{deliveries, derived_keys};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::{NO_DELIVERY, Visible};
-use crate::api::Json;
-use crate::api::parameters::{Parameter, Parameters};
-use crate::api::{JsonResult, OperatorState, Page};
+use crate::api::{Json, JsonResult, OperatorState, Page, Parameter, Parameters};
 use crate::features::archive::or_archived;
-use hookgate_store::sql::receipts::origins;
-use hookgate_store::sql::request_events::RequestEvent;
-use hookgate_store::sql::{deliveries, derived_keys};
 
 pub(super) const PARAMETERS: &[Parameter] = &[Parameter::text("handler", "The handler whose `key` is wanted")];
 

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use futures_util::stream::{self, StreamExt as _};
+use hookgate_base::counted;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -12,7 +13,6 @@ use super::api::{Body, Delivery, DeliverySummary};
 use super::cli::Filters;
 use crate::api::Page;
 use crate::terminal::{Client, Exit, Failure, archived_days, print_stderr};
-use hookgate_base::text::counted;
 
 /// How many deliveries are read at once.
 const TOGETHER: usize = 4;

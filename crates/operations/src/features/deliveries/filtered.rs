@@ -2,15 +2,15 @@
 
 use std::collections::HashMap;
 
+use hookgate_base::condition::Filter;
+use hookgate_base::unpack::{Packed, aside};
 use hookgate_providers::Provider;
+use hookgate_receive::matching;
+use hookgate_store::sql::deliveries::Stored;
+use hookgate_store::sql::sql;
 use sqlx::PgConnection;
 
 use super::api::{Job, JobState};
-use hookgate_base::condition::Filter;
-use hookgate_base::unpack::{Packed, aside};
-use hookgate_receive::matching;
-use hookgate_store::sql::deliveries::Stored;
-use hookgate_store::sql::statement::sql;
 
 /// Sets `filtered_because` of each filtered job, by evaluating its handler's present condition on the stored request.
 pub(super) async fn explain(

@@ -1,13 +1,12 @@
 //! Lists a delivery's jobs, whether queued, dead or finished, with their attempts and their handlers' responses.
 
+use hookgate_base::sealing::DataKeys;
+use hookgate_store::sql::restored::all_dead;
+use hookgate_store::sql::{data_keys, sql};
 use sqlx::{AssertSqlSafe, PgConnection};
 use uuid::Uuid;
 
 use super::api::{Attempt, HandlerResponse, Job};
-use hookgate_base::sealing::DataKeys;
-use hookgate_store::sql::data_keys;
-use hookgate_store::sql::restored::all_dead;
-use hookgate_store::sql::statement::sql;
 
 /// Returns a delivery's jobs. All tables are read in one snapshot, so a job that finishes concurrently is listed once.
 pub(super) async fn jobs(

@@ -21,9 +21,7 @@ use sqlx::PgConnection;
 use uuid::Uuid;
 
 use super::{Command, Feature, approval};
-use crate::api::parameters::Parameters;
-use crate::api::path::Segment;
-use crate::api::{ApiError, Caller, Operator, Page, cursor, masking};
+use crate::api::{ApiError, Caller, Operator, Page, Parameters, Segment, cursor, masking};
 use api::{Body, Delivery, DeliverySummary};
 pub(super) use cli::table;
 use hookgate_base::headers;

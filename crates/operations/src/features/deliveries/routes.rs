@@ -1,23 +1,23 @@
 //! `/deliveries`: searches deliveries, shows one in full, returns its body.
 
-use uuid::Uuid;
-
-use super::api::{Attempt, Delivery, DeliveryState, DeliverySummary, Job};
-use super::body::Download;
-use super::contents::{self, BodyCondition};
-use super::events;
-use super::sql::{self, Filter};
-use super::{NO_DELIVERY, ROWS, Range, Visible, jobs_sql, must_exist, page, sent};
-use crate::api::Json;
-use crate::api::parameters::{AFTER, BEFORE, CURSOR, LIMIT, Parameter, Parameters, SOURCE, TENANT};
-use crate::api::{ApiError, Caller, JsonResult, Operator, OperatorState, Page, Routes, cursor};
-use crate::features::archive::or_archived;
-use crate::features::filter::{self, stored_key};
 use hookgate_receive::stored_keys;
 use hookgate_store::hashes::storable_key;
 use hookgate_store::sql::deliveries;
 use hookgate_store::sql::search::like;
 use hookgate_store::sql::search::scan::Order;
+use uuid::Uuid;
+
+use super::api::{Attempt, Delivery, DeliveryState, DeliverySummary, Job};
+use super::body::Download;
+use super::contents::{self, BodyCondition};
+use super::sql::{self, Filter};
+use super::{NO_DELIVERY, ROWS, Range, Visible, events, jobs_sql, must_exist, page, sent};
+use crate::api::{
+    AFTER, ApiError, BEFORE, CURSOR, Caller, Json, JsonResult, LIMIT, Operator, OperatorState, Page, Parameter,
+    Parameters, Routes, SOURCE, TENANT, cursor,
+};
+use crate::features::archive::or_archived;
+use crate::features::filter::{self, stored_key};
 
 #[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {

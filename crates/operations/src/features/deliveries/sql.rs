@@ -3,10 +3,6 @@
 //! A page examines one window of deliveries (`store/sql/search/lookup.rs`), and the caller resumes from the window's end.
 
 use chrono::{DateTime, Utc};
-use sqlx::{AssertSqlSafe, FromRow, PgConnection};
-use uuid::Uuid;
-
-use super::api::{DeliverySummary, Duplicate};
 use hookgate_base::sealing::DataKeys;
 use hookgate_config::OUTBOX;
 use hookgate_store::sql::ordering_keys::has_key;
@@ -14,8 +10,11 @@ use hookgate_store::sql::restored::{UNGUARDED, all_dead};
 use hookgate_store::sql::search::lookup::{self, Clue, Lead};
 use hookgate_store::sql::search::scan::{Window, just_before};
 use hookgate_store::sql::search::{like, state};
-use hookgate_store::sql::statement::sql;
-use hookgate_store::sql::{data_keys, scope};
+use hookgate_store::sql::{data_keys, scope, sql};
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
+use uuid::Uuid;
+
+use super::api::{DeliverySummary, Duplicate};
 
 /// The most characters of an error that a summary shows.
 const ERROR: usize = 500;

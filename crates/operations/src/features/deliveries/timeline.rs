@@ -1,9 +1,10 @@
 //! Builds the history of one delivery as a single list, oldest first. The entries include its arrival, duplicates,
 //! replays, attempts, dead jobs, and handlers' responses to the sender.
 
+use hookgate_store::sql::replays::ReplayRow;
+
 use super::api::{Attempt, Delivery, Moment, Occurrence};
 use crate::features::approval::sql::DecisionRow;
-use hookgate_store::sql::replays::ReplayRow;
 
 /// The history, oldest first. If two entries have the same time, the cause comes before its effect.
 pub(super) fn of(delivery: &Delivery, replays: Vec<ReplayRow>, holds: Vec<DecisionRow>) -> Vec<Moment> {

@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
+use hookgate_store::sql::scope::is_delivery_of;
 use http::request::Parts;
 use uuid::Uuid;
 
 use super::{DeliveryId, NO_DELIVERY};
 use crate::api::openapi::{Description, Reads};
-use crate::api::path::Path;
-use crate::api::{ApiError, Caller, Operator};
-use hookgate_store::sql::scope::is_delivery_of;
+use crate::api::{ApiError, Caller, Operator, Path};
 
 /// The delivery's id in the path of a route that is open to tenants. For a confined caller, every id but those of their
 /// deliveries in Postgres is unknown, so the archive is never searched for them.

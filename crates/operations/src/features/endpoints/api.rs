@@ -1,12 +1,12 @@
 //! The requests and responses of `/endpoints`.
 
+use hookgate_store::endpoint::{EndpointState, Hidden};
+use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
 
 use crate::api::RequestBody;
-use hookgate_store::endpoint::{EndpointState, Hidden};
-use hookgate_store::sql::search::Stamp;
 
 /// The most endpoints in one request.
 pub(super) const MOST_AT_ONCE: usize = 1_000;

@@ -3,20 +3,19 @@
 use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
+use hookgate_base::sealing::Sealed;
+use hookgate_config::{SourceSettings, check_tenant, endpoint_key};
+use hookgate_store::endpoint::{
+    Credentials, EndpointName, EndpointState, Hidden, RepairOptions, TooMany, check_metadata,
+};
+use hookgate_store::sql::endpoints::Written;
+use hookgate_store::sql::search::Stamp;
 use serde_json::{Map, Value, json};
 
 use super::api::SecretShown;
 use super::sql::Stored;
 use crate::api::ApiError;
 use crate::api::configured::Configured;
-use hookgate_base::sealing::Sealed;
-use hookgate_config::check_tenant;
-use hookgate_config::{SourceSettings, endpoint_key};
-use hookgate_store::endpoint::{
-    Credentials, EndpointName, EndpointState, Hidden, RepairOptions, TooMany, check_metadata,
-};
-use hookgate_store::sql::endpoints::Written;
-use hookgate_store::sql::search::Stamp;
 
 /// How long a replaced secret or URL stays valid, unless the request says otherwise.
 const OVERLAP: Duration = Duration::from_secs(86_400);

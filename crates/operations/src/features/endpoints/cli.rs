@@ -2,13 +2,13 @@
 
 use std::path::{Path, PathBuf};
 
+use hookgate_store::endpoint::{EndpointName, EndpointState, Hidden};
 use serde_json::{Map, Value, json};
 
 use super::api::{Effect, EndpointChanged, EndpointRequest, EndpointSecretRequest, EndpointShown, RotateUrlRequest};
 use super::import;
 use crate::terminal::format::{at_least_one, query, text, time};
 use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, Invocation, Run, Screen, Table};
-use hookgate_store::endpoint::{EndpointName, EndpointState, Hidden};
 
 /// Give each customer an endpoint of a template
 #[derive(Debug, clap::Parser)]

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use hookgate_config::parse_duration;
+use hookgate_store::endpoint::{EndpointName, EndpointState, RepairOptions};
 use serde_json::{Value, json};
 
 use super::api::{
@@ -9,12 +11,10 @@ use super::api::{
     EndpointsRequest, MOST_AT_ONCE, RotateUrlRequest,
 };
 use super::{Asked, Change, Refusal, Selection, Values};
-use crate::api::Json;
-use crate::api::parameters::{CURSOR, LIMIT, Parameter, Parameters, TENANT};
-use crate::api::path::{Path, Segment};
-use crate::api::{ApiError, Body, Caller, JsonResult, OperatorState, Page, Role, Routes, cursor};
-use hookgate_config::parse_duration;
-use hookgate_store::endpoint::{EndpointName, EndpointState, RepairOptions};
+use crate::api::{
+    ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, OperatorState, Page, Parameter, Parameters, Path, Role,
+    Routes, Segment, TENANT, cursor,
+};
 
 const FILTERS: &[Parameter] = &[
     Parameter::text("template", "A template's name"),

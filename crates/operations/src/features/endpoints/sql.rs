@@ -1,15 +1,15 @@
 //! Reads endpoints as operators see them. The statements that write them are in `store/sql/endpoints.rs`.
 
+use hookgate_base::sealing::{Sealed, SealingKeys, Unopened};
+use hookgate_store::endpoint::{Credentials, EndpointState};
+use hookgate_store::sql::endpoints::Written;
+use hookgate_store::sql::search::Stamp;
+use hookgate_store::sql::sql;
 use serde_json::{Map, Value, json};
 use sqlx::types::Json;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
 use super::api::SecretShown;
-use hookgate_base::sealing::{Sealed, SealingKeys, Unopened};
-use hookgate_store::endpoint::{Credentials, EndpointState};
-use hookgate_store::sql::endpoints::Written;
-use hookgate_store::sql::search::Stamp;
-use hookgate_store::sql::statement::sql;
 
 const COLUMNS: &str = "\
     e.source, s.template, s.name, s.tenant, e.state, e.metadata, e.key_id, e.sealed, e.secrets, e.has_repair,

@@ -1,5 +1,6 @@
 //! The requests and responses of `/erasures`. Older gateways do not send the counts that have a default.
 
+use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -9,7 +10,6 @@ use crate::api::confirmation::{UNCONFIRMED, is_confirmed};
 use crate::api::{ApiError, RequestBody};
 use crate::features::bulk::BulkState;
 use crate::features::filter::DeliveryFilter;
-use hookgate_store::sql::search::Stamp;
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]

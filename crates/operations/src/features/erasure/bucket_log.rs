@@ -8,14 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use chrono::TimeDelta;
-use sqlx::{PgConnection, PgPool};
-
-use super::api::ErasurePlan;
-use super::buckets::Cleaning;
-use super::sql::{self, RunningErasure};
-use crate::api::ApiError;
-use crate::features::{intake, legal_hold};
-use hookgate_base::lock::locked;
+use hookgate_base::locked;
 use hookgate_receive::intake::bucket::{Content, Fault, Inspector, SetAside, Survey};
 use hookgate_store::database::{begin, query, single};
 use hookgate_store::registry::{self, RoutingTable};
@@ -23,6 +16,13 @@ use hookgate_store::sql::missing;
 use hookgate_store::sql::partitions::{first_id_at, stamped_at};
 use hookgate_store::sql::scope::Scope;
 use hookgate_store::sql::set_aside::{self, Unrecorded};
+use sqlx::{PgConnection, PgPool};
+
+use super::api::ErasurePlan;
+use super::buckets::Cleaning;
+use super::sql::{self, RunningErasure};
+use crate::api::ApiError;
+use crate::features::{intake, legal_hold};
 
 /// How long after its receipt a request may still be written to the bucket.
 const APPEND: TimeDelta = TimeDelta::minutes(1);

@@ -2,6 +2,10 @@
 
 use std::sync::Arc;
 
+use hookgate_base::sealing::DataKeys;
+use hookgate_receive::intake::bucket::Inspector;
+use hookgate_store::database::single;
+use hookgate_store::sql::processes;
 use sqlx::PgPool;
 use uuid::Uuid;
 
@@ -9,10 +13,6 @@ use super::archive;
 use super::bucket_log::BucketLog;
 use super::sql::RunningErasure;
 use crate::archive::Archive;
-use hookgate_base::sealing::DataKeys;
-use hookgate_receive::intake::bucket::Inspector;
-use hookgate_store::database::single;
-use hookgate_store::sql::processes;
 
 /// The buckets that this process can reach.
 #[derive(Debug)]

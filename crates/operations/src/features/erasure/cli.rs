@@ -1,12 +1,13 @@
 //! `erase`: erases the content of deliveries, and shows the progress.
 
+use hookgate_base::counted;
+
 use super::api::{Erasure, ErasurePlan, ErasureRequest};
 use crate::api::confirmation::UNCONFIRMED;
 use crate::features::bulk::{self, BulkOperation, BulkState, Control};
 use crate::features::filter::ScopeArgs;
 use crate::terminal::format::{text, time};
 use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, Run, Screen, Table};
-use hookgate_base::text::counted;
 
 /// Permanently erase the content of deliveries
 #[derive(Debug, clap::Parser)]

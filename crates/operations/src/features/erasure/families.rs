@@ -8,15 +8,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use hookgate_receive::outbox::children;
+use hookgate_store::sql::compensations;
+use hookgate_store::sql::erase::{self as store, Member};
+use hookgate_store::sql::scope::Scope;
 use sqlx::PgConnection;
 use uuid::Uuid;
 
 use super::shelf::Shelf;
 use crate::features::legal_hold;
-use hookgate_receive::outbox::children;
-use hookgate_store::sql::compensations;
-use hookgate_store::sql::erase::{self as store, Member};
-use hookgate_store::sql::scope::Scope;
 
 /// The families of some deliveries that match an erasure's filter. Erased deliveries are left out.
 #[derive(Debug, Default)]

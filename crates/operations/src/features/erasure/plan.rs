@@ -3,15 +3,16 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use super::api::ErasurePlan;
-use super::{archive, idle_lanes, search};
-use crate::api::Operator;
-use crate::features::bulk::EXAMINED;
 use hookgate_config::OUTBOX;
 use hookgate_receive::stored_keys;
 use hookgate_store::database::begin;
 use hookgate_store::sql::scope::Scope;
 use hookgate_store::sql::{erase as content, ordering_keys, renames};
+
+use super::api::ErasurePlan;
+use super::{archive, idle_lanes, search};
+use crate::api::Operator;
+use crate::features::bulk::EXAMINED;
 
 /// Counts what an erasure would affect. Returns `None` if that takes longer than `limit` in Postgres. The caller must
 /// hold no connection.

@@ -4,11 +4,10 @@ use serde_json::json;
 
 use super::api::{Erasure, ErasurePlan, ErasureRequest};
 use super::sql::{self, NewErasure};
-use crate::api::Json;
 use crate::api::confirmation::reason;
-use crate::api::parameters::{CURSOR, LIMIT};
-use crate::api::path::{Number, Path};
-use crate::api::{ApiError, Body, Caller, JsonResult, Operator, OperatorState, Role, Routes};
+use crate::api::{
+    ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, Number, Operator, OperatorState, Path, Role, Routes,
+};
 use crate::features::bulk::{self, Control, Started};
 use crate::features::filter::{COUNTING, end_of_arrived};
 use crate::features::numbered;

@@ -2,6 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use hookgate_base::sealing::{DataKeys, SealedRequest};
+use hookgate_config::OUTBOX;
+use hookgate_receive::stored_keys;
+use hookgate_store::database::{begin, single};
+use hookgate_store::registry::RequestParts;
+use hookgate_store::sql::ordering_keys;
+use hookgate_store::sql::scope::Scope;
 use serde_json::{Value, json};
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
@@ -11,13 +18,6 @@ use crate::archive::{Archive, ArchiveError, Object, Record};
 use crate::features::archive::{cipher_of, covering, read};
 use crate::features::legal_hold;
 use crate::sql::archived::{self, Described};
-use hookgate_base::sealing::{DataKeys, SealedRequest};
-use hookgate_config::OUTBOX;
-use hookgate_receive::stored_keys;
-use hookgate_store::database::{begin, single};
-use hookgate_store::registry::RequestParts;
-use hookgate_store::sql::ordering_keys;
-use hookgate_store::sql::scope::Scope;
 
 /// How many deliveries one statement describes.
 const DESCRIBED: usize = 1_000;

@@ -1,6 +1,9 @@
 //! Queries for the table `erasures`, which stores each erasure that an operator requested, and its progress.
 //! `store/sql/erase.rs` has the statements that erase content.
 
+use hookgate_store::hashes::NO_KEY;
+use hookgate_store::sql::scope::{Scope, selects, serves};
+use hookgate_store::sql::{LaneKey, sql};
 use serde_json::Value;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
@@ -9,10 +12,6 @@ use super::api::Erasure;
 use super::families::Verdict;
 use crate::api::ApiError;
 use crate::features::numbered::Numbered;
-use hookgate_store::hashes::NO_KEY;
-use hookgate_store::sql::LaneKey;
-use hookgate_store::sql::scope::{Scope, selects, serves};
-use hookgate_store::sql::statement::sql;
 
 const COLUMNS: &str =
     "id, state, asked_at, asked_by, reason, request, expected, erased, archived, refusals,

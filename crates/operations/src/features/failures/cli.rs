@@ -4,16 +4,15 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
+use hookgate_config::parse_duration;
+use hookgate_store::sql::search::Stamp;
 use serde::Serialize;
 use serde_json::json;
 use uuid::Uuid;
 
 use crate::features::deliveries::api::{Delivery, DeliverySummary, JobState, LaneStop};
-use crate::terminal::client::refuse_unknown_source;
 use crate::terminal::format::{ago, query, text, time};
-use crate::terminal::{Columns, Context, Exit, Failure, Run, Table};
-use hookgate_config::parse_duration;
-use hookgate_store::sql::search::Stamp;
+use crate::terminal::{Columns, Context, Exit, Failure, Run, Table, refuse_unknown_source};
 
 /// How many deliveries are fetched concurrently.
 const TOGETHER: usize = 8;

@@ -1,6 +1,8 @@
 //! The requests and responses of `/handlers` and `/workers`.
 
 use chrono::{DateTime, Utc};
+use hookgate_base::states::states;
+use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::FromRow;
@@ -9,8 +11,6 @@ use uuid::Uuid;
 
 use crate::api::RequestBody;
 use crate::features::lanes::api::Ordering;
-use hookgate_base::states::states;
-use hookgate_store::sql::search::Stamp;
 
 states! {
     /// What runs the jobs of a handler.

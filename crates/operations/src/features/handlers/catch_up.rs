@@ -7,18 +7,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hookgate_providers::{Provider, find};
-use serde_json::json;
-use sqlx::types::Json;
-use sqlx::{PgConnection, PgPool};
-use uuid::Uuid;
-
-use super::api::{CatchUpRequest, CaughtUp};
-use crate::api::ApiError;
-use crate::features::replay::{facts, job};
-use crate::features::{BATCHES, must_exist};
-use crate::sql::missed::{self, Found};
 use hookgate_base::sealing::DataKeys;
+use hookgate_providers::{Provider, find};
 use hookgate_receive::{matching, stored_keys};
 use hookgate_store::database::{begin, query, single, with_timeout};
 use hookgate_store::lookout::Sign;
@@ -32,6 +22,16 @@ use hookgate_store::sql::registry::{self, Routing, Snapshot, SubscriptionRow};
 use hookgate_store::sql::replays::{self, Queued};
 use hookgate_store::sql::{lanes, readings, request_events};
 use hookgate_store::wake::Wake;
+use serde_json::json;
+use sqlx::types::Json;
+use sqlx::{PgConnection, PgPool};
+use uuid::Uuid;
+
+use super::api::{CatchUpRequest, CaughtUp};
+use crate::api::ApiError;
+use crate::features::replay::{facts, job};
+use crate::features::{BATCHES, must_exist};
+use crate::sql::missed::{self, Found};
 
 /// The most deliveries of one transaction. Their lanes stay locked until the commit.
 pub(super) const AT_ONCE: i64 = 200;

@@ -1,13 +1,14 @@
 //! `handlers`: lists the handlers, retires one, or hands its jobs over to another.
 
+use hookgate_base::counted;
+use hookgate_config::Name;
+
 use super::api::{
     CatchUpRequest, CaughtUp, DeclaredHandler, Handler, Handover, RedriveRequest, RetireRequest, Retirement,
 };
 use crate::attention::replaying_dropped;
 use crate::terminal::format::text;
 use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, JobCount, Run, Table, print_list};
-use hookgate_base::text::counted;
-use hookgate_config::Name;
 
 /// See the handlers, retire one, or hand its jobs over to another
 #[derive(Debug, clap::Parser)]

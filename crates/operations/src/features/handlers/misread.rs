@@ -7,15 +7,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hookgate_providers::{Provider, Request};
-use sqlx::{PgConnection, PgPool};
-use uuid::Uuid;
-
-use super::catch_up::{AT_ONCE, NewTypes, examine, repeat};
-use crate::in_force::own_process::OwnProcess;
-use crate::sql::missed;
 use hookgate_base::headers;
 use hookgate_base::sealing::DataKeys;
+use hookgate_providers::{Provider, Request};
 use hookgate_receive::arrival::described;
 use hookgate_store::database::begin;
 use hookgate_store::lookout::Sign;
@@ -23,6 +17,12 @@ use hookgate_store::sql::deliveries::{self, Stored};
 use hookgate_store::sql::readings::{self, GivenUp};
 use hookgate_store::sql::{gaps, registry};
 use hookgate_store::wake::Wake;
+use sqlx::{PgConnection, PgPool};
+use uuid::Uuid;
+
+use super::catch_up::{AT_ONCE, NewTypes, examine, repeat};
+use crate::in_force::own_process::OwnProcess;
+use crate::sql::missed;
 
 const IDLE: Duration = Duration::from_secs(1);
 

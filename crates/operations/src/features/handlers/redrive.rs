@@ -5,14 +5,6 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use serde_json::json;
-use sqlx::{PgConnection, PgPool};
-use uuid::Uuid;
-
-use super::api::Handover;
-use crate::api::ApiError;
-use crate::features::replay::{facts, job, wants};
-use crate::features::{BATCHES, must_exist};
 use hookgate_base::sealing::DataKeys;
 use hookgate_receive::stored_keys;
 use hookgate_store::database::{begin, single};
@@ -25,6 +17,14 @@ use hookgate_store::sql::record::NewJob;
 use hookgate_store::sql::registry::{self, SubscriptionRow};
 use hookgate_store::sql::{JobKey, durable_steps, lanes, pauses, processes, replays, session};
 use hookgate_telemetry as telemetry;
+use serde_json::json;
+use sqlx::{PgConnection, PgPool};
+use uuid::Uuid;
+
+use super::api::Handover;
+use crate::api::ApiError;
+use crate::features::replay::{facts, job, wants};
+use crate::features::{BATCHES, must_exist};
 
 /// Jobs per transaction. The batch is smaller than for other commands, because moving a job also locks its delivery and
 /// inserts a new job.

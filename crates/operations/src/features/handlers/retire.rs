@@ -1,5 +1,9 @@
 //! Retires a handler: it gets no more events, and its queued jobs are cancelled.
 
+use hookgate_store::database::{begin, single};
+use hookgate_store::sql::audit::audit;
+use hookgate_store::sql::cancel::{JobSelection, count};
+use hookgate_store::sql::{compensations, registry, unserved};
 use serde_json::json;
 use sqlx::PgPool;
 
@@ -8,10 +12,6 @@ use crate::api::ApiError;
 use crate::features::jobs::api::CancelResult;
 use crate::features::jobs::{Cancellation, end};
 use crate::features::must_exist;
-use hookgate_store::database::{begin, single};
-use hookgate_store::sql::audit::audit;
-use hookgate_store::sql::cancel::{JobSelection, count};
-use hookgate_store::sql::{compensations, registry, unserved};
 
 /// Retires a handler, then cancels its queued jobs. Transaction: the retirement, the registry's new generation number
 /// and the audit record commit together. Each batch of jobs is then cancelled in its own transaction.

@@ -4,10 +4,8 @@ use super::api::{
     CatchUpRequest, CaughtUp, DeclaredHandler, Handler, Handover, RedriveRequest, RetireRequest, Retirement, Worker,
 };
 use super::sql;
-use crate::api::Json;
 use crate::api::confirmation::confirm_jobs;
-use crate::api::path::Path;
-use crate::api::{Body, Caller, JsonResult, OperatorState, Page, Role, Routes};
+use crate::api::{Body, Caller, Json, JsonResult, OperatorState, Page, Path, Role, Routes};
 use crate::features::jobs::{JobFilter, count_cancellable};
 
 #[rustfmt::skip]

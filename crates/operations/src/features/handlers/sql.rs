@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
+use hookgate_store::sql::{sql, unserved};
 use sqlx::PgConnection;
 
 use super::api::{DeclaredHandler, Worker};
-use hookgate_store::sql::statement::sql;
-use hookgate_store::sql::unserved;
 
 /// Lists all handlers, sorted by name.
 pub(crate) async fn handlers(conn: &mut PgConnection, lease: Duration) -> sqlx::Result<Vec<DeclaredHandler>> {

@@ -1,11 +1,11 @@
 //! The requests and responses of `/intake/…`.
 
+use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::api::RequestBody;
-use hookgate_store::sql::search::Stamp;
 
 /// An object that the bucket log has set aside.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]

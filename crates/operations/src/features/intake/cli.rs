@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use hookgate_base::counted;
+use hookgate_receive::intake::Report;
 use serde_json::json;
 
 use super::api::{SetAsideObject, SetAsideResult, SetAsideSelection};
 use crate::attention::backlog;
 use crate::terminal::format::{text, time};
 use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, Run, Screen, Table};
-use hookgate_base::text::counted;
-use hookgate_receive::intake::Report;
 
 /// The most objects that are listed.
 const LISTED: usize = 200;

@@ -1,19 +1,19 @@
 //! `/intake`: shows the intake log's backlog, and lists, retries and discards what the bucket log has set aside.
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-
-use super::api::{SetAsideObject, SetAsideRequest, SetAsideResult, SetAsideSelection};
-use super::{Action, act, inspector};
-use crate::api::Json;
-use crate::api::parameters::{CURSOR, LIMIT, Parameters};
-use crate::api::{ApiError, Body, Caller, JsonResult, OperatorState, Page, Role, Routes};
-use crate::features::status::health::TIME_LIMIT;
 use hookgate_receive::intake::Report;
 use hookgate_receive::intake::bucket::name::Reason;
 use hookgate_receive::intake::bucket::{Content, Inspector, SetAside};
 use hookgate_store::database::{single, with_timeout};
 use hookgate_store::sql::search::Stamp;
 use hookgate_store::sql::session;
+
+use super::api::{SetAsideObject, SetAsideRequest, SetAsideResult, SetAsideSelection};
+use super::{Action, act, inspector};
+use crate::api::{
+    ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, OperatorState, Page, Parameters, Role, Routes,
+};
+use crate::features::status::health::TIME_LIMIT;
 
 #[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {

@@ -1,14 +1,14 @@
 //! The requests and responses of `/jobs` and `/dead`.
 
+use hookgate_base::states::states;
+use hookgate_store::sql::JobKey;
+use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::FromRow;
 use uuid::Uuid;
 
 use crate::api::RequestBody;
-use hookgate_base::states::states;
-use hookgate_store::sql::JobKey;
-use hookgate_store::sql::search::Stamp;
 
 states! {
     /// The state of an unfinished job.

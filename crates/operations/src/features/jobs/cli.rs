@@ -1,13 +1,13 @@
 //! `jobs`: lists unfinished jobs, and cancels them.
 
+use hookgate_base::counted;
+use hookgate_config::Name;
+use hookgate_config::internal::*;
 use serde_json::json;
 
 use super::api::{CancelRequest, CancelResult, QueuedJob, QueuedState};
 use crate::terminal::format::{query, text};
 use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, Id, JobCount, Run, Screen, Table};
-use hookgate_base::text::counted;
-use hookgate_config::Name;
-use hookgate_config::internal::*;
 
 /// See unfinished jobs, and cancel them
 #[derive(Debug, clap::Parser)]

@@ -5,6 +5,11 @@ mod cli;
 mod routes;
 mod sql;
 
+use hookgate_store::database::{begin, single};
+use hookgate_store::sql::audit::audit;
+use hookgate_store::sql::cancel::{self as store, CancelNote, FIRST, JobSelection, Picked};
+use hookgate_store::sql::{JobKey, registry, session};
+use hookgate_telemetry as telemetry;
 use serde::Serialize;
 use serde_json::{Value, json};
 use sqlx::PgPool;
@@ -13,11 +18,6 @@ use uuid::Uuid;
 use super::{BATCH, BATCHES, Command, Feature, must_exist};
 use crate::api::ApiError;
 use api::CancelResult;
-use hookgate_store::database::{begin, single};
-use hookgate_store::sql::audit::audit;
-use hookgate_store::sql::cancel::{self as store, CancelNote, FIRST, JobSelection, Picked};
-use hookgate_store::sql::{JobKey, registry, session};
-use hookgate_telemetry as telemetry;
 
 pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Command>()] };
 

@@ -1,18 +1,19 @@
 //! `/jobs`: lists and cancels unfinished jobs of all handlers.
 
+use hookgate_config::check_tenant;
+use hookgate_store::hashes::storable_key;
+use hookgate_store::sql::{JobKey, registry};
 use sqlx::PgConnection;
 
 use super::JobFilter;
 use super::api::{CancelRequest, CancelResult, DeadJob, QueuedJob, QueuedState};
 use super::sql::{self, Filter};
-use crate::api::Json;
 use crate::api::confirmation::{confirm_jobs, reason};
-use crate::api::parameters::{CURSOR, HANDLER, LIMIT, Parameter, Parameters, SOURCE, TENANT};
-use crate::api::{ApiError, Body, Caller, JsonResult, OperatorState, Page, Role, Routes, cursor};
+use crate::api::{
+    ApiError, Body, CURSOR, Caller, HANDLER, Json, JsonResult, LIMIT, OperatorState, Page, Parameter, Parameters, Role,
+    Routes, SOURCE, TENANT, cursor,
+};
 use crate::features::deliveries::{delivery_id, must_exist};
-use hookgate_config::check_tenant;
-use hookgate_store::hashes::storable_key;
-use hookgate_store::sql::{JobKey, registry};
 
 #[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {
@@ -123,7 +124,7 @@ fn job_filter(asked: &CancelRequest) -> Result<JobFilter, ApiError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::body::RequestBody;
+    use crate::api::RequestBody;
 
     #[test]
     fn nothing_is_cancelled_that_was_not_named() {

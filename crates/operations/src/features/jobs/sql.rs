@@ -1,12 +1,11 @@
 //! Lists the unfinished and the dead jobs of all handlers.
 
+use hookgate_base::sealing::DataKeys;
+use hookgate_store::sql::scope::{selects_by_name, serves};
+use hookgate_store::sql::{JobKey, data_keys, sql};
 use sqlx::{AssertSqlSafe, PgConnection};
 
 use super::api::{DeadJob, QueuedJob};
-use hookgate_base::sealing::DataKeys;
-use hookgate_store::sql::scope::{selects_by_name, serves};
-use hookgate_store::sql::statement::sql;
-use hookgate_store::sql::{JobKey, data_keys};
 
 /// Selects jobs. `None` matches any value.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -1,13 +1,13 @@
 //! The requests and responses of `/lanes`.
 
+use hookgate_base::states::states;
+use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::FromRow;
 use uuid::Uuid;
 
 use crate::api::RequestBody;
-use hookgate_base::states::states;
-use hookgate_store::sql::search::Stamp;
 
 states! {
     /// A lane's state. `blocked` is computed: the lane is ready, but its first job failed and waits for a retry.

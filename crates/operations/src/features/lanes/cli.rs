@@ -1,13 +1,13 @@
 //! `lanes`: shows which lanes (ordered job queues) are blocked and why. It can also pause or resume a lane, and skip or
 //! cancel its jobs.
 
+use hookgate_base::counted;
 use serde_json::json;
 
 use super::LaneAction;
 use super::api::{Lane, LaneChange, LaneRequest};
 use crate::terminal::format::{query, text};
 use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, JobCount, Run, Screen, Table};
-use hookgate_base::text::counted;
 
 /// See which lanes are blocked, and let them continue
 #[derive(Debug, clap::Parser)]

@@ -11,16 +11,16 @@ mod cli;
 mod routes;
 mod sql;
 
-use serde_json::json;
-use sqlx::{PgConnection, PgPool, Postgres, Transaction};
-use uuid::Uuid;
-
-use super::{Command, Feature};
 use hookgate_store::database::begin;
 use hookgate_store::sql::audit::audit;
 use hookgate_store::sql::dead::{self, Requester};
 use hookgate_store::sql::lane_actions::{self, DeadHead, LockedLane};
 use hookgate_store::sql::{LaneKey, deliveries, lanes, ordering_keys};
+use serde_json::json;
+use sqlx::{PgConnection, PgPool, Postgres, Transaction};
+use uuid::Uuid;
+
+use super::{Command, Feature};
 
 pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Command>()] };
 

@@ -1,18 +1,18 @@
 //! `/lanes`: shows lanes and what blocks them, and lets an operator pause, resume, skip or cancel. A lane holds the
 //! jobs of one subscription with one ordering key, in order.
 
+use hookgate_store::hashes::storable_key;
+use hookgate_store::sql::LaneKey;
 use serde_json::{Value, json};
 
 use super::api::{Lane, LaneChange, LaneRequest};
 use super::sql::{self, Filter, STATES};
 use super::{LaneAction, LaneError};
-use crate::api::Json;
 use crate::api::confirmation::confirm_jobs;
-use crate::api::parameters::{CURSOR, HANDLER, LIMIT, Parameter, Parameters, SOURCE, TENANT};
-use crate::api::path::{ActionPath, Path, Segment};
-use crate::api::{ApiError, Body, Caller, JsonResult, Operator, OperatorState, Page, Role, Routes, cursor};
-use hookgate_store::hashes::storable_key;
-use hookgate_store::sql::LaneKey;
+use crate::api::{
+    ActionPath, ApiError, Body, CURSOR, Caller, HANDLER, Json, JsonResult, LIMIT, Operator, OperatorState, Page,
+    Parameter, Parameters, Path, Role, Routes, SOURCE, Segment, TENANT, cursor,
+};
 
 #[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {

@@ -4,17 +4,16 @@
 //! These searches have no extra indexes, which would slow down ingest. Each search scans a limited number of lanes, and
 //! the caller resumes from the last scanned key.
 
+use hookgate_base::sealing::DataKeys;
+use hookgate_store::sql::dead::is_uncertain;
+use hookgate_store::sql::lane_actions::DEAD_HEAD;
+use hookgate_store::sql::scope::serves;
+use hookgate_store::sql::{LaneKey, data_keys, ordering_keys, sql};
 use sqlx::postgres::PgRow;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection, Row};
 use uuid::Uuid;
 
 use super::api::{Lane, LaneHead};
-use hookgate_base::sealing::DataKeys;
-use hookgate_store::sql::dead::is_uncertain;
-use hookgate_store::sql::lane_actions::DEAD_HEAD;
-use hookgate_store::sql::scope::serves;
-use hookgate_store::sql::statement::sql;
-use hookgate_store::sql::{LaneKey, data_keys, ordering_keys};
 
 /// Selects lanes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

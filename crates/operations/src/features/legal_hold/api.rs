@@ -1,5 +1,6 @@
 //! The requests and responses of `/legal-holds`.
 
+use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -7,7 +8,6 @@ use sqlx::FromRow;
 
 use crate::api::RequestBody;
 use crate::features::filter::DeliveryFilter;
-use hookgate_store::sql::search::Stamp;
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]

@@ -1,12 +1,12 @@
 //! `legal-holds`: adds, lists and releases holds, which protect deliveries from expiry and erasure.
 
+use hookgate_base::counted;
 use serde_json::json;
 
 use super::api::{LegalHold, LegalHoldRequest, NewLegalHold};
 use crate::features::filter::ScopeArgs;
 use crate::terminal::format::{text, time};
 use crate::terminal::{Context, Exit, Failure, Run, Table};
-use hookgate_base::text::counted;
 
 /// Protect deliveries from expiry and erasure
 #[derive(Debug, clap::Parser)]

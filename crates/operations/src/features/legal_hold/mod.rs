@@ -5,15 +5,15 @@ mod cli;
 mod routes;
 mod sql;
 
+use hookgate_store::database::begin;
+use hookgate_store::sql::audit::audit;
+use hookgate_store::sql::renames;
+use hookgate_store::sql::scope::Scope;
 use serde_json::{Value, json};
 use sqlx::PgPool;
 
 use super::{Command, Feature, numbered};
 use api::LegalHold;
-use hookgate_store::database::begin;
-use hookgate_store::sql::audit::audit;
-use hookgate_store::sql::renames;
-use hookgate_store::sql::scope::Scope;
 pub(crate) use sql::{HoldCounts, counts, keep_out};
 
 pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Command>()] };

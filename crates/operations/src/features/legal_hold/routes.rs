@@ -7,12 +7,9 @@ use uuid::Uuid;
 
 use super::api::{LegalHold, LegalHoldRequest, NewLegalHold};
 use super::sql;
-use crate::api::Json;
 use crate::api::confirmation::reason;
 use crate::api::openapi::Created;
-use crate::api::parameters::{CURSOR, LIMIT};
-use crate::api::path::{Number, Path};
-use crate::api::{ApiError, Body, Caller, JsonResult, OperatorState, Role, Routes};
+use crate::api::{ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, Number, OperatorState, Path, Role, Routes};
 use crate::features::numbered::{self, Numbered};
 use crate::features::{archive, erasure};
 

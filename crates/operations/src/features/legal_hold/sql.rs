@@ -1,5 +1,7 @@
 //! Queries for the table `legal_holds`. An operator creates a legal hold to protect deliveries from expiry and erasure.
 
+use hookgate_store::sql::scope::Scope;
+use hookgate_store::sql::sql;
 use serde_json::Value;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
@@ -7,8 +9,6 @@ use uuid::Uuid;
 use super::api::LegalHold;
 use crate::api::ApiError;
 use crate::features::numbered::Numbered;
-use hookgate_store::sql::scope::Scope;
-use hookgate_store::sql::statement::sql;
 
 const COLUMNS: &str = "id, made_at, made_by, reason, filter, released_at, released_by,
     array(select s.name from hookgate.sources s

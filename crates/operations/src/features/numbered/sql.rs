@@ -1,9 +1,9 @@
 //! Reads the rows of a numbered table.
 
+use hookgate_store::sql::sql;
 use sqlx::{AssertSqlSafe, PgConnection};
 
 use super::Numbered;
-use hookgate_store::sql::statement::sql;
 
 pub(in crate::features) async fn read<T: Numbered>(conn: &mut PgConnection, id: i64) -> sqlx::Result<Option<T>> {
     let query = format!("select {} from {} where id = $1", T::COLUMNS, T::TABLE);

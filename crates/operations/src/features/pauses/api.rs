@@ -1,10 +1,10 @@
 //! The requests and responses of `/pause` and `/resume`.
 
+use hookgate_store::sql::pauses::PauseRow;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::api::RequestBody;
-use hookgate_store::sql::pauses::PauseRow;
 
 /// The scope to pause or resume. An empty body is refused, so that nobody pauses everything by accident.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]

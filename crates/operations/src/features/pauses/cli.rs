@@ -1,11 +1,12 @@
 //! `pause` and `resume`: stop and restart handlers. The gateway still receives webhooks while handlers are paused.
 
-use super::api::{PauseChange, PauseRequest};
-use crate::terminal::format::text;
-use crate::terminal::{ApiResponse, Context, Exit, Failure, Run, Screen, Table};
 use hookgate_config::Name;
 use hookgate_config::internal::*;
 use hookgate_store::sql::pauses::{PauseKind, PauseRow};
+
+use super::api::{PauseChange, PauseRequest};
+use crate::terminal::format::text;
+use crate::terminal::{ApiResponse, Context, Exit, Failure, Run, Screen, Table};
 
 /// Pause handlers; webhooks are still received
 #[derive(Debug, clap::Parser)]

@@ -9,17 +9,17 @@ pub(crate) mod api;
 mod cli;
 mod routes;
 
+use hookgate_store::database::begin;
+use hookgate_store::sql::audit::audit;
+use hookgate_store::sql::endpoints;
+use hookgate_store::sql::pauses::{self, Scope};
+use hookgate_store::sql::sources::has_sources;
 use serde_json::json;
 use sqlx::PgPool;
 
 use super::{Command, Feature, must_exist};
 use crate::api::ApiError;
 use api::PauseChange;
-use hookgate_store::database::begin;
-use hookgate_store::sql::audit::audit;
-use hookgate_store::sql::endpoints;
-use hookgate_store::sql::pauses::{self, Scope};
-use hookgate_store::sql::sources::has_sources;
 
 pub(super) const FEATURE: Feature =
     Feature { routes: routes::table, commands: &[Command::of::<cli::Pause>(), Command::of::<cli::Resume>()] };

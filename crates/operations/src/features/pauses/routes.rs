@@ -1,11 +1,11 @@
 //! `/pauses`, `/pause` and `/resume`: list, start and end pauses. A pause stops handlers from running, but webhooks are
 //! still received. `crate::features` applies the change and writes the audit entry.
 
-use super::api::{PauseChange, PauseRequest};
-use crate::api::Json;
-use crate::api::confirmation::reason;
-use crate::api::{ApiError, Body, Caller, JsonResult, OperatorState, Page, Role, Routes};
 use hookgate_store::sql::pauses::{self, PauseRow, Scope};
+
+use super::api::{PauseChange, PauseRequest};
+use crate::api::confirmation::reason;
+use crate::api::{ApiError, Body, Caller, Json, JsonResult, OperatorState, Page, Role, Routes};
 
 #[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {
@@ -60,7 +60,7 @@ fn scope(asked: &PauseRequest) -> Result<Scope<'_>, ApiError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::body::RequestBody;
+    use crate::api::RequestBody;
 
     #[test]
     fn everything_is_paused_only_when_it_is_asked_for_by_name() {

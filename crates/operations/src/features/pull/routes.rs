@@ -9,26 +9,24 @@ use std::time::Duration;
 use axum::extract::FromRequestParts;
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use hookgate_config::parse_duration;
+use hookgate_deliver::handler::{Draft, Pulled, pull};
 use hookgate_deliver::internal::*;
+use hookgate_deliver::{AttemptResult, PullError, Ticket, Worker};
 use hookgate_idempotency::contract::preferred_wait;
+use hookgate_receive::serve::Line;
+use hookgate_store::envelope::Envelope;
+use hookgate_store::job::Outcome;
+use hookgate_store::sql::JobKey;
+use hookgate_store::sql::search::Stamp;
 use http::request::Parts;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use uuid::Uuid;
 
-use crate::api::Json;
 use crate::api::openapi::Reads;
-use crate::api::path::Path;
-use crate::api::{ApiError, Body, JsonResult, Operator, OperatorState, RequestBody, Role, Routes, masking};
-use hookgate_config::parse_duration;
-use hookgate_deliver::handler::{Draft, Pulled, pull};
-use hookgate_deliver::{AttemptResult, PullError, Ticket, Worker};
-use hookgate_receive::serve::Line;
-use hookgate_store::envelope::Envelope;
-use hookgate_store::job::Outcome;
-use hookgate_store::sql::JobKey;
-use hookgate_store::sql::search::Stamp;
+use crate::api::{ApiError, Body, Json, JsonResult, Operator, OperatorState, Path, RequestBody, Role, Routes, masking};
 use reported_text::ReportedText;
 
 #[rustfmt::skip]

@@ -1,5 +1,10 @@
 //! The requests and responses of `/refusals`.
 
+use hookgate_base::states::states;
+use hookgate_config::explain::Diagnosis;
+use hookgate_receive::refusal_log::{Count, Refusal};
+use hookgate_receive::strays::StrayPath;
+use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::FromRow;
@@ -8,11 +13,6 @@ use uuid::Uuid;
 use crate::api::RequestBody;
 use crate::api::masking::HeaderLine;
 use crate::features::deliveries::api::Body;
-use hookgate_base::states::states;
-use hookgate_config::explain::Diagnosis;
-use hookgate_receive::refusal_log::{Count, Refusal};
-use hookgate_receive::strays::StrayPath;
-use hookgate_store::sql::search::Stamp;
 
 /// What this process has refused. It is kept in memory.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]

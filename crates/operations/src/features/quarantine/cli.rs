@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use hookgate_config::parse_duration;
+use hookgate_receive::refusal_log::Refusal;
+use hookgate_receive::strays::StrayPath;
 use serde_json::json;
 use uuid::Uuid;
 
@@ -10,12 +13,10 @@ use super::api::{
     Explanation, KeptRefusal, RecentRefusals, RefusalFilter, RefusalSummary, ReleaseRequest, ReleaseStatus, Released,
     ReleasedItem,
 };
-use crate::terminal::client::refuse_unknown_source;
 use crate::terminal::format::{ago, query, text, time};
-use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, Run, Screen, Table};
-use hookgate_config::parse_duration;
-use hookgate_receive::refusal_log::Refusal;
-use hookgate_receive::strays::StrayPath;
+use crate::terminal::{
+    ApiResponse, Client, Columns, Context, Exit, Failure, Run, Screen, Table, refuse_unknown_source,
+};
 
 /// See which requests were refused and why, and release them
 #[derive(Debug, clap::Parser)]

@@ -8,12 +8,12 @@ mod sql;
 
 pub(super) use cli::kept_table;
 
+use hookgate_config::{declared_name, is_endpoint};
 use hookgate_providers::{Coding, Finding};
+use hookgate_receive::refusal_log::Refusal;
 
 use super::{Command, Feature};
 use crate::terminal::format::text;
-use hookgate_config::{declared_name, is_endpoint};
-use hookgate_receive::refusal_log::Refusal;
 
 pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Args>()] };
 

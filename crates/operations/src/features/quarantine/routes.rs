@@ -1,7 +1,12 @@
 //! `/refusals`: lists refused requests, explains why they were refused, and releases them from the quarantine.
 //! `receive/release.rs` verifies and records them.
 
+use hookgate_base::headers;
+use hookgate_config::explain::Treatment;
 use hookgate_providers::Request;
+use hookgate_receive::release;
+use hookgate_store::sql::search::Stamp;
+use hookgate_store::sql::{refusals as store, registry};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -10,17 +15,12 @@ use super::api::{
     ReleasedItem,
 };
 use super::{search, sql};
-use crate::api::Json;
 use crate::api::confirmation::{UNCONFIRMED, is_confirmed};
-use crate::api::parameters::{AFTER, BEFORE, CURSOR, LIMIT, Parameter, Parameters, SOURCE, TENANT, bound};
-use crate::api::path::{Path, Segment};
-use crate::api::{ApiError, Body, Caller, JsonResult, Operator, OperatorState, Page, Role, Routes, cursor, masking};
+use crate::api::{
+    AFTER, ApiError, BEFORE, Body, CURSOR, Caller, Json, JsonResult, LIMIT, Operator, OperatorState, Page, Parameter,
+    Parameters, Path, Role, Routes, SOURCE, Segment, TENANT, bound, cursor, masking,
+};
 use crate::features::deliveries::{self, Range};
-use hookgate_base::headers;
-use hookgate_config::explain::Treatment;
-use hookgate_receive::release;
-use hookgate_store::sql::search::Stamp;
-use hookgate_store::sql::{refusals as store, registry};
 
 #[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {

@@ -2,14 +2,14 @@
 
 use std::time::{Duration, Instant};
 
+use hookgate_base::headers;
 use hookgate_providers::Provider;
+use hookgate_store::sql::refusals::{self as store, StoredRefusal};
 
 use super::api::{RefusalFilter, RefusalSummary};
 use super::sql;
 use crate::api::{ApiError, Operator, Page, cursor, masking};
 use crate::features::deliveries::Range;
-use hookgate_base::headers;
-use hookgate_store::sql::refusals::{self as store, StoredRefusal};
 
 /// The most requests that one page examines.
 const EXAMINED: i64 = 1_000;

@@ -1,11 +1,11 @@
 //! Lists stored refused requests, without their payloads.
 
+use hookgate_store::sql::{Statement, sql};
 use sqlx::{AssertSqlSafe, PgConnection};
 use uuid::Uuid;
 
 use super::api::{RefusalFilter, RefusalSummary};
 use crate::features::deliveries::Range;
-use hookgate_store::sql::statement::{Statement, sql};
 
 /// Selects the requests in a range that match a filter. The range stands for the filter's `after` and `before`.
 const CHOSEN: &str = "from hookgate.refusals r join hookgate.sources s on s.id = r.source

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use axum::{Extension, Json};
 use futures_util::future::BoxFuture;
+use hookgate_base::error::Error;
 
 use super::api::{ReloadRequest, Reloaded};
 use crate::api::openapi::Reads;
 use crate::api::{ApiError, Body, Caller, JsonResult, OperatorState, Role, Routes};
-use hookgate_base::error::Error;
 
 pub(super) fn table(routes: Routes) -> Routes {
     routes.post(Role::Operate, "/reload", "Reads the configuration of this process again, and applies it", reload)

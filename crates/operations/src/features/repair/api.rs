@@ -4,15 +4,15 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
+use hookgate_base::states::states;
+use hookgate_config::parse_duration;
+use hookgate_repair::state::PassState;
+use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::FromRow;
 
 use crate::api::RequestBody;
-use hookgate_base::states::states;
-use hookgate_config::parse_duration;
-use hookgate_repair::state::PassState;
-use hookgate_store::sql::search::Stamp;
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

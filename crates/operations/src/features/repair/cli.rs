@@ -4,6 +4,11 @@ use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 use chrono::Utc;
+use hookgate_base::counted;
+use hookgate_config::Name;
+use hookgate_config::internal::*;
+use hookgate_repair::report::Completeness;
+use hookgate_repair::state::PassState;
 use serde_json::json;
 
 use super::api::{DismissRequest, Dismissed, MissingEvent, Moment, Repair, RepairDetail, RepairRequest};
@@ -11,11 +16,6 @@ use super::words::{self, second};
 use crate::api::Page;
 use crate::terminal::format::{query, text};
 use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, Run, Screen, Table, print_stderr};
-use hookgate_base::text::counted;
-use hookgate_config::Name;
-use hookgate_config::internal::*;
-use hookgate_repair::report::Completeness;
-use hookgate_repair::state::PassState;
 
 /// How often a repair's progress is read.
 const POLL: Duration = Duration::from_millis(300);

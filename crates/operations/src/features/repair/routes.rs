@@ -1,22 +1,22 @@
 //! `/completeness` and `/repairs`: show which events never arrived, and start, follow and cancel comparisons.
 
 use chrono::{DateTime, Datelike, Utc};
-use sqlx::PgConnection;
-
-use super::api::{DismissRequest, Dismissed, MissingEvent, Moment, Repair, RepairDetail, RepairRequest};
-use super::sql::{self, After};
-use crate::api::Json;
-use crate::api::confirmation::reason;
-use crate::api::openapi::Accepted;
-use crate::api::parameters::{CURSOR, LIMIT, Parameters, SOURCE};
-use crate::api::path::{Number, Path};
-use crate::api::{ApiError, Body, Caller, JsonResult, OperatorState, Page, Role, Routes, cursor};
-use crate::features::must_exist;
 use hookgate_config::is_endpoint;
 use hookgate_repair::providers::KINDS;
 use hookgate_repair::report::{self, Completeness, Which};
 use hookgate_repair::state::{PassState, Request};
 use hookgate_store::sql::partitions;
+use sqlx::PgConnection;
+
+use super::api::{DismissRequest, Dismissed, MissingEvent, Moment, Repair, RepairDetail, RepairRequest};
+use super::sql::{self, After};
+use crate::api::confirmation::reason;
+use crate::api::openapi::Accepted;
+use crate::api::{
+    ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, Number, OperatorState, Page, Parameters, Path, Role,
+    Routes, SOURCE, cursor,
+};
+use crate::features::must_exist;
 
 #[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {

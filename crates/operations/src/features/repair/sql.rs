@@ -1,11 +1,11 @@
 //! Reads the comparisons that operators asked for, and the events that are missing.
 
 use chrono::{DateTime, Utc};
+use hookgate_store::sql::sql;
 use serde_json::Value;
 use sqlx::{AssertSqlSafe, PgConnection};
 
 use super::api::{MissingEvent, MissingType, Repair};
-use hookgate_store::sql::statement::sql;
 
 /// What has become of the events that the comparison `p` found missing. A plan shows them as it found them.
 const FOUND: &str = "\

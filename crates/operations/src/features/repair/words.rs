@@ -1,13 +1,13 @@
 //! Puts a source's completeness, and the result of a repair, into words for the terminal.
 
 use chrono::{DateTime, Utc};
-
-use super::api::Repair;
-use crate::terminal::format::text;
-use hookgate_base::text::counted;
+use hookgate_base::counted;
 use hookgate_repair::report::Completeness;
 use hookgate_repair::state::{PassState, ProblemKind};
 use hookgate_store::sql::search::Stamp;
+
+use super::api::Repair;
+use crate::terminal::format::text;
 
 /// A time to the minute, with its date unless that is today's.
 fn minute(Stamp(time): Stamp, now: DateTime<Utc>) -> String {

@@ -3,16 +3,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use hookgate_base::states::states;
+use hookgate_store::sql::dead::{self, Requester};
+use hookgate_store::sql::replays::{self, Queued, WorkState};
+use hookgate_store::sql::{holds, lanes, restored, waiting};
 use sqlx::PgConnection;
 use uuid::Uuid;
 
 use super::Part;
 use super::api::{Only, ReplayRequest, Replayed};
 use crate::sql::missed;
-use hookgate_base::states::states;
-use hookgate_store::sql::dead::{self, Requester};
-use hookgate_store::sql::replays::{self, Queued, WorkState};
-use hookgate_store::sql::{holds, lanes, restored, waiting};
 
 /// The reason shown when a replay skips a held job. Whoever replays a delivery was not shown why the job is held.
 const HELD: &str = "waits for a person, and a replay decides nothing: see `hookgate held list`";

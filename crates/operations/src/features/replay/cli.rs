@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use hookgate_store::sql::pauses::PauseRow;
 use serde::Serialize;
 use uuid::Uuid;
 
@@ -13,7 +14,6 @@ use crate::features::deliveries::api::{DeliverySummary, Job};
 use crate::features::handlers::api::Handler;
 use crate::terminal::format::text;
 use crate::terminal::{ApiResponse, Client, Context, Exit, Failure, Id, Run, Table};
-use hookgate_store::sql::pauses::PauseRow;
 
 /// Run the handlers of one delivery again, or of many
 #[derive(Debug, clap::Parser)]

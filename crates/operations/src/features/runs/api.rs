@@ -1,5 +1,6 @@
 //! The type that `/runs/{task}` sends.
 
+use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::FromRow;
@@ -7,7 +8,6 @@ use uuid::Uuid;
 
 use crate::features::approval::api::HeldState;
 use crate::features::deliveries::api::DeliveryState;
-use hookgate_store::sql::search::Stamp;
 
 /// A request that a service or agent sent as part of a task, or a call of a tool.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, FromRow, JsonSchema)]

@@ -4,9 +4,8 @@
 use serde_json::json;
 
 use super::api::Call;
-use crate::terminal::client::segment;
 use crate::terminal::format::{text, time};
-use crate::terminal::{ApiResponse, Columns, Context, Exit, Failure, Run, Table};
+use crate::terminal::{ApiResponse, Columns, Context, Exit, Failure, Run, Table, segment};
 
 /// List the calls of agents and services, and what each did
 #[derive(Debug, clap::Parser)]

@@ -5,10 +5,7 @@ use uuid::Uuid;
 
 use super::api::Call;
 use super::sql;
-use crate::api::Json;
-use crate::api::parameters::{CURSOR, LIMIT, Parameters};
-use crate::api::path::Path;
-use crate::api::{JsonResult, OperatorState, Page, Routes, cursor};
+use crate::api::{CURSOR, Json, JsonResult, LIMIT, OperatorState, Page, Parameters, Path, Routes, cursor};
 
 pub(super) fn table(routes: Routes) -> Routes {
     routes.get("/runs", "Lists the calls of tools and of all tasks, newest first", &[LIMIT, CURSOR], list).get(

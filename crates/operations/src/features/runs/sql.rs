@@ -1,11 +1,11 @@
 //! Lists the requests that services and agents sent, with the state of each resulting delivery.
 
+use hookgate_store::sql::search::state;
+use hookgate_store::sql::sql;
 use sqlx::{AssertSqlSafe, PgConnection};
 use uuid::Uuid;
 
 use super::api::Call;
-use hookgate_store::sql::search::state;
-use hookgate_store::sql::statement::sql;
 
 /// Returns up to `limit` of a task's calls with ids above `after`, in arrival order.
 pub(super) async fn calls(conn: &mut PgConnection, task: &str, after: Uuid, limit: i64) -> sqlx::Result<Vec<Call>> {

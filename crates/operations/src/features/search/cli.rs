@@ -2,15 +2,14 @@
 
 use std::time::{Duration, Instant};
 
+use hookgate_config::parse_duration;
 use serde_json::json;
 
 use crate::features::deliveries::api::DeliverySummary;
 use crate::features::quarantine::api::RefusalSummary;
 use crate::features::{deliveries, quarantine};
-use crate::terminal::client::refuse_unknown_source;
 use crate::terminal::format::{ago, at_least_one, query};
-use crate::terminal::{Context, Exit, Failure, Run, archived_days};
-use hookgate_config::parse_duration;
+use crate::terminal::{Context, Exit, Failure, Run, archived_days, refuse_unknown_source};
 
 /// The time limit for reading bodies, unless `--all` is given.
 const TIME_LIMIT: Duration = Duration::from_secs(10);

@@ -1,17 +1,17 @@
 //! The requests and responses of `/sources`. No response contains a secret, not even an encrypted one.
 
+use hookgate_base::sealing::KeyAge;
 use hookgate_providers::{Coverage, Provider};
+use hookgate_receive::sql::pairing::{SecretRow, WindowRow};
+use hookgate_repair::providers::KINDS;
+use hookgate_repair::report::Completeness;
+use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::FromRow;
 
 use crate::api::RequestBody;
 use crate::api::configured::Address;
-use hookgate_base::sealing::KeyAge;
-use hookgate_receive::sql::pairing::{SecretRow, WindowRow};
-use hookgate_repair::providers::KINDS;
-use hookgate_repair::report::Completeness;
-use hookgate_store::sql::search::Stamp;
 
 /// An ingest endpoint.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, FromRow, JsonSchema)]

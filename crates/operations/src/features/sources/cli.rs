@@ -3,6 +3,9 @@
 use std::time::Duration;
 
 use chrono::Utc;
+use hookgate_base::sealing::KeyAge;
+use hookgate_config::internal::*;
+use hookgate_config::{Name, parse_duration, show_duration};
 use serde_json::json;
 
 use super::api::{
@@ -11,9 +14,6 @@ use super::api::{
 use crate::features::repair::words;
 use crate::terminal::format::text;
 use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, Run, Screen, Table, print_list};
-use hookgate_base::sealing::KeyAge;
-use hookgate_config::internal::*;
-use hookgate_config::{Name, parse_duration, show_duration};
 
 /// How often `sources pair --wait` polls the operator API.
 const ASK: Duration = Duration::from_millis(500);

@@ -3,9 +3,8 @@
 use clap::ArgMatches;
 
 use super::api::DeclaredSource;
-use crate::terminal::client::segment;
 use crate::terminal::format::text;
-use crate::terminal::{Client, print_stderr};
+use crate::terminal::{Client, print_stderr, segment};
 
 /// Prints a note if the command with these arguments names a source that has had other names. The command has ended, so a
 /// failure to find out does not fail it.

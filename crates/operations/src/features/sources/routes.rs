@@ -4,7 +4,14 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use hookgate_config::{RetentionClass, declared_name, is_endpoint, parse_duration};
 use hookgate_providers::MAX_SECRETS;
+use hookgate_receive::pairing_window;
+use hookgate_receive::sql::pairing;
+use hookgate_receive::sql::secret_uses::{self, UseRow};
+use hookgate_repair::report::{self, Completeness, Which};
+use hookgate_store::sql::configuration::{self, Limits};
+use hookgate_store::sql::search::Stamp;
 use sqlx::PgConnection;
 
 use super::api::{
@@ -12,18 +19,11 @@ use super::api::{
     Source, SourceDetail,
 };
 use super::sql;
-use crate::api::Json;
 use crate::api::configured::Configured;
-use crate::api::parameters::{CURSOR, LIMIT, Parameter, Parameters};
-use crate::api::path::Path;
-use crate::api::{ApiError, Body, Caller, JsonResult, OperatorState, Page, Role, Routes};
-use hookgate_config::{RetentionClass, declared_name, is_endpoint, parse_duration};
-use hookgate_receive::pairing_window;
-use hookgate_receive::sql::pairing;
-use hookgate_receive::sql::secret_uses::{self, UseRow};
-use hookgate_repair::report::{self, Completeness, Which};
-use hookgate_store::sql::configuration::{self, Limits};
-use hookgate_store::sql::search::Stamp;
+use crate::api::{
+    ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, OperatorState, Page, Parameter, Parameters, Path, Role,
+    Routes,
+};
 
 #[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {
@@ -189,7 +189,7 @@ async fn forget(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::body::RequestBody;
+    use crate::api::RequestBody;
 
     #[test]
     fn a_window_is_neither_endless_nor_over_at_once() {

@@ -1,9 +1,9 @@
 //! Lists the registered sources.
 
+use hookgate_store::sql::sql;
 use sqlx::{AssertSqlSafe, PgConnection};
 
 use super::api::DeclaredSource;
-use hookgate_store::sql::statement::sql;
 
 /// Lists the sources of the file that come after the name `after` and whose names contain `part`, sorted by name.
 pub(super) async fn in_file(

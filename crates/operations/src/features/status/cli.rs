@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use chrono::Utc;
+use hookgate_config::show_duration;
+use hookgate_receive::intake::Report;
 use serde_json::json;
 
 use super::api::Attention;
@@ -12,8 +14,6 @@ use crate::features::traffic::api::Backlog;
 use crate::features::{intake, repair};
 use crate::terminal::format::text;
 use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, Run, Table};
-use hookgate_config::show_duration;
-use hookgate_receive::intake::Report;
 
 /// How long to wait for a gateway that has already failed to answer.
 const LAST_QUESTION: Duration = Duration::from_secs(5);

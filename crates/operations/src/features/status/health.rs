@@ -5,15 +5,6 @@ use std::time::Duration;
 
 use axum::Extension;
 use axum::response::{IntoResponse, Response};
-use http::{StatusCode, header};
-use schemars::JsonSchema;
-use serde::Serialize;
-use serde_json::json;
-use sqlx::PgPool;
-
-use crate::api::Json;
-use crate::api::openapi::{Answers, Description, Reads};
-use crate::api::{Operator, OperatorState};
 use hookgate_base::startup::{Stage, Startup};
 use hookgate_deliver::stall;
 use hookgate_receive::intake::{LogStatus, Occupancy};
@@ -22,6 +13,14 @@ use hookgate_receive::release::Receiving;
 use hookgate_store::database::{self, Unreplicated};
 use hookgate_store::outage;
 use hookgate_store::sql::{partitions, session, workers};
+use http::{StatusCode, header};
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::json;
+use sqlx::PgPool;
+
+use crate::api::openapi::{Answers, Description, Reads};
+use crate::api::{Json, Operator, OperatorState};
 
 /// The total timeout for the database queries of a readiness check. If the database hangs, `/readyz` fails after this
 /// time.

@@ -2,9 +2,8 @@
 
 use super::api::Attention;
 use super::health;
-use crate::api::Json;
 use crate::api::reading::Reading;
-use crate::api::{JsonResult, Operator, OperatorState, Routes};
+use crate::api::{Json, JsonResult, Operator, OperatorState, Routes};
 use crate::attention::{self, Finding};
 
 /// The findings that rest on heartbeats. While the database takes no writes, a running process can send none.

@@ -1,12 +1,12 @@
 //! The requests and responses of `/tenants` and `/tenant-tokens`.
 
+use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::FromRow;
 
 use crate::api::RequestBody;
 use crate::features::erasure::{Erasure, ErasurePlan};
-use hookgate_store::sql::search::Stamp;
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]

@@ -1,15 +1,14 @@
 //! `tenants`: deletes a tenant, and makes, lists and revokes the tokens that are confined to one.
 
+use hookgate_base::counted;
 use serde_json::json;
 
 use super::api::{NewTenantToken, TenantDeletion, TenantDeletionRequest, TenantRole, TenantToken, TenantTokenRequest};
 use crate::features::bulk::BulkOperation;
 use crate::features::erasure::{self, ErasureRequest};
 use crate::features::numbered::Numbered;
-use crate::terminal::client::segment;
 use crate::terminal::format::{query, text, time};
-use crate::terminal::{Client, Columns, Context, Exit, Failure, Run, Screen, Table};
-use hookgate_base::text::counted;
+use crate::terminal::{Client, Columns, Context, Exit, Failure, Run, Screen, Table, segment};
 
 /// Delete a tenant, or manage tokens that are confined to one
 #[derive(Debug, clap::Parser)]

@@ -7,6 +7,9 @@ mod sql;
 
 use std::time::Duration;
 
+use hookgate_config::TokenHash;
+use hookgate_store::database::begin;
+use hookgate_store::sql::audit::audit;
 use serde_json::json;
 use sqlx::PgPool;
 
@@ -18,9 +21,6 @@ use super::{Command, Feature, numbered};
 use crate::api::confirmation::{UNCONFIRMED, reason};
 use crate::api::{ApiError, Operator, tenant_tokens};
 use api::{NewTenantToken, TenantDeletion, TenantDeletionRequest, TenantToken};
-use hookgate_config::TokenHash;
-use hookgate_store::database::begin;
-use hookgate_store::sql::audit::audit;
 use sql::Grant;
 
 pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Command>()] };

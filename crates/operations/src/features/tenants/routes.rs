@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
+use hookgate_config::{check_tenant, parse_duration};
+
 use super::api::{NewTenantToken, TenantDeletion, TenantDeletionRequest, TenantRole, TenantToken, TenantTokenRequest};
 use super::sql::{self, Grant};
-use crate::api::Json;
 use crate::api::openapi::Created;
-use crate::api::parameters::{CURSOR, LIMIT, Parameters, TENANT};
-use crate::api::path::{Number, Path};
-use crate::api::{ApiError, Body, Caller, JsonResult, OperatorState, Page, Role, Routes, cursor};
+use crate::api::{
+    ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, Number, OperatorState, Page, Parameters, Path, Role,
+    Routes, TENANT, cursor,
+};
 use crate::features::numbered::Numbered;
-use hookgate_config::{check_tenant, parse_duration};
 
 #[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {

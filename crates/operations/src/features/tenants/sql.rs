@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use hookgate_config::TokenHash;
+use hookgate_store::sql::sql;
 use sqlx::{AssertSqlSafe, PgConnection};
 
 use super::api::TenantToken;
 use crate::api::{ApiError, Role};
 use crate::features::numbered::Numbered;
 use crate::sql::tenant_tokens::IS_VALID;
-use hookgate_config::TokenHash;
-use hookgate_store::sql::statement::sql;
 
 const COLUMNS: &str = "id, tenant, name, role, created_at, created_by, expires_at, revoked_at";
 

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::FromRow;
-
-use hookgate_store::sql::search::Stamp;
 
 /// A page of counts per time interval. If an interval spans two pages, add up its counts from both.
 #[derive(Debug, Serialize, JsonSchema)]

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use hookgate_store::sql::search::hours::{self, Hour};
+use hookgate_store::sql::search::lookup::{self, Lead};
+use hookgate_store::sql::search::scan::{Order, Range};
 use sqlx::PgConnection;
 
 use super::api::{Handled, Received, Traffic};
 use super::sums::{self, Counted};
 use crate::api::cursor;
-use hookgate_store::sql::search::hours::{self, Hour};
-use hookgate_store::sql::search::lookup::{self, Lead};
-use hookgate_store::sql::search::scan::{Order, Range};
 
 /// The most deliveries that are counted one by one, between two hours with sums.
 const COUNTED: i64 = 10_000;

@@ -3,17 +3,18 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::api::{Backlog, Traffic};
-use super::page::{self, Asked};
-use super::sql;
-use crate::api::Json;
-use crate::api::parameters::{AFTER, BEFORE, CURSOR, Parameter, Parameters, TENANT};
-use crate::api::{ApiError, JsonResult, OperatorState, Page, Routes};
-use crate::features::deliveries::Range;
-use crate::features::deliveries::api::JobState;
 use hookgate_config::parse_duration;
 use hookgate_store::sql::partitions::stamped_at;
 use hookgate_store::sql::search::Stamp;
+
+use super::api::{Backlog, Traffic};
+use super::page::{self, Asked};
+use super::sql;
+use crate::api::{
+    AFTER, ApiError, BEFORE, CURSOR, Json, JsonResult, OperatorState, Page, Parameter, Parameters, Routes, TENANT,
+};
+use crate::features::deliveries::Range;
+use crate::features::deliveries::api::JobState;
 
 #[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {

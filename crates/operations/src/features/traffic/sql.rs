@@ -1,10 +1,10 @@
 //! Counts the jobs that are unfinished or dead.
 
+use hookgate_store::sql::sql;
 use sqlx::{FromRow, PgConnection};
 use uuid::Uuid;
 
 use crate::features::deliveries::api::JobState;
-use hookgate_store::sql::statement::sql;
 
 /// The number of a handler's unfinished jobs in one state.
 #[derive(Debug, Clone, PartialEq, FromRow)]

@@ -1,13 +1,13 @@
 //! Counts deliveries and attempts per time interval: from their rows, or from the stored sums of whole hours. Both come
 //! from the same queries.
 
+use hookgate_store::sql::search::hours::Hour;
+use hookgate_store::sql::search::scan::{Order, Window};
+use hookgate_store::sql::sql;
 use sqlx::{AssertSqlSafe, PgConnection};
 use uuid::Uuid;
 
 use super::api::{Handled, Received};
-use hookgate_store::sql::search::hours::Hour;
-use hookgate_store::sql::search::scan::{Order, Window};
-use hookgate_store::sql::statement::sql;
 
 /// The lengths of the stored intervals, in seconds.
 const GRAINS: [i32; 2] = [60, 3600];

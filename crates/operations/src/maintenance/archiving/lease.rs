@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use hookgate_store::database::{begin_with, query};
+use hookgate_store::lease::{Lease, LeaseRow};
 use sqlx::{PgPool, Postgres, Transaction};
 use uuid::Uuid;
 
 use crate::archive::catalog;
-use hookgate_store::database::{begin_with, query};
-use hookgate_store::lease::{Lease, LeaseRow};
 
 /// Takes the lease if it is free. `is_equipped` says that this process has `[archive]` in its file. A process without it
 /// leaves the lease to those that have one, while there are any.

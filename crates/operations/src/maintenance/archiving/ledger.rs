@@ -6,13 +6,13 @@
 //! delivery that the archive has already is merged with its line there.
 
 use chrono::NaiveDate;
+use hookgate_store::sql::expired::Day;
+use hookgate_store::sql::partitions::{CLASSES, name};
+use hookgate_store::sql::sql;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
 use crate::archive::{Object, catalog};
-use hookgate_store::sql::expired::Day;
-use hookgate_store::sql::partitions::{CLASSES, name};
-use hookgate_store::sql::statement::sql;
 
 /// A delivery that the archive does not have as it is now.
 #[derive(Debug, Clone, Copy, FromRow)]

@@ -1,12 +1,12 @@
 //! Tries the archive's bucket regularly. Weeks can pass without a day to write, and a restore or an erasure needs the
 //! bucket at any time.
 
+use hookgate_net::bucket::Probe;
 use sqlx::PgPool;
 
 use crate::archive::Archive;
 use crate::maintenance::round::Round;
 use crate::sql::failing_steps::ARCHIVE_BUCKET;
-use hookgate_net::bucket::Probe;
 
 /// Stores each failure, and its end, so that every process can report it. Runs until the future is dropped.
 pub(in crate::maintenance) async fn watch(pool: &PgPool, archive: Option<&Archive>) {

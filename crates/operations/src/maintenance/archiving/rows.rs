@@ -2,6 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use hookgate_config::OUTBOX;
+use hookgate_receive::outbox::children;
+use hookgate_store::sql::expired::Day;
+use hookgate_store::sql::search::{Stamp, state};
+use hookgate_store::sql::{erase, sql};
 use sqlx::types::Json;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
@@ -9,12 +14,6 @@ use uuid::Uuid;
 use super::ledger::table;
 use crate::archive::Record;
 use crate::archive::record::{Base64, Request};
-use hookgate_config::OUTBOX;
-use hookgate_receive::outbox::children;
-use hookgate_store::sql::erase;
-use hookgate_store::sql::expired::Day;
-use hookgate_store::sql::search::{Stamp, state};
-use hookgate_store::sql::statement::sql;
 
 /// A record, and the columns that JSON can't carry.
 #[derive(FromRow)]

@@ -4,14 +4,14 @@
 use std::time::Duration;
 
 use futures_util::TryStreamExt as _;
+use hookgate_base::counted;
+use hookgate_store::database::query;
 use sqlx::PgPool;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::archive::{Archive, ArchiveError, MANIFEST_SUFFIX, Manifest, OBJECT_SUFFIX, catalog};
 use crate::maintenance::round::Round;
 use crate::sql::failing_steps::{self, OF_OTHERS, UNADOPTED};
-use hookgate_base::text::counted;
-use hookgate_store::database::query;
 
 /// The time between two surveys. Their findings are shown for an hour.
 const EVERY: Duration = Duration::from_secs(30 * 60);

@@ -5,14 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
-use sqlx::PgPool;
-use uuid::Uuid;
-
-use super::lease;
-use super::ledger::{self, Waiting};
-use super::rows::{self, Row};
-use crate::archive::{Archive, ArchiveError, Object, Provenance, Record, Writer, catalog, computed, while_uploading};
-use hookgate_base::lock::locked;
+use hookgate_base::locked;
 use hookgate_base::sealing::DataKeys;
 use hookgate_receive::stored_keys;
 use hookgate_store::database::{begin, begin_with, query, single};
@@ -20,6 +13,13 @@ use hookgate_store::lease::Lease;
 use hookgate_store::sql::expired::Day;
 use hookgate_store::sql::ordering_keys;
 use hookgate_telemetry as telemetry;
+use sqlx::PgPool;
+use uuid::Uuid;
+
+use super::lease;
+use super::ledger::{self, Waiting};
+use super::rows::{self, Row};
+use crate::archive::{Archive, ArchiveError, Object, Provenance, Record, Writer, catalog, computed, while_uploading};
 
 /// The most deliveries, uncompressed bytes and sources of a run. A larger delivery is a run by itself.
 const RUN: Limit = Limit { deliveries: 5_000, bytes: 16 << 20, sources: 64 };

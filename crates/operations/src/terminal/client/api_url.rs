@@ -2,7 +2,7 @@
 
 use reqwest::Url;
 
-use crate::terminal::exit::Failure;
+use crate::terminal::Failure;
 
 /// The address of an operator listener. Its path ends with a slash.
 #[derive(Clone)]

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use hookgate_base::batcher::{self, Awaited, Batcher, Batches};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -15,7 +16,6 @@ use crate::database_clock::DatabaseClock;
 use crate::intake::log::LogEntry;
 use crate::intake::transfer::fitting;
 use crate::pending::NotDurable;
-use hookgate_base::batcher::{self, Awaited, Batcher, Batches};
 
 /// The shortest time between two rounds of writes. A fast bucket would otherwise get an object for each request, and a
 /// long outage would leave too many to list.

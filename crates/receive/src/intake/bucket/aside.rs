@@ -1,6 +1,10 @@
 //! Reads, retries and deletes what the bucket log has set aside, and seals the log's objects under a new key.
 
 use chrono::{DateTime, Utc};
+use hookgate_base::sealing::DataKeys;
+use hookgate_net::bucket::{Bucket, Listed};
+use hookgate_store::registry::RoutingTable;
+use hookgate_store::sql::set_aside::Unrecorded;
 use uuid::Uuid;
 
 use super::inspector::Inspector;
@@ -9,10 +13,6 @@ use super::object::Unreadable;
 use super::store::{CALL, Fault, Fetched, Store};
 use crate::arrival::Arrival;
 use crate::intake::log::StoredEntry;
-use hookgate_base::sealing::DataKeys;
-use hookgate_net::bucket::{Bucket, Listed};
-use hookgate_store::registry::RoutingTable;
-use hookgate_store::sql::set_aside::Unrecorded;
 
 /// An object that is not on its way to the database.
 #[derive(Debug, Clone)]

@@ -7,6 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use hookgate_store::database::{begin, with_timeout};
+use hookgate_store::outage;
 use sqlx::{PgPool, Postgres, Transaction};
 use tokio::time::Instant;
 
@@ -19,8 +21,6 @@ use super::store::Fetched;
 use crate::database_timeouts::ingest_query;
 use crate::intake::log::StoredEntry;
 use crate::sql::intake;
-use hookgate_store::database::{begin, with_timeout};
-use hookgate_store::outage;
 
 /// The pause after the bucket failed, or after an object was left to others.
 const PAUSE: Duration = Duration::from_millis(500);

@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
+use hookgate_net::bucket::Probe;
 use tokio::time::timeout;
 
 use super::state::BucketLog;
 use super::store::Fault;
-use hookgate_net::bucket::Probe;
 
 /// Runs until the future is dropped. The bucket `is_examined` unless it was away when the gateway started.
 pub(super) async fn run(log: Arc<BucketLog>, mut is_examined: bool) {

@@ -4,6 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
+use hookgate_base::sealing::DataKeys;
+use hookgate_net::bucket::Bucket;
+use hookgate_telemetry as telemetry;
 use metrics::gauge;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
@@ -13,9 +16,6 @@ use super::name::{ASIDE, Name, WAITING, within};
 use super::store::{Fault, Store};
 use crate::intake::Occupancy;
 use crate::sources::Sources;
-use hookgate_base::sealing::DataKeys;
-use hookgate_net::bucket::Bucket;
-use hookgate_telemetry as telemetry;
 
 /// The time between two surveys that nobody has asked for.
 const EVERY: Duration = Duration::from_secs(15);

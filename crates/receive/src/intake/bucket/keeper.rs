@@ -8,13 +8,14 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use hookgate_net::bucket::Listed;
+
 use super::lister::LARGEST;
 use super::name::{ASIDE, Name, Reason, WAITING, within};
 use super::settle::{Halt, Settler};
 use super::state::BucketLog;
 use super::store::{Fault, Fetched};
 use crate::intake::transfer::EntryOutcome;
-use hookgate_net::bucket::Listed;
 
 /// The time between two rounds.
 const ROUND: Duration = Duration::from_secs(10);

@@ -14,10 +14,10 @@
 
 use bytes::{Buf, BufMut, Bytes};
 use chrono::DateTime;
+use hookgate_base::sealing::{DataKeys, KeyId, Sealed, Unopened};
 
 use super::name::{Name, Reason};
 use crate::intake::log::{LogEntry, Position, StoredEntry};
-use hookgate_base::sealing::{DataKeys, KeyId, Sealed, Unopened};
 
 const MAGIC: &[u8] = b"hookgate intake";
 /// Raise this with any change that the previous release would misread, also within an entry. That release then leaves

@@ -6,6 +6,10 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use chrono::{DateTime, Utc};
+use hookgate_base::locked;
+use hookgate_net::bucket::Listed;
+use hookgate_store::sql::search::Stamp;
+use hookgate_telemetry as telemetry;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -13,10 +17,6 @@ use super::order::{Sight, View, Way};
 use super::store::{Fault, Store};
 use super::sweeper::Leftovers;
 use crate::intake::LogStatus;
-use hookgate_base::lock::locked;
-use hookgate_net::bucket::Listed;
-use hookgate_store::sql::search::Stamp;
-use hookgate_telemetry as telemetry;
 
 /// One gateway's side of the bucket log.
 #[derive(Debug)]

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::StreamExt;
+use hookgate_base::sealing::DataKeys;
+use hookgate_net::bucket::{Bucket, BucketError, Listed};
 
 use super::name::Name;
 use super::object::{self, Unreadable};
 use crate::intake::log::{LogEntry, StoredEntry};
-use hookgate_base::sealing::DataKeys;
-use hookgate_net::bucket::{Bucket, BucketError, Listed};
 
 /// The time limit of a call that no sender waits for.
 pub(super) const CALL: Duration = Duration::from_secs(5);

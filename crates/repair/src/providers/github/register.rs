@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use hookgate_base::condition::Pattern;
+use hookgate_config::events;
 use http::Method;
 use secrecy::ExposeSecret;
 use serde_json::{Map, Value, json};
@@ -9,8 +11,6 @@ use serde_json::{Map, Value, json};
 use super::{GitHub, Hook, OF_EVERY_APP};
 use crate::api::{Endpoint, ProviderApi, Registered, Wanted};
 use crate::client::{ApiError, Response};
-use hookgate_base::condition::Pattern;
-use hookgate_config::events;
 
 /// Further events that neither a repository's nor an organization's hook can subscribe to.
 const OF_OTHER_HOOKS: &str = "cache_sync deployment_protection_rule deployment_review enterprise merge_group ping \

@@ -2,13 +2,13 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use hookgate_base::locked;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{Created, DESTINATIONS, Details, ENDPOINTS, Stripe};
 use crate::api::{Answer, Endpoint};
 use crate::client::{ApiError, ErrorKind};
-use hookgate_base::lock::locked;
 
 impl Stripe {
     pub(super) async fn of_both_versions(&self) -> Answer<Vec<Endpoint>> {

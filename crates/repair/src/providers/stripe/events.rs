@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use chrono::{DateTime, Utc};
+use hookgate_base::locked;
+use hookgate_config::RepairMethod;
 use serde::Deserialize;
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
@@ -11,8 +13,6 @@ use super::{Created, Details, List, OPT_IN, Object, Stripe};
 use crate::api::{Asked, Listed, Listing, Page, Webhook};
 use crate::client::{ApiError, ErrorKind};
 use crate::timestamp::Timestamp;
-use hookgate_base::lock::locked;
-use hookgate_config::RepairMethod;
 
 #[derive(Deserialize)]
 struct Event {

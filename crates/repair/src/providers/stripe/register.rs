@@ -2,6 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use hookgate_base::condition::Pattern;
+use hookgate_base::locked;
+use hookgate_config::events;
 use http::Method;
 use serde_json::{Value, json};
 
@@ -9,9 +12,6 @@ use super::endpoints::endpoint;
 use super::{DESTINATIONS, Details, ENDPOINTS, OPT_IN, Stripe, is_thin, send};
 use crate::api::{Endpoint, Registered, Wanted};
 use crate::client::{ApiError, encoded};
-use hookgate_base::condition::Pattern;
-use hookgate_base::lock::locked;
-use hookgate_config::events;
 
 impl Stripe {
     pub(super) async fn bring_in_line(

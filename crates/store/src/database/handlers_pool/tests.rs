@@ -1,11 +1,11 @@
 use std::collections::BTreeMap;
 
+use hookgate_config::{Mode, Settings};
+use hookgate_testkit::postgres::database;
 use sqlx::{Connection, Executor};
 
 use super::*;
 use crate::database::{Pools, acquire};
-use hookgate_config::{Mode, Settings};
-use hookgate_testkit::postgres::database;
 
 /// Too long to elapse during a test.
 const LONG: Duration = Duration::from_secs(3600);

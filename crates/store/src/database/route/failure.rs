@@ -3,9 +3,8 @@
 use std::fmt::Display;
 use std::io::{self, ErrorKind};
 
-use sqlx::postgres::PgDatabaseError;
-
 use hookgate_base::sqlstate::is_of_the_network;
+use sqlx::postgres::PgDatabaseError;
 
 /// `cannot_connect_now`. A pool tries again until its caller's time is up.
 const NOT_NOW: &str = "57P03";

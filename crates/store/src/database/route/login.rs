@@ -1,6 +1,9 @@
 //! Logs in on an open connection, in the ways that the connection string allows.
 //! <https://www.postgresql.org/docs/current/protocol-flow.html#PROTOCOL-FLOW-START-UP>
 
+use hookgate_base::scram::{Binding, Hash, Scram};
+use hookgate_config::protection::{Protection, Wish};
+use hookgate_config::target::{Host, Target};
 use md5::{Digest, Md5};
 use secrecy::{ExposeSecret, SecretString};
 
@@ -8,9 +11,6 @@ use super::certificate::end_point;
 use super::failure::Failure;
 use super::transport::Channel;
 use super::wire::{self, Stream};
-use hookgate_base::scram::{Binding, Hash, Scram};
-use hookgate_config::protection::{Protection, Wish};
-use hookgate_config::target::{Host, Target};
 
 /// Version 3.0 of the protocol.
 const VERSION: &str = "\0\x03\0\0";

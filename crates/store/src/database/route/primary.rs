@@ -5,9 +5,8 @@
 
 use std::sync::Mutex;
 
+use hookgate_base::locked;
 use tokio_util::sync::CancellationToken;
-
-use hookgate_base::lock::locked;
 
 #[derive(Default)]
 pub(super) struct Primary(Mutex<Term>);

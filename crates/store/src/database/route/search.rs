@@ -13,13 +13,13 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use hookgate_config::protection::SslMode;
+use hookgate_config::target::{Host, Target};
 use rand::seq::SliceRandom;
 
 use super::failure::Failure;
 use super::login::{self, Session};
 use super::transport::{self, Address, Encryption};
-use hookgate_config::protection::SslMode;
-use hookgate_config::target::{Host, Target};
 
 /// How long a host or address is tried alone.
 const HEAD_START: Duration = Duration::from_secs(1);

@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 
+use hookgate_config::protection::{Pem, Protection, Roots, SslMode};
+use hookgate_config::target::{Host, Target};
 use rustls::client::{ResolvesClientCert, VerifierBuilderError, WebPkiServerVerifier};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
@@ -17,8 +19,6 @@ use tokio_rustls::TlsConnector;
 use super::certificate::{Trust, Verifier};
 use super::failure::Failure;
 use super::wire::Stream;
-use hookgate_config::protection::{Pem, Protection, Roots, SslMode};
-use hookgate_config::target::{Host, Target};
 
 /// The authorities of the operating system, or those in `SSL_CERT_FILE` and `SSL_CERT_DIR`.
 static SYSTEM: LazyLock<RootCertStore> = LazyLock::new(|| {

@@ -6,6 +6,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use hookgate_config::target::{Host, Target, Tcp};
+use hookgate_config::user_files::account;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpStream, UnixStream};
@@ -13,8 +15,6 @@ use tokio::net::{TcpStream, UnixStream};
 use super::failure::Failure;
 use super::tls::{self, Secured};
 use super::wire::{self, Stream};
-use hookgate_config::target::{Host, Target, Tcp};
-use hookgate_config::user_files::account;
 
 const SSL_REQUEST: u32 = 80_877_103;
 

@@ -2,14 +2,13 @@
 
 use std::collections::HashMap;
 
+use hookgate_base::sealing::DataKeys;
+use hookgate_config::OUTBOX;
 use sqlx::PgConnection;
 use uuid::Uuid;
 
 use crate::sql::derived_keys::receipt_key;
-use crate::sql::statement::sql;
-use crate::sql::{data_keys, deliveries};
-use hookgate_base::sealing::DataKeys;
-use hookgate_config::OUTBOX;
+use crate::sql::{data_keys, deliveries, sql};
 
 /// What is still known of a message. `Debug` is not implemented, because the value may contain the payload.
 pub enum EarlierMessage {

@@ -4,7 +4,7 @@
 use chrono::{DateTime, Utc};
 use sqlx::PgConnection;
 
-use crate::sql::statement::sql;
+use crate::sql::sql;
 
 /// A key under which an older gateway may have stored an event's receipt.
 #[derive(Debug)]

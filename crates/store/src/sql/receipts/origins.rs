@@ -15,8 +15,7 @@ use uuid::Uuid;
 use crate::sql::deliveries::{Stored, is_missing_table};
 use crate::sql::derived_keys::derived;
 use crate::sql::jobs::Job;
-use crate::sql::partitions;
-use crate::sql::statement::sql;
+use crate::sql::{partitions, sql};
 
 /// SQL condition: no running worker derives downstream keys from delivery ids. The time limit passes over the rows of
 /// a restored backup.

@@ -6,7 +6,7 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
 use super::{HandlerRow, SourceRow};
 use crate::sql::sources::is_among;
-use crate::sql::statement::sql;
+use crate::sql::sql;
 
 /// Inserts or updates sources, except where a newer release wrote the existing row. Their names must differ. Returns
 /// whether anything changed.

@@ -1,13 +1,13 @@
 //! Inserts the rows of deliveries that come back from the archive.
 
+use hookgate_config::template_of;
 use serde_json::Value;
 use sqlx::types::Json;
 use sqlx::{AssertSqlSafe, PgConnection};
 
 use super::DEAD_COLUMNS;
 use crate::sql::sources::subscribe_endpoints;
-use crate::sql::statement::sql;
-use hookgate_config::template_of;
+use crate::sql::sql;
 
 /// Rows as JSON objects, whose members have the names of the columns.
 #[derive(Default)]

@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::scan::Range;
 use crate::sql::partitions::{CLASSES, first_id, name};
-use crate::sql::statement::sql;
+use crate::sql::sql;
 
 /// A partition below this size in bytes gets no indexes and no summaries, because a scan of it is as quick.
 pub(super) const SMALL: i64 = 256 << 10;

@@ -4,7 +4,7 @@ use sqlx::{FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::EXAMINED;
-use crate::sql::statement::sql;
+use crate::sql::sql;
 
 /// A delivery. If it came to an endpoint, the ids are those of the template and its subscriptions.
 #[derive(Debug, FromRow)]

@@ -17,7 +17,7 @@ use uuid::Uuid;
 use super::days::SMALL;
 use super::scan::Range;
 use crate::sql::ordering_keys::PLACES_HASH;
-use crate::sql::statement::sql;
+use crate::sql::sql;
 
 /// SQL: a row for each day with attached partitions. `tables` changes when one with deliveries comes or goes. Empty ones
 /// don't count, because those of an unused class expire every day. `writes` are Postgres' statistics, which lag and may

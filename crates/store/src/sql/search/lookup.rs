@@ -10,7 +10,7 @@ use super::days::{self, Index, Partition, TERMS};
 use super::scan::{self, Order, Range, Window};
 use crate::sql::restored::all_dead;
 use crate::sql::sources::under;
-use crate::sql::statement::{Statement, sql};
+use crate::sql::{Statement, sql};
 
 /// How many of the nearest deliveries are scanned first. What is frequent is found there sooner than in a whole day.
 const NEAR: i64 = 5_000;

@@ -7,7 +7,7 @@ use sqlx::{AssertSqlSafe, PgConnection};
 use uuid::Uuid;
 
 use crate::sql::partitions::CLASSES;
-use crate::sql::statement::{Argument, Statement, sql};
+use crate::sql::{Argument, Statement, sql};
 
 /// The bits of a delivery's id that follow its milliseconds.
 const WITHIN_A_MILLISECOND: u128 = (1 << 80) - 1;

@@ -3,12 +3,12 @@
 //! At some providers, people can enter any address. So `email` is no name if the provider calls it unverified, and gives
 //! a role only if the provider calls it verified.
 
+use hookgate_config::OidcSettings;
 use serde_json::Value;
 
 use super::refused;
-use crate::api::error::ApiError;
+use crate::api::ApiError;
 use crate::api::login::people::Person;
-use hookgate_config::OidcSettings;
 
 /// Whether the userinfo has nothing to add.
 pub(super) fn suffice(said: &[Value], settings: &OidcSettings) -> bool {

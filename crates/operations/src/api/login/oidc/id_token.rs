@@ -1,9 +1,8 @@
 //! Verifies an ID token: <https://openid.net/specs/openid-connect-core-1_0.html#IDTokenValidation>. This module does no
 //! I/O. An error continues a sentence that begins with "the ID token".
 
-use serde_json::Value;
-
 use hookgate_base::jwt::{Token, Unverified};
+use serde_json::Value;
 
 /// By how many seconds the provider's clock may differ from ours.
 const SKEW: f64 = 120.0;

@@ -15,6 +15,9 @@ use std::time::Duration;
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use chrono::Utc;
+use hookgate_base::sealing::{KeyAge, KeyId, SealingKeys};
+use hookgate_config::internal::*;
+use hookgate_config::{self as config, OidcSettings};
 use reqwest::Url;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -22,11 +25,8 @@ use sha2::{Digest, Sha256};
 
 use super::cookie::Signed;
 use super::people::{Person, SignIn};
-use crate::api::error::ApiError;
+use crate::api::ApiError;
 use crate::sql::logouts::Login;
-use hookgate_base::sealing::{KeyAge, KeyId, SealingKeys};
-use hookgate_config::internal::*;
-use hookgate_config::{self as config, OidcSettings};
 use id_token::Expected;
 use provider::Provider;
 

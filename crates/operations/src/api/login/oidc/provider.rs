@@ -5,21 +5,20 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use hookgate_base::outbound::{Controller, Network, Resolver, judge};
+use hookgate_base::percent::{IN_CREDENTIAL, percent_encoded};
+use hookgate_config::{ClientAuth, OidcSettings, OutboundSettings};
+use hookgate_net::Dialer;
+use hookgate_net::http::caller::USER_AGENT;
+use hookgate_net::http::endpoint::Wording;
+use hookgate_net::http::service::{Echoes, Service};
 use http::{HeaderMap, HeaderValue, Method, header};
 use reqwest::Url;
 use serde_json::Value;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{Instant, timeout};
 
-use crate::api::error::ApiError;
-use hookgate_base::outbound::Network;
-use hookgate_base::outbound::{Controller, Resolver, judge};
-use hookgate_base::percent::{IN_CREDENTIAL, percent_encoded};
-use hookgate_config::{ClientAuth, OidcSettings, OutboundSettings};
-use hookgate_net::dialer::Dialer;
-use hookgate_net::http::caller::USER_AGENT;
-use hookgate_net::http::endpoint::Wording;
-use hookgate_net::http::service::{Echoes, Service};
+use crate::api::ApiError;
 
 /// The time limit for a request with its answer.
 const TIMEOUT: Duration = Duration::from_secs(10);

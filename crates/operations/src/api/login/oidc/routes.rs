@@ -6,6 +6,8 @@ use std::time::Duration;
 use axum::response::AppendHeaders;
 use axum::{Extension, Json};
 use chrono::Utc;
+use hookgate_store::database::{query, with_timeout};
+use hookgate_store::sql::audit::audit;
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -13,13 +15,8 @@ use serde_json::json;
 use subtle::ConstantTimeEq;
 
 use super::{Begun, Oidc, TO_SIGN_IN, refused};
-use crate::api::auth;
-use crate::api::body::{Body, RequestBody};
-use crate::api::error::ApiError;
 use crate::api::login::{COOKIE, Logouts, Session, SignIn, cookie};
-use crate::api::routes::OperatorState;
-use hookgate_store::database::{query, with_timeout};
-use hookgate_store::sql::audit::audit;
+use crate::api::{ApiError, Body, OperatorState, RequestBody, auth};
 
 /// The cookie of the sign-ins that have begun, the newest first, with dots between them.
 const BEGUN: &str = "hookgate_sign_in";

@@ -1,12 +1,12 @@
 //! The response of `/deliveries/{id}/sent`.
 
+use hookgate_base::states::states;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::api::masking::HeaderLine;
 use crate::features::deliveries::api::Body;
-use hookgate_base::states::states;
 
 states! {
     enum SentState {

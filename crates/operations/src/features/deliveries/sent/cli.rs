@@ -6,8 +6,7 @@ use uuid::Uuid;
 use super::api::{Sent, SentList, SentMessage, SentState};
 use crate::features::deliveries::api::{Attempt, Delivery};
 use crate::terminal::format::text;
-use crate::terminal::table::sanitize;
-use crate::terminal::{ApiResponse, Client, Exit, Failure, Screen};
+use crate::terminal::{ApiResponse, Client, Exit, Failure, Screen, sanitize};
 
 /// Asks what was sent. An older gateway can't tell, and a token that is confined to a tenant may not ask.
 pub(crate) async fn fetch(client: &Client, id: Uuid) -> Result<Option<ApiResponse<SentList>>, Failure> {

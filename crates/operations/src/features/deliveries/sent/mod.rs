@@ -8,17 +8,14 @@ mod sql;
 
 use std::time::{Duration, Instant};
 
+use hookgate_store::sql::deliveries;
 use tokio::sync::Semaphore;
 use uuid::Uuid;
 
 use super::{DeliveryId, NO_DELIVERY};
-use crate::api::Json;
-use crate::api::parameters::{HANDLER, Parameter, Parameters};
-use crate::api::path::Path;
-use crate::api::{ApiError, JsonResult, Operator, OperatorState};
+use crate::api::{ApiError, HANDLER, Json, JsonResult, Operator, OperatorState, Parameter, Parameters, Path};
 use crate::features::archive::or_archived;
 use api::{Sent, SentList, SentMessage, SentState};
-use hookgate_store::sql::deliveries;
 use sql::{Alike, Selection};
 
 pub(super) const PARAMETERS: &[Parameter] = &[

@@ -1,7 +1,15 @@
 //! Runs a stored script on a stored request.
 
 use chrono::Utc;
+use hookgate_deliver::handler::{Delivery, downstream_key};
+use hookgate_deliver::internal::*;
+use hookgate_deliver::placed_delivery;
 use hookgate_providers::{Headers, Provider, Request, find};
+use hookgate_store::sql::jobs::Job;
+use hookgate_store::sql::receipts::origins;
+use hookgate_store::sql::{deliveries, scripts};
+use hookgate_transform::recorded::{Definition, digest};
+use hookgate_transform::{Output, of_delivery as input};
 use uuid::Uuid;
 
 use super::Explained;
@@ -9,15 +17,6 @@ use super::api::{SentMessage, SentState};
 use super::sql::Alike;
 use crate::api::{Operator, masking};
 use crate::features::deliveries::api::Body;
-use hookgate_deliver::handler::{Delivery, downstream_key};
-use hookgate_deliver::internal::*;
-use hookgate_deliver::placed_delivery;
-use hookgate_store::sql::jobs::Job;
-use hookgate_store::sql::receipts::origins;
-use hookgate_store::sql::{deliveries, scripts};
-use hookgate_transform::Output;
-use hookgate_transform::of_delivery as input;
-use hookgate_transform::recorded::{Definition, digest};
 
 /// Returns `None` if the delivery is gone. No connection is held while the script runs.
 pub(super) async fn explain(

@@ -1,11 +1,10 @@
 //! Reads what the attempts of forwards recorded of their scripts.
 
+use hookgate_store::sql::registry::Routing;
+use hookgate_store::sql::sql;
 use sqlx::types::Json;
 use sqlx::{FromRow, PgConnection};
 use uuid::Uuid;
-
-use hookgate_store::sql::registry::Routing;
-use hookgate_store::sql::statement::sql;
 
 /// Selects among a delivery's jobs.
 #[derive(Debug)]

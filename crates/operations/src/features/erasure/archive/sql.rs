@@ -2,15 +2,15 @@
 //! to erase there that the cursor would not find, because they are messages or because it has passed them.
 
 use chrono::{DateTime, Utc};
+use hookgate_config::OUTBOX;
+use hookgate_store::sql::partitions::stamped_at;
+use hookgate_store::sql::scope::{Scope, given, may_cover, selects_object};
+use hookgate_store::sql::sql;
 use sqlx::{AssertSqlSafe, PgConnection};
 use uuid::Uuid;
 
 use crate::archive::{Object, catalog};
 use crate::features::erasure::shelf::Roots;
-use hookgate_config::OUTBOX;
-use hookgate_store::sql::partitions::stamped_at;
-use hookgate_store::sql::scope::{Scope, given, may_cover, selects_object};
-use hookgate_store::sql::statement::sql;
 
 /// SQL `from` and `where` clauses: the objects `o` that may have deliveries with content in the scope $1 to $7.
 fn in_scope() -> String {

@@ -2,9 +2,8 @@
 
 use std::fmt;
 
-use serde::de::{Deserialize, Deserializer, Error, Visitor};
-
 use hookgate_store::sql::storable;
+use serde::de::{Deserialize, Deserializer, Error, Visitor};
 
 /// How many bytes are kept of each end of a long text. A traceback names its cause first in some languages, and last in
 /// others. Both ends together fit the limit for an encrypted error text, with room for a prefix.
