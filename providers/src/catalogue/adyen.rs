@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::{Header, Join, Json, Root};
 use crate::scheme::{KeyForm, Scheme, Signed};
-use crate::{Acknowledgement, Coverage, Events, IdNames, Provider, Sample};
+use crate::{Coverage, Events, IdNames, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "adyen",
@@ -49,8 +49,6 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/NotificationRequestItem/eventDate"), Root("/data/sequenceNumber")],
     events: Events::Each("/notificationItems"),
     volatile: &["/NotificationRequestItem/additionalData"],
-    reply: Acknowledgement { status: 200, body: None },
-    ack_deadline: Duration::from_secs(10),
     retry_horizon: Duration::from_secs(30 * 86_400),
     covers: Coverage { body: false, id: true, event_type: true, time: false },
     quirks: "Adyen has two kinds of webhook: platform and standard. In a platform webhook, the whole body is signed. \

@@ -1,27 +1,17 @@
 //! Anthropic signs with Standard Webhooks.
 //! <https://platform.claude.com/docs/>
 
-use std::time::Duration;
-
 use crate::locate::Locate::{Family, Json};
-use crate::scheme::{Scheme, StandardWebhooks};
-use crate::{Coverage, IdNames, Provider, Sample};
+use crate::{Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "anthropic",
     title: "Anthropic",
     docs: "https://platform.claude.com/docs/",
-    scheme: Scheme::StandardWebhooks(StandardWebhooks::DEFAULT),
-    families: &["webhook-"],
     delivery_id: &[Json("/id"), Family("id")],
-    id_names: IdNames::Event(
-        "https://github.com/standard-webhooks/standard-webhooks/blob/main/spec/standard-webhooks.md",
-    ),
     event_type: &[Json("/data/type")],
     ordering_key: &[Json("/data/id")],
     version: &[Json("/created_at")],
-    ack_deadline: Duration::from_secs(15),
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
     quirks: "The body contains few details, so fetch the object that an event is about from Anthropic's API. The \
              top-level JSON field `type` is always \"event\", so hookgate reads the event type from `data.type`.",
     samples: &[Sample {
@@ -30,5 +20,5 @@ pub(super) const PROVIDER: Provider = Provider {
         body: r#"{"created_at":"{{now_rfc3339}}","data":{"id":"{{object}}","type":"session.status_idled"},"id":"{{id}}"}"#,
         object: "obj_7Yk2Nn5",
     }],
-    ..super::BUILT_IN
+    ..super::STANDARD_WEBHOOKS
 };

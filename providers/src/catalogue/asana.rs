@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::{Header, Join, Json};
 use crate::scheme::{Scheme, Signed};
-use crate::{Acknowledgement, Coverage, Events, Provider, Sample};
+use crate::{Coverage, Events, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "asana",
@@ -38,8 +38,6 @@ pub(super) const PROVIDER: Provider = Provider {
         proof: Proof::Offered(Header("x-hook-secret")),
         answer: Answer::Header("x-hook-secret"),
     }],
-    reply: Acknowledgement { status: 200, body: None },
-    ack_deadline: Duration::from_secs(10),
     retry_horizon: Duration::from_secs(86_400),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
     quirks: "Events have no id, so hookgate builds one from the user who acted, the action, the affected object and \

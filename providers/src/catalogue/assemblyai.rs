@@ -2,8 +2,6 @@
 //! `X-Webhook-Secret`.
 //! <https://www.assemblyai.com/docs/deployment/webhooks>
 
-use std::time::Duration;
-
 use crate::locate::Locate::{Header, Join, Json};
 use crate::scheme::{Scheme, Token};
 use crate::{Coverage, Provider, Sample};
@@ -16,7 +14,6 @@ pub(super) const PROVIDER: Provider = Provider {
     delivery_id: &[Join("/", &[Json("/status"), Json("/transcript_id")])],
     event_type: &[Json("/status")],
     ordering_key: &[Json("/transcript_id")],
-    ack_deadline: Duration::from_secs(10),
     covers: Coverage { body: false, id: false, event_type: false, time: false },
     quirks: "Requests are not signed. In AssemblyAI, set `webhook_auth_header_name` to `X-Webhook-Secret`. That header \
              contains the secret itself, so anyone who captures one request can send any event. The body contains few \

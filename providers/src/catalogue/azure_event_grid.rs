@@ -11,7 +11,7 @@ use std::time::Duration;
 use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::{Header, Join, Json, Query};
 use crate::scheme::{Scheme, Token};
-use crate::{Acknowledgement, Coverage, Events, IdNames, Provider, Sample};
+use crate::{Coverage, Events, IdNames, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "azure-event-grid",
@@ -46,7 +46,6 @@ pub(super) const PROVIDER: Provider = Provider {
             ]),
         },
     ],
-    reply: Acknowledgement { status: 200, body: None },
     ack_deadline: Duration::from_secs(30),
     retry_horizon: Duration::from_secs(86_400),
     covers: Coverage { body: false, id: false, event_type: false, time: false },

@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::locate::Locate::{Join, Json};
 use crate::scheme::standard_webhooks::SharedSecret;
 use crate::scheme::{Scheme, StandardWebhooks};
-use crate::{Acknowledgement, Coverage, IdNames, Provider, Sample};
+use crate::{Coverage, IdNames, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "bigcommerce",
@@ -22,7 +22,6 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/scope")],
     ordering_key: &[Join("/", &[Json("/producer"), Json("/data/type"), Json("/data/id")])],
     version: &[Json("/created_at")],
-    reply: Acknowledgement { status: 200, body: None },
     retry_horizon: Duration::from_secs(49 * 3_600),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
     quirks: "If BigCommerce raises an event twice, both copies have the same value in the JSON field `hash`, so \

@@ -29,7 +29,6 @@ pub(super) const PROVIDER: Provider = Provider {
     ],
     ordering_key: &[Join("/", &[Json("/repository/uuid"), Json("/pullrequest/id")]), Json("/repository/uuid")],
     version: &[Json("/pullrequest/updated_on")],
-    ack_deadline: Duration::from_secs(10),
     retry_horizon: Duration::from_secs(3_600),
     max_body: Some(256 * 1024),
     covers: Coverage { body: true, id: false, event_type: false, time: false },

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::{Join, Json, Lit};
 use crate::scheme::Scheme;
-use crate::{Acknowledgement, Coverage, IdNames, Provider, Sample};
+use crate::{Coverage, IdNames, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "chargebee",
@@ -35,7 +35,6 @@ pub(super) const PROVIDER: Provider = Provider {
     ],
     volatile: &["/webhook_status", "/webhooks"],
     retry_horizon: Duration::from_secs(79 * 3_600),
-    reply: Acknowledgement { status: 200, body: None },
     covers: Coverage { body: false, id: false, event_type: false, time: false },
     quirks: "Requests are not signed. They are authenticated with HTTP Basic, so anyone who knows the user name and \
              password can send any event. Objects in the body, such as a subscription or an invoice, have a JSON field \

@@ -17,7 +17,6 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/type")],
     ordering_key: &[Json("/data/id")],
     version: &[Json("/created_on")],
-    ack_deadline: Duration::from_secs(10),
     retry_horizon: Duration::from_secs(2 * 86_400),
     // <https://www.checkout.com/docs/developer-resources/webhooks>
     reply: super::ANY_2XX,

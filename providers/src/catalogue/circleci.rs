@@ -4,8 +4,6 @@
 //!
 //! - Requests may be duplicated, and `id` identifies duplicates. CircleCI does not document its retry schedule.
 
-use std::time::Duration;
-
 use crate::locate::Locate::{Json, Pair};
 use crate::scheme::{Scheme, Signed};
 use crate::{Coverage, IdNames, Provider, Sample};
@@ -20,7 +18,6 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/type")],
     ordering_key: &[Json("/workflow/id"), Json("/job/id")],
     version: &[Json("/happened_at")],
-    ack_deadline: Duration::from_secs(10),
     // <https://circleci.com/docs/guides/integration/outbound-webhooks/>
     reply: super::ANY_2XX,
     covers: Coverage { body: true, id: true, event_type: true, time: false },

@@ -8,26 +8,18 @@
 
 use std::time::Duration;
 
-use crate::locate::Locate::{Family, Json};
-use crate::scheme::{Scheme, StandardWebhooks};
-use crate::{Coverage, IdNames, Provider, Sample};
+use crate::locate::Locate::Json;
+use crate::{Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "clerk",
     title: "Clerk",
     docs: "https://clerk.com/docs/webhooks/overview",
-    scheme: Scheme::StandardWebhooks(StandardWebhooks::DEFAULT),
     families: &["webhook-", "svix-"],
-    delivery_id: &[Family("id")],
-    id_names: IdNames::Event(
-        "https://github.com/standard-webhooks/standard-webhooks/blob/main/spec/standard-webhooks.md",
-    ),
     event_type: &[Json("/type")],
     ordering_key: &[Json("/data/id")],
     version: &[Json("/data/updated_at"), Json("/timestamp")],
-    ack_deadline: Duration::from_secs(15),
     retry_horizon: Duration::from_secs(2 * 86_400),
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
     quirks: "Clerk sends its webhooks through Svix, a webhook delivery service.",
     samples: &[
         Sample {
@@ -55,5 +47,5 @@ pub(super) const PROVIDER: Provider = Provider {
             object: "org_7Yk2Nn5",
         },
     ],
-    ..super::BUILT_IN
+    ..super::STANDARD_WEBHOOKS
 };

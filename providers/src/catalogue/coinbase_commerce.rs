@@ -6,11 +6,9 @@
 //! - The envelope around the event describes the delivery attempt. Its `id`, `attempt_number` and `scheduled_for`
 //!   change with each retry.
 
-use std::time::Duration;
-
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Scheme, Signed};
-use crate::{Acknowledgement, Coverage, IdNames, Provider, Sample};
+use crate::{Coverage, IdNames, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "coinbase-commerce",
@@ -23,8 +21,6 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/event/data/code"), Json("/event/data/id")],
     version: &[Json("/event/created_at")],
     volatile: &["/id", "/attempt_number", "/scheduled_for"],
-    reply: Acknowledgement { status: 200, body: None },
-    retry_horizon: Duration::from_secs(3 * 86_400),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
     quirks: "The top-level JSON field `id` identifies the delivery attempt and changes with each retry. The event's \
              own id is in `event.id`. Coinbase counts only a 200 response as success.",

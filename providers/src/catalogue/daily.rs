@@ -3,7 +3,7 @@
 
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{KeyForm, Part, Scheme, Signed, Timestamp};
-use crate::{Acknowledgement, Coverage, Provider, Sample};
+use crate::{Coverage, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "daily",
@@ -19,7 +19,6 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/type")],
     ordering_key: &[Json("/payload/room")],
     version: &[Json("/event_ts")],
-    reply: Acknowledgement { status: 200, body: None },
     covers: Coverage { body: true, id: true, event_type: true, time: true },
     quirks: "When you create a webhook, Daily sends a test request and expects a 200 response.",
     samples: &[Sample {

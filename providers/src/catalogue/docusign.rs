@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::{Header, Join, Json};
 use crate::scheme::{Listing, Scheme, Signed};
-use crate::{Acknowledgement, Coverage, Provider, Sample};
+use crate::{Coverage, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "docusign",
@@ -33,7 +33,6 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/data/envelopeId")],
     version: &[Json("/generatedDateTime")],
     volatile: &["/retryCount"],
-    reply: Acknowledgement { status: 200, body: None },
     retry_horizon: Duration::from_secs(15 * 86_400),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
     quirks: "You can have several active signing keys in DocuSign. A request has one signature header for each key. \

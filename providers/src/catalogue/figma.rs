@@ -7,7 +7,7 @@
 use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::{Join, Json};
 use crate::scheme::{Scheme, Token};
-use crate::{Acknowledgement, Coverage, Provider, Sample};
+use crate::{Coverage, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "figma",
@@ -24,7 +24,6 @@ pub(super) const PROVIDER: Provider = Provider {
         proof: Proof::Signature,
         answer: Answer::Empty,
     }],
-    reply: Acknowledgement { status: 200, body: None },
     covers: Coverage { body: false, id: false, event_type: false, time: false },
     quirks: "Requests are not signed. The JSON field `passcode` contains the secret itself. After a 400 response, \
              Figma stops the webhook.",

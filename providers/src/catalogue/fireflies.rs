@@ -4,8 +4,6 @@
 //!
 //! - If no signing secret is set, Fireflies sends unsigned requests, which hookgate refuses.
 
-use std::time::Duration;
-
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Scheme, Signed};
 use crate::{Coverage, Provider, Sample};
@@ -18,7 +16,6 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/event"), Json("/eventType")],
     ordering_key: &[Json("/meeting_id"), Json("/meetingId")],
     version: &[Json("/timestamp")],
-    ack_deadline: Duration::from_secs(10),
     covers: Coverage { body: true, id: false, event_type: true, time: false },
     quirks: "Events have no id, but you can distinguish them by their meeting id and event type. A signing secret is \
              optional in Fireflies, but you must set one, because hookgate refuses unsigned requests.",

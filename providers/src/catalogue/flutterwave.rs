@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Scheme, Signed, Token};
-use crate::{Acknowledgement, Coverage, Provider, Sample};
+use crate::{Coverage, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "flutterwave",
@@ -24,7 +24,6 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/event"), Json("/type")],
     ordering_key: &[Json("/data/tx_ref"), Json("/data/reference"), Json("/data/id")],
     version: &[Json("/timestamp")],
-    reply: Acknowledgement { status: 200, body: None },
     ack_deadline: Duration::from_secs(60),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
     quirks: "Version 4 of Flutterwave's API signs requests. With version 3, requests are not signed. The header \

@@ -27,7 +27,6 @@ pub(super) const PROVIDER: Provider = Provider {
         proof: Proof::Signature,
         answer: Answer::Text(Header("x-front-challenge")),
     }],
-    ack_deadline: Duration::from_secs(10),
     retry_horizon: Duration::from_secs(24 * 3_600),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
     quirks: "Front has application webhooks and rule webhooks. They use the same signature header, but different \

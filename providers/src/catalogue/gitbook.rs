@@ -21,7 +21,6 @@ pub(super) const PROVIDER: Provider = Provider {
     delivery_id: &[Json("/eventId")],
     event_type: &[Json("/type")],
     ordering_key: &[Json("/spaceId"), Json("/siteId")],
-    ack_deadline: Duration::from_secs(10),
     retry_horizon: Duration::from_secs(60),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
     quirks: "GitBook retries three times, all within seconds.",

@@ -12,8 +12,6 @@
 //!   contains several objects, the one listed first in `ordering_key` below is used. An object can have different ids
 //!   in different events, and then also gets different keys.
 
-use std::time::Duration;
-
 use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::{Header, Join, Json, Lit};
 use crate::scheme::{Scheme, Signed};
@@ -63,8 +61,6 @@ pub(super) const PROVIDER: Provider = Provider {
         proof: Proof::Signature,
         answer: Answer::Empty,
     }],
-    ack_deadline: Duration::from_secs(10),
-    retry_horizon: Duration::from_secs(3 * 86_400),
     resends_automatically: false,
     max_body: Some(25 * 1024 * 1024),
     // <https://docs.github.com/en/webhooks/using-webhooks/best-practices-for-using-webhooks>

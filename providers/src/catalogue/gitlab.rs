@@ -8,8 +8,6 @@
 //! - With a custom webhook template, the body can have any format, so the JSON fields that this definition reads may be
 //!   missing.
 
-use std::time::Duration;
-
 use crate::locate::Locate::{Family, Header, Join, Json};
 use crate::scheme::{Scheme, StandardWebhooks, Token};
 use crate::{Coverage, IdNames, Provider, Sample};
@@ -37,7 +35,6 @@ pub(super) const PROVIDER: Provider = Provider {
         Json("/project_id"),
     ],
     version: &[Json("/object_attributes/updated_at")],
-    ack_deadline: Duration::from_secs(10),
     resends_automatically: false,
     max_body: Some(25 * 1024 * 1024),
     // <https://docs.gitlab.com/user/project/integrations/webhooks/>

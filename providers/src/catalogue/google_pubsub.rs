@@ -33,7 +33,6 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/message/publishTime"), Header("x-goog-pubsub-publish-time")],
     volatile: &["/deliveryAttempt"],
     reply: Acknowledgement { status: 202, body: None },
-    ack_deadline: Duration::from_secs(10),
     retry_horizon: Duration::from_secs(604800),
     covers: Coverage { body: false, id: false, event_type: false, time: false },
     quirks: "The body is not signed. Instead, each request carries a JSON Web Token for the Google service account \

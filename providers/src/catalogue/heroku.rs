@@ -1,8 +1,6 @@
 //! Heroku signs the body with HMAC-SHA256. The signature is base64-encoded.
 //! <https://devcenter.heroku.com/articles/app-webhooks>
 
-use std::time::Duration;
-
 use crate::locate::Locate::{Header, Join, Json};
 use crate::scheme::{Scheme, Signed};
 use crate::{Coverage, IdNames, Provider, Sample};
@@ -18,7 +16,6 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/data/id")],
     version: &[Json("/data/updated_at")],
     volatile: &["/webhook_metadata/attempt/id"],
-    retry_horizon: Duration::from_secs(3 * 86_400),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
     quirks: "In Heroku, each webhook has a setting called its level. With the level `notify`, Heroku does not retry. \
              With the level `sync`, it retries for 72 hours. The JSON fields `sequence` and `published_at` may be \

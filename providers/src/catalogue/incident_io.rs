@@ -3,20 +3,14 @@
 
 use std::time::Duration;
 
-use crate::locate::Locate::{Family, Json};
-use crate::scheme::{Scheme, StandardWebhooks};
-use crate::{Coverage, IdNames, Provider, Sample};
+use crate::locate::Locate::Json;
+use crate::{Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "incident-io",
     title: "incident.io",
     docs: "https://docs.incident.io/integrations/webhooks",
-    scheme: Scheme::StandardWebhooks(StandardWebhooks::DEFAULT),
     families: &["webhook-", "svix-"],
-    delivery_id: &[Family("id")],
-    id_names: IdNames::Event(
-        "https://github.com/standard-webhooks/standard-webhooks/blob/main/spec/standard-webhooks.md",
-    ),
     event_type: &[Json("/event_type")],
     ordering_key: &[
         Json("/public_incident.incident_created_v2/id"),
@@ -29,9 +23,7 @@ pub(super) const PROVIDER: Provider = Provider {
         Json("/public_incident.incident_created_v2/updated_at"),
         Json("/public_incident.incident_updated_v2/updated_at"),
     ],
-    ack_deadline: Duration::from_secs(15),
     retry_horizon: Duration::from_secs(2 * 86_400),
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
     quirks: "The event's data is in a JSON field that is named after the event type, for example \
              `public_incident.incident_created_v2`. incident.io retries for 24 hours, and disables a webhook after 5 \
              days of failures. Events about private incidents contain only ids.",
@@ -41,5 +33,5 @@ pub(super) const PROVIDER: Provider = Provider {
         body: r#"{"event_type":"public_incident.incident_created_v2","public_incident.incident_created_v2":{"id":"{{object}}","reference":"INC-118","name":"Checkout is slow","incident_status":{"category":"triage","name":"Triage"},"created_at":"{{now_rfc3339}}","updated_at":"{{now_rfc3339}}"}}"#,
         object: "01FDAG4SAP5TYPT98WGR2N7W91",
     }],
-    ..super::BUILT_IN
+    ..super::STANDARD_WEBHOOKS
 };

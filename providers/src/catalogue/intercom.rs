@@ -14,7 +14,7 @@ use std::time::Duration;
 use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Hash, Scheme, Signed};
-use crate::{Acknowledgement, Coverage, IdNames, Provider, Sample};
+use crate::{Coverage, IdNames, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "intercom",
@@ -31,7 +31,6 @@ pub(super) const PROVIDER: Provider = Provider {
         Handshake { when: &[When::Method("HEAD")], proof: Proof::Nothing, answer: Answer::Empty },
         Handshake { when: &[When::Is(Json("/topic"), "ping")], proof: Proof::Signature, answer: Answer::Empty },
     ],
-    reply: Acknowledgement { status: 200, body: None },
     ack_deadline: Duration::from_secs(5),
     retry_horizon: Duration::from_secs(2 * 3_600),
     covers: Coverage { body: true, id: true, event_type: true, time: false },

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::{Header, Join, Json};
 use crate::scheme::{Scheme, Signed};
-use crate::{Acknowledgement, Coverage, Provider, Sample};
+use crate::{Coverage, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "lemonsqueezy",
@@ -24,7 +24,6 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/meta/event_name")],
     ordering_key: &[Join("/", &[Json("/data/type"), Json("/data/id")])],
     version: &[Json("/data/attributes/updated_at")],
-    reply: Acknowledgement { status: 200, body: None },
     retry_horizon: Duration::from_secs(3_600),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
     quirks: "Lemon Squeezy counts only a 200 response as success. It retries three times, seconds apart.",

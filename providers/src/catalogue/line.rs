@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Scheme, Signed};
-use crate::{Acknowledgement, Coverage, Events, IdNames, Provider, Sample};
+use crate::{Coverage, Events, IdNames, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "line",
@@ -22,7 +22,6 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/timestamp")],
     events: Events::Each("/events"),
     volatile: &["/deliveryContext/isRedelivery"],
-    reply: Acknowledgement { status: 200, body: None },
     ack_deadline: Duration::from_secs(2),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
     quirks: "The Verify button in LINE's console sends a request without events. LINE retries only if you turn on \

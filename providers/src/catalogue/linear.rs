@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::{Header, Join, Json};
 use crate::scheme::{Scheme, Signed, Timestamp};
-use crate::{Acknowledgement, Coverage, IdNames, Provider, Sample};
+use crate::{Coverage, IdNames, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "linear",
@@ -25,7 +25,6 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Join(".", &[Json("/type"), Json("/action")]), Json("/type")],
     ordering_key: &[Json("/data/id")],
     version: &[Json("/data/updatedAt")],
-    reply: Acknowledgement { status: 200, body: None },
     ack_deadline: Duration::from_secs(5),
     covers: Coverage { body: true, id: false, event_type: true, time: true },
     quirks: "hookgate refuses requests that are more than a minute old, so keep your server's clock accurate. Linear \

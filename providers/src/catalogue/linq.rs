@@ -3,27 +3,16 @@
 //!
 //! - The signature scheme and the field names are based on third-party implementations.
 
-use std::time::Duration;
-
-use crate::locate::Locate::{Family, Json};
-use crate::scheme::{Scheme, StandardWebhooks};
-use crate::{Coverage, IdNames, Provider, Sample};
+use crate::locate::Locate::Json;
+use crate::{Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "linq",
     title: "Linq",
     docs: "https://apidocs.linqapp.com/",
-    scheme: Scheme::StandardWebhooks(StandardWebhooks::DEFAULT),
-    families: &["webhook-"],
-    delivery_id: &[Family("id")],
-    id_names: IdNames::Event(
-        "https://github.com/standard-webhooks/standard-webhooks/blob/main/spec/standard-webhooks.md",
-    ),
     event_type: &[Json("/event_type")],
     ordering_key: &[Json("/data/chat/id"), Json("/data/chat_id")],
     version: &[Json("/created_at")],
-    ack_deadline: Duration::from_secs(15),
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
     quirks: "hookgate's support for this provider is based on third-party implementations. Send a test event to \
              confirm that it works.",
     samples: &[Sample {
@@ -32,5 +21,5 @@ pub(super) const PROVIDER: Provider = Provider {
         body: r#"{"event_type":"message.received","event_id":"ev-118","created_at":"{{now_rfc3339}}","data":{"id":"m-1","chat":{"id":"{{object}}"},"parts":[{"type":"text","value":"hello"}]}}"#,
         object: "chat_7Yk2Nn5",
     }],
-    ..super::BUILT_IN
+    ..super::STANDARD_WEBHOOKS
 };

@@ -18,7 +18,7 @@ use std::time::Duration;
 use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::{Form, Join, Pair, Query};
 use crate::scheme::{Part, Scheme, Signed, Timestamp, Token};
-use crate::{Acknowledgement, Coverage, Provider, Sample};
+use crate::{Coverage, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "mailchimp",
@@ -54,7 +54,6 @@ pub(super) const PROVIDER: Provider = Provider {
         },
     ],
     retry_horizon: Duration::from_secs(75 * 60),
-    reply: Acknowledgement { status: 200, body: None },
     covers: Coverage { body: false, id: false, event_type: false, time: false },
     quirks: "Requests are authenticated by a token in the URL (`?token=…`) or by a signature. If the URL has a token, \
              hookgate checks no signature, so anyone who knows the URL can send any event. To check signatures \

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::{Form, Json};
 use crate::scheme::{Part, Scheme, Signed, Timestamp};
-use crate::{Acknowledgement, Coverage, IdNames, Provider, Sample};
+use crate::{Coverage, IdNames, Provider, Sample};
 
 /// The timestamp tolerance in seconds: eight hours, to cover Mailgun's last retry, plus five minutes.
 const LAST_TRY_S: u32 = 8 * 3_600 + 300;
@@ -38,7 +38,6 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/event-data/event")],
     ordering_key: &[Json("/event-data/message/headers/message-id")],
     version: &[Json("/event-data/timestamp")],
-    reply: Acknowledgement { status: 200, body: None },
     retry_horizon: Duration::from_secs(8 * 3_600),
     covers: Coverage { body: false, id: true, event_type: false, time: true },
     quirks: "Mailgun signs only a timestamp and a token, which are both in the body. The event data is not signed. \

@@ -14,7 +14,7 @@
 use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::{Form, Header, Join, Json};
 use crate::scheme::{Hash, Part, Scheme, Signed};
-use crate::{Acknowledgement, Coverage, Events, Provider, Sample};
+use crate::{Coverage, Events, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "mandrill",
@@ -42,7 +42,6 @@ pub(super) const PROVIDER: Provider = Provider {
             answer: Answer::Empty,
         },
     ],
-    reply: Acknowledgement { status: 200, body: None },
     covers: Coverage { body: true, id: true, event_type: true, time: false },
     quirks: "The signature covers the request's URL. So the URL that you register with Mailchimp must exactly match \
              the source's public URL. A request can contain many events.",

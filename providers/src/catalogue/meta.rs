@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::{Header, IfPresent, Join, Json, Query};
 use crate::scheme::{Scheme, Signed};
-use crate::{Acknowledgement, Coverage, Events, Provider, Sample};
+use crate::{Coverage, Events, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "meta",
@@ -30,7 +30,6 @@ pub(super) const PROVIDER: Provider = Provider {
         proof: Proof::Token(Query("hub.verify_token")),
         answer: Answer::Text(Query("hub.challenge")),
     }],
-    reply: Acknowledgement { status: 200, body: None },
     retry_horizon: Duration::from_secs(7 * 86_400),
     max_body: Some(3 * 1024 * 1024),
     covers: Coverage { body: true, id: true, event_type: true, time: false },

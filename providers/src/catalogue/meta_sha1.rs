@@ -8,7 +8,7 @@
 use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::{Header, Json, Query};
 use crate::scheme::{Hash, Scheme, Signed};
-use crate::{Acknowledgement, Coverage, Events, Provider, Sample};
+use crate::{Coverage, Events, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "meta-sha1",
@@ -24,7 +24,6 @@ pub(super) const PROVIDER: Provider = Provider {
         proof: Proof::Token(Query("hub.verify_token")),
         answer: Answer::Text(Query("hub.challenge")),
     }],
-    reply: Acknowledgement { status: 200, body: None },
     covers: Coverage { body: true, id: false, event_type: true, time: false },
     quirks: "Use `meta-sha1` only for other senders that copied Meta's older SHA-1 signature. For Meta itself, use \
              `meta`, which checks the SHA-256 signature.",

@@ -238,17 +238,32 @@ mod zapier;
 mod zendesk;
 mod zoom;
 
-use crate::Provider;
+use std::time::Duration;
+
+use crate::scheme::{Scheme, StandardWebhooks};
+use crate::{Acknowledgement, Coverage, IdNames, Locate, Provider};
 
 pub use all::ALL;
 
 /// The defaults of a built-in provider. It gets 200, because many providers count no other status as success, and send
 /// the event again and again.
-const BUILT_IN: crate::Provider =
-    crate::Provider { reply: crate::Acknowledgement { status: 200, body: None }, ..crate::Provider::DEFAULT };
+const BUILT_IN: Provider = Provider { reply: Acknowledgement { status: 200, body: None }, ..Provider::DEFAULT };
+
+/// The defaults of a built-in provider that follows the Standard Webhooks specification.
+const STANDARD_WEBHOOKS: Provider = Provider {
+    scheme: Scheme::StandardWebhooks(StandardWebhooks::DEFAULT),
+    families: &["webhook-"],
+    delivery_id: &[Locate::Family("id")],
+    id_names: IdNames::Event(
+        "https://github.com/standard-webhooks/standard-webhooks/blob/main/spec/standard-webhooks.md",
+    ),
+    ack_deadline: Duration::from_secs(15),
+    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    ..BUILT_IN
+};
 
 /// The answer for a provider which documents that any 2xx counts as success. Link to that page where you use this.
-const ANY_2XX: crate::Acknowledgement = crate::Acknowledgement { status: 202, body: None };
+const ANY_2XX: Acknowledgement = Acknowledgement { status: 202, body: None };
 
 /// Finds a provider by its name.
 pub fn find(name: &str) -> Option<&'static Provider> {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Listing, Scheme, Signed};
-use crate::{Acknowledgement, Coverage, Provider, Sample};
+use crate::{Coverage, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "mollie",
@@ -21,7 +21,6 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/type"), Json("/event_type")],
     ordering_key: &[Json("/entityId")],
     version: &[Json("/createdAt")],
-    reply: Acknowledgement { status: 200, body: None },
     ack_deadline: Duration::from_secs(15),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
     quirks: "Mollie signs only its \"next-generation\" webhooks. Its classic webhooks are unsigned forms that contain \

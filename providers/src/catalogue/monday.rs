@@ -11,7 +11,7 @@ use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::Json;
 use crate::scheme::jwt::TokenPlace;
 use crate::scheme::{Jwt, Scheme};
-use crate::{Acknowledgement, Coverage, IdNames, Provider, Sample};
+use crate::{Coverage, IdNames, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "monday",
@@ -28,7 +28,6 @@ pub(super) const PROVIDER: Provider = Provider {
         proof: Proof::Nothing,
         answer: Answer::Json("challenge", Json("/challenge")),
     }],
-    reply: Acknowledgement { status: 200, body: None },
     ack_deadline: Duration::from_secs(3 * 60),
     retry_horizon: Duration::from_secs(3_600),
     covers: Coverage { body: false, id: false, event_type: false, time: false },

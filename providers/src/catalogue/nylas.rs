@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::{Header, Json, Query};
 use crate::scheme::{Scheme, Signed};
-use crate::{Acknowledgement, Coverage, IdNames, Provider, Sample};
+use crate::{Coverage, IdNames, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "nylas",
@@ -28,9 +28,7 @@ pub(super) const PROVIDER: Provider = Provider {
         proof: Proof::Nothing,
         answer: Answer::Text(Query("challenge")),
     }],
-    ack_deadline: Duration::from_secs(10),
     retry_horizon: Duration::from_secs(24 * 3_600),
-    reply: Acknowledgement { status: 200, body: None },
     covers: Coverage { body: true, id: true, event_type: true, time: false },
     quirks: "Nylas makes up to 3 delivery attempts. It retries only after 408, 429 and some 5xx responses. If a \
              request's body is compressed, the signature covers the compressed bytes.",

@@ -4,8 +4,6 @@
 //!
 //! - Add the subscription's verification token to the source's secrets as `verify:TOKEN`.
 
-use std::time::Duration;
-
 use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::{Header, Join, Json, Query};
 use crate::scheme::{Encoding, Part, Scheme, Signed, Timestamp};
@@ -30,7 +28,6 @@ pub(super) const PROVIDER: Provider = Provider {
         proof: Proof::Token(Query("verification_token")),
         answer: Answer::Json("challenge", Query("challenge")),
     }],
-    ack_deadline: Duration::from_secs(10),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
     quirks: "Oura retries ten times. A 410 response cancels the subscription.",
     samples: &[Sample {

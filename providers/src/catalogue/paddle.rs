@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::{Json, Pair};
 use crate::scheme::{Listing, Part, Scheme, Signed, Timestamp};
-use crate::{Acknowledgement, Coverage, IdNames, Provider, Sample};
+use crate::{Coverage, IdNames, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "paddle",
@@ -33,9 +33,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/data/id")],
     version: &[Json("/occurred_at")],
     volatile: &["/notification_id"],
-    reply: Acknowledgement { status: 200, body: None },
     ack_deadline: Duration::from_secs(5),
-    retry_horizon: Duration::from_secs(3 * 86_400),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
     quirks: "Only a 200 response within 5 seconds counts as success. Paddle makes up to 60 delivery attempts in about \
              2 days. In its sandbox environment, Paddle makes 3 attempts in 2 minutes.",

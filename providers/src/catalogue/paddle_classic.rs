@@ -10,7 +10,7 @@
 
 use crate::locate::Locate::Form;
 use crate::scheme::{Hash, Part, PublicKey, Scheme, Signed};
-use crate::{Acknowledgement, Coverage, Provider, Sample};
+use crate::{Coverage, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "paddle-classic",
@@ -25,7 +25,6 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Form("alert_name")],
     ordering_key: &[Form("subscription_id"), Form("order_id")],
     version: &[Form("event_time")],
-    reply: Acknowledgement { status: 200, body: None },
     covers: Coverage { body: true, id: true, event_type: true, time: false },
     quirks: "Paddle Classic is Paddle's older product. For Paddle Billing, use the provider `paddle`.",
     samples: &[Sample {

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::{Header, Join, Json};
 use crate::scheme::{Hash, Scheme, Signed};
-use crate::{Acknowledgement, Coverage, Provider, Sample};
+use crate::{Coverage, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "paystack",
@@ -32,7 +32,6 @@ pub(super) const PROVIDER: Provider = Provider {
         Json("/data/id"),
     ],
     version: &[Json("/data/paid_at")],
-    reply: Acknowledgement { status: 200, body: None },
     ack_deadline: Duration::from_secs(30),
     retry_horizon: Duration::from_secs(73 * 3_600),
     covers: Coverage { body: true, id: true, event_type: true, time: false },

@@ -13,7 +13,7 @@ use std::time::Duration;
 use crate::locate::Locate::{Join, Json};
 use crate::scheme::jwt::{JwtAlgorithm, Signer, TokenPlace};
 use crate::scheme::{Encoding, Jwt, Scheme};
-use crate::{Acknowledgement, Coverage, Provider, Sample};
+use crate::{Coverage, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "plaid",
@@ -29,7 +29,6 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Join(".", &[Json("/webhook_type"), Json("/webhook_code")])],
     ordering_key: &[Json("/item_id")],
     retry_horizon: Duration::from_secs(86400),
-    reply: Acknowledgement { status: 200, body: None },
     covers: Coverage { body: true, id: false, event_type: true, time: false },
     quirks: "Events have no id. Plaid retries for 24 hours. It stops retrying if your endpoint has refused most \
              earlier requests.",

@@ -7,28 +7,22 @@
 
 use std::time::Duration;
 
-use crate::locate::Locate::{Family, Json};
+use crate::locate::Locate::Json;
 use crate::scheme::standard_webhooks::SharedSecret;
 use crate::scheme::{Scheme, StandardWebhooks};
-use crate::{Coverage, IdNames, Provider, Sample};
+use crate::{Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "polar",
     title: "Polar",
     docs: "https://docs.polar.sh/integrate/webhooks/delivery",
     scheme: Scheme::StandardWebhooks(StandardWebhooks::shared(SharedSecret::TextOrBase64)),
-    families: &["webhook-"],
-    delivery_id: &[Family("id")],
-    id_names: IdNames::Event(
-        "https://github.com/standard-webhooks/standard-webhooks/blob/main/spec/standard-webhooks.md",
-    ),
     event_type: &[Json("/type")],
     ordering_key: &[Json("/data/id")],
     version: &[Json("/timestamp")],
     ack_deadline: Duration::from_secs(10),
     // <https://docs.polar.sh/integrate/webhooks/delivery>
     reply: super::ANY_2XX,
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
     quirks: "Polar disables an endpoint after 10 failed deliveries in a row. While one event keeps failing, Polar \
              holds back later events. It makes up to 10 delivery attempts, all with the same delivery id.",
     samples: &[Sample {
@@ -37,5 +31,5 @@ pub(super) const PROVIDER: Provider = Provider {
         body: r#"{"timestamp":"{{now_rfc3339}}","data":{"id":"{{object}}"},"type":"order.paid"}"#,
         object: "obj_7Yk2Nn5",
     }],
-    ..super::BUILT_IN
+    ..super::STANDARD_WEBHOOKS
 };

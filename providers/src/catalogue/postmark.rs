@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::{IfPresent, Join, Json};
 use crate::scheme::Scheme;
-use crate::{Acknowledgement, Coverage, Locate, Provider, Sample};
+use crate::{Coverage, Locate, Provider, Sample};
 
 const INBOUND: Locate = IfPresent("/FromFull", "Inbound");
 
@@ -30,7 +30,6 @@ pub(super) const PROVIDER: Provider = Provider {
     test_ids: &["883953f4-6105-42a2-a16a-77a8eac79483"],
     event_type: &[Json("/RecordType"), INBOUND],
     ordering_key: &[Json("/MessageID"), Json("/Email")],
-    reply: Acknowledgement { status: 200, body: None },
     retry_horizon: Duration::from_secs(11 * 3_600),
     covers: Coverage { body: false, id: false, event_type: false, time: false },
     quirks: "Only a 200 response counts as success. Postmark retries up to 10 times in 11 hours, but a 403 response \

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::Json;
 use crate::scheme::{Scheme, Token};
-use crate::{Acknowledgement, Coverage, Provider, Sample};
+use crate::{Coverage, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "prismic",
@@ -14,7 +14,6 @@ pub(super) const PROVIDER: Provider = Provider {
     scheme: Scheme::Token(Token::at(Json("/secret"))),
     event_type: &[Json("/type")],
     ordering_key: &[Json("/domain")],
-    reply: Acknowledgement { status: 200, body: None },
     retry_horizon: Duration::from_secs(2 * 3_600),
     covers: Coverage { body: false, id: false, event_type: false, time: false },
     quirks: "Requests are not signed. Only a 200 response counts as success. Prismic retries 5 times, 10 minutes \

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::{Header, Join, Json};
 use crate::scheme::{Scheme, Signed};
-use crate::{Acknowledgement, Coverage, Events, Provider, Sample};
+use crate::{Coverage, Events, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "quickbooks",
@@ -41,7 +41,6 @@ pub(super) const PROVIDER: Provider = Provider {
     ],
     version: &[Json("/time"), Json("/eventNotifications/0/dataChangeEvent/entities/0/lastUpdated")],
     events: Events::Each(""),
-    reply: Acknowledgement { status: 200, body: None },
     ack_deadline: Duration::from_secs(3),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
     quirks: "QuickBooks expects a response within 3 seconds. It keeps retrying a failed request every 6 hours, and \

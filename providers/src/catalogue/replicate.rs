@@ -3,26 +3,17 @@
 
 use std::time::Duration;
 
-use crate::locate::Locate::{Family, Json};
-use crate::scheme::{Scheme, StandardWebhooks};
-use crate::{Coverage, IdNames, Provider, Sample};
+use crate::locate::Locate::Json;
+use crate::{Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "replicate",
     title: "Replicate",
     docs: "https://replicate.com/docs/topics/webhooks/verify-webhook",
-    scheme: Scheme::StandardWebhooks(StandardWebhooks::DEFAULT),
-    families: &["webhook-"],
-    delivery_id: &[Family("id")],
-    id_names: IdNames::Event(
-        "https://github.com/standard-webhooks/standard-webhooks/blob/main/spec/standard-webhooks.md",
-    ),
     event_type: &[Json("/status")],
     ordering_key: &[Json("/id")],
     version: &[Json("/completed_at")],
-    ack_deadline: Duration::from_secs(15),
     retry_horizon: Duration::from_secs(10 * 60),
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
     quirks: "The body describes a prediction, which is one run of a model. The prediction's status is used as the \
              event type. Replicate retries only the last webhook of a prediction, for about a minute.",
     samples: &[Sample {
@@ -31,5 +22,5 @@ pub(super) const PROVIDER: Provider = Provider {
         body: r#"{"completed_at":"{{now_rfc3339}}","id":"{{object}}","status":"succeeded"}"#,
         object: "obj_7Yk2Nn5",
     }],
-    ..super::BUILT_IN
+    ..super::STANDARD_WEBHOOKS
 };

@@ -6,26 +6,18 @@
 
 use std::time::Duration;
 
-use crate::locate::Locate::{Family, Json};
-use crate::scheme::{Scheme, StandardWebhooks};
-use crate::{Coverage, IdNames, Provider, Sample};
+use crate::locate::Locate::Json;
+use crate::{Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "resend",
     title: "Resend",
     docs: "https://resend.com/docs/dashboard/webhooks/introduction",
-    scheme: Scheme::StandardWebhooks(StandardWebhooks::DEFAULT),
     families: &["webhook-", "svix-"],
-    delivery_id: &[Family("id")],
-    id_names: IdNames::Event(
-        "https://github.com/standard-webhooks/standard-webhooks/blob/main/spec/standard-webhooks.md",
-    ),
     event_type: &[Json("/type")],
     ordering_key: &[Json("/data/email_id")],
     version: &[Json("/created_at")],
-    ack_deadline: Duration::from_secs(15),
     retry_horizon: Duration::from_secs(2 * 86_400),
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
     quirks: "Resend sends its webhooks through the service Svix, so header names can start with `svix-` instead of \
              `webhook-`. hookgate accepts both.",
     samples: &[
@@ -48,5 +40,5 @@ pub(super) const PROVIDER: Provider = Provider {
             object: "56761188-7520-42d8",
         },
     ],
-    ..super::BUILT_IN
+    ..super::STANDARD_WEBHOOKS
 };

@@ -1,8 +1,6 @@
 //! Retell AI signs with an HMAC-SHA256 of the body followed by the timestamp (milliseconds), keyed with the API key.
 //! <https://docs.retellai.com/features/secure-webhook>
 
-use std::time::Duration;
-
 use crate::locate::Locate::{Json, Pair};
 use crate::scheme::{Encoding, Part, Scheme, Signed, Timestamp};
 use crate::{Coverage, Provider, Sample};
@@ -20,7 +18,6 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/event")],
     ordering_key: &[Json("/call/call_id")],
     version: &[Json("/call/end_timestamp")],
-    ack_deadline: Duration::from_secs(10),
     covers: Coverage { body: true, id: false, event_type: true, time: true },
     quirks: "Retell retries three times.",
     samples: &[Sample {

@@ -5,7 +5,7 @@
 
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Encoding, Scheme, Signed};
-use crate::{Acknowledgement, Coverage, Provider, Sample};
+use crate::{Coverage, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "savvycal",
@@ -18,7 +18,6 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/type")],
     ordering_key: &[Json("/payload/id")],
     version: &[Json("/occurred_at")],
-    reply: Acknowledgement { status: 200, body: None },
     covers: Coverage { body: true, id: true, event_type: true, time: false },
     quirks: "SavvyCal expects a quick 200 response and retries with increasing delays. It does not document whether a \
              retry keeps the same id.",

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Scheme, Token};
-use crate::{Acknowledgement, Coverage, Events, Provider, Sample};
+use crate::{Coverage, Events, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "sparkpost",
@@ -40,8 +40,6 @@ pub(super) const PROVIDER: Provider = Provider {
         Json("/msys/unsubscribe_event/timestamp"),
     ],
     events: Events::Each(""),
-    reply: Acknowledgement { status: 200, body: None },
-    ack_deadline: Duration::from_secs(10),
     retry_horizon: Duration::from_secs(8 * 3_600),
     covers: Coverage { body: false, id: false, event_type: false, time: false },
     quirks: "Requests are not signed. Each request contains your HTTP Basic credentials or a shared token, so anyone \

@@ -9,8 +9,6 @@
 //! - Retries end after 24 or 72 hours, depending on which documentation page you read:
 //!   <https://developer.squareup.com/docs/webhooks-api/delivery-sla>
 
-use std::time::Duration;
-
 use crate::locate::Locate::{Header, Join, Json, Lit};
 use crate::scheme::{Part, Scheme, Signed};
 use crate::{Coverage, IdNames, Provider, Sample};
@@ -30,7 +28,6 @@ pub(super) const PROVIDER: Provider = Provider {
         Join("/", &[Json("/merchant_id"), Json("/data/type"), Json("/data/id")]),
     ],
     version: &[Json("/created_at")],
-    retry_horizon: Duration::from_secs(3 * 86_400),
     // <https://developer.squareup.com/docs/webhooks/troubleshooting>
     reply: super::ANY_2XX,
     covers: Coverage { body: true, id: true, event_type: true, time: false },

@@ -8,29 +8,20 @@
 
 use std::time::Duration;
 
-use crate::locate::Locate::{Family, Json};
-use crate::scheme::{Scheme, StandardWebhooks};
-use crate::{Coverage, IdNames, Provider, Sample};
+use crate::locate::Locate::Json;
+use crate::{Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "standard-webhooks",
     title: "Standard Webhooks",
     docs: "https://github.com/standard-webhooks/standard-webhooks/blob/main/spec/standard-webhooks.md",
-    scheme: Scheme::StandardWebhooks(StandardWebhooks::DEFAULT),
-    families: &["webhook-"],
-    delivery_id: &[Family("id")],
-    id_names: IdNames::Event(
-        "https://github.com/standard-webhooks/standard-webhooks/blob/main/spec/standard-webhooks.md",
-    ),
     event_type: &[Json("/type")],
     ordering_key: &[Json("/data/id")],
     version: &[Json("/timestamp")],
-    ack_deadline: Duration::from_secs(15),
     // The retry schedule that the specification suggests ends about three days after the event.
     retry_horizon: Duration::from_secs(4 * 86_400),
     // <https://github.com/standard-webhooks/standard-webhooks/blob/main/spec/standard-webhooks.md>
     reply: super::ANY_2XX,
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
     quirks: "A shared secret (`whsec_…`) is base64-encoded, and hookgate decodes it. Stripe's secrets also start with \
              `whsec_`, but Stripe uses a different scheme that does not decode them. For Stripe, use the provider \
              `stripe`. A 410 response makes the sender disable the endpoint.",
@@ -48,7 +39,7 @@ pub(super) const PROVIDER: Provider = Provider {
             object: "ord_3Qp8Lm1",
         },
     ],
-    ..super::BUILT_IN
+    ..super::STANDARD_WEBHOOKS
 };
 
 const HEADERS: &[(&str, &str)] = &[("content-type", "application/json")];

@@ -45,7 +45,6 @@ pub(super) const PROVIDER: Provider = Provider {
         Json("/related_object/id"),
     ],
     version: &[Json("/created")],
-    ack_deadline: Duration::from_secs(10),
     // Stripe retries automatically for three days. Users can resend an event for 15 days from the Dashboard, and for 30
     // days with the Stripe CLI.
     retry_horizon: Duration::from_secs(30 * 86_400),

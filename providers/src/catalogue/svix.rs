@@ -8,28 +8,20 @@
 
 use std::time::Duration;
 
-use crate::locate::Locate::{Family, Json};
-use crate::scheme::{Scheme, StandardWebhooks};
-use crate::{Coverage, IdNames, Provider, Sample};
+use crate::locate::Locate::Json;
+use crate::{Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "svix",
     title: "Svix",
     docs: "https://docs.svix.com/receiving/verifying-payloads/how",
-    scheme: Scheme::StandardWebhooks(StandardWebhooks::DEFAULT),
     families: &["webhook-", "svix-"],
-    delivery_id: &[Family("id")],
-    id_names: IdNames::Event(
-        "https://github.com/standard-webhooks/standard-webhooks/blob/main/spec/standard-webhooks.md",
-    ),
     event_type: &[Json("/type")],
     ordering_key: &[Json("/data/id")],
     version: &[Json("/timestamp")],
-    ack_deadline: Duration::from_secs(15),
     retry_horizon: Duration::from_secs(2 * 86_400),
     // <https://docs.svix.com/receiving/introduction>
     reply: super::ANY_2XX,
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
     quirks: "Many products send their webhooks through Svix. Use this provider for any of them that has no built-in \
              provider of its own.",
     samples: &[Sample {
@@ -38,5 +30,5 @@ pub(super) const PROVIDER: Provider = Provider {
         body: r#"{"timestamp":"{{now_rfc3339}}","data":{"id":"{{object}}"},"type":"user.updated"}"#,
         object: "obj_7Yk2Nn5",
     }],
-    ..super::BUILT_IN
+    ..super::STANDARD_WEBHOOKS
 };

@@ -16,7 +16,6 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/eventType")],
     ordering_key: &[Json("/data/formId")],
     version: &[Json("/createdAt")],
-    ack_deadline: Duration::from_secs(10),
     retry_horizon: Duration::from_secs(2 * 86_400),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
     quirks: "Signing is optional in Tally, so make sure to set a secret for the webhook there. Tally retries for about \

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Part, PublicKey, Scheme, Signed, Timestamp};
-use crate::{Acknowledgement, Coverage, IdNames, Provider, Sample};
+use crate::{Coverage, IdNames, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "telnyx",
@@ -32,7 +32,6 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/data/occurred_at")],
     volatile: &["/meta/attempt", "/meta/delivered_to"],
     ack_deadline: Duration::from_secs(2),
-    reply: Acknowledgement { status: 200, body: None },
     covers: Coverage { body: true, id: true, event_type: true, time: true },
     quirks: "Telnyx expects a response within 2 seconds. It makes up to three delivery attempts per URL. If they fail \
              and you have given Telnyx a failover URL, it switches to that URL. Telnyx does not document whether a \

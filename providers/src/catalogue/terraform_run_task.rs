@@ -9,7 +9,7 @@
 use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Hash, Scheme, Signed};
-use crate::{Acknowledgement, Coverage, Provider, Sample};
+use crate::{Coverage, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "terraform-run-task",
@@ -25,7 +25,6 @@ pub(super) const PROVIDER: Provider = Provider {
         proof: Proof::Signature,
         answer: Answer::Empty,
     }],
-    reply: Acknowledgement { status: 200, body: None },
     covers: Coverage { body: true, id: true, event_type: true, time: false },
     quirks: "Terraform expects a 200 response at once. Send the task's result later, to the URL in the request's JSON \
              field `task_result_callback_url`. Terraform's notifications use a different signature scheme than its run \

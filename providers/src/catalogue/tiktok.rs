@@ -4,11 +4,9 @@
 //! - Any response other than 200 counts as a failure:
 //!   <https://developers.tiktok.com/doc/webhooks-overview/>
 
-use std::time::Duration;
-
 use crate::locate::Locate::{Json, Pair};
 use crate::scheme::{Part, Scheme, Signed, Timestamp};
-use crate::{Acknowledgement, Coverage, Provider, Sample};
+use crate::{Coverage, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "tiktok",
@@ -22,8 +20,6 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/event")],
     ordering_key: &[Json("/user_openid")],
     version: &[Json("/create_time")],
-    retry_horizon: Duration::from_secs(3 * 86_400),
-    reply: Acknowledgement { status: 200, body: None },
     covers: Coverage { body: true, id: false, event_type: true, time: true },
     quirks: "The body's JSON field `content` is a string that itself contains JSON. TikTok retries for 72 hours.",
     samples: &[Sample {

@@ -8,7 +8,7 @@
 use crate::handshake::{Answer, Handshake, Proof, When};
 use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Scheme, Signed};
-use crate::{Acknowledgement, Coverage, Provider, Sample};
+use crate::{Coverage, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "viber",
@@ -24,7 +24,6 @@ pub(super) const PROVIDER: Provider = Provider {
         proof: Proof::Signature,
         answer: Answer::Empty,
     }],
-    reply: Acknowledgement { status: 200, body: None },
     covers: Coverage { body: true, id: true, event_type: true, time: false },
     quirks: "The delivery id is the JSON field `message_token`, a number larger than 2^53. A floating-point value \
              could round such a number, so hookgate reads it as text.",

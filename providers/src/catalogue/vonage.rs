@@ -8,7 +8,7 @@
 use crate::locate::Locate::{Join, Json};
 use crate::scheme::jwt::{Issuer, TokenPlace};
 use crate::scheme::{Encoding, Jwt, Scheme};
-use crate::{Acknowledgement, Coverage, Provider, Sample};
+use crate::{Coverage, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "vonage",
@@ -24,7 +24,6 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/status"), Json("/message_type")],
     ordering_key: &[Json("/message_uuid"), Json("/conversation_uuid")],
     version: &[Json("/timestamp")],
-    reply: Acknowledgement { status: 200, body: None },
     covers: Coverage { body: true, id: true, event_type: true, time: false },
     quirks: "Vonage's older signed SMS webhooks use a different signature scheme. Use the provider `vonage-sms` for \
              them.",

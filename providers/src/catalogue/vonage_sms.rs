@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::locate::Locate::{Form, Join, Json, Query};
 use crate::scheme::Scheme;
-use crate::{Acknowledgement, Coverage, Provider, Sample};
+use crate::{Coverage, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "vonage-sms",
@@ -29,7 +29,6 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Form("messageId"), Json("/messageId"), Query("messageId")],
     version: &[Form("timestamp"), Json("/timestamp"), Query("timestamp")],
     retry_horizon: Duration::from_secs(86400),
-    reply: Acknowledgement { status: 200, body: None },
     covers: Coverage { body: true, id: true, event_type: true, time: true },
     quirks: "The signature uses MD5 unless you choose another signature method in your Vonage account's settings. The \
              parts of a long SMS arrive in separate requests.",

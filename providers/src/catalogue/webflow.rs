@@ -14,9 +14,9 @@
 use std::time::Duration;
 
 use crate::locate::Condition::{Has, OneOf};
-use crate::locate::Locate::{self, Header, If, Join, Json, Occasion};
+use crate::locate::Locate::{Header, If, Join, Json, Occasion};
 use crate::scheme::{Part, Scheme, Signed, Timestamp};
-use crate::{Acknowledgement, Coverage, Provider, Sample};
+use crate::{Coverage, Provider, Sample};
 
 const ID: Locate = Json("/payload/id");
 const ORDER: Locate = Join("/", &[Json("/triggerType"), Json("/payload/orderId")]);
@@ -48,7 +48,6 @@ pub(super) const PROVIDER: Provider = Provider {
     ],
     version: &[Json("/payload/submittedAt"), Json("/payload/lastUpdated")],
     retry_horizon: Duration::from_secs(3_600),
-    reply: Acknowledgement { status: 200, body: None },
     covers: Coverage { body: true, id: true, event_type: true, time: true },
     quirks: "Webhooks created in Webflow's dashboard are not signed, so create your webhooks through Webflow's API. \
              Some events, such as `ecomm_inventory_changed` and `ecomm_order_changed`, can have the same body as an \

@@ -9,14 +9,13 @@ use std::time::Duration;
 
 use crate::scheme::jwt::TokenPlace;
 use crate::scheme::{Jwt, Scheme};
-use crate::{Acknowledgement, Coverage, Provider, Sample};
+use crate::{Coverage, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "wix",
     title: "Wix",
     docs: "https://dev.wix.com/docs/build-apps/develop-your-app/api-integrations/events-and-webhooks/handle-events-with-webhooks",
     scheme: Scheme::Jwt(Jwt::rs256(TokenPlace::Body)),
-    reply: Acknowledgement { status: 200, body: None },
     ack_deadline: Duration::from_secs(1),
     retry_horizon: Duration::from_secs(2 * 86_400),
     covers: Coverage { body: true, id: false, event_type: false, time: false },

@@ -2,8 +2,6 @@
 //! separated by a comma and a space.
 //! <https://workos.com/docs/events/data-syncing/webhooks>
 
-use std::time::Duration;
-
 use crate::locate::Locate::{Json, Pair};
 use crate::scheme::{Listing, Part, Scheme, Signed, Timestamp};
 use crate::{Coverage, IdNames, Provider, Sample};
@@ -23,7 +21,6 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/event")],
     ordering_key: &[Json("/data/id")],
     version: &[Json("/data/updated_at")],
-    retry_horizon: Duration::from_secs(3 * 86_400),
     // <https://workos.com/docs/events/data-syncing/webhooks>
     reply: super::ANY_2XX,
     covers: Coverage { body: true, id: true, event_type: true, time: true },

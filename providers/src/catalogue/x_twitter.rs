@@ -13,7 +13,7 @@ use std::time::Duration;
 use crate::handshake::{Answer, Handshake, Member, Proof, When};
 use crate::locate::Locate::{Header, IfPresent, Json, Query};
 use crate::scheme::{Encoding, Scheme, Signed};
-use crate::{Acknowledgement, Coverage, Provider, Sample};
+use crate::{Coverage, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "x-twitter",
@@ -38,7 +38,6 @@ pub(super) const PROVIDER: Provider = Provider {
         proof: Proof::Nothing,
         answer: Answer::Object(&[("response_token", Member::Mac("sha256=", Encoding::Base64, Query("crc_token")))]),
     }],
-    reply: Acknowledgement { status: 200, body: None },
     ack_deadline: Duration::from_secs(3),
     covers: Coverage { body: true, id: true, event_type: true, time: false },
     quirks: "X expects a 200 response within 3 seconds. Every 30 to 60 minutes, X checks the endpoint with a \

@@ -11,7 +11,7 @@ use std::time::Duration;
 use crate::handshake::{Answer, Handshake, Member, Proof, When};
 use crate::locate::Locate::{Header, Join, Json};
 use crate::scheme::{Encoding, Part, Scheme, Signed, Timestamp};
-use crate::{Acknowledgement, Coverage, Provider, Sample};
+use crate::{Coverage, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "zoom",
@@ -44,7 +44,6 @@ pub(super) const PROVIDER: Provider = Provider {
             ("encryptedToken", Member::Mac("", Encoding::Hex, Json("/payload/plainToken"))),
         ]),
     }],
-    reply: Acknowledgement { status: 200, body: None },
     ack_deadline: Duration::from_secs(3),
     retry_horizon: Duration::from_secs(2 * 3_600),
     covers: Coverage { body: true, id: true, event_type: true, time: true },
