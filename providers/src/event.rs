@@ -53,14 +53,14 @@ pub struct Event {
 /// Returns the raw JSON at `pointer` in `document`. Returns `None` if the document is not valid JSON or has no such
 /// value.
 pub fn element<'d>(document: &'d [u8], pointer: &str) -> Option<&'d str> {
-    json::scan(document, &[pointer]).pop().flatten()
+    json::at(document, pointer)
 }
 
 /// Returns the raw JSON of the batch element at each pointer, or an empty string if the element is missing. For a
 /// pointer that is `None` (the event is the whole document), the result is also `None`.
 pub(crate) fn elements_of<'v>(view: &'v View<'_>, pointers: &[Option<&str>]) -> Vec<Option<&'v str>> {
     let first = pointers.iter().flatten().find_map(|pointer| pointer.rsplit_once('/'));
-    let array = first.and_then(|(array, _)| json::scan(&view.document, &[array]).pop().flatten());
+    let array = first.and_then(|(array, _)| json::at(&view.document, array));
     let elements = array.and_then(|array| json::elements_up_to(array, MAX_EVENTS)).unwrap_or_default();
     let text = |pointer: &str| {
         let index = pointer.rsplit_once('/').and_then(|(_, index)| index.parse::<usize>().ok());
@@ -151,7 +151,7 @@ struct Element<'v> {
 /// If the request is a batch, returns the JSON pointer of its event array and the raw JSON of each event.
 fn batch<'v>(provider: &Provider, view: &'v View<'_>) -> Result<Option<(&'static str, Vec<&'v str>)>, Reject> {
     let Some(pointer) = array_of(provider, view) else { return Ok(None) };
-    match json::scan(&view.document, &[pointer]).pop().flatten() {
+    match json::at(&view.document, pointer) {
         // `scan` has validated the whole document, so a value that starts with `[` is a well-formed array.
         Some(array) if array.starts_with('[') => {
             let elements = json::elements_up_to(array, MAX_EVENTS).ok_or(Reject::TooManyEvents)?;

@@ -25,6 +25,11 @@ pub(crate) fn scan<'de>(document: &'de [u8], pointers: &[&str]) -> Vec<Option<&'
     Wanted::texts(pointers).scan(document)
 }
 
+/// The JSON text at one pointer, as [`scan`] finds it.
+pub(crate) fn at<'de>(document: &'de [u8], pointer: &str) -> Option<&'de str> {
+    scan(document, &[pointer]).pop().flatten()
+}
+
 /// The names in a JSON pointer, without their escapes: <https://www.rfc-editor.org/rfc/rfc6901#section-4>
 pub fn steps(pointer: &str) -> impl Iterator<Item = Cow<'_, str>> {
     // Names without an escape are borrowed, which saves allocations for every request.

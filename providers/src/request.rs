@@ -10,6 +10,14 @@ pub struct Headers(Vec<(String, Vec<u8>)>);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Repeated;
 
+/// The value of something that may occur only once. A second is an error, because libraries disagree on which to use.
+pub(crate) fn only<T>(mut values: impl Iterator<Item = T>) -> Result<Option<T>, Repeated> {
+    match (values.next(), values.next()) {
+        (_, Some(_)) => Err(Repeated),
+        (value, None) => Ok(value),
+    }
+}
+
 impl Headers {
     /// Creates an empty list of headers.
     pub const fn new() -> Self {
@@ -34,11 +42,7 @@ impl Headers {
     }
 
     pub(crate) fn single_where(&self, is: impl Fn(&str) -> bool) -> Result<Option<&[u8]>, Repeated> {
-        let mut values = self.iter().filter(|(name, _)| is(name)).map(|(_, value)| value);
-        match (values.next(), values.next()) {
-            (_, Some(_)) => Err(Repeated),
-            (value, None) => Ok(value),
-        }
+        only(self.iter().filter(|(name, _)| is(name)).map(|(_, value)| value))
     }
 }
 

@@ -7,6 +7,7 @@ use smallvec::SmallVec;
 use crate::fields::form::{self, Form, is_form};
 use crate::fields::{charset, media};
 use crate::pointers::{Pointers, Spot, Spots};
+use crate::request::only;
 use crate::sha256::Sha256;
 use crate::{Headers, Locate, Provider, Repeated, Request, json};
 
@@ -86,10 +87,7 @@ fn in_form<'r>(provider: &Provider, form: Option<Form<'r>>) -> Option<Cow<'r, [u
 
 /// Like [`in_form`], but `None` if the field is missing.
 fn in_part<'r>(provider: &Provider, form: Form<'r>) -> Option<Cow<'r, [u8]>> {
-    Some(match form.last(provider.form_payload?)? {
-        Cow::Borrowed(text) => Cow::Borrowed(text.as_bytes()),
-        Cow::Owned(text) => Cow::Owned(text.into_bytes()),
-    })
+    form.last(provider.form_payload?).map(charset::into_bytes)
 }
 
 /// Looks up JSON pointers in each event of a request. In a batch, values from the enclosing document are read once, not
@@ -210,11 +208,7 @@ pub(crate) fn pairs<'p>(pairs: &'p str, key: &'p str) -> impl Iterator<Item = &'
 
 /// Returns the value of `key`. A duplicate key is an error, because libraries disagree on which value to use.
 pub(crate) fn one_pair<'p>(text: &'p str, key: &'p str) -> Result<Option<&'p str>, Repeated> {
-    let mut values = pairs(text, key);
-    match (values.next(), values.next()) {
-        (_, Some(_)) => Err(Repeated),
-        (value, None) => Ok(value),
-    }
+    only(pairs(text, key))
 }
 
 fn utf8(value: Option<&[u8]>) -> Option<Cow<'_, str>> {

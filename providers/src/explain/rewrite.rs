@@ -9,7 +9,7 @@ use crate::json::without_bom;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Style {
     layout: Layout,
-    keys: Order,
+    keys: Keys,
     strings: Strings,
 }
 
@@ -19,12 +19,6 @@ enum Layout {
     /// A space after commas and colons, as in Python's `json.dumps`.
     Spaced,
     Indented(&'static str),
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Order {
-    AsWritten,
-    Sorted,
 }
 
 /// The characters that are escaped in strings.
@@ -52,9 +46,8 @@ const STRINGS: [Strings; 6] =
 /// `is_it` returns true.
 pub(super) fn styles(body: &[u8], is_it: impl Fn(&[u8]) -> bool) -> Option<Style> {
     let text = std::str::from_utf8(without_bom(body)).ok()?;
-    for keys in [Order::AsWritten, Order::Sorted] {
-        let order = if keys == Order::Sorted { Keys::Sorted } else { Keys::AsWritten };
-        let document = Document::read(text, order, &[])?;
+    for keys in [Keys::AsWritten, Keys::Sorted] {
+        let document = Document::read(text, keys, &[])?;
         for strings in STRINGS {
             for layout in LAYOUTS {
                 let style = Style { layout, keys, strings };
@@ -76,7 +69,7 @@ pub(super) fn styles(body: &[u8], is_it: impl Fn(&[u8]) -> bool) -> Option<Style
 
 /// The document without white space. Its strings stay as written.
 pub(crate) fn compact(document: &Document<'_>) -> Option<Vec<u8>> {
-    let style = Style { layout: Layout::Compact, keys: Order::AsWritten, strings: Strings::AsWritten };
+    let style = Style { layout: Layout::Compact, keys: Keys::AsWritten, strings: Strings::AsWritten };
     style.write(document, usize::MAX)
 }
 
@@ -164,7 +157,7 @@ impl fmt::Display for Style {
             Layout::Indented("  ") => "JSON indented by 2 spaces",
             Layout::Indented(_) => "JSON indented by 4 spaces",
         })?;
-        if self.keys == Order::Sorted {
+        if self.keys == Keys::Sorted {
             f.write_str(", keys sorted")?;
         }
         f.write_str(match self.strings {

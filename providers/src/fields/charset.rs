@@ -41,3 +41,11 @@ pub(crate) fn document(bytes: &[u8], label: Option<&[u8]>) -> Option<Text<'stati
     let Text { text, is_damaged } = decode(bytes.into(), label);
     Some(Text { text: Cow::Owned(text.into_owned()), is_damaged })
 }
+
+/// The bytes of a text, without a copy.
+pub(crate) fn into_bytes(text: Cow<'_, str>) -> Cow<'_, [u8]> {
+    match text {
+        Cow::Borrowed(text) => Cow::Borrowed(text.as_bytes()),
+        Cow::Owned(text) => Cow::Owned(text.into_bytes()),
+    }
+}

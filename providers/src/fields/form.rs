@@ -172,7 +172,7 @@ impl<'a> Form<'a> {
         let listed = self.named("charsets").0.and_then(|entry| {
             let pointer = format!("/{}", name.replace('~', "~0").replace('/', "~1"));
             let list = entry.bytes();
-            Some(json::scalar(json::scan(&list, &[&pointer]).pop()??)?.into_owned().into_bytes().into())
+            Some(json::scalar(json::at(&list, &pointer)?)?.into_owned().into_bytes().into())
         });
         listed.or_else(|| Some(self.named("_charset_").0?.bytes())).or(self.charset.map(Cow::Borrowed))
     }

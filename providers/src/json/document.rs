@@ -17,7 +17,7 @@ pub(crate) struct Document<'t> {
 }
 
 /// The order of an object's keys.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Keys {
     /// In the order written, including repeated keys.
     AsWritten,

@@ -6,6 +6,7 @@ use smallvec::{SmallVec, smallvec};
 
 use super::message::{at, text};
 use super::{MAX_SIGNATURES, Signed};
+use crate::request::only;
 use crate::view::family_header;
 use crate::{Headers, Locate, Reject, Repeated, Request};
 
@@ -127,7 +128,7 @@ impl Signed {
         };
         let timestamp = match self.timestamp.map(|timestamp| timestamp.at) {
             None => None,
-            Some(Locate::Pair(_, key)) => self.only(line, key)?.map(Cow::Borrowed),
+            Some(Locate::Pair(_, key)) => only(self.pairs(line, key))?.map(Cow::Borrowed),
             Some(elsewhere) => at(&elsewhere, request).map_err(|reject| match reject {
                 Reject::SignatureMalformed => Reject::TimestampMalformed,
                 other => other,
@@ -165,15 +166,6 @@ impl Signed {
         pieces(line, separator)
             .map(move |pair| if trims { pair.trim_matches(' ') } else { pair })
             .filter_map(|pair| pair.split_once('='))
-    }
-
-    /// Returns the value of `key`. A duplicate key is an error, because libraries disagree on which value to use.
-    fn only<'p>(&self, line: &'p str, key: &'static str) -> Result<Option<&'p str>, Repeated> {
-        let mut values = self.pairs(line, key);
-        match (values.next(), values.next()) {
-            (_, Some(_)) => Err(Repeated),
-            (value, None) => Ok(value),
-        }
     }
 
     /// Builds the headers that carry the signature and timestamp. Returns `None` if the signature does not go in a

@@ -7,8 +7,9 @@ use smallvec::SmallVec;
 
 use super::key::Key;
 use super::{Encoding, Hash};
-use crate::fields::form::Form;
+use crate::fields::charset::into_bytes;
 pub(crate) use crate::fields::form::is_form;
+use crate::fields::form::{Form, whole_query};
 use crate::view::one_pair;
 use crate::{Locate, Reject, Request, json};
 
@@ -97,11 +98,7 @@ pub(crate) fn message<'m>(
         Part::FormPairs(except) => Ok(Cow::Owned(form_pairs(form_body(request)?, except))),
         Part::FormAsPhp(except) => Ok(Cow::Owned(form_as_php(request, except))),
         Part::Lit(text) => borrowed(text),
-        Part::At(locate) => match at(locate, request)? {
-            Some(Cow::Borrowed(text)) => borrowed(text),
-            Some(Cow::Owned(text)) => Ok(Cow::Owned(text.into_bytes())),
-            None => Err(Reject::SignedHeaderMissing),
-        },
+        Part::At(locate) => at(locate, request)?.map(into_bytes).ok_or(Reject::SignedHeaderMissing),
         Part::RawJson(pointer) => raw_json(request.body, pointer).map(Cow::Borrowed),
         Part::Header(name) => Ok(Cow::Borrowed(request.headers.single(name)?.ok_or(Reject::SignedHeaderMissing)?)),
         Part::ValuesNamedIn(header, key) => values_named_in(request, header, key).map(Cow::Owned),
@@ -139,10 +136,7 @@ pub(crate) fn at<'r>(locate: &Locate, request: &Request<'r>) -> Result<Option<Co
         Locate::Json(pointer) | Locate::Root(pointer) if json::repeats(request.body, pointer) => {
             return Err(Reject::SignatureMalformed);
         }
-        Locate::Json(pointer) | Locate::Root(pointer) => {
-            let found = json::scan(request.body, &[pointer]);
-            found.first().copied().flatten().and_then(json::scalar)
-        }
+        Locate::Json(pointer) | Locate::Root(pointer) => json::at(request.body, pointer).and_then(json::scalar),
         _ => None,
     };
     Ok(found.filter(|text| !text.is_empty()))
@@ -167,7 +161,7 @@ fn first_element(body: &[u8]) -> Result<&[u8], Reject> {
 /// Returns the raw JSON text at `pointer`. A duplicate key is an error, because a later parser could read a different
 /// value from the one that was signed.
 fn raw_json<'r>(body: &'r [u8], pointer: &str) -> Result<&'r [u8], Reject> {
-    let found = json::scan(body, &[pointer]).first().copied().flatten().ok_or(Reject::SignedHeaderMissing)?;
+    let found = json::at(body, pointer).ok_or(Reject::SignedHeaderMissing)?;
     if json::repeats(body, pointer) { Err(Reject::SignatureMalformed) } else { Ok(found.as_bytes()) }
 }
 
@@ -202,10 +196,7 @@ fn document<'r>(request: &Request<'r>, field: &str) -> Result<Cow<'r, [u8]>, Rej
     } else {
         return Ok(Cow::Borrowed(request.body));
     };
-    Ok(match found.ok_or(Reject::SignedHeaderMissing)? {
-        Cow::Borrowed(text) => Cow::Borrowed(text.as_bytes()),
-        Cow::Owned(text) => Cow::Owned(text.into_bytes()),
-    })
+    found.map(into_bytes).ok_or(Reject::SignedHeaderMissing)
 }
 
 fn form_pairs(form: &[u8], except: &str) -> Vec<u8> {
@@ -267,7 +258,7 @@ fn target(url: &str) -> &str {
 }
 
 fn query_sorted(url: &str) -> String {
-    let query = url.split_once('?').map_or("", |(_, query)| query.split('#').next().unwrap_or_default());
+    let query = whole_query(url).unwrap_or_default();
     let mut pairs: Vec<&str> = query.split('&').filter(|pair| !pair.is_empty()).collect();
     pairs.sort_unstable();
     pairs.join("&")

@@ -67,7 +67,7 @@ impl Token {
         let elements = match self.in_each {
             None => vec![request.body],
             Some(array) => {
-                let found = json::scan(request.body, &[array]).first().copied().flatten();
+                let found = json::at(request.body, array);
                 let elements = found.and_then(json::elements).ok_or(Reject::SignatureMissing)?;
                 elements.into_iter().map(str::as_bytes).collect()
             }
@@ -88,7 +88,7 @@ impl Token {
 
 /// The string at this pointer. A repeated key is refused, since parsers disagree on which one counts.
 fn string<'d>(document: &'d [u8], pointer: &str) -> Result<Cow<'d, str>, Reject> {
-    let found = json::scan(document, &[pointer]).first().copied().flatten().ok_or(Reject::SignatureMissing)?;
+    let found = json::at(document, pointer).ok_or(Reject::SignatureMissing)?;
     if !found.starts_with('"') || json::repeats(document, pointer) {
         return Err(Reject::SignatureMalformed);
     }

@@ -14,6 +14,7 @@ use subtle::ConstantTimeEq;
 
 use super::message::{is_form, require_empty_body};
 use super::{Clock, Encoding, Hash, Timestamp};
+use crate::fields::form::whole_query;
 use crate::{Locate, Reject, Request, Secret};
 
 /// The signed timestamp may be up to a day old. Vonage retries for that long, and a retry may still have the first
@@ -47,7 +48,7 @@ pub(super) fn check(request: &Request<'_>, secrets: &[Secret], clock: Clock) -> 
 fn parameters(request: &Request<'_>) -> Result<Vec<(String, String)>, Reject> {
     if request.method == "GET" {
         require_empty_body(request)?;
-        let query = request.url.split_once('?').map_or("", |(_, query)| query.split('#').next().unwrap_or_default());
+        let query = whole_query(request.url).unwrap_or_default();
         return Ok(form_urlencoded::parse(query.as_bytes()).into_owned().collect());
     }
     if is_form(request.headers) {

@@ -123,7 +123,7 @@ fn plaid(meant: &str, kid: &str, request: &Request<'_>) -> Result<KeyRequest, Re
     if !is_plain_kid(kid) {
         return Err(Reject::SignatureMalformed);
     }
-    let environment = document::scan(request.body, &["/environment"]).first().copied().flatten();
+    let environment = document::at(request.body, "/environment");
     let host = if environment == Some("\"sandbox\"") { "sandbox.plaid.com" } else { "production.plaid.com" };
     let body = json!({"client_id": client_id, "secret": secret, "key_id": kid}).to_string();
     Ok(KeyRequest::post(format!("https://{host}/webhook_verification_key/get"), "application/json", body))
