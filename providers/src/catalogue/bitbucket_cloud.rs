@@ -39,37 +39,31 @@ pub(super) const PROVIDER: Provider = Provider {
     samples: &[
         Sample {
             event: "repo:push",
-            headers: &[
-                ("content-type", "application/json"),
-                ("user-agent", "Bitbucket-Webhooks/2.0"),
-                ("x-event-key", "repo:push"),
-                ("x-attempt-number", "1"),
-            ],
+            headers: &headers("repo:push"),
             body: include_str!("../samples/bitbucket_cloud_repo_push.json"),
             object: "{7c1d0e9a-118}",
         },
         Sample {
             event: "pullrequest:created",
-            headers: &[
-                ("content-type", "application/json"),
-                ("user-agent", "Bitbucket-Webhooks/2.0"),
-                ("x-event-key", "pullrequest:created"),
-                ("x-attempt-number", "1"),
-            ],
+            headers: &headers("pullrequest:created"),
             body: include_str!("../samples/bitbucket_cloud_pullrequest_created.json"),
             object: "118",
         },
         Sample {
             event: "pullrequest:fulfilled",
-            headers: &[
-                ("content-type", "application/json"),
-                ("user-agent", "Bitbucket-Webhooks/2.0"),
-                ("x-event-key", "pullrequest:fulfilled"),
-                ("x-attempt-number", "1"),
-            ],
+            headers: &headers("pullrequest:fulfilled"),
             body: include_str!("../samples/bitbucket_cloud_pullrequest_fulfilled.json"),
             object: "118",
         },
     ],
     ..super::BUILT_IN
 };
+
+const fn headers(event: &'static str) -> [(&'static str, &'static str); 4] {
+    [
+        ("content-type", "application/json"),
+        ("user-agent", "Bitbucket-Webhooks/2.0"),
+        ("x-event-key", event),
+        ("x-attempt-number", "1"),
+    ]
+}

@@ -8,9 +8,9 @@
 
 use std::time::Duration;
 
-use crate::locate::Locate::{Header, Join, Json};
+use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Part, Scheme, Signed};
-use crate::{Coverage, IdNames, Provider, Sample, TypeSign};
+use crate::{Coverage, IdNames, Provider, Sample};
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "forgejo",
@@ -22,18 +22,8 @@ pub(super) const PROVIDER: Provider = Provider {
     delivery_id: &[Header("x-forgejo-delivery")],
     id_names: IdNames::Event("https://forgejo.org/docs/latest/user/webhooks/"),
     event_type: &[Header("x-forgejo-event")],
-    type_signs: &[
-        TypeSign::member("/pull_request", &["pull_request", "issue"]),
-        TypeSign::member("/issue", &["issue"]),
-        TypeSign::member("/pusher", &["push"]),
-        TypeSign::member("/release", &["release"]),
-    ],
-    ordering_key: &[
-        Join("/", &[Json("/repository/id"), Json("/pull_request/id")]),
-        Join("/", &[Json("/repository/id"), Json("/issue/id")]),
-        Join("/", &[Json("/repository/id"), Json("/ref")]),
-        Json("/repository/id"),
-    ],
+    type_signs: super::gitea::PROVIDER.type_signs,
+    ordering_key: super::gitea::PROVIDER.ordering_key,
     version: &[Json("/pull_request/updated_at"), Json("/issue/updated_at")],
     ack_deadline: Duration::from_secs(5),
     resends_automatically: false,

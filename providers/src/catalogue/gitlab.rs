@@ -46,54 +46,42 @@ pub(super) const PROVIDER: Provider = Provider {
     samples: &[
         Sample {
             event: "push",
-            headers: &[
-                ("content-type", "application/json"),
-                ("x-gitlab-event", "Push Hook"),
-                ("x-gitlab-instance", "https://gitlab.example.com"),
-            ],
+            headers: &headers("Push Hook"),
             body: include_str!("../samples/gitlab_push.json"),
             object: "refs/heads/main",
         },
         Sample {
             event: "merge_request.open",
-            headers: &[
-                ("content-type", "application/json"),
-                ("x-gitlab-event", "Merge Request Hook"),
-                ("x-gitlab-instance", "https://gitlab.example.com"),
-            ],
+            headers: &headers("Merge Request Hook"),
             body: include_str!("../samples/gitlab_merge_request_open.json"),
             object: "9024117",
         },
         Sample {
             event: "issue.open",
-            headers: &[
-                ("content-type", "application/json"),
-                ("x-gitlab-event", "Issue Hook"),
-                ("x-gitlab-instance", "https://gitlab.example.com"),
-            ],
+            headers: &headers("Issue Hook"),
             body: include_str!("../samples/gitlab_issue_open.json"),
             object: "301",
         },
         Sample {
             event: "note",
-            headers: &[
-                ("content-type", "application/json"),
-                ("x-gitlab-event", "Note Hook"),
-                ("x-gitlab-instance", "https://gitlab.example.com"),
-            ],
+            headers: &headers("Note Hook"),
             body: include_str!("../samples/gitlab_note.json"),
             object: "1244",
         },
         Sample {
             event: "pipeline",
-            headers: &[
-                ("content-type", "application/json"),
-                ("x-gitlab-event", "Pipeline Hook"),
-                ("x-gitlab-instance", "https://gitlab.example.com"),
-            ],
+            headers: &headers("Pipeline Hook"),
             body: include_str!("../samples/gitlab_pipeline.json"),
             object: "31",
         },
     ],
     ..super::BUILT_IN
 };
+
+const fn headers(event: &'static str) -> [(&'static str, &'static str); 3] {
+    [
+        ("content-type", "application/json"),
+        ("x-gitlab-event", event),
+        ("x-gitlab-instance", "https://gitlab.example.com"),
+    ]
+}

@@ -30,31 +30,25 @@ pub(super) const PROVIDER: Provider = Provider {
     samples: &[
         Sample {
             event: "jira:issue_created",
-            headers: &[
-                ("content-type", "application/json; charset=utf-8"),
-                ("x-atlassian-webhook-identifier", "{{id}}"),
-            ],
+            headers: HEADERS,
             body: include_str!("../samples/jira_issue_created.json"),
             object: "10118",
         },
         Sample {
             event: "jira:issue_updated",
-            headers: &[
-                ("content-type", "application/json; charset=utf-8"),
-                ("x-atlassian-webhook-identifier", "{{id}}"),
-            ],
+            headers: HEADERS,
             body: include_str!("../samples/jira_issue_updated.json"),
             object: "10118",
         },
         Sample {
             event: "comment_created",
-            headers: &[
-                ("content-type", "application/json; charset=utf-8"),
-                ("x-atlassian-webhook-identifier", "{{id}}"),
-            ],
+            headers: HEADERS,
             body: include_str!("../samples/jira_comment_created.json"),
             object: "10118",
         },
     ],
     ..super::BUILT_IN
 };
+
+const HEADERS: &[(&str, &str)] =
+    &[("content-type", "application/json; charset=utf-8"), ("x-atlassian-webhook-identifier", "{{id}}")];

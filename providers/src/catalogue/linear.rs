@@ -33,34 +33,26 @@ pub(super) const PROVIDER: Provider = Provider {
     samples: &[
         Sample {
             event: "Issue.create",
-            headers: &[
-                ("content-type", "application/json; charset=utf-8"),
-                ("linear-event", "Issue"),
-                ("user-agent", "Linear-Webhook"),
-            ],
+            headers: &headers("Issue"),
             body: include_str!("../samples/linear_issue_create.json"),
             object: "2174add1-f7c8-44e3",
         },
         Sample {
             event: "Issue.update",
-            headers: &[
-                ("content-type", "application/json; charset=utf-8"),
-                ("linear-event", "Issue"),
-                ("user-agent", "Linear-Webhook"),
-            ],
+            headers: &headers("Issue"),
             body: include_str!("../samples/linear_issue_update.json"),
             object: "2174add1-f7c8-44e3",
         },
         Sample {
             event: "Comment.create",
-            headers: &[
-                ("content-type", "application/json; charset=utf-8"),
-                ("linear-event", "Comment"),
-                ("user-agent", "Linear-Webhook"),
-            ],
+            headers: &headers("Comment"),
             body: include_str!("../samples/linear_comment_create.json"),
             object: "9f1c-7yk2nn5",
         },
     ],
     ..super::BUILT_IN
 };
+
+const fn headers(event: &'static str) -> [(&'static str, &'static str); 3] {
+    [("content-type", "application/json; charset=utf-8"), ("linear-event", event), ("user-agent", "Linear-Webhook")]
+}

@@ -5,8 +5,7 @@
 //! - hookgate responds with 200, the status that the documentation asks for:
 //!   <https://developers.facebook.com/docs/graph-api/webhooks/getting-started>
 
-use crate::handshake::{Answer, Handshake, Proof, When};
-use crate::locate::Locate::{Header, Json, Query};
+use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Hash, Scheme, Signed};
 use crate::{Coverage, Events, Provider, Sample};
 
@@ -19,11 +18,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/id")],
     version: &[Json("/time")],
     events: Events::Each("/entry"),
-    handshake: &[Handshake {
-        when: &[When::Method("GET"), When::Is(Query("hub.mode"), "subscribe")],
-        proof: Proof::Token(Query("hub.verify_token")),
-        answer: Answer::Text(Query("hub.challenge")),
-    }],
+    handshake: super::meta::PROVIDER.handshake,
     covers: Coverage { body: true, id: false, event_type: true, time: false },
     quirks: "Use `meta-sha1` only for other senders that copied Meta's older SHA-1 signature. For Meta itself, use \
              `meta`, which checks the SHA-256 signature.",

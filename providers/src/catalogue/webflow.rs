@@ -14,7 +14,7 @@
 use std::time::Duration;
 
 use crate::locate::Condition::{Has, OneOf};
-use crate::locate::Locate::{Header, If, Join, Json, Occasion};
+use crate::locate::Locate::{self, Header, If, Join, Json, Occasion};
 use crate::scheme::{Part, Scheme, Signed, Timestamp};
 use crate::{Coverage, Provider, Sample};
 

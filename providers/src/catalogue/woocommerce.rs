@@ -45,49 +45,39 @@ pub(super) const PROVIDER: Provider = Provider {
     samples: &[
         Sample {
             event: "order.created",
-            headers: &[
-                ("content-type", "application/json"),
-                ("user-agent", "WooCommerce/9.8 Hookshot (WordPress/6.9)"),
-                ("x-wc-webhook-source", "https://shop.example/"),
-                ("x-wc-webhook-topic", "order.created"),
-                ("x-wc-webhook-resource", "order"),
-                ("x-wc-webhook-event", "created"),
-                ("x-wc-webhook-id", "3"),
-                ("x-wc-webhook-delivery-id", "8f1c{{now}}"),
-            ],
+            headers: &headers("order.created", "order", "created"),
             body: include_str!("../samples/woocommerce_order_created.json"),
             object: "727",
         },
         Sample {
             event: "order.updated",
-            headers: &[
-                ("content-type", "application/json"),
-                ("user-agent", "WooCommerce/9.8 Hookshot (WordPress/6.9)"),
-                ("x-wc-webhook-source", "https://shop.example/"),
-                ("x-wc-webhook-topic", "order.updated"),
-                ("x-wc-webhook-resource", "order"),
-                ("x-wc-webhook-event", "updated"),
-                ("x-wc-webhook-id", "3"),
-                ("x-wc-webhook-delivery-id", "8f1c{{now}}"),
-            ],
+            headers: &headers("order.updated", "order", "updated"),
             body: include_str!("../samples/woocommerce_order_updated.json"),
             object: "727",
         },
         Sample {
             event: "product.updated",
-            headers: &[
-                ("content-type", "application/json"),
-                ("user-agent", "WooCommerce/9.8 Hookshot (WordPress/6.9)"),
-                ("x-wc-webhook-source", "https://shop.example/"),
-                ("x-wc-webhook-topic", "product.updated"),
-                ("x-wc-webhook-resource", "product"),
-                ("x-wc-webhook-event", "updated"),
-                ("x-wc-webhook-id", "3"),
-                ("x-wc-webhook-delivery-id", "8f1c{{now}}"),
-            ],
+            headers: &headers("product.updated", "product", "updated"),
             body: include_str!("../samples/woocommerce_product_updated.json"),
             object: "93",
         },
     ],
     ..super::BUILT_IN
 };
+
+const fn headers(
+    topic: &'static str,
+    resource: &'static str,
+    event: &'static str,
+) -> [(&'static str, &'static str); 8] {
+    [
+        ("content-type", "application/json"),
+        ("user-agent", "WooCommerce/9.8 Hookshot (WordPress/6.9)"),
+        ("x-wc-webhook-source", "https://shop.example/"),
+        ("x-wc-webhook-topic", topic),
+        ("x-wc-webhook-resource", resource),
+        ("x-wc-webhook-event", event),
+        ("x-wc-webhook-id", "3"),
+        ("x-wc-webhook-delivery-id", "8f1c{{now}}"),
+    ]
+}
