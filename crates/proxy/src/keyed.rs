@@ -15,13 +15,14 @@ use hookgate_idempotency::Problem;
 use hookgate_idempotency::contract::{Taken, named_key, preferred_wait};
 use hookgate_providers::fields::Fields;
 use hookgate_receive::body::BodyError;
+use hookgate_receive::command::AskApproval;
 use http::request::Parts;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use sha2::{Digest, Sha256};
 
 use super::attempt::Attempt;
 use super::caller::{self, Caller};
-use super::{Answer, AskApproval, DerivedKey, Matched, Proxy, RequestOutcome, Shared, message, outcome};
+use super::{Answer, DerivedKey, Matched, Proxy, RequestOutcome, Shared, message, outcome};
 use crate::keys::{Found, Request, Resend};
 
 /// How much longer a lease is than the calls to the API, so that their result can be stored.

@@ -42,6 +42,7 @@ use hookgate_net::Dialer;
 use hookgate_net::http::service::NoAnswer;
 use hookgate_net::http::upstream::Upstream;
 use hookgate_receive::body::BodyLimits;
+use hookgate_receive::command::AskApproval;
 use hookgate_receive::serve::Line;
 use hookgate_telemetry as telemetry;
 use http::request::Parts;
@@ -54,12 +55,6 @@ pub(crate) use outcome::RequestOutcome;
 
 /// The least time between two log lines of one kind about one proxy.
 const BETWEEN_WARNINGS: Duration = Duration::from_secs(60);
-
-/// A request's extension: it waits for approval, whatever its route says.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct AskApproval {
-    pub(crate) hold_for: Option<Duration>,
-}
 
 /// A request's extension: the key in its header was derived from its content, and its caller can't choose another.
 #[derive(Debug, Clone, Copy)]
@@ -104,22 +99,17 @@ impl fmt::Debug for Proxy {
 pub fn configured(config: &Settings, dialer: &Dialer) -> Result<BTreeMap<Name, Arc<Proxy>>, Error> {
     let each = config.proxies.iter().map(|(name, settings)| {
         let upstream = Upstream::new(settings, dialer).map_err(Error::in_setting(format!("`proxy.{name}`")))?;
-        let settings = settings.clone();
-        let max_body = config.server.max_body;
-        let (no_answer, other_caller, passed) = Default::default();
-        Ok((
-            name.clone(),
-            Arc::new(Proxy {
-                name: name.clone(),
-                settings,
-                max_body,
-                upstream,
-                unpacking: Turns::single(),
-                no_answer,
-                other_caller,
-                passed,
-            }),
-        ))
+        let proxy = Proxy {
+            name: name.clone(),
+            settings: settings.clone(),
+            max_body: config.server.max_body,
+            upstream,
+            unpacking: Turns::single(),
+            no_answer: Warning::default(),
+            other_caller: Warning::default(),
+            passed: OnceLock::new(),
+        };
+        Ok((name.clone(), Arc::new(proxy)))
     });
     each.collect()
 }

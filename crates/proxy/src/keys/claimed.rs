@@ -68,12 +68,7 @@ impl Claimed {
         let kept = stored::response(&shared.data_keys, attempt.key, kept, &self.credentials);
         let end = Arc::new((attempt, kept.unwrap_or(Kept { status, answer: None, location: None })));
         let keys = self.keys.clone();
-        ended(persist(move || {
-            let keys = keys.clone();
-            let end = end.clone();
-            async move { keys.0.writers.finish(end).await }
-        }))
-        .await;
+        ended(persist(move || async move { keys.0.writers.finish(end).await })).await;
         response
     }
 
@@ -83,16 +78,13 @@ impl Claimed {
         let pool = self.keys.0.writers.pool().clone();
         let attempt = self.attempt;
         let before = self.before;
-        ended(persist(move || {
-            let pool = pool.clone();
-            async move {
-                let restored = query(&pool, async move |conn| match before {
-                    Before::Free => store::delete(conn, attempt).await,
-                    Before::Approved { held, until } => store::park(conn, attempt, held, until, false).await,
-                    Before::Uncertain { earlier, ended } => store::restore_doubt(conn, attempt, earlier, ended).await,
-                });
-                polled(restored).await
-            }
+        ended(persist(move || async move {
+            let restored = query(&pool, async move |conn| match before {
+                Before::Free => store::delete(conn, attempt).await,
+                Before::Approved { held, until } => store::park(conn, attempt, held, until, false).await,
+                Before::Uncertain { earlier, ended } => store::restore_doubt(conn, attempt, earlier, ended).await,
+            });
+            polled(restored).await
         }))
         .await;
     }
@@ -106,8 +98,6 @@ impl Claimed {
         let attempt = self.attempt;
         let why = hookgate_store::sql::storable(why, 500);
         ended(persist(move || {
-            let pool = pool.clone();
-            let why = why.clone();
             polled(async move {
                 let mut tx = begin(&pool).await?;
                 store::give_back(&mut tx, attempt).await?;

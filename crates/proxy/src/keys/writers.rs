@@ -107,7 +107,6 @@ fn take_back(pool: &PgPool, unsent: Vec<(Attempt, f64)>) {
     for (attempt, lease) in unsent {
         let pool = pool.clone();
         drop(persist(move || {
-            let pool = pool.clone();
             polled(
                 async move { query(&pool, async move |conn| store::delete_if_new(conn, attempt, lease).await).await },
             )
@@ -226,8 +225,8 @@ impl Session {
 }
 
 /// Repeats a write in a task of its own until it succeeds, for some minutes. If it never does, the key's lease ends,
-/// and the key is uncertain.
-pub(super) fn persist<F>(write: impl Fn() -> F + Send + 'static) -> oneshot::Receiver<()>
+/// and the key is uncertain. Each try gets a clone of `write`.
+pub(super) fn persist<F>(write: impl FnOnce() -> F + Clone + Send + 'static) -> oneshot::Receiver<()>
 where
     F: Future<Output = sqlx::Result<()>> + Send,
 {
@@ -235,7 +234,7 @@ where
     tokio::spawn(async move {
         let (tries, pauses) = RETRIES;
         for earlier in 0..tries {
-            let writing = write();
+            let writing = write.clone()();
             match writing.await {
                 Ok(()) => return done.send(()).unwrap_or_default(),
                 Err(sqlx::Error::PoolClosed) => return,

@@ -8,7 +8,7 @@ use axum::extract::Request;
 use axum::response::Response;
 use hookgate_config::ToolSettings;
 use hookgate_idempotency::contract::REPLAYED;
-use hookgate_receive::command::{Admitted, AskApproval, ForTool, NoState};
+use hookgate_receive::command::{Admitted, ForTool, NoState};
 use hookgate_receive::reply;
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
@@ -75,9 +75,7 @@ impl Source {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         headers.insert("idempotency-key", HeaderValue::from_str(call.key.as_deref()?).ok()?);
         headers.insert("prefer", HeaderValue::from_static(WAIT));
-        if call.needs_approval(&self.caller) {
-            request.extensions_mut().insert(AskApproval { hold_for: call.tool.hold_for });
-        }
+        call.ask_for_approval(&self.caller, &mut request);
         *request.body_mut() = call.arguments.to_json().into();
         Some(request)
     }

@@ -20,7 +20,7 @@ use super::key::{self, TaskStep};
 use super::outcome::{IN_BASE64, NOT_KEPT, State, ToolResult};
 use super::server::Call;
 use super::{Tool, encoding};
-use crate::{AskApproval, DerivedKey, RequestOutcome as Proxied};
+use crate::{DerivedKey, RequestOutcome as Proxied};
 
 /// The largest response that a model is given.
 const LARGEST: usize = 1 << 20;
@@ -115,9 +115,7 @@ impl Proxy {
             *request.body_mut() = body.into();
         }
         request.extensions_mut().insert(DerivedKey);
-        if call.needs_approval(&self.caller) {
-            request.extensions_mut().insert(AskApproval { hold_for: call.tool.hold_for });
-        }
+        call.ask_for_approval(&self.caller, &mut request);
         Ok(request)
     }
 

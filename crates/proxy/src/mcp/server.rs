@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use axum::extract::Request;
 use bytes::Bytes;
 use hookgate_base::fields;
+use hookgate_receive::command::AskApproval;
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
@@ -92,14 +94,15 @@ impl<'a> Call<'a> {
         Ok(Self { tool, place, arguments, key })
     }
 
-    /// Whether the tool's own condition makes this call wait for a person.
-    pub(super) fn needs_approval(&self, caller: &Caller) -> bool {
-        self.tool.hold_when.as_ref().is_some_and(|when| {
-            let mut headers = caller.headers.clone();
-            let body = self.arguments.to_json();
-            headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-            when.applies(Some(self.tool.operation()), &fields::of(&headers, None, body.as_bytes()))
-        })
+    /// Makes the call's request wait for a person, if the tool's own condition says so.
+    pub(super) fn ask_for_approval(&self, caller: &Caller, request: &mut Request) {
+        let Some(when) = &self.tool.hold_when else { return };
+        let mut headers = caller.headers.clone();
+        let body = self.arguments.to_json();
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        if when.applies(Some(self.tool.operation()), &fields::of(&headers, None, body.as_bytes())) {
+            request.extensions_mut().insert(AskApproval { hold_for: self.tool.hold_for });
+        }
     }
 }
 
