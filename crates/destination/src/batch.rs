@@ -13,6 +13,7 @@ use hookgate_config::{BatchFormat, BatchSettings, ForwardSettings};
 use hookgate_deliver::handler::Delivery;
 use hookgate_deliver::internal::*;
 use hookgate_net::BoxError;
+use hookgate_net::http::caller::USER_AGENT;
 use hookgate_providers::{Headers, Request, decoded};
 use hookgate_store::sql::derived_keys::derived;
 use hookgate_telemetry::traces::TRACEPARENT;
@@ -129,7 +130,7 @@ impl Packer {
             }
         }
         headers.entry(header::CONTENT_TYPE).or_insert(HeaderValue::from_static(content_type));
-        headers.entry(header::USER_AGENT).or_insert(headers::USER_AGENT);
+        headers.entry(header::USER_AGENT).or_insert(USER_AGENT);
         Ok(Outgoing { headers, body: body.into(), route })
     }
 }

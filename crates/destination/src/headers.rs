@@ -6,6 +6,7 @@ use hookgate_base::percent::{IN_HEADER, percent_encoded};
 use hookgate_config::{ForwardSettings, Signing, is_of_a_hop, is_ours};
 use hookgate_deliver::handler::Delivery;
 use hookgate_deliver::internal::*;
+use hookgate_net::http::caller::USER_AGENT;
 use hookgate_providers::{Provider, SignError};
 use hookgate_telemetry::traces::TRACEPARENT;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
@@ -16,8 +17,6 @@ use super::{Route, indexes};
 /// The maximum length of a header value that hookgate generates. A header with a longer value is omitted, because some
 /// servers reject the whole request if one header is too large.
 const LONGEST_VALUE: usize = 1024;
-
-pub(super) const USER_AGENT: HeaderValue = HeaderValue::from_static(concat!("hookgate/", env!("CARGO_PKG_VERSION")));
 
 /// The inputs for building the headers, other than the delivery.
 pub(super) struct Facts<'a> {
@@ -37,7 +36,7 @@ pub(super) struct Facts<'a> {
     pub(super) route: &'a Route,
 }
 
-/// The headers that a forward's settings add to every message.
+/// The headers that a forward's settings add to every message. `auth` is one only for HTTP: other kinds log in with it.
 pub(super) fn configured(forward: &ForwardSettings, with_auth: bool) -> HeaderMap {
     let auth = forward.auth.iter().filter(|_| with_auth);
     forward.headers.iter().chain(auth).map(|header| (header.name.clone(), header.value.clone())).collect()

@@ -12,7 +12,12 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
 /// The time for a message, as a fraction of what is left of its attempt. The rest is for reporting a failure.
-pub(super) const PART: f64 = 0.9;
+const PART: f64 = 0.9;
+
+/// When to give up on a message whose attempt ends at `deadline`.
+pub(super) fn shortly_before(deadline: Instant) -> Instant {
+    Instant::now() + left(deadline).mul_f64(PART)
+}
 
 /// Holds a connection of type `T`, which must close when it is dropped. A connection that is replaced stays open until
 /// the messages in flight on it have ended.
@@ -54,7 +59,7 @@ impl<T: Send + Sync> Kept<T> {
         open: impl Future<Output = Result<T, BoxError>>,
         work: impl FnOnce(Arc<T>) -> F,
     ) -> Result<R, Failure> {
-        let limit = Instant::now() + left(deadline).mul_f64(PART);
+        let limit = shortly_before(deadline);
         let connection = match self.current() {
             Some(connection) => connection,
             None => {

@@ -29,23 +29,30 @@
 extern crate hookgate_base;
 
 mod batch;
+#[cfg(feature = "command")]
 mod command;
 pub mod compose;
 pub mod forward;
 mod headers;
 mod http;
 mod indexes;
+#[cfg(feature = "kafka")]
 mod kafka;
 mod kept;
+mod kinds;
 mod message;
 mod nats;
 mod pace;
+#[cfg(feature = "rabbitmq")]
 mod rabbitmq;
+#[cfg(feature = "redis")]
 mod redis;
 mod retry_safety;
 mod rotation;
 mod sign;
+#[cfg(feature = "sqs")]
 mod sqs;
+#[cfg(feature = "table")]
 mod table;
 #[cfg(test)]
 mod testing;
@@ -53,18 +60,15 @@ mod testing;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use async_trait::async_trait;
 use hookgate_base::answers::Answer;
 use hookgate_config::{ForwardSettings, Rules};
 pub(crate) use hookgate_net::Dialer;
 use hookgate_net::{BoxError, Failure};
 use kept::Kept;
+use kinds::KINDS;
 use message::{Message, Route};
 use tokio::time::Instant;
-
-/// Every kind of destination.
-const KINDS: &[&Kind] =
-    &[&http::KIND, &nats::KIND, &command::KIND, &table::KIND, &sqs::KIND, &kafka::KIND, &rabbitmq::KIND, &redis::KIND];
 
 /// A kind of destination, such as HTTP.
 struct Kind {
@@ -72,8 +76,6 @@ struct Kind {
     rules: Rules,
     /// The default of `key_ttl`: how long such destinations usually recognise a repeated key.
     key_ttl: Duration,
-    /// Whether `auth` is a header of each message. Otherwise the destination logs in with it.
-    auth_is_header: bool,
     /// The fields of [`Route`] that a script may set.
     routes: &'static [&'static str],
     /// The cargo feature that builds its client. Empty if every build has it.
@@ -96,12 +98,12 @@ impl Kind {
     }
 
     /// Refuses a script's choice that means nothing to this kind.
-    fn permit(&self, route: &Route) -> Result<(), Failure> {
+    fn permit(&self, route: &Route) -> Result<(), String> {
         let Some(field) = route.chosen().find(|field| !self.routes.contains(field)) else { return Ok(()) };
         let taken: Vec<String> = ["body", "headers"].iter().chain(self.routes).map(|it| format!("`{it}`")).collect();
         let noun = self.rules.noun;
         let taken = taken.join(", ");
-        Err(Failure::Unsendable(format!("the script returned `{field}`, but {noun} takes only {taken}: leave it out")))
+        Err(format!("the script returned `{field}`, but {noun} takes only {taken}: leave it out"))
     }
 }
 
@@ -110,19 +112,15 @@ type Open = fn(&Arc<ForwardSettings>, &Arc<Dialer>) -> Result<Box<dyn Destinatio
 
 /// Where one forward sends its events. It runs on the gateway's threads, so it must not block them. Its futures are
 /// dropped at the deadline.
+#[async_trait]
 trait Destination: Send + Sync {
     /// Sends the message at most once, and waits for the destination's confirmation.
-    fn send<'a>(&'a self, message: Message<'a>) -> BoxFuture<'a, Result<Accepted, Failure>>;
+    async fn send(&self, message: Message<'_>) -> Result<Accepted, Failure>;
 
     /// Asks at this URL what the message with this key has created. `None` if the destination knows no such message. Only kinds
     /// that take the setting `lookup` are asked.
-    fn look_up<'a>(
-        &'a self,
-        _key: &'a str,
-        _url: String,
-        _deadline: Instant,
-    ) -> BoxFuture<'a, Result<Option<Accepted>, Failure>> {
-        Box::pin(async { Err(Failure::Unsendable("this kind of destination has no `lookup`".to_owned())) })
+    async fn look_up(&self, _key: &str, _url: String, _deadline: Instant) -> Result<Option<Accepted>, Failure> {
+        Err(Failure::Unsendable("this kind of destination has no `lookup`".to_owned()))
     }
 
     /// How much later its futures are dropped, if it keeps the deadline itself and then has to stop what it started.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use async_trait::async_trait;
 use hookgate_config::{ForwardSettings, Program, Reference, show_duration};
 use hookgate_deliver::handler::Interruption;
 use hookgate_net::masking::MaskedSecrets;
@@ -35,7 +35,7 @@ struct Runner {
     has_waited: AtomicBool,
 }
 
-pub(super) fn open(forward: &Arc<ForwardSettings>, _: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
+pub(crate) fn open(forward: &Arc<ForwardSettings>, _: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
     let program = forward.command.clone().ok_or("`command` is missing: write it in the configuration file")?;
     let secrets = forward.command_env.entries().filter(|(.., reference)| **reference != Reference::Literal);
     // A key of several lines may be printed line by line.
@@ -49,19 +49,9 @@ pub(super) fn open(forward: &Arc<ForwardSettings>, _: &Arc<Dialer>) -> Result<Bo
     }))
 }
 
+#[async_trait]
 impl Destination for Runner {
-    fn send<'a>(&'a self, message: Message<'a>) -> BoxFuture<'a, Result<Accepted, Failure>> {
-        Box::pin(self.run(message))
-    }
-
-    fn overtime(&self) -> Duration {
-        // The last second is for a busy machine.
-        GRACE + 2 * DYING + 2 * LINGER + Duration::from_secs(1)
-    }
-}
-
-impl Runner {
-    async fn run(&self, message: Message<'_>) -> Result<Accepted, Failure> {
+    async fn send(&self, message: Message<'_>) -> Result<Accepted, Failure> {
         let (mut process, Pipes { input, output, errors }) = self.start(&message).await?;
         let for_answer = if message.wants_answer { output::FOR_ANSWER } else { 0 };
         let mut stdout = Stream::new(&self.secrets, message.printed, for_answer);
@@ -119,6 +109,13 @@ impl Runner {
         }
     }
 
+    fn overtime(&self) -> Duration {
+        // The last second is for a busy machine.
+        GRACE + 2 * DYING + 2 * LINGER + Duration::from_secs(1)
+    }
+}
+
+impl Runner {
     async fn start(&self, message: &Message<'_>) -> Result<(Process, Pipes), Failure> {
         let not_started = |why: String| Failure::Unreachable(format!("not started: {why}"));
         let more = message.route.args.as_deref().unwrap_or_default();

@@ -17,7 +17,7 @@ use hookgate_base::fields::url::{self, Values};
 use hookgate_config::{self as config, ForwardSettings};
 use hookgate_deliver::handler::Delivery;
 use hookgate_deliver::internal::*;
-use hookgate_net::{BoxError, Failure};
+use hookgate_net::BoxError;
 use hookgate_providers::Provider;
 use hookgate_transform::{Input, Limits, Output, Script, ScriptError, Start};
 use http::HeaderMap;
@@ -115,7 +115,7 @@ impl Composer {
         let (signer, headers) = match settings.batch {
             // The request has the signature and the configured headers, not each of its events.
             Some(_) => (Signer::of(settings)?.without_key(), HeaderMap::new()),
-            None => (Signer::of(settings)?, headers::configured(settings, kind.auth_is_header)),
+            None => (Signer::of(settings)?, headers::configured(settings, settings.is_http())),
         };
         Ok(Self {
             settings: Arc::clone(settings),
@@ -238,8 +238,8 @@ impl Composer {
             args: chosen.args.clone(),
             fields: Values::default(),
         };
-        if let Some(Err(Failure::Unsendable(why))) = self.kind.map(|kind| kind.permit(&route)) {
-            return Err(why);
+        if let Some(kind) = self.kind {
+            kind.permit(&route)?;
         }
         target::confined(route, &self.settings)
     }

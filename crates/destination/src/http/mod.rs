@@ -13,34 +13,23 @@ mod relay;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use chrono::Utc;
-use futures_util::future::BoxFuture;
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode};
 use http_body_util::BodyExt;
 use hyper::body::{Body as _, Incoming};
 use tokio::time::Instant;
 
 use super::compose::target;
-use super::{Accepted, Destination, Kind, Message, headers};
+use super::{Accepted, Destination, Message, headers};
 pub(super) use credentials::Credentials;
-use hookgate_config::internal::*;
-use hookgate_config::kinds;
-use hookgate_config::{self as config, ForwardSettings, Permanent};
+use hookgate_config::{ForwardSettings, Permanent};
 use hookgate_net::Dialer;
 pub(super) use hookgate_net::http::endpoint::Endpoint;
 pub(crate) use hookgate_net::http::endpoint::Wording;
 use hookgate_net::http::response::Excerpt;
 use hookgate_net::{BoxError, Failure, left};
-
-pub(super) const KIND: Kind = Kind {
-    rules: kinds::http::RULES,
-    key_ttl: config::Repeats::HTTP_KEY_TTL,
-    auth_is_header: true,
-    routes: &["method", "path", "query"],
-    feature: "",
-    open: Some(open),
-};
 
 /// The time limit for draining a 2xx response's body in the background, so that the connection can be reused. A failure
 /// to drain does not affect the attempt, which has already succeeded.
@@ -55,7 +44,7 @@ struct Http {
     credentials: Credentials,
 }
 
-fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
+pub(super) fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
     Ok(Box::new(Http {
         forward: Arc::clone(forward),
         endpoint: Endpoint::new(forward.to.clone(), forward.connection.clone(), &Wording::DESTINATION, dialer)?,
@@ -65,36 +54,28 @@ fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn 
 
 /// Reading a body may take at most half of the time that is left, so that the attempt does not time out after its
 /// status has come.
+#[async_trait]
 impl Destination for Http {
-    fn send<'a>(&'a self, message: Message<'a>) -> BoxFuture<'a, Result<Accepted, Failure>> {
-        Box::pin(async move {
-            let Message { key, mut headers, body, route, wants_answer, deadline, .. } = message;
-            let method = target::method(&self.forward, &route);
-            let url = target::url(&self.forward.to, key, &route);
-            let response = self.request(method, url, &mut headers, body, deadline).await?;
-            self.read(response, &headers, wants_answer, deadline).await
-        })
+    async fn send(&self, message: Message<'_>) -> Result<Accepted, Failure> {
+        let Message { key, mut headers, body, route, wants_answer, deadline, .. } = message;
+        let method = target::method(&self.forward, &route);
+        let url = target::url(&self.forward.to, key, &route);
+        let response = self.request(method, url, &mut headers, body, deadline).await?;
+        self.read(response, &headers, wants_answer, deadline).await
     }
 
-    fn look_up<'a>(
-        &'a self,
-        key: &'a str,
-        url: String,
-        deadline: Instant,
-    ) -> BoxFuture<'a, Result<Option<Accepted>, Failure>> {
-        Box::pin(async move {
-            let mut headers = headers::configured(&self.forward, true);
-            if let Ok(value) = HeaderValue::from_str(key) {
-                headers.insert("idempotency-key", value);
-            }
-            // A cache in between must not answer with an earlier 404.
-            headers.insert(http::header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
-            let response = self.request(Method::GET, url, &mut headers, Bytes::new(), deadline).await?;
-            if response.status() == StatusCode::NOT_FOUND {
-                return Ok(None);
-            }
-            self.read(response, &headers, true, deadline).await.map(Some)
-        })
+    async fn look_up(&self, key: &str, url: String, deadline: Instant) -> Result<Option<Accepted>, Failure> {
+        let mut headers = headers::configured(&self.forward, true);
+        if let Ok(value) = HeaderValue::from_str(key) {
+            headers.insert("idempotency-key", value);
+        }
+        // A cache in between must not answer with an earlier 404.
+        headers.insert(http::header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+        let response = self.request(Method::GET, url, &mut headers, Bytes::new(), deadline).await?;
+        if response.status() == StatusCode::NOT_FOUND {
+            return Ok(None);
+        }
+        self.read(response, &headers, true, deadline).await.map(Some)
     }
 }
 

@@ -15,8 +15,8 @@ use std::time::Duration;
 
 use async_nats::connection::State;
 use async_nats::{Client, Request, RequestErrorKind};
+use async_trait::async_trait;
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
 use hookgate_base::error::with_causes;
 use hookgate_config::{ForwardSettings, Permanent, StaticHeader, kinds};
 use hookgate_net::{BoxError, Dialer, Failure, left};
@@ -25,19 +25,8 @@ use serde_json::Value;
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 
-use super::{Accepted, Destination, Kept, Kind, Message};
+use super::{Accepted, Destination, Kept, Message};
 use connect::{Connection, Servers};
-
-pub(super) const KIND: Kind = Kind {
-    rules: kinds::nats::RULES,
-    // A stream's default `duplicate_window`:
-    // <https://github.com/nats-io/nats.docs/blob/master/using-nats/jetstream/model_deep_dive.md>.
-    key_ttl: Duration::from_secs(120),
-    auth_is_header: false,
-    routes: &["subject"],
-    feature: "",
-    open: Some(open),
-};
 
 /// The header that JetStream uses to detect duplicate messages.
 const MESSAGE_ID: &str = "Nats-Msg-Id";
@@ -60,22 +49,21 @@ struct Nats {
     connection: Kept<Connection>,
 }
 
-fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
+pub(super) fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
     let connection = Kept::new(forward, dialer, |it: &Connection| it.client.connection_state() == State::Connected);
     Ok(Box::new(Nats { forward: Arc::clone(forward), servers: Servers::new(forward, dialer)?, connection }))
 }
 
+#[async_trait]
 impl Destination for Nats {
-    fn send<'a>(&'a self, message: Message<'a>) -> BoxFuture<'a, Result<Accepted, Failure>> {
-        Box::pin(async move {
-            let template = self.forward.subject.as_deref().unwrap_or_default();
-            let subject = message.place(template)?;
-            check_subject(&subject, template).map_err(Failure::Unsendable)?;
-            let deadline = message.deadline;
-            let publish = |connection| self.publish(connection, subject, message);
-            self.connection.using(deadline, self.servers.connect(), publish).await?;
-            Ok(Accepted { status: 200, answer: None })
-        })
+    async fn send(&self, message: Message<'_>) -> Result<Accepted, Failure> {
+        let template = self.forward.subject.as_deref().unwrap_or_default();
+        let subject = message.place(template)?;
+        check_subject(&subject, template).map_err(Failure::Unsendable)?;
+        let deadline = message.deadline;
+        let publish = |connection| self.publish(connection, subject, message);
+        self.connection.using(deadline, self.servers.connect(), publish).await?;
+        Ok(Accepted { status: 200, answer: None })
     }
 }
 

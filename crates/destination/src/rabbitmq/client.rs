@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
+use async_trait::async_trait;
 use hookgate_config::ForwardSettings;
 use hookgate_config::kinds::rabbitmq::{self as settings, LONGEST_NAME};
 use hookgate_deliver::internal::*;
@@ -29,7 +29,7 @@ struct RabbitMq {
     connection: Kept<Connection>,
 }
 
-pub(super) fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
+pub(crate) fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
     Ok(Box::new(RabbitMq {
         connection: Kept::new(forward, dialer, Connection::is_open),
         forward: Arc::clone(forward),
@@ -38,19 +38,18 @@ pub(super) fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Resu
     }))
 }
 
+#[async_trait]
 impl Destination for RabbitMq {
-    fn send<'a>(&'a self, message: Message<'a>) -> BoxFuture<'a, Result<Accepted, Failure>> {
-        Box::pin(async move {
-            let (message, key) = (&message, &self.routing_key(&message)?);
-            let publication = self.publication(message, key)?;
-            let connect = self.brokers.connect(&self.forward, |broker| self.connect(broker));
-            let publish = |connection: Arc<Connection>| async move {
-                let outcome = publish(&connection, publication, message.deadline).await?;
-                self.judge(outcome, key, message.body.len())
-            };
-            self.connection.using(message.deadline, connect, publish).await?;
-            Ok(Accepted { status: 200, answer: None })
-        })
+    async fn send(&self, message: Message<'_>) -> Result<Accepted, Failure> {
+        let (message, key) = (&message, &self.routing_key(&message)?);
+        let publication = self.publication(message, key)?;
+        let connect = self.brokers.connect(&self.forward, |broker| self.connect(broker));
+        let publish = |connection: Arc<Connection>| async move {
+            let outcome = publish(&connection, publication, message.deadline).await?;
+            self.judge(outcome, key, message.body.len())
+        };
+        self.connection.using(message.deadline, connect, publish).await?;
+        Ok(Accepted { status: 200, answer: None })
     }
 }
 

@@ -3,16 +3,16 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use futures_util::future::BoxFuture;
+use async_trait::async_trait;
 use hookgate_base::error::with_causes;
 use hookgate_config::ForwardSettings;
 use hookgate_net::{BoxError, Dialer, Failure};
 use redis::{Cmd, Value};
 
-use super::KIND;
 use super::entry::StreamEntry;
 use super::link::{Complaint, Link, TOO_LONG, refuses_size};
 use crate::kept::Kept;
+use crate::kinds::REDIS;
 use crate::rotation::Rotation;
 use crate::{Accepted, Destination, Message};
 
@@ -33,7 +33,7 @@ struct Redis {
     has_warned: AtomicBool,
 }
 
-pub(super) fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
+pub(crate) fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
     Ok(Box::new(Redis {
         link: Kept::new(forward, dialer, Link::is_open),
         forward: Arc::clone(forward),
@@ -43,29 +43,26 @@ pub(super) fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Resu
     }))
 }
 
+#[async_trait]
 impl Destination for Redis {
-    fn send<'a>(&'a self, message: Message<'a>) -> BoxFuture<'a, Result<Accepted, Failure>> {
-        Box::pin(async move {
-            let forward = &*self.forward;
-            let stream = message.place(forward.stream.as_deref().unwrap_or_default())?;
-            if stream.is_empty() {
-                return Err(Failure::Unsendable(
-                    "the stream's name is empty: correct `stream` or `transform`".to_owned(),
-                ));
+    async fn send(&self, message: Message<'_>) -> Result<Accepted, Failure> {
+        let forward = &*self.forward;
+        let stream = message.place(forward.stream.as_deref().unwrap_or_default())?;
+        if stream.is_empty() {
+            return Err(Failure::Unsendable("the stream's name is empty: correct `stream` or `transform`".to_owned()));
+        }
+        let entry = &StreamEntry::new(&message, stream, forward.stream_max_length);
+        // One try more than there are servers, because a name may lead to the new primary by now.
+        let mut other_tries = forward.servers().len();
+        loop {
+            let connect = self.servers.connect(forward, |server| Link::to(server, forward, &self.dialer));
+            let add = |link: Arc<Link>| async move { self.add_or_leave(&link, entry).await };
+            match self.link.using(message.deadline, connect, add).await? {
+                Ok(()) => return Ok(Accepted { status: 200, answer: None }),
+                Err(complaint) if is_wrong_server(&complaint) && other_tries > 0 => other_tries -= 1,
+                Err(complaint) => return Err(self.judge(complaint, entry)),
             }
-            let entry = &StreamEntry::new(&message, stream, forward.stream_max_length);
-            // One try more than there are servers, because a name may lead to the new primary by now.
-            let mut other_tries = forward.servers().len();
-            loop {
-                let connect = self.servers.connect(forward, |server| Link::to(server, forward, &self.dialer));
-                let add = |link: Arc<Link>| async move { self.add_or_leave(&link, entry).await };
-                match self.link.using(message.deadline, connect, add).await? {
-                    Ok(()) => return Ok(Accepted { status: 200, answer: None }),
-                    Err(complaint) if is_wrong_server(&complaint) && other_tries > 0 => other_tries -= 1,
-                    Err(complaint) => return Err(self.judge(complaint, entry)),
-                }
-            }
-        })
+        }
     }
 }
 
@@ -113,7 +110,7 @@ impl Redis {
             return Ok(ask(link, &entry.add()).await?.map(drop));
         }
         let repeats = &self.forward.repeats;
-        match ask(link, &entry.add_once(repeats.key_ttl.unwrap_or(KIND.key_ttl))).await? {
+        match ask(link, &entry.add_once(repeats.key_ttl.unwrap_or(REDIS.key_ttl))).await? {
             Ok(Value::Int(0)) => self.warn_of_repeats("the user may not run SET"),
             Ok(_) => {}
             Err(complaint) if is_against_script(&complaint) && !repeats.idempotent => {

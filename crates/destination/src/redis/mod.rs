@@ -11,28 +11,6 @@
 //! same node. A script discards repeats, because `XADD … IDMP` needs Redis 8.6, and by default remembers only 100 ids
 //! for 100 seconds.
 
-#[cfg(feature = "redis")]
-mod client;
-#[cfg(feature = "redis")]
+pub(super) mod client;
 mod entry;
-#[cfg(feature = "redis")]
 mod link;
-
-use std::time::Duration;
-
-use hookgate_config::kinds;
-
-use super::Kind;
-
-pub(super) const KIND: Kind = Kind {
-    rules: kinds::redis::RULES,
-    // Each event costs the server a key for this long.
-    key_ttl: Duration::from_secs(60 * 60),
-    auth_is_header: false,
-    routes: &["subject"],
-    feature: "redis",
-    #[cfg(feature = "redis")]
-    open: Some(client::open),
-    #[cfg(not(feature = "redis"))]
-    open: None,
-};

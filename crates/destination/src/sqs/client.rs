@@ -3,10 +3,11 @@
 
 use std::sync::Arc;
 
+use async_trait::async_trait;
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
 use hookgate_config::kinds::sqs as settings;
 use hookgate_config::{ForwardSettings, Permanent};
+use hookgate_net::http::caller;
 use hookgate_net::http::endpoint::{Endpoint, Wording, quoted, short_body};
 use hookgate_net::{BoxError, Dialer, Failure};
 use http::header::{CONTENT_TYPE, USER_AGENT};
@@ -27,7 +28,7 @@ struct Sqs {
     credentials: Credentials,
 }
 
-pub(super) fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
+pub(crate) fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
     let queue = Url::parse(&settings::queue_url(forward.to.as_str()))?;
     Ok(Box::new(Sqs {
         forward: Arc::clone(forward),
@@ -37,34 +38,32 @@ pub(super) fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Resu
     }))
 }
 
+#[async_trait]
 impl Destination for Sqs {
-    fn send<'a>(&'a self, message: Message<'a>) -> BoxFuture<'a, Result<Accepted, Failure>> {
-        Box::pin(async move {
-            let request = SendMessage::new(&self.queue_url, &message)?;
-            let body =
-                Bytes::from(serde_json::to_vec(&request).map_err(|error| Failure::Unsendable(error.to_string()))?);
-            let mut url = self.endpoint.url.to_string();
-            let mut headers = HeaderMap::from_iter([
-                (CONTENT_TYPE, HeaderValue::from_static("application/x-amz-json-1.0")),
-                (HeaderName::from_static("x-amz-target"), HeaderValue::from_static("AmazonSQS.SendMessage")),
-                (USER_AGENT, HeaderValue::from_static(concat!("hookgate/", env!("CARGO_PKG_VERSION")))),
-            ]);
-            self.credentials.add(&Method::POST, &mut url, &mut headers, &body, message.deadline).await?;
-            let secrets = || self.endpoint.secrets(&self.forward, &headers);
-            let response = self.endpoint.request(Method::POST, &url, headers.clone(), body, secrets).await?;
-            let status = response.status();
-            let answered = short_body(response.into_body()).await;
-            if status.is_success() {
-                answer::confirmation(&answered, &request.message_body)?;
-                return Ok(Accepted { status: 200, answer: None });
-            }
-            let error = answer::Error::read(status, &answered);
-            let said = error.said();
-            let why = format!("SQS answered {status}: {}", quoted(said.as_bytes(), &secrets()));
-            Err(match self.credentials.refused(status, &said, &headers) {
-                Some(advice) => Failure::refused(403, format!("{why}; {advice}"), &Permanent::default()),
-                None => error.judge(why, request.size(), &self.forward.permanent),
-            })
+    async fn send(&self, message: Message<'_>) -> Result<Accepted, Failure> {
+        let request = SendMessage::new(&self.queue_url, &message)?;
+        let body = Bytes::from(serde_json::to_vec(&request).map_err(|error| Failure::Unsendable(error.to_string()))?);
+        let mut url = self.endpoint.url.to_string();
+        let mut headers = HeaderMap::from_iter([
+            (CONTENT_TYPE, HeaderValue::from_static("application/x-amz-json-1.0")),
+            (HeaderName::from_static("x-amz-target"), HeaderValue::from_static("AmazonSQS.SendMessage")),
+            (USER_AGENT, caller::USER_AGENT),
+        ]);
+        self.credentials.add(&Method::POST, &mut url, &mut headers, &body, message.deadline).await?;
+        let secrets = || self.endpoint.secrets(&self.forward, &headers);
+        let response = self.endpoint.request(Method::POST, &url, headers.clone(), body, secrets).await?;
+        let status = response.status();
+        let answered = short_body(response.into_body()).await;
+        if status.is_success() {
+            answer::confirmation(&answered, &request.message_body)?;
+            return Ok(Accepted { status: 200, answer: None });
+        }
+        let error = answer::Error::read(status, &answered);
+        let said = error.said();
+        let why = format!("SQS answered {status}: {}", quoted(said.as_bytes(), &secrets()));
+        Err(match self.credentials.refused(status, &said, &headers) {
+            Some(advice) => Failure::refused(403, format!("{why}; {advice}"), &Permanent::default()),
+            None => error.judge(why, request.size(), &self.forward.permanent),
         })
     }
 }

@@ -5,11 +5,11 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use async_trait::async_trait;
 use hookgate_base::batcher::{self, Batcher, Batches, UNLIMITED};
 use hookgate_base::error::with_causes;
 use hookgate_config::ForwardSettings;
-use hookgate_net::{BoxError, Dialer, Failure, left};
+use hookgate_net::{BoxError, Dialer, Failure};
 use hookgate_store::database::{Addresses, Route};
 use tokio::sync::{Mutex, OnceCell, oneshot};
 use tokio::time::{Instant, timeout};
@@ -17,6 +17,7 @@ use tokio::time::{Instant, timeout};
 use super::failure::Fault;
 use super::row::Row;
 use super::writer::{TargetTable, Writer};
+use crate::kept::shortly_before;
 use crate::{Accepted, Destination, Message};
 
 /// The most connections of one forward in one process.
@@ -30,8 +31,6 @@ const ROWS: usize = 128;
 const SMALL: usize = 256 * 1024;
 /// How long an unused connection stays open.
 const IDLE: Duration = Duration::from_secs(60);
-/// The time for a row, as a fraction of what is left of its attempt. The rest is for reporting a failure.
-const PART: f64 = 0.9;
 
 struct Table {
     place: Arc<TargetTable>,
@@ -46,7 +45,7 @@ struct Waiting {
     reply: oneshot::Sender<Result<(), Failure>>,
 }
 
-pub(super) fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
+pub(crate) fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
     let table = forward.table.clone().ok_or("`table` is missing: write it in the configuration")?;
     let target = forward.database().map_err(|why| format!("`to` {why}"))?.target;
     Route::check_files_of(&target).map_err(|why| format!("`to` can't be used: {why}"))?;
@@ -54,17 +53,16 @@ pub(super) fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Resu
     Ok(Box::new(Table { place, dialer: Arc::clone(dialer), queue: OnceCell::new() }))
 }
 
+#[async_trait]
 impl Destination for Table {
-    fn send<'a>(&'a self, message: Message<'a>) -> BoxFuture<'a, Result<Accepted, Failure>> {
-        Box::pin(async move {
-            let queue = self.queue.get_or_try_init(|| async { self.start() }).await?;
-            let (reply, result) = oneshot::channel();
-            let deadline = Instant::now() + left(message.deadline).mul_f64(PART);
-            // If there are no writers, `reply` is dropped.
-            let _ = queue.push(|| Waiting { row: Row::of(&message), deadline, reply });
-            let stopped = |_| Err(Failure::Unanswered("the table's writer has stopped".to_owned()));
-            result.await.unwrap_or_else(stopped).map(|()| Accepted { status: 200, answer: None })
-        })
+    async fn send(&self, message: Message<'_>) -> Result<Accepted, Failure> {
+        let queue = self.queue.get_or_try_init(|| async { self.start() }).await?;
+        let (reply, result) = oneshot::channel();
+        let deadline = shortly_before(message.deadline);
+        // If there are no writers, `reply` is dropped.
+        let _ = queue.push(|| Waiting { row: Row::of(&message), deadline, reply });
+        let stopped = |_| Err(Failure::Unanswered("the table's writer has stopped".to_owned()));
+        result.await.unwrap_or_else(stopped).map(|()| Accepted { status: 200, answer: None })
     }
 }
 

@@ -1,7 +1,6 @@
 //! The values that an event has in the table. This module does no I/O.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use chrono::{DateTime, Utc};
@@ -37,10 +36,6 @@ pub(super) struct Row {
 impl Row {
     pub(super) fn of(message: &Message<'_>) -> Self {
         let delivery = message.delivery;
-        let mut headers = BTreeMap::<&str, String>::new();
-        for (name, value) in message.attributes() {
-            headers.entry(name).and_modify(|all| all.extend([", ", value])).or_insert_with(|| value.to_owned());
-        }
         let text = |text: Option<&str>| text.map(|text| hookgate_store::sql::storable(text, usize::MAX));
         let plain = decompressed(message);
         let json = std::str::from_utf8(without_mark(plain.as_deref().unwrap_or(&message.body[..])));
@@ -54,7 +49,7 @@ impl Row {
             tenant: text(delivery.tenant()),
             delivery_id: delivery.id(),
             received_at: delivery.received_at(),
-            headers: serde_json::Value::from_iter(headers).to_string(),
+            headers: serde_json::Value::from_iter(message.joined_attributes()).to_string(),
             body: message.body.clone(),
             plain: plain.filter(|_| is_json),
             is_json,

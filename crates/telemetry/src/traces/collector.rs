@@ -9,6 +9,7 @@ use hookgate_base::retry_after::retry_after;
 use hookgate_config::internal::*;
 use hookgate_config::{Connection, Http2, Traces};
 use hookgate_net::Dialer;
+use hookgate_net::http::caller::USER_AGENT;
 use hookgate_net::http::endpoint::Wording;
 use hookgate_net::http::service::{Echoes, Service};
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
@@ -23,7 +24,6 @@ use super::trouble::Trouble;
 const LONGEST_BODY: usize = 4 * 1024 * 1024;
 const JSON: &str = "application/json";
 const PROTOBUF: &str = "application/x-protobuf";
-const USER_AGENT: &str = concat!("hookgate/", env!("CARGO_PKG_VERSION"));
 const WORDING: Wording = Wording {
     url: "traces.otlp",
     tls: "outbound.tls",
@@ -51,7 +51,7 @@ impl Collector {
             Connection { connect_timeout: standard.timeout, http2: Http2::Never, tls, proxy: None, proxy_auth: None };
         let service = Service::new(url.clone(), connection, &WORDING, dialer).map_err(Trouble::Client)?;
         let mut headers = standard.headers.clone();
-        headers.entry(header::USER_AGENT).or_insert(HeaderValue::from_static(USER_AGENT));
+        headers.entry(header::USER_AGENT).or_insert(USER_AGENT);
         if let Some(auth) = &traces.auth {
             headers.insert(&auth.name, auth.value.clone());
         }

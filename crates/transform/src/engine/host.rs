@@ -7,7 +7,6 @@ use std::rc::Rc;
 
 use chrono::SecondsFormat;
 use http::HeaderMap;
-use percent_encoding::percent_decode;
 use rquickjs::{Ctx, Function, Object, TypedArray};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -156,19 +155,14 @@ pub(super) fn header(headers: &HeaderMap, name: &http::HeaderName) -> String {
 
 /// The fields of a form in their order. A repeated one has a list of values.
 fn form(bytes: &[u8]) -> Value {
-    let decoded = |text: &[u8]| {
-        let spaced: Vec<u8> = text.iter().map(|byte| if *byte == b'+' { b' ' } else { *byte }).collect();
-        percent_decode(&spaced).decode_utf8_lossy().into_owned()
-    };
     let mut fields: Vec<(String, Vec<String>)> = Vec::new();
     let mut places = HashMap::new();
-    for field in bytes.split(|byte| *byte == b'&').filter(|field| !field.is_empty()) {
-        let mut halves = field.splitn(2, |byte| *byte == b'=').map(decoded);
-        let place = *places.entry(halves.next().unwrap_or_default()).or_insert_with_key(|name| {
+    for (name, value) in form_urlencoded::parse(bytes).into_owned() {
+        let place = *places.entry(name).or_insert_with_key(|name| {
             fields.push((name.clone(), Vec::new()));
             fields.len() - 1
         });
-        fields[place].1.push(halves.next().unwrap_or_default());
+        fields[place].1.push(value);
     }
     let pair = |(name, values): (String, Vec<String>)| match values.as_slice() {
         [only] => json!([name, only]),
