@@ -17,6 +17,7 @@ use super::value::{checked, shown};
 use super::{ForwardTls, Invalid, Secret, has_credentials, read_utf8, trusting};
 pub use chain::{Authorization, Credentials, Keys, Role};
 pub use profile::Profile;
+pub(crate) use profile::shared_files;
 pub use variables::Variables;
 
 /// What a service's section of the configuration sets.

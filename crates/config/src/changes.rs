@@ -69,7 +69,9 @@ impl Settings {
             if keys.is_empty() {
                 continue;
             }
-            changes.lines.push(format!("~ {name}: {}", keys.join(", ")));
+            let is_kept = name == "outbound" && (next.traces.otlp.is_some() || next.buckets().next().is_some());
+            let rest = if is_kept { " (buckets and traces keep the earlier list until a restart)" } else { "" };
+            changes.lines.push(format!("~ {name}: {}{rest}", keys.join(", ")));
             match name {
                 "server" => changes.sources.extend(next.sources.keys().map(ToString::to_string)),
                 "outbound" => changes.forwards.extend(next.forwards.iter().map(|forward| forward.name.to_string())),
@@ -222,6 +224,28 @@ mod tests {
         assert!(refused(load("", ""), load("intake.log = 's3'", "")).starts_with("`intake.log` changed"));
         let archive = "archive.url = 's3://hooks'";
         assert!(refused(load(archive, "one"), load(archive, "two")).contains("AWS_SECRET_ACCESS_KEY` changed"));
+    }
+
+    #[test]
+    fn a_change_of_allow_says_what_it_does_not_reach() {
+        let load = |allow: &str| {
+            let text = format!("archive.url = 's3://hooks'\noutbound.allow = [{allow}]");
+            Settings::from_toml(&text, &BTreeMap::new(), Mode::Dev).unwrap()
+        };
+        assert!(load("").changes_to(&load("'10.0.0.0/8'")).unwrap().lines[0].ends_with("until a restart)"));
+    }
+
+    #[test]
+    fn a_corrected_aws_profile_changes_its_forward() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let load = |program: &str| {
+            std::fs::write(&file, format!("[default]\ncredential_process = {program}")).unwrap();
+            let env = [("AWS_CONFIG_FILE".to_owned(), file.path().display().to_string())].into();
+            let text = "[source.chat]\nprovider = 'telegram'\nsecrets = ['theirs']\n\
+                [[forward]]\nname = 'queue'\nfrom = 'chat'\nto = 'arn:aws:sqs:eu-west-1:111122223333:hooks'";
+            Settings::from_toml(text, &env, Mode::Dev).unwrap()
+        };
+        assert_eq!(load("wrong").changes_to(&load("right")).unwrap().lines, ["~ forward queue: aws"]);
     }
 
     #[test]

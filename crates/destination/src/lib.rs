@@ -117,7 +117,8 @@ trait Destination: Send + Sync {
     /// Sends the message at most once, and waits for the destination's confirmation.
     async fn send(&self, message: Message<'_>) -> Result<Accepted, Failure>;
 
-    /// Asks at this URL what the message with this key has created. `None` if the destination knows no such message. Only kinds
+    /// Asks at this URL what the message with this key has created. `None` if the destination knows no such message, and
+    /// the status 404 if a proxy may have said that instead. Only kinds
     /// that take the setting `lookup` are asked.
     async fn look_up(&self, _key: &str, _url: String, _deadline: Instant) -> Result<Option<Accepted>, Failure> {
         Err(Failure::Unsendable("this kind of destination has no `lookup`".to_owned()))

@@ -13,6 +13,7 @@ use hookgate_base::lookup_wait::is_empty;
 use hookgate_config as config;
 use hookgate_deliver::handler::{CHOICES, Context, HandlerError};
 use hookgate_deliver::internal::*;
+use hookgate_net::http::endpoint::RELAYED_404;
 use hookgate_net::Failure;
 use hookgate_store::sql::attempts::EarlierAttempts;
 use tokio::time::Instant;
@@ -77,11 +78,13 @@ impl Forwarder {
         // without an effect. If the job is a replay, it must also have been approved, because its original run may have
         // succeeded.
         let found_nothing = answer.as_ref().is_some_and(|answer| is_empty(&answer.body));
-        if found_nothing && had_no_effect {
+        let may_be_a_proxys = status == 404;
+        if (found_nothing || may_be_a_proxys) && had_no_effect {
             return Ok(false);
         }
         cx.notes_mut().status = Some(status);
         let why = "the result of `lookup` is empty or can't be read; its URL must answer with the object or with 404";
+        let why = if may_be_a_proxys { RELAYED_404 } else { why };
         let answer = answer.filter(|_| !found_nothing).ok_or_else(|| held(why, cx))?;
         cx.notes_mut().answer = Some(answer);
         Ok(true)

@@ -5,6 +5,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
+use hookgate_net::http::endpoint::RELAYED_404;
 use hookgate_base::lookup_wait::is_empty as found_nothing;
 use hookgate_base::{fields, lookup_wait};
 use hookgate_config::{Applied, RouteSettings};
@@ -199,7 +200,7 @@ impl Attempt<'_> {
             self.proxy.send(request, self.applied.timeout).await.map_err(|it| format!("`lookup`: {}", it.why()))?;
         let (head, body) = response.into_parts();
         if head.status == StatusCode::NOT_FOUND {
-            return Ok(None);
+            return if self.proxy.upstream.is_relayed() { Err(RELAYED_404.to_owned()) } else { Ok(None) };
         }
         if !head.status.is_success() {
             return Err(format!("`lookup` answered {}", head.status.as_u16()));

@@ -5,6 +5,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use secrecy::{ExposeSecret, SecretString};
+use sha2::{Digest, Sha256};
 
 use super::{Keys, Variables};
 use crate::{Invalid, encoding};
@@ -92,6 +93,12 @@ impl fmt::Display for Profile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "the AWS profile {:?}", self.name)
     }
+}
+
+/// A hash of each of the two files that can be read.
+pub(crate) fn shared_files(variables: &Variables) -> impl Iterator<Item = Vec<u8>> {
+    let paths = [file(variables, "AWS_CONFIG_FILE", "config"), file(variables, "AWS_SHARED_CREDENTIALS_FILE", "credentials")];
+    paths.into_iter().filter_map(|path| Some(Sha256::digest(std::fs::read(path.ok()??).ok()?).to_vec()))
 }
 
 /// <https://docs.aws.amazon.com/sdkref/latest/guide/file-location.html>. A file may be missing. One that a variable

@@ -37,6 +37,8 @@ settings! {
 pub struct ForwardAws {
     written: Option<AwsSettings>,
     variables: Option<Variables>,
+    /// Hashes of AWS's shared files, so that a reload notices a corrected profile.
+    files: Vec<Vec<u8>>,
 }
 
 impl ForwardAws {
@@ -49,7 +51,7 @@ impl Value for ForwardAws {
     const KIND: &'static str = AwsSettings::KIND;
 
     fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
-        Ok(Self { written: Value::read(entry, reader)?, variables: None })
+        Ok(Self { written: Value::read(entry, reader)?, ..Self::default() })
     }
 
     fn absent() -> Option<Self> {
@@ -66,7 +68,7 @@ impl Value for ForwardAws {
 
     fn secrets(&self) -> Vec<Vec<u8>> {
         let variables = self.variables.iter().flat_map(|variables| variables.secret_values().into_values().flatten());
-        self.written.secrets().into_iter().chain(variables).collect()
+        self.written.secrets().into_iter().chain(variables).chain(self.files.clone()).collect()
     }
 }
 
@@ -93,6 +95,7 @@ impl ForwardSettings {
     /// Keeps AWS's variables, if this forward needs them.
     pub(crate) fn keep_aws_variables(&mut self, env: &BTreeMap<String, String>) {
         self.aws.variables = self.signs_for_aws().then(|| Variables::of(env));
+        self.aws.files = self.aws.variables.iter().flat_map(crate::aws::shared_files).collect();
     }
 
     /// The service that requests are signed for, and the region and credentials.

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use jsonschema_regex::to_standard_regex;
-use regex::Regex;
+use regex::{Regex, RegexBuilder};
 use serde::Deserialize;
 use serde_json::{Map, Number, Value};
 
@@ -81,7 +81,9 @@ pub struct TextPattern {
 
 impl From<String> for TextPattern {
     fn from(written: String) -> Self {
-        let regex = to_standard_regex(&written).ok().and_then(|translated| Regex::new(&translated).ok());
+        // The default size is too small for `.{1,10000}`.
+        let compile = |translated: &str| RegexBuilder::new(translated).size_limit(32 << 20).build().ok();
+        let regex = to_standard_regex(&written).ok().and_then(|translated| compile(&translated));
         Self { written, regex }
     }
 }

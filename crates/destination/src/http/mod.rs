@@ -73,7 +73,7 @@ impl Destination for Http {
         headers.insert(http::header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
         let response = self.request(Method::GET, url, &mut headers, Bytes::new(), deadline).await?;
         if response.status() == StatusCode::NOT_FOUND {
-            return Ok(None);
+            return Ok(self.endpoint.is_relayed().then_some(Accepted { status: 404, answer: None }));
         }
         self.read(response, &headers, true, deadline).await.map(Some)
     }

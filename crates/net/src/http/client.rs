@@ -52,6 +52,8 @@ impl Client {
             (None, None) => None,
         };
         let resolver = match outbound.filter(|_| via.is_some()) {
+            // A company's proxy usually has a private address.
+            Some(outbound) if connection.proxy.is_none() => dialer.resolver.of_proxy(&outbound.allow).with_private(),
             Some(outbound) => dialer.resolver.of_proxy(&outbound.allow),
             None => dialer.resolver.clone(),
         };

@@ -18,6 +18,10 @@ use super::response::{Excerpt, LONGEST_READ};
 use super::service::NoAnswer;
 use crate::{BoxError, Dialer, Failure};
 
+/// Why a lookup proves nothing, if [`Endpoint::is_relayed`].
+pub const RELAYED_404: &str =
+    "`lookup` answered 404 through a proxy and without TLS, so the answer may be the proxy's own: use https://, or no proxy";
+
 /// The words in which errors about an endpoint differ.
 pub struct Wording {
     /// The option that holds its URL.
@@ -105,9 +109,14 @@ impl Endpoint {
         self.past_proxy(response).map_err(|why| NoAnswer { why, was_sent: false })
     }
 
+    /// Whether an answer may be a proxy's own, so that a 404 proves nothing.
+    pub fn is_relayed(&self) -> bool {
+        self.client.is_relayed
+    }
+
     /// Only a proxy answers 407, and it has then passed nothing on: <https://www.rfc-editor.org/rfc/rfc9110#section-15.5.8>.
     fn past_proxy(&self, response: Response<Incoming>) -> Result<Response<Incoming>, String> {
-        if self.client.is_relayed && response.status() == StatusCode::PROXY_AUTHENTICATION_REQUIRED {
+        if self.is_relayed() && response.status() == StatusCode::PROXY_AUTHENTICATION_REQUIRED {
             let through = diagnosis::through(self.client.proxy.as_ref());
             return Err(format!("not sent{through}: the proxy answered 407, so check `proxy_auth`"));
         }

@@ -28,6 +28,10 @@ impl Upstream {
         Endpoint::keeping(IDLE, proxy.to.clone(), connection, &Wording::DESTINATION, dialer).map(Self)
     }
 
+    pub fn is_relayed(&self) -> bool {
+        self.0.is_relayed()
+    }
+
     /// Waits for the head of the response. Returns `None` after `timeout`, when the request may have been sent.
     pub async fn send(
         &self,

@@ -245,6 +245,7 @@ mod tests {
             ("^a$", "a", "a\n"),
             ("^a.$", "ab", "a\r"),
             ("^[a&&b]$", "&", "c"),
+            ("^.{1,10000}$", "a", &long),
             // An engine that backtracks would never finish.
             ("^(a+)+$", "aa", &long),
         ] {

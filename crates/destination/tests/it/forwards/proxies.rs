@@ -12,7 +12,7 @@ use super::forward;
 use super::wire::{Does, Wire};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
-use crate::support::work::{attempts, database_with_effects, tried};
+use crate::support::work::{attempts, count, database_with_effects, tried};
 
 const SAID: &str = "proxy_auth = { user = 'gate', password = { literal = 'sesame' } }";
 
@@ -97,5 +97,22 @@ async fn http2_without_tls_goes_through_a_tunnel_and_a_lookup_passes_every_cache
     let mut next = async || tokio::time::timeout(Duration::from_secs(60), requests.recv()).await.unwrap().unwrap();
     assert_eq!(next().await.version, Version::HTTP_2);
     assert_eq!(next().await.headers["cache-control"], "no-cache");
+    gateway.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_404_that_may_be_the_proxys_own_does_not_let_a_call_go_out_again() {
+    let (database, pool) = database_with_effects().await;
+    let proxy = Wire::doing(&[
+        Does::AnswerAndClose("HTTP/1.1 500 Oh\r\nconnection: close\r\ncontent-length: 0\r\n\r\n"),
+        Does::AnswerAndClose("HTTP/1.1 404 No route\r\nconnection: close\r\ncontent-length: 0\r\n\r\n"),
+    ])
+    .await;
+    let options = format!("proxy = 'http://{}'\nlookup = 'http://nowhere.invalid/{{key}}'", proxy.addr);
+    let gateway = start(&database, &forward("http://nowhere.invalid/hooks", &options), vec![]).await;
+    Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+    let told = "attempts where error like '%may be the proxy''s own%'";
+    eventually("it is held", 1, async || count(&pool, told).await).await;
+    assert_eq!(proxy.seen().len(), 2);
     gateway.shutdown().await;
 }
