@@ -13,8 +13,8 @@ use hookgate_base::lookup_wait::is_empty;
 use hookgate_config as config;
 use hookgate_deliver::handler::{CHOICES, Context, HandlerError};
 use hookgate_deliver::internal::*;
-use hookgate_net::http::endpoint::RELAYED_404;
 use hookgate_net::Failure;
+use hookgate_net::http::endpoint::RELAYED_404;
 use hookgate_store::sql::attempts::EarlierAttempts;
 use tokio::time::Instant;
 

@@ -97,7 +97,8 @@ impl fmt::Display for Profile {
 
 /// A hash of each of the two files that can be read.
 pub(crate) fn shared_files(variables: &Variables) -> impl Iterator<Item = Vec<u8>> {
-    let paths = [file(variables, "AWS_CONFIG_FILE", "config"), file(variables, "AWS_SHARED_CREDENTIALS_FILE", "credentials")];
+    let paths =
+        [file(variables, "AWS_CONFIG_FILE", "config"), file(variables, "AWS_SHARED_CREDENTIALS_FILE", "credentials")];
     paths.into_iter().filter_map(|path| Some(Sha256::digest(std::fs::read(path.ok()??).ok()?).to_vec()))
 }
 

@@ -19,8 +19,7 @@ use super::service::NoAnswer;
 use crate::{BoxError, Dialer, Failure};
 
 /// Why a lookup proves nothing, if [`Endpoint::is_relayed`].
-pub const RELAYED_404: &str =
-    "`lookup` answered 404 through a proxy and without TLS, so the answer may be the proxy's own: use https://, or no proxy";
+pub const RELAYED_404: &str = "`lookup` answered 404 through a proxy and without TLS, so the answer may be the proxy's own: use https://, or no proxy";
 
 /// The words in which errors about an endpoint differ.
 pub struct Wording {
