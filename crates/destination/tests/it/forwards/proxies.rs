@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use hookgate_testkit::tunnel::Tunnel;
 use http::request::Parts;
 use http::{Method, StatusCode, Version};
 
@@ -12,7 +11,9 @@ use super::forward;
 use super::wire::{Does, Wire};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
-use crate::support::work::{attempts, count, database_with_effects, tried};
+use crate::support::rows::count;
+use crate::support::tunnel::Tunnel;
+use crate::support::work::{attempts, database_with_effects, tried};
 
 const SAID: &str = "proxy_auth = { user = 'gate', password = { literal = 'sesame' } }";
 
