@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use hookgate_base::error::with_causes;
-use hookgate_base::git_ignore;
+use hookgate_base::{git_ignore, with_causes};
 use hookgate_config::{LoadOptions, Mode, Settings};
 use hookgate_embedded::{Embedded, EmbeddedError, Options, Restore};
 use hookgate_operations::terminal::{Exit, Failure, Invocation, print_stderr};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use hookgate_base::error::with_causes;
+use hookgate_base::with_causes;
 use hookgate_config::{ServerSettings, Settings};
 use hookgate_net::Dialer;
 use hookgate_net::http::caller::{Limits, request};

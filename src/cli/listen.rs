@@ -7,8 +7,8 @@
 use std::time::Instant;
 
 use chrono::{TimeDelta, Utc};
-use hookgate_base::error::with_causes;
 use hookgate_base::headers::{HeaderPattern, is_kept};
+use hookgate_base::with_causes;
 use hookgate_config::internal::*;
 use hookgate_config::{Name, is_of_a_hop, parse_duration};
 use hookgate_net::http::caller::{Caller, request};

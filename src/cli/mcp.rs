@@ -7,8 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hookgate_base::backoff::Backoff;
-use hookgate_base::error::with_causes;
+use hookgate_base::{Backoff, with_causes};
 use hookgate_net::Dialer;
 use hookgate_net::http::caller::{CallError, Caller, Limits, request};
 use hookgate_operations::terminal::{Exit, Failure, Invocation, caller, print_stderr};

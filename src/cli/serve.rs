@@ -6,8 +6,7 @@ use std::io::{IsTerminal as _, stderr, stdin};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use hookgate_base::error::with_causes;
-use hookgate_base::startup::Stage;
+use hookgate_base::{Stage, with_causes};
 use hookgate_config::{ConfigError, LogFormat, Mode, ProcessRole, Settings, TokenHash};
 use hookgate_operations::terminal::{Client, Exit, Failure, Invocation, local_url, print_stderr};
 use hookgate_telemetry as telemetry;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use sd_notify::NotifyState;
 
-use hookgate_base::error::with_causes;
+use hookgate_base::with_causes;
 use hookgate_operations::terminal::Invocation;
 
 /// How long a notification may wait if the manager's socket is full.

@@ -9,9 +9,8 @@ use std::time::{Duration, Instant};
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use hookgate_base::error::with_causes;
 use hookgate_base::internal::*;
-use hookgate_base::startup::Stage;
+use hookgate_base::{Stage, with_causes};
 use hookgate_config::Settings;
 use hookgate_deliver as deliver;
 use hookgate_operations::in_force::{self, FileSettings};

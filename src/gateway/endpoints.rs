@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use hookgate_base::startup::Startup;
+use hookgate_base::Startup;
 use hookgate_operations::admin::Settings;
 use hookgate_operations::features::endpoints::api::{Effect, EndpointChanged, EndpointShown};
 use hookgate_operations::features::endpoints::{self as actions, Asked, Change, Refusal, Selection, Values};

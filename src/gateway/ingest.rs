@@ -4,8 +4,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use axum::Router;
-use hookgate_base::hops;
-use hookgate_base::startup::Startup;
+use hookgate_base::{Startup, hops};
 use hookgate_config::IntakeLog;
 use hookgate_config::internal::*;
 use hookgate_receive::body::BodyLimits;

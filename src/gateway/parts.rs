@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use futures_util::FutureExt;
+use hookgate_base::Startup;
 use hookgate_base::answers::Answers;
 use hookgate_base::outbound::Resolver;
 use hookgate_base::sealing::DataKeys;
-use hookgate_base::startup::Startup;
 use hookgate_config::{self as config, ProcessRole, Settings};
 use hookgate_deliver::handler::{Handler, SharedState};
 use hookgate_deliver::internal::*;

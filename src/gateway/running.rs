@@ -8,7 +8,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use axum::Router;
 use hookgate_base::internal::*;
-use hookgate_base::startup::{Stage, Startup};
+use hookgate_base::{Stage, Startup};
 use hookgate_config::Name;
 use hookgate_deliver::Worker;
 use hookgate_operations::admin::{self, ReloadRequest};

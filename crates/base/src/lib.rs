@@ -15,10 +15,10 @@
 pub mod log_target;
 
 pub mod answers;
-pub mod backoff;
+mod backoff;
 pub mod batcher;
 pub mod condition;
-pub mod error;
+mod error;
 pub mod fields;
 pub mod git_ignore;
 pub mod headers;
@@ -29,14 +29,18 @@ mod lock;
 pub mod lookup_wait;
 pub mod outbound;
 pub mod percent;
-pub mod retry_after;
+mod retry_after;
 pub mod scram;
 pub mod sealing;
 pub mod sqlstate;
-pub mod startup;
-pub mod states;
+mod startup;
+mod states;
 mod text;
 pub mod unpack;
 
+pub use backoff::Backoff;
+pub use error::{Error, InternalError, is_of_a_pooler, with_causes};
 pub use lock::locked;
+pub use retry_after::retry_after;
+pub use startup::{Stage, Startup};
 pub use text::{counted, misleads};

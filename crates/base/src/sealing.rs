@@ -185,7 +185,7 @@ impl SealingKeys {
     }
 }
 
-crate::states::states! {
+crate::states! {
     /// Which of this process's sealing keys has a given id.
     enum KeyAge {
         Current = "current",

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::watch;
 
-use crate::error::Error;
+use crate::Error;
 use crate::internal::*;
 
 /// How far a start has come.

@@ -78,8 +78,6 @@ macro_rules! states {
     };
 }
 
-pub use states;
-
 #[cfg(test)]
 mod tests {
     super::states! {

@@ -13,8 +13,8 @@ use std::path::Path;
 use reqwest::Url;
 
 use super::forward::has_certificates;
-use super::value::{checked, shown};
 use super::{ForwardTls, Invalid, Secret, has_credentials, read_utf8, trusting};
+use crate::declare::{checked, shown};
 pub use chain::{Authorization, Credentials, Keys, Role};
 pub use profile::Profile;
 pub(crate) use profile::shared_files;

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use super::value::{checked, shown};
+use crate::declare::{checked, shown};
 
 /// S3 allows 1,024 bytes for an object's whole name.
 const LONGEST_PREFIX: usize = 512;

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::declare::{Group, SecretValues};
 use super::error::Errors;
 use super::print::json;
 use super::{ConfigError, Name, Settings};
+use crate::declare::{Group, SecretValues};
 
 /// The name of the setting that lists a source's secrets.
 const SECRETS: &str = "secrets";

@@ -19,7 +19,7 @@
 //! | `name`, `kind`, `options` | Replace what follows from the field's name and type: see [`Declared`]. |
 //!
 //! `f` is a function's name, or a path or closure in parentheses; [`rules`](super::rules) has the usual ones.
-//! [`value`](super::value) has the usual types, and says how to add one. `name: T as U` says that the option is written
+//! [`value`] has the usual types, and says how to add one. `name: T as U` says that the option is written
 //! as a `U`, a tuple struct around `T`.
 //! After a change, run `HOOKGATE_RENEW=1 cargo test -p hookgate-config default_file`.
 //!
@@ -27,14 +27,16 @@
 //! with a literal. So each is extended by a private struct, which dereferences to it.
 
 mod macros;
+mod reader;
+mod value;
 
 use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::reader::{Entry, Reader, Stop, Table};
-use super::value::Value;
 pub(crate) use macros::{declare, option, options, settings};
+pub(crate) use reader::{Entry, Reader, Stop, Table, unless_refused};
+pub(crate) use value::{Inner, Shown, Size, Value, checked, serialize, shown, values};
 
 /// What is declared about an option or a section.
 #[derive(Clone, Copy)]

@@ -93,7 +93,7 @@ impl Errors {
 
 #[cfg(test)]
 mod tests {
-    use hookgate_base::error::with_causes;
+    use hookgate_base::with_causes;
 
     use super::*;
     use crate::ScriptSource;

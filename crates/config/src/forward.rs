@@ -26,12 +26,10 @@ use http::{HeaderName, HeaderValue};
 use reqwest::Url;
 use serde::{Serialize, Serializer};
 
-use super::declare::{Read, settings};
 use super::policy::HandlerSettings;
-use super::reader::{Reader, Stop, Table};
 use super::secret::{Keyring, Reference, Secret, SecretLocation, WrittenSecret};
-use super::value::{Shown, checked, shown, values};
 use super::{HandlerPolicy, Mode, Name, SourceSettings};
+use crate::declare::{Read, Reader, Shown, Stop, Table, checked, settings, shown, values};
 use address::Addressed;
 pub use address::Login;
 use hookgate_base::condition::{Condition, HoldWhen, Pattern};
@@ -203,7 +201,7 @@ pub struct Forward {
     /// Whether the destination has a circuit breaker.
     pub breaker: bool,
     /// Credentials for the destination, sent in the `authorization` header.
-    #[serde(serialize_with = "crate::value::serialize", skip_serializing_if = "Option::is_none")]
+    #[serde(serialize_with = "crate::declare::serialize", skip_serializing_if = "Option::is_none")]
     pub auth: Option<StaticHeader>,
     /// How the forward connects to its destination.
     #[serde(flatten)]

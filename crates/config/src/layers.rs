@@ -17,7 +17,7 @@ use toml::de::{DeArray, DeTable, DeValue};
 
 use super::error::ConfigError;
 use super::phrase;
-use super::reader::Entry;
+use crate::declare::Entry;
 pub(super) use written::Written;
 
 #[derive(Default)]

@@ -13,7 +13,7 @@
 //! for programs that read or change values in code. Such programs build its structs with literals, which a new field
 //! would break. So it gets none, and refuses a file that sets a newer option.
 //!
-//! An option is one field: `declare.rs` says how to add one. `layers.rs` merges the layers, `reader.rs` reads the
+//! An option is one field: `declare.rs` says how to add one. `layers.rs` merges the layers, `declare/reader.rs` reads the
 //! options from them, and `check/` finds those that contradict each other. toml parses, and serde reads each single
 //! value. Tables are not left to serde, which stops at the first error and knows nothing of an option's documentation.
 
@@ -51,7 +51,6 @@ mod provider;
 mod proxy;
 mod pull;
 mod rate;
-mod reader;
 #[doc(hidden)]
 pub mod reference;
 pub mod repair;
@@ -65,7 +64,6 @@ mod source;
 mod text;
 pub mod tool;
 mod unused_database;
-mod value;
 
 use std::collections::BTreeMap;
 

@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 
 use super::error::{ConfigError, Errors};
 use super::layers::{Layers, adds_entry};
-use super::reader::{Reader, Stop, Table};
 use super::secret::Keyring;
 use super::{Config, DatabaseSettings, Mode, ServerSettings, Settings, env_file, platform, read_utf8};
+use crate::declare::{Reader, Stop, Table};
 pub use again::Rereader;
 
 /// The text of `hookgate.default.toml`, which has every option with its default and a comment.

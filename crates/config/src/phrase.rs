@@ -1,8 +1,8 @@
 //! Rewrites the errors of the TOML parser and of serde, so that the person who wrote the setting can understand them.
 
-use super::declare::Declared;
 use super::encoding::hidden;
 use super::reference;
+use crate::declare::Declared;
 
 const ADDRESS: &str = "an address and a port in quotes, as in \"127.0.0.1:8080\",";
 

@@ -5,7 +5,7 @@ use hookgate_providers::{Locate, OneOrMore};
 use serde::{Deserialize, Deserializer};
 
 use super::rules::refuse_if;
-use super::value::{checked, values};
+use crate::declare::{checked, values};
 
 /// The maximum number of locations that may be listed for one value.
 const MOST: usize = 8;

@@ -6,14 +6,12 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::declare::{Group, Read, options, settings};
 use super::layers::Written;
 use super::places::{self, Places, readable};
-use super::reader::{Reader, Table};
 use super::rules::{Quantity, at_least_one, refuse_if};
 use super::secret::Keyring;
-use super::value::{checked, values};
 use super::{Rate, duration};
+use crate::declare::{Group, Read, Reader, Table, checked, options, settings, values};
 
 /// How long a job is retried if neither `attempts` nor `give_up_after` is set. Providers stop retrying once hookgate
 /// returns 2xx, so hookgate retries for about as long as they would have.
@@ -77,14 +75,14 @@ options! {
         /// Fixed delays to use instead of the backoff, even above `backoff_cap`. Each gets up to 10% jitter. N delays
         /// allow N+1 attempts. If `attempts` is set too, it takes precedence, and the last delay repeats.
         #[option(default = [], example = ["5s", "1m", "10m", "1h"], reload)]
-        #[serde(serialize_with = "crate::value::serialize", deserialize_with = "duration::list")]
+        #[serde(serialize_with = "crate::declare::serialize", deserialize_with = "duration::list")]
         pub retry: Vec<Duration>,
         /// How long after its first failure a job is still retried. If the next retry would come later, the job is
         /// dead. A redrive restarts this period. If it is not set, it is three days, or unlimited if `attempts` or
         /// `retry` is set. With both limits, the first that is reached applies.
         #[option(example = "7d", check = allows_a_retry, reload)]
         #[serde(default, deserialize_with = "duration::optional")]
-        #[serde(serialize_with = "crate::value::serialize", skip_serializing_if = "Option::is_none")]
+        #[serde(serialize_with = "crate::declare::serialize", skip_serializing_if = "Option::is_none")]
         pub give_up_after: Option<Duration>,
         /// How long a failing job blocks its lane before the lane continues without it. For `order = "lane"`.
         #[option(default = "15m", reload)]

@@ -5,8 +5,8 @@ use serde::Serialize;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use super::declare::Group;
 use super::{Config, Settings, UNBOUNDED};
+use crate::declare::Group;
 
 impl Settings {
     /// Formats the configuration as TOML, with the same layout as the file. Unset settings are left out.

@@ -11,10 +11,9 @@ use std::time::Duration;
 use http::HeaderName;
 use reqwest::Url;
 
-use super::declare::settings;
 use super::rules::{above_zero, at_least_one, refuse_if};
-use super::value::{Size, checked, shown};
 use super::{Connection, Invalid, is_of_a_hop};
+use crate::declare::{Size, checked, settings, shown};
 pub(crate) use credential::Credential;
 pub use credential::{Credentials, only_names_a_caller};
 pub use path::{climbs, plain_path};

@@ -3,13 +3,11 @@
 use hookgate_base::condition::{Condition, Filter, HoldWhen, Pattern, When};
 use serde::Serialize;
 
-use super::declare::{options, settings};
 use super::forward::allows_approval;
 use super::policy::HandlerSettings;
-use super::reader::{Entry, Reader, Stop};
 use super::rules::refuse_if;
-use super::value::Value;
 use super::{HandlerPolicy, Name};
+use crate::declare::{Entry, Reader, Stop, Value, options, settings};
 
 settings! {
     /// A handler whose jobs are run by your own workers, which ask for them at the operator listener.

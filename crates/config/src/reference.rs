@@ -2,7 +2,7 @@
 //! up to date.
 
 use super::Settings;
-use super::declare::Declared;
+use crate::declare::Declared;
 
 const RENEW: &str = "HOOKGATE_RENEW=1 cargo test -p hookgate-config default_file";
 

@@ -12,12 +12,10 @@ use reqwest::Url;
 use serde::{Deserialize, Serialize};
 
 use super::aws::KeyId;
-use super::declare::{Declared, Fault, settings};
 use super::forward::{Proxy, ProxyLogin, http_url, is_loopback};
-use super::reader::{Entry, Reader, Stop};
 use super::rules::{Quantity, above_zero, refuse_if};
-use super::value::{Value, checked, shown, values};
 use super::{Connection, ForwardTls, Http2, Rate, Secret, has_credentials};
+use crate::declare::{Declared, Entry, Fault, Reader, Stop, Value, checked, settings, shown, values};
 
 const DAY: Duration = Duration::from_secs(86_400);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);

@@ -3,7 +3,7 @@
 use http::HeaderValue;
 use serde::{Deserialize, Serialize};
 
-use super::value::checked;
+use crate::declare::checked;
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const LARGEST_BODY: usize = 4096;

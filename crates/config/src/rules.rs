@@ -5,7 +5,7 @@ use std::time::Duration;
 use reqwest::Url;
 
 use super::Rate;
-use super::value::Size;
+use crate::declare::Size;
 
 /// A quantity that can be zero. An option that is not set is not zero.
 pub(crate) trait Quantity {

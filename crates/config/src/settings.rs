@@ -8,14 +8,13 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
-use super::declare::{Declared, Group, Nothing, Read};
 use super::layers::Written;
 use super::policy::HandlerDefaults;
-use super::reader::{Reader, Stop, Table};
 use super::{
     ApiProxySettings, BucketUrl, Config, ForwardSettings, Name, PullSettings, Source, SourceSettings, ToolSettings,
     aws, sections,
 };
+use crate::declare::{Declared, Group, Nothing, Read, Reader, Stop, Table};
 
 /// Declares [`Settings`] with a field for each section, and the code that goes through the sections.
 macro_rules! sections {

@@ -8,13 +8,11 @@ use hookgate_base::outbound::Network;
 use hookgate_providers::{IdNames, MAX_SECRETS, Overrides, Provider, Secret as Key, SignedForm, Warning};
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::declare::{declare, settings};
 use super::places::{Places, listed};
-use super::reader::{Reader, Stop, Table};
 use super::rules::{Quantity, base_url, refuse_if};
 use super::secret::{Secret, WrittenSecret};
-use super::value::{Size, values};
 use super::{Invalid, Name, Rate, RepairSettings, Reply, RetentionClass, provider, size};
+use crate::declare::{Reader, Size, Stop, Table, declare, settings, values};
 use crate::internal::*;
 use hmac::{HMAC_EXAMPLE, hmac_options};
 
@@ -85,7 +83,7 @@ declare! {
         /// How old, or how far ahead, a signed timestamp may be, from 1s to 1d. If it is not set, the provider's
         /// recommendation applies.
         #[option(example = "5m", inherited)]
-        #[serde(serialize_with = "crate::value::serialize")]
+        #[serde(serialize_with = "crate::declare::serialize")]
         pub tolerance: Option<Duration>,
         /// The maximum size of a request body, if it differs from `server.max_body`.
         #[option(example = "1MB", inherited)]
@@ -146,7 +144,7 @@ declare! {
         /// After that the sender gets the usual answer, and the job goes on. The default is the provider's timeout
         /// minus a sixth, and minus at least half a second. For `"api"`, it limits `Prefer: wait=N`.
         #[option(example = "2s")]
-        #[serde(serialize_with = "crate::value::serialize")]
+        #[serde(serialize_with = "crate::declare::serialize")]
         pub respond_within: Option<Duration>,
         /// How requests are signed, for `provider = "hmac"`: any provider that is not built in and signs with HMAC.
         #[option(options = hmac_options, apart = HMAC_EXAMPLE)]

@@ -8,10 +8,10 @@ use std::time::Duration;
 use hookgate_base::condition::HoldWhen;
 
 use super::check::ConfiguredHandler;
-use super::declare::settings;
 use super::forward::allows_approval;
 use super::rules::refuse_if;
 use super::{ApiProxySettings, Name, RouteSettings, Settings};
+use crate::declare::settings;
 use schema::InputSchema;
 
 settings! {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use hookgate_base::backoff::Backoff;
+use hookgate_base::Backoff;
 use hookgate_base::unpack::polled_aside;
 use hookgate_store::database::{begin, polled, query, with_timeout};
 use hookgate_store::job::Outcome;

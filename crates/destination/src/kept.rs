@@ -2,9 +2,8 @@
 
 use std::sync::{Arc, Mutex};
 
-use hookgate_base::error::with_causes;
-use hookgate_base::locked;
 use hookgate_base::outbound::Resolver;
+use hookgate_base::{locked, with_causes};
 use hookgate_config::ForwardSettings;
 use hookgate_net::{BoxError, Dialer, Failure, left};
 use reqwest::Url;

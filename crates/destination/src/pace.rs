@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-use hookgate_base::backoff::Backoff;
+use hookgate_base::Backoff;
 use hookgate_store::breaker::{EndpointKey, endpoint_named};
 
 /// The minimum pause after a 429. A 429 doesn't count towards the job's retry limit, so without a pause the job could

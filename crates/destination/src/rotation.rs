@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use hookgate_base::error::with_causes;
+use hookgate_base::with_causes;
 use hookgate_config::{ForwardSettings, show_duration};
 use hookgate_net::BoxError;
 use reqwest::Url;

@@ -6,9 +6,9 @@ use std::time::Instant;
 
 use arc_swap::ArcSwap;
 use futures_util::future::join_all;
+use hookgate_base::Startup;
 use hookgate_base::sealing::DataKeys;
 use hookgate_base::sqlstate::ErrorClass;
-use hookgate_base::startup::Startup;
 use hookgate_config::Retention;
 use hookgate_store::database::{Continuity, Replication, acquire, partition_creation, single_on, without_rows};
 use hookgate_store::outage;

@@ -1,7 +1,7 @@
 //! What operators see of repair, and what they can ask of it. Any process can do both, because all of it is rows.
 
 use chrono::{DateTime, Utc};
-use hookgate_base::states::states;
+use hookgate_base::states;
 use hookgate_store::sql::sql;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

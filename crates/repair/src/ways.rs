@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use hookgate_base::backoff::Backoff;
+use hookgate_base::Backoff;
 use hookgate_config::RepairMethod;
 
 use super::api::Abilities;

@@ -29,7 +29,7 @@ pub(crate) use crate::sql::breakers::Breaker;
 use crate::sql::breakers::Probe;
 pub use crate::sql::breakers::State;
 pub use endpoints::{EndpointKey, endpoint_named};
-use hookgate_base::backoff::Backoff;
+use hookgate_base::Backoff;
 /// When a breaker opens, and for how long.
 pub use hookgate_config::Breaker as Policy;
 pub use shared::{Availability, Breakers, Caller};

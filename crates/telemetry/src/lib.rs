@@ -19,7 +19,7 @@ use std::backtrace::Backtrace;
 use std::io::IsTerminal;
 use std::sync::OnceLock;
 
-use hookgate_base::error::Error;
+use hookgate_base::Error;
 use hookgate_base::internal::*;
 use metrics::{Unit, describe_counter, describe_gauge, describe_histogram};
 use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};

@@ -6,7 +6,7 @@ pub(super) mod unsignable;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use hookgate_base::error::with_causes;
+use hookgate_base::with_causes;
 use hookgate_config::{Mode, Settings, SourceSettings, declared_name, is_endpoint};
 use hookgate_net::http::caller::{self, CallError, Caller};
 use hookgate_operations::features::endpoints::api::EndpointShown;

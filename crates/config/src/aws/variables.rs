@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use secrecy::{ExposeSecret, SecretString};
 use serde::Serialize;
 
-use crate::declare::{Declared, Fault, Group, Read, SecretValues};
+use crate::declare::{Declared, Fault, Group, Read, Reader, SecretValues, Stop, Table};
 use crate::env_file;
-use crate::reader::{Reader, Stop, Table};
 
 /// Every variable that is read: <https://docs.aws.amazon.com/sdkref/latest/guide/settings-reference.html#EVarSettings>.
 const NAMES: [&str; 26] = [

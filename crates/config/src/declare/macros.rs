@@ -31,7 +31,7 @@ macro_rules! declare {
         #[allow(unused_imports, unused_mut, reason = "the struct may have no options of its own")]
         const _: () = {
             use $crate::declare::{Declared, Fault, Group, SecretValues, option};
-            use $crate::value::Value;
+            use $crate::declare::Value;
 
             impl Group for $name {
                 fn declared() -> Vec<Declared> {
@@ -94,7 +94,7 @@ macro_rules! options {
 
         const _: () = {
             use $crate::declare::{Read, option};
-            use $crate::reader::{Reader, Stop, Table};
+            use $crate::declare::{Reader, Stop, Table};
 
             impl Read for $name {
                 fn read(table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
@@ -115,8 +115,8 @@ macro_rules! options {
 macro_rules! settings {
     ($(#[doc = $about:literal])* struct $name:ident { $($fields:tt)* }) => {
         $crate::declare::settings! { $(#[doc = $about])* struct $name extends $crate::declare::Nothing { $($fields)* } }
-        $crate::value::shown!($name);
-        impl $crate::value::Inner for $name {}
+        $crate::declare::shown!($name);
+        impl $crate::declare::Inner for $name {}
     };
     (
         $(#[doc = $about:literal])*
@@ -132,7 +132,7 @@ macro_rules! settings {
                 $(
                     $(#[doc = $doc])*
                     #[option($($key $(= $value)?),*)]
-                    #[serde(serialize_with = "crate::value::serialize")]
+                    #[serde(serialize_with = "crate::declare::serialize")]
                     pub $field: $type,
                 )*
             }
@@ -152,7 +152,7 @@ macro_rules! settings {
         #[allow(unused_imports, unused_mut, unused_variables, reason = "the struct may have no options of its own")]
         const _: () = {
             use $crate::declare::{Read, option};
-            use $crate::reader::{Reader, Stop, Table};
+            use $crate::declare::{Reader, Stop, Table};
 
             impl $name {
                 /// Reads the options that `frozen` lacks.

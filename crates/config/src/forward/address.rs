@@ -10,10 +10,8 @@ use serde::{Serialize, Serializer};
 
 use super::{Form, Forward, Rules, Signing, StaticHeader, WrittenForward, auth_header, has_credentials};
 use crate::Mode;
-use crate::declare::{Declared, Fault, Group, SecretValues};
-use crate::reader::{Entry, Reader, Stop};
+use crate::declare::{Declared, Entry, Fault, Group, Reader, SecretValues, Stop, Value};
 use crate::secret::{Keyring, Reference, Secret, WrittenSecret};
-use crate::value::Value;
 
 /// A forward with those parts of its `to` that [`Forward`] has no field for.
 #[derive(Debug, Clone)]

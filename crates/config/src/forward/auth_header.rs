@@ -6,10 +6,9 @@ use http::{HeaderName, HeaderValue, header};
 use serde::Deserialize;
 
 use super::{Login, StaticHeader};
-use crate::reader::{Entry, Reader, Stop};
+use crate::declare::{Entry, Reader, Stop, Value, values};
 use crate::rules::refuse_if;
 use crate::secret::{Keyring, Reference, WrittenSecret};
-use crate::value::{Value, values};
 
 /// How hookgate authenticates to a destination.
 #[derive(Deserialize)]

@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 
 use super::ForwardSettings;
 use crate::aws::{Access, KeyId, Variables, Written, hosts};
-use crate::declare::{Declared, Fault, Group, settings};
-use crate::reader::{Entry, Reader, Stop, Table};
-use crate::value::{Value, shown};
+use crate::declare::{Declared, Entry, Fault, Group, Reader, Stop, Table, Value, settings, shown};
 use crate::{Invalid, Secret};
 
 settings! {

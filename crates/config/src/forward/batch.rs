@@ -5,9 +5,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::Invalid;
-use crate::declare::settings;
+use crate::declare::{Size, settings, values};
 use crate::rules::{at_least_one, refuse_if};
-use crate::value::{Size, values};
 
 settings! {
     /// Many events in one request.

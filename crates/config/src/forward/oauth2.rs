@@ -8,8 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{ForwardTls, has_credentials, http_url};
 use crate::Secret;
 use crate::aws::KeyId;
-use crate::declare::settings;
-use crate::value::{checked, shown, values};
+use crate::declare::{checked, settings, shown, values};
 
 settings! {
     /// OAuth2 client credentials.

@@ -10,9 +10,8 @@ use rustix::fs::Access;
 
 use super::ForwardSettings;
 use super::script::ScriptEnv;
-use crate::reader::{Entry, Reader, Stop};
+use crate::declare::{Entry, Reader, Stop, Value, shown};
 use crate::rules::refuse_if;
-use crate::value::{Value, shown};
 use crate::{Invalid, is_utf16, user_files};
 
 /// Where programs are, besides the folders in the gateway's `PATH`.

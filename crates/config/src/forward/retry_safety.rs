@@ -5,10 +5,8 @@ use std::time::Duration;
 use reqwest::Url;
 use serde::{Deserialize, Serialize, Serializer};
 
-use crate::declare::options;
-use crate::reader::Table;
+use crate::declare::{Table, options, values};
 use crate::rules::{Quantity, refuse_if};
-use crate::value::values;
 
 options! {
     /// Settings that prevent a retried request from taking effect twice at the destination.
@@ -28,7 +26,7 @@ options! {
         /// How long the destination may keep working after an attempt that got no clear response. During this time, a
         /// 404 from `lookup` is not trusted. It needs `lookup`, and then defaults to 1m.
         #[option(example = "1m")]
-        #[serde(serialize_with = "crate::value::serialize", skip_serializing_if = "Option::is_none")]
+        #[serde(serialize_with = "crate::declare::serialize", skip_serializing_if = "Option::is_none")]
         pub lookup_wait: Option<Duration>,
         /// Whether each job waits until a person approves it (`hookgate held`). Commands from a source with
         /// `provider = "api"` are sent without approval. They need it only for a retry, if the earlier attempt may have
@@ -38,7 +36,7 @@ options! {
         /// How long a held job waits for approval before it is rejected. It needs `hold` or `hold_when`. If it is
         /// not set, the job waits for ever.
         #[option(example = "7d", require = allows_approval)]
-        #[serde(serialize_with = "crate::value::serialize", skip_serializing_if = "Option::is_none")]
+        #[serde(serialize_with = "crate::declare::serialize", skip_serializing_if = "Option::is_none")]
         pub hold_for: Option<Duration>,
         /// Whether the destination drops a repeat itself: by the header Idempotency-Key, or by the id of a message.
         #[option(default = false, example = true)]
@@ -47,7 +45,7 @@ options! {
         /// effect is not repeated: hookgate asks `lookup` if that is set too, and otherwise waits for a person. If it
         /// is not set, it is 24h for HTTP, and [the usual time](destinations.md) for other kinds.
         #[option(example = "24h")]
-        #[serde(serialize_with = "crate::value::serialize", skip_serializing_if = "Option::is_none")]
+        #[serde(serialize_with = "crate::declare::serialize", skip_serializing_if = "Option::is_none")]
         pub key_ttl: Option<Duration>,
     }
     finish with_lookup_wait

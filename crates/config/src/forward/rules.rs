@@ -3,9 +3,8 @@
 use reqwest::Url;
 
 use super::{ForwardSettings, schemes};
-use crate::declare::Declared;
+use crate::declare::{Declared, Table};
 use crate::kinds::{command, http, kafka, nats, rabbitmq, redis, sqs, table};
-use crate::reader::Table;
 
 /// How the settings of a forward to one kind of destination are validated. The functions get the prefix for setting
 /// names in their errors, `forward.NAME`.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::value::values;
+use crate::declare::values;
 
 /// A mechanism of SASL. The capitals are how Kafka's own settings write it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

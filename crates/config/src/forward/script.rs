@@ -9,10 +9,8 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 
-use crate::declare::settings;
-use crate::reader::{Entry, Reader, Stop, unless_refused};
+use crate::declare::{Entry, Reader, Shown, Size, Stop, Value, settings, unless_refused};
 use crate::rules::{above_zero, at_least_one, refuse_if};
-use crate::value::{Shown, Size, Value};
 use crate::{Invalid, Reference, read_utf8};
 
 /// The text of a script.

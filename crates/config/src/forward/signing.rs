@@ -9,10 +9,9 @@ use hookgate_providers::{Headers, Provider, Secret as Key, SignError, signature_
 use serde::{Deserialize, Serialize};
 
 use super::StaticHeader;
-use crate::declare::options;
+use crate::declare::{options, values};
 use crate::error::Errors;
 use crate::secret::{Keyring, Secret, WrittenSecret};
-use crate::value::values;
 use crate::{Name, SourceSettings};
 
 /// How a forwarded request is signed.

@@ -3,9 +3,8 @@
 use std::fmt;
 
 use super::{ForwardSettings, Login};
-use crate::reader::{Entry, Reader, Stop};
+use crate::declare::{Entry, Reader, Stop, Value, shown};
 use crate::rules::refuse_if;
-use crate::value::{Value, shown};
 use crate::{ForwardDatabase, Invalid, Secret};
 
 /// Postgres cuts a longer name short.

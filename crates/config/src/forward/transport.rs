@@ -10,11 +10,9 @@ use serde::{Deserialize, Serialize};
 
 use super::auth_header::Basic;
 use super::{StaticHeader, has_credentials, written_out};
-use crate::declare::{Read, declare};
+use crate::declare::{Read, Reader, Stop, Table, Value, checked, declare, shown, values};
 use crate::duration;
-use crate::reader::{Reader, Stop, Table};
 use crate::secret::{Keyring, Secret, SecretLocation, WrittenSecret};
-use crate::value::{Value, checked, shown, values};
 
 declare! {
     /// How a forward connects to its destination.
@@ -40,11 +38,11 @@ declare! {
         pub tls: Option<ForwardTls>,
         /// An http or https proxy. `HTTP_PROXY`, `NO_PROXY` and the like are never read. For HTTP and SQS.
         #[option(example = "http://proxy.internal:3128", only = ["http", "sqs"])]
-        #[serde(serialize_with = "crate::value::serialize", skip_serializing_if = "Option::is_none")]
+        #[serde(serialize_with = "crate::declare::serialize", skip_serializing_if = "Option::is_none")]
         pub proxy: Option<Url>,
         /// Credentials for `proxy`.
         #[option(example = { user = "hookgate", password = { env = "PROXY_PASSWORD" } })]
-        #[serde(serialize_with = "crate::value::serialize", skip_serializing_if = "Option::is_none")]
+        #[serde(serialize_with = "crate::declare::serialize", skip_serializing_if = "Option::is_none")]
         pub proxy_auth: Option<StaticHeader> as Option<Basic>,
     }
 }

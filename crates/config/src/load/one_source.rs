@@ -10,7 +10,7 @@ use toml::Spanned;
 use toml::de::DeValue;
 
 use super::{merged, read_layers};
-use crate::reader::{Entry, Reader, Stop, Table};
+use crate::declare::{Entry, Reader, Stop, Table};
 use crate::secret::{Keyring, SecretLocation, WrittenSecret};
 use crate::{ConfigError, Mode, Reference, Secret, Settings, SourceSettings, env_file};
 

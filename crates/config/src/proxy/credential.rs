@@ -5,7 +5,7 @@ use http::HeaderName;
 use serde::Deserialize;
 
 use super::ApiProxySettings;
-use crate::value::{shown, values};
+use crate::declare::{shown, values};
 
 /// Parts of names that choose whom a request is made for, as `Stripe-Account` and `OpenAI-Organization` do, or that a
 /// proxy in front sets once it has checked a login, as in `X-Forwarded-User` and `X-Forwarded-Client-Cert`.

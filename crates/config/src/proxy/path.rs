@@ -6,7 +6,7 @@
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde::Deserialize;
 
-use crate::value::{shown, values};
+use crate::declare::{shown, values};
 
 /// A path such as `/orders/{id}/refunds` or `/admin/*`.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]

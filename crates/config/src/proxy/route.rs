@@ -8,10 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use super::path::PathPattern;
 use super::{ApiProxySettings, KeyHeader};
-use crate::declare::{Nothing, settings};
+use crate::declare::{Inner, Nothing, settings, shown, values};
 use crate::internal::*;
 use crate::rules::above_zero;
-use crate::value::{Inner, shown, values};
 use crate::{Name, Repeats};
 
 settings! {

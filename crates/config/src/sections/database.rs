@@ -11,9 +11,8 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
-use crate::declare::{options, settings};
+use crate::declare::{checked, options, settings};
 use crate::rules::at_least_one;
-use crate::value::checked;
 pub use url::DatabaseUrl;
 pub(crate) use url::ForwardDatabase;
 

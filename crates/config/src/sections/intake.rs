@@ -4,9 +4,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize, Serializer, ser};
 
-use crate::declare::{Group, Read, options, settings};
-use crate::reader::{Reader, Stop, Table};
-use crate::value::{Size, checked};
+use crate::declare::{Group, Read, Reader, Size, Stop, Table, checked, options, settings};
 use crate::{BucketUrl, size};
 
 settings! {

@@ -3,9 +3,8 @@
 use serde::{Deserialize, Serialize};
 use tracing_subscriber::filter::{EnvFilter, LevelFilter};
 
-use crate::declare::{options, settings};
+use crate::declare::{options, settings, values};
 use crate::rules::refuse_if;
-use crate::value::values;
 
 settings! {
     /// The log on standard error.

@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use super::sign_in::{GroupsSettings, OidcSettings, ProxySettings};
-use crate::declare::{Declared, Group, Read, declare, settings};
-use crate::reader::{Entry, Reader, Stop, Table};
+use crate::declare::{
+    Declared, Entry, Group, Read, Reader, Stop, Table, Value, checked, declare, settings, shown, values,
+};
 use crate::secret::{Keyring, Secret, SecretLocation, WrittenSecret};
-use crate::value::{Value, checked, shown, values};
 use crate::{Name, check_tenant};
 
 settings! {

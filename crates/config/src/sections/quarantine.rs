@@ -2,9 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::declare::{options, settings};
+use crate::declare::{Size, options, settings};
 use crate::rules::at_least_one;
-use crate::value::Size;
 use crate::{Rate, size};
 
 settings! {

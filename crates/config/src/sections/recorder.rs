@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::declare::{options, settings};
+use crate::declare::{Size, options, settings};
 use crate::rules::{above_zero, at_least_one};
-use crate::value::Size;
 use crate::{duration, size};
 
 settings! {

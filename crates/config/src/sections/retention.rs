@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::declare::{options, settings};
+use crate::declare::{options, settings, values};
 use crate::duration;
 use crate::rules::refuse_if;
-use crate::value::values;
 
 settings! {
     /// How long data is kept. The database holds the retention for all processes. A longer time applies at once. A

@@ -3,8 +3,7 @@
 use reqwest::Url;
 
 use crate::aws::{self, Access, KeyId, Variables, Written};
-use crate::declare::{Nothing, settings};
-use crate::value::{checked, shown};
+use crate::declare::{Nothing, checked, settings, shown};
 use crate::{BucketUrl, Invalid, Secret};
 
 settings! {

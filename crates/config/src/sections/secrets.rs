@@ -4,8 +4,7 @@
 use hookgate_base::sealing::{SealingKey, SealingKeys};
 use serde::Serialize;
 
-use crate::declare::{Read, declare, settings};
-use crate::reader::{Reader, Stop, Table};
+use crate::declare::{Read, Reader, Stop, Table, declare, settings};
 use crate::{Mode, Secret};
 
 settings! {

@@ -8,9 +8,8 @@ use std::time::Duration;
 use hookgate_base::outbound::Network;
 use serde::{Deserialize, Serialize};
 
-use crate::declare::{options, settings};
+use crate::declare::{Size, options, settings};
 use crate::rules::{above_zero, at_least_one, base_url, refuse_if};
-use crate::value::Size;
 use crate::{ServerTls, duration, size};
 
 settings! {

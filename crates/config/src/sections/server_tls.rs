@@ -10,9 +10,7 @@ use rustls::sign::CertifiedKey;
 use serde::{Deserialize, Serialize};
 
 use crate::Invalid;
-use crate::declare::{Declared, Group, declare};
-use crate::reader::{Entry, Reader, Stop};
-use crate::value::{Value, values};
+use crate::declare::{Declared, Entry, Group, Reader, Stop, Value, declare, values};
 
 declare! {
     /// The files of the certificate and its key.

@@ -6,9 +6,8 @@ mod variables;
 use reqwest::Url;
 use serde::Serialize;
 
-use crate::declare::{options, settings};
+use crate::declare::{Table, options, settings};
 use crate::forward::StaticHeader;
-use crate::reader::Table;
 use crate::rules::refuse_if;
 use standard::Standard;
 
@@ -26,11 +25,11 @@ options! {
         /// If it is not set, the standard variables such as `OTEL_EXPORTER_OTLP_ENDPOINT` apply. Without those, nothing
         /// is traced.
         #[option(example = "http://127.0.0.1:4318")]
-        #[serde(serialize_with = "crate::value::serialize", skip_serializing_if = "Option::is_none")]
+        #[serde(serialize_with = "crate::declare::serialize", skip_serializing_if = "Option::is_none")]
         pub otlp: Option<Url>,
         /// Credentials for the collector, written like a forward's `auth`.
         #[option(example = { bearer = { env = "OTLP_TOKEN" } })]
-        #[serde(serialize_with = "crate::value::serialize", skip_serializing_if = "Option::is_none")]
+        #[serde(serialize_with = "crate::declare::serialize", skip_serializing_if = "Option::is_none")]
         pub auth: Option<StaticHeader>,
         /// The share of deliveries that are traced, from 0 to 1. If the sender has begun a trace, hookgate follows the
         /// sampling decision in its `traceparent` header. Give all processes the same value, or some traces will be

@@ -4,11 +4,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::declare::{Fault, Group, declare, options, settings};
+use crate::declare::{Entry, Fault, Group, Reader, Stop, Value, declare, options, settings};
 use crate::duration;
-use crate::reader::{Entry, Reader, Stop};
 use crate::rules::{above_zero, at_least_one};
-use crate::value::Value;
 
 settings! {
     /// How jobs are claimed, and how a dead worker is noticed.

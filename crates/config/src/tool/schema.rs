@@ -8,7 +8,7 @@ use regex::{Regex, RegexBuilder};
 use serde::Deserialize;
 use serde_json::{Map, Number, Value};
 
-use crate::value::{checked, shown};
+use crate::declare::{checked, shown};
 
 /// Keywords that only describe, so there is nothing to enforce.
 const ANNOTATIONS: [&str; 8] =

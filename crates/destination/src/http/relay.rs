@@ -23,7 +23,7 @@ pub(super) async fn answer(response: Response<Incoming>, limit: Duration) -> Opt
         Ok(Err(error)) if error.is::<LengthLimitError>() => {
             format!("the response body has more than {} kB", LARGEST / 1024)
         }
-        Ok(Err(error)) => hookgate_base::error::with_causes(&*error),
+        Ok(Err(error)) => hookgate_base::with_causes(&*error),
         Err(_) => "reading the response body timed out".to_owned(),
     };
     tracing::warn!(why, "answer.not_relayed: the destination's answer can't be passed on");

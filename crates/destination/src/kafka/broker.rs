@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use chrono::Utc;
 use hookgate_base::batcher::{self, Awaited, Batcher, Batches};
-use hookgate_base::error::with_causes;
+use hookgate_base::with_causes;
 use hookgate_config::kinds::kafka::TLS_SCHEME;
 use hookgate_config::{ForwardSettings, Login, show_duration};
 use hookgate_net::{Dialer, left};

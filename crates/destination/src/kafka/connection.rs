@@ -4,7 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use hookgate_base::error::with_causes;
+use hookgate_base::with_causes;
 use hookgate_net::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::Instant;

@@ -17,7 +17,7 @@ use async_nats::connection::State;
 use async_nats::{Client, Request, RequestErrorKind};
 use async_trait::async_trait;
 use bytes::Bytes;
-use hookgate_base::error::with_causes;
+use hookgate_base::with_causes;
 use hookgate_config::{ForwardSettings, Permanent, StaticHeader, kinds};
 use hookgate_net::{BoxError, Dialer, Failure, left};
 use serde::Deserialize;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
-use hookgate_base::error::with_causes;
+use hookgate_base::with_causes;
 use hookgate_config::ForwardSettings;
 use hookgate_net::{BoxError, Dialer, Failure};
 use redis::{Cmd, Value};

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use hookgate_base::batcher::{self, Batcher, Batches, UNLIMITED};
-use hookgate_base::error::with_causes;
+use hookgate_base::with_causes;
 use hookgate_config::ForwardSettings;
 use hookgate_net::{BoxError, Dialer, Failure};
 use hookgate_store::database::{Addresses, Route};

@@ -6,8 +6,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
-use hookgate_base::error::with_causes;
-use hookgate_base::locked;
+use hookgate_base::{locked, with_causes};
 use hookgate_config::aws::{Access, Authorization, Credentials, Keys, Variables};
 use http::{Method, header};
 use object_store::aws::AwsCredential;

@@ -1,7 +1,7 @@
 //! Tells an outage from a lasting fault, and says what to do about each answer of the store:
 //! <https://docs.aws.amazon.com/AmazonS3/latest/API/ErrorResponses.html#ErrorCodeList>.
 
-use hookgate_base::error::with_causes;
+use hookgate_base::with_causes;
 use hookgate_config::BucketUrl;
 use http::StatusCode;
 

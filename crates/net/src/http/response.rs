@@ -3,8 +3,7 @@
 use std::ops::ControlFlow;
 
 use chrono::{DateTime, Utc};
-use hookgate_base::retry_after::retry_after;
-use hookgate_base::{hops, misleads};
+use hookgate_base::{hops, misleads, retry_after};
 use hookgate_config::Permanent;
 use http::StatusCode;
 use http::header::{self, HeaderMap};

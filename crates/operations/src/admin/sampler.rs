@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use hookgate_base::startup::Startup;
+use hookgate_base::Startup;
 use hookgate_repair::report::{self, Which};
 use hookgate_store::outage;
 use hookgate_store::sql::session::{self, Oldest};

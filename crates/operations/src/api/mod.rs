@@ -29,7 +29,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use futures_util::future::BoxFuture;
-use hookgate_base::error::Error;
+use hookgate_base::Error;
 use hookgate_base::sealing::DataKeys;
 use hookgate_deliver::Pulls;
 use hookgate_receive::intake::Occupancy;

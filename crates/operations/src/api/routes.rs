@@ -9,7 +9,7 @@ use axum::middleware::{Next, from_fn};
 use axum::response::Response;
 use axum::routing::{self, MethodRouter};
 use axum::{Json, Router};
-use hookgate_base::startup::Startup;
+use hookgate_base::Startup;
 
 use super::auth::{Caller, Role};
 use super::error::ApiError;

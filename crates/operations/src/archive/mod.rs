@@ -23,7 +23,7 @@ use uuid::Uuid;
 
 pub(crate) use catalog::Object;
 pub(crate) use error::ArchiveError;
-use hookgate_base::error::Error;
+use hookgate_base::Error;
 use hookgate_base::locked;
 use hookgate_base::sealing::SealingKeys;
 use hookgate_config::internal::*;

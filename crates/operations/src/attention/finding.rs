@@ -1,6 +1,6 @@
 //! One thing that an operator should know.
 
-use hookgate_base::states::states;
+use hookgate_base::states;
 use hookgate_config::builtin_source;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -24,7 +24,7 @@ use crate::api::Json;
 use crate::api::openapi::{Accepted, Answers, Description};
 use crate::api::{ApiError, Page};
 use crate::terminal::{ApiResponse, Client, Exit, Failure, Screen, Table};
-use hookgate_base::states::states;
+use hookgate_base::states;
 use hookgate_store::database::{begin, polled, single, with_timeout};
 use hookgate_store::lease::{Lease, LeaseRow};
 use hookgate_store::lookout::{Lookout, Sign};

@@ -20,8 +20,8 @@ mod sweep;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use hookgate_base::Startup;
 use hookgate_base::sealing::DataKeys;
-use hookgate_base::startup::Startup;
 use hookgate_deliver::rescue::{self, Contact};
 use hookgate_store::database::{Pools, single, sparing, with_timeout};
 use hookgate_store::lookout::{Lookout, Sign};

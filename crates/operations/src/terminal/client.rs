@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use hookgate_base::error::with_causes;
+use hookgate_base::with_causes;
 use hookgate_config::{Settings, env_file, fault};
 use hookgate_net::Dialer;
 use hookgate_net::http::caller::{CallError, Caller, Limits, request};

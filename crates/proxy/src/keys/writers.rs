@@ -4,9 +4,8 @@ use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use hookgate_base::backoff::Backoff;
 use hookgate_base::batcher::{self, Awaited, Batcher, Batches, UNLIMITED};
-use hookgate_base::locked;
+use hookgate_base::{Backoff, locked};
 use hookgate_config::Retention;
 use hookgate_idempotency::contract::Kept;
 use hookgate_store::database::{Pools, Replication, acquire, polled, query, single_on};

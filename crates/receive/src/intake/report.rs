@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use hookgate_base::states::states;
+use hookgate_base::states;
 use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

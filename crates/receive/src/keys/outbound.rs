@@ -195,7 +195,7 @@ mod tests {
         let outbound = Outbound::new(&settings.unwrap().outbound, None);
         // RFC 6761: names below localhost resolve to loopback, or not at all.
         let wanted = KeyServerRequest::get("k".into(), "https://keys.localhost/".into());
-        let why = hookgate_base::error::with_causes(&outbound.fetch(&wanted).await.err().unwrap());
+        let why = hookgate_base::with_causes(&outbound.fetch(&wanted).await.err().unwrap());
         assert!(why.contains("dns error") && !why.contains("proxy"), "{why}");
     }
 

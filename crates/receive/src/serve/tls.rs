@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use hookgate_base::error::Error;
+use hookgate_base::Error;
 use hookgate_config::ServerTls;
 use hookgate_config::internal::*;
 use rustls::ServerConfig;

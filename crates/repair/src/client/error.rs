@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
-use hookgate_base::retry_after::retry_after;
+use hookgate_base::retry_after;
 use hookgate_config::show_duration;
 use hookgate_net::http::service::Echoes;
 use http::{HeaderMap, StatusCode, header};

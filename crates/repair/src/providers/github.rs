@@ -15,9 +15,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use chrono::{DateTime, TimeDelta, Utc};
-use hookgate_base::backoff::Backoff;
 use hookgate_base::jwt::Key;
-use hookgate_base::locked;
+use hookgate_base::{Backoff, locked};
 use hookgate_config::{Rate, RepairMethod, RepairSettings, Secret};
 use secrecy::{ExposeSecret, SecretString};
 use serde::Deserialize;

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use chrono::{DateTime, TimeDelta, Utc};
-use hookgate_base::backoff::Backoff;
+use hookgate_base::Backoff;
 use hookgate_config::{Rate, RepairSettings, Secret};
 use serde::Deserialize;
 use serde_json::Value;

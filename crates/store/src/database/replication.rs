@@ -20,7 +20,7 @@ use sqlx::{Connection, PgConnection, PgPool};
 use super::{polled, single, single_on, with_timeout};
 use crate::sql::replication::standing;
 pub use fault::Unreplicated;
-use hookgate_base::backoff::Backoff;
+use hookgate_base::Backoff;
 use hookgate_base::locked;
 
 /// Standbys that need longer than this to get a commit count as gone. Postgres goes on listing a frozen standby until

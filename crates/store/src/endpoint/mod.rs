@@ -8,7 +8,7 @@ mod names;
 pub use credentials::{Credentials, Hidden, RepairOptions, TooMany};
 pub use names::{EndpointName, check_metadata};
 
-hookgate_base::states::states! {
+hookgate_base::states! {
     /// Whether an endpoint receives requests. Only an enabled one does.
     enum EndpointState {
         Enabled = "enabled",

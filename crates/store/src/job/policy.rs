@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hookgate_base::backoff::Backoff;
+use hookgate_base::Backoff;
 use hookgate_config::internal::*;
 use hookgate_config::{HandlerPolicy, OnFailure};
 

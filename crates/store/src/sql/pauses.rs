@@ -1,7 +1,7 @@
 //! Stores pauses and who requested them. `subscriptions.paused` combines all pauses that apply to a subscription, so
 //! workers check only that column when they claim jobs.
 
-use hookgate_base::states::states;
+use hookgate_base::states;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use hookgate_base::states::states;
+use hookgate_base::states;
 use sqlx::{AssertSqlSafe, PgConnection};
 use uuid::Uuid;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use hookgate_base::retry_after::retry_after;
+use hookgate_base::retry_after;
 use hookgate_config::internal::*;
 use hookgate_config::{Connection, Http2, Traces};
 use hookgate_net::Dialer;

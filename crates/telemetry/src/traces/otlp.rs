@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use hookgate_base::backoff::Backoff;
+use hookgate_base::Backoff;
 use hookgate_config::Traces;
 use hookgate_config::internal::*;
 use tokio::sync::mpsc;

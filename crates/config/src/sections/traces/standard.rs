@@ -9,8 +9,7 @@ use reqwest::Url;
 use serde::{Serialize, Serializer};
 
 use super::variables::{Variables, pairs};
-use crate::declare::{Group, Read, SecretValues};
-use crate::reader::{Reader, Stop, Table};
+use crate::declare::{Group, Read, Reader, SecretValues, Stop, Table};
 use crate::secret::Keyring;
 use crate::{ForwardTls, has_credentials, is_of_a_hop};
 

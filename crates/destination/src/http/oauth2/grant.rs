@@ -7,7 +7,7 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use chrono::Utc;
 use hookgate_base::percent::form_encoded;
-use hookgate_base::retry_after::retry_after;
+use hookgate_base::retry_after;
 use hookgate_config::{ClientAuth, Connection, ForwardSettings, Http2, OAuth2Settings};
 use hookgate_net::http::echoed_secrets::{MaskedSecrets, in_header};
 use hookgate_net::http::endpoint::{Endpoint, Wording, quoted, short_body};

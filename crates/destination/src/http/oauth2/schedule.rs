@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hookgate_base::backoff::Backoff;
+use hookgate_base::Backoff;
 use http::HeaderValue;
 use tokio::time::Instant;
 

@@ -1,6 +1,6 @@
 //! The requests and responses of `/held`.
 
-use hookgate_base::states::states;
+use hookgate_base::states;
 use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

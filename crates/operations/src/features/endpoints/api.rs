@@ -120,7 +120,7 @@ pub struct SecretShown {
     pub(crate) expires_at: Option<Stamp>,
 }
 
-hookgate_base::states::states! {
+hookgate_base::states! {
     /// What a request did to an endpoint.
     enum Effect {
         Created = "created",

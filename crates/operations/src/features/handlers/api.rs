@@ -1,7 +1,7 @@
 //! The requests and responses of `/handlers` and `/workers`.
 
 use chrono::{DateTime, Utc};
-use hookgate_base::states::states;
+use hookgate_base::states;
 use hookgate_store::sql::search::Stamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

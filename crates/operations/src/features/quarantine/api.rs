@@ -1,6 +1,6 @@
 //! The requests and responses of `/refusals`.
 
-use hookgate_base::states::states;
+use hookgate_base::states;
 use hookgate_config::explain::Diagnosis;
 use hookgate_receive::refusal_log::{Count, Refusal};
 use hookgate_receive::strays::StrayPath;

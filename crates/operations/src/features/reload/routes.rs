@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::{Extension, Json};
 use futures_util::future::BoxFuture;
-use hookgate_base::error::Error;
+use hookgate_base::Error;
 
 use super::api::{ReloadRequest, Reloaded};
 use crate::api::openapi::Reads;

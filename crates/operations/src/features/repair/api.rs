@@ -4,7 +4,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
-use hookgate_base::states::states;
+use hookgate_base::states;
 use hookgate_config::parse_duration;
 use hookgate_repair::state::PassState;
 use hookgate_store::sql::search::Stamp;

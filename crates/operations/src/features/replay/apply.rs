@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hookgate_base::states::states;
+use hookgate_base::states;
 use hookgate_store::sql::dead::{self, Requester};
 use hookgate_store::sql::replays::{self, Queued, WorkState};
 use hookgate_store::sql::{holds, lanes, restored, waiting};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::Extension;
 use axum::response::{IntoResponse, Response};
-use hookgate_base::startup::{Stage, Startup};
+use hookgate_base::{Stage, Startup};
 use hookgate_deliver::stall;
 use hookgate_receive::intake::{LogStatus, Occupancy};
 use hookgate_receive::readiness::Recording;

@@ -1,6 +1,6 @@
 //! The response of `/deliveries/{id}/sent`.
 
-use hookgate_base::states::states;
+use hookgate_base::states;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;

@@ -8,20 +8,19 @@ use serde::de::DeserializeOwned;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue, ValueDeserializer};
 
-use super::Name;
-use super::declare::{Declared, Read};
-use super::error::{ConfigError, Errors};
-use super::layers::Written;
-use super::secret::Keyring;
-use super::value::{Shown, Value};
+use super::{Declared, Read, Shown, Value};
+use crate::Name;
+use crate::error::{ConfigError, Errors};
+use crate::layers::Written;
+use crate::secret::Keyring;
 
 /// What reading needs besides the text, and what it collects.
 pub struct Reader<'a> {
-    pub(super) keyring: Keyring<'a>,
-    pub(super) errors: Errors,
+    pub(crate) keyring: Keyring<'a>,
+    pub(crate) errors: Errors,
     /// The options that are set although `Config` has no field for them.
-    pub(super) newer: Vec<String>,
-    pub(super) written: Arc<Written>,
+    pub(crate) newer: Vec<String>,
+    pub(crate) written: Arc<Written>,
 }
 
 /// Why a value could not be read.
@@ -33,12 +32,12 @@ pub enum Stop {
 }
 
 impl<'a> Reader<'a> {
-    pub(super) fn new(keyring: Keyring<'a>, written: Written) -> Self {
+    pub(crate) fn new(keyring: Keyring<'a>, written: Written) -> Self {
         Self { keyring, errors: Errors::default(), newer: Vec::new(), written: Arc::new(written) }
     }
 
     /// The recorded errors, each after the slips that may have caused it.
-    pub(super) fn refusal(self) -> ConfigError {
+    pub(crate) fn refusal(self) -> ConfigError {
         let mut sentences = Vec::new();
         let mut doubts: Vec<_> = self.written.doubts.iter().collect();
         // Several options can need one unreadable line of an env file.
@@ -51,13 +50,13 @@ impl<'a> Reader<'a> {
     }
 
     /// Records the error, if there is one.
-    pub(super) fn accept<T>(&mut self, result: Result<T, String>) -> Result<T, Stop> {
+    pub(crate) fn accept<T>(&mut self, result: Result<T, String>) -> Result<T, Stop> {
         self.errors.take(result).ok_or(Stop::Refused)
     }
 }
 
 /// Turns a refused value into `None`, so that the caller can read on.
-pub(super) fn unless_refused<T>(read: Result<T, Stop>) -> Result<Option<T>, Stop> {
+pub(crate) fn unless_refused<T>(read: Result<T, Stop>) -> Result<Option<T>, Stop> {
     match read {
         Err(Stop::Refused) => Ok(None),
         other => other.map(Some),
@@ -66,18 +65,18 @@ pub(super) fn unless_refused<T>(read: Result<T, Stop>) -> Result<Option<T>, Stop
 
 /// A value as it is written, with its full key, such as `source.stripe.secrets`.
 pub struct Entry<'t> {
-    pub(super) key: String,
-    pub(super) value: Spanned<DeValue<'t>>,
+    pub(crate) key: String,
+    pub(crate) value: Spanned<DeValue<'t>>,
 }
 
 impl<'t> Entry<'t> {
-    pub(super) fn deserialize<T: DeserializeOwned>(&self) -> Result<T, Stop> {
+    pub(crate) fn deserialize<T: DeserializeOwned>(&self) -> Result<T, Stop> {
         T::deserialize(ValueDeserializer::from(self.value.clone()))
             .map_err(|error| malformed(&error, self.value.span()))
     }
 
-    /// Reads what is written with serde, and makes a value of it. See [`checked!`](super::value::checked).
-    pub(super) fn checked<W: DeserializeOwned, T>(
+    /// Reads what is written with serde, and makes a value of it. See [`checked!`](crate::declare::checked).
+    pub(crate) fn checked<W: DeserializeOwned, T>(
         &self,
         reader: &mut Reader<'_>,
         from: impl FnOnce(&str, W, &Keyring<'_>) -> Result<T, String>,
@@ -86,13 +85,13 @@ impl<'t> Entry<'t> {
     }
 
     /// The elements of a list. Each has the list's key.
-    pub(super) fn list(self) -> Result<Vec<Self>, Stop> {
+    pub(crate) fn list(self) -> Result<Vec<Self>, Stop> {
         let list = self.value.get_ref().as_array().ok_or_else(|| self.is_not("a sequence"))?;
         Ok(list.iter().map(|value| Self { key: self.key.clone(), value: value.clone() }).collect())
     }
 
     /// The entries of a table whose keys are names, each with its name.
-    pub(super) fn named(self) -> Result<Vec<(Self, Self)>, Stop> {
+    pub(crate) fn named(self) -> Result<Vec<(Self, Self)>, Stop> {
         let table = self.value.get_ref().as_table().ok_or_else(|| self.is_not("a map"))?;
         let each = table.iter().map(|(name, value)| {
             let key = format!("{}.{}", self.key, name.get_ref());
@@ -103,7 +102,7 @@ impl<'t> Entry<'t> {
     }
 
     /// Opens a table of these options. Fails if it has any other key.
-    pub(super) fn table(self, declared: Vec<Declared>) -> Result<Table<'t>, Stop> {
+    pub(crate) fn table(self, declared: Vec<Declared>) -> Result<Table<'t>, Stop> {
         let entries = self.value.get_ref().as_table().ok_or_else(|| self.is_not("a table of settings"))?;
         if let Some(unknown) = entries.keys().find(|key| declared.iter().all(|option| option.name != key.get_ref())) {
             let known: Vec<String> = declared.iter().map(|option| format!("`{}`", option.name)).collect();
@@ -114,7 +113,7 @@ impl<'t> Entry<'t> {
     }
 
     /// The error for a value of another type.
-    pub(super) fn is_not(&self, expected: &str) -> Stop {
+    pub(crate) fn is_not(&self, expected: &str) -> Stop {
         let found = match self.value.get_ref() {
             DeValue::Array(_) => "sequence",
             DeValue::Float(_) => "floating point",
@@ -131,7 +130,7 @@ fn malformed(error: &toml::de::Error, or_else: Range<usize>) -> Stop {
 /// A table whose keys are all declared.
 pub(crate) struct Table<'t> {
     /// The table's full key, such as `forward.billing`. It is empty for the whole configuration.
-    pub(super) path: String,
+    pub(crate) path: String,
     at: usize,
     entries: DeTable<'t>,
     declared: Vec<Declared>,
@@ -139,27 +138,27 @@ pub(crate) struct Table<'t> {
 
 impl<'t> Table<'t> {
     /// A table in which every option has its default.
-    pub(super) fn empty(path: String, declared: Vec<Declared>) -> Self {
+    pub(crate) fn empty(path: String, declared: Vec<Declared>) -> Self {
         Self { path, at: 0, entries: DeTable::new(), declared }
     }
 
     /// Appends the table's option `name` to its path, as messages do for a `[[forward]]`.
-    pub(super) fn with_name(self) -> Self {
+    pub(crate) fn with_name(self) -> Self {
         let name = self.entries.get("name").and_then(|name| name.get_ref().as_str());
         Self { path: self.key(name.unwrap_or_default()), ..self }
     }
 
     /// The full key of an option.
-    pub(super) fn key(&self, option: &str) -> String {
+    pub(crate) fn key(&self, option: &str) -> String {
         if self.path.is_empty() { option.to_owned() } else { format!("{}.{option}", self.path) }
     }
 
-    pub(super) fn entry(&self, option: &str) -> Option<Entry<'t>> {
+    pub(crate) fn entry(&self, option: &str) -> Option<Entry<'t>> {
         self.entries.get(option).map(|value| Entry { key: self.key(option), value: value.clone() })
     }
 
     /// Opens a table inside this one. If it is not written, it is empty.
-    pub(super) fn table(&self, name: &str) -> Result<Self, Stop> {
+    pub(crate) fn table(&self, name: &str) -> Result<Self, Stop> {
         let declared = self.options_in(name);
         match self.entry(name) {
             Some(entry) => entry.table(declared),
@@ -168,12 +167,12 @@ impl<'t> Table<'t> {
     }
 
     /// Reads the section `name`.
-    pub(super) fn section<G: Read>(&self, name: &str, reader: &mut Reader<'_>) -> Result<G, Stop> {
+    pub(crate) fn section<G: Read>(&self, name: &str, reader: &mut Reader<'_>) -> Result<G, Stop> {
         G::read(&self.table(name)?, reader)
     }
 
     /// Reads each `[kind.NAME]` that is not refused.
-    pub(super) fn each_named<G>(
+    pub(crate) fn each_named<G>(
         &self,
         kind: &str,
         mut read: impl FnMut(&Name, &Self) -> Result<G, Stop>,
@@ -188,7 +187,7 @@ impl<'t> Table<'t> {
     }
 
     /// Reads each `[[kind]]` that is not refused.
-    pub(super) fn each_listed<T>(
+    pub(crate) fn each_listed<T>(
         &self,
         kind: &str,
         mut read: impl FnMut(&Self) -> Result<T, Stop>,
@@ -205,7 +204,7 @@ impl<'t> Table<'t> {
     }
 
     /// Reads an option, or else its default.
-    pub(super) fn get<T: Value>(&self, option: &str, reader: &mut Reader<'_>) -> Result<T, Stop> {
+    pub(crate) fn get<T: Value>(&self, option: &str, reader: &mut Reader<'_>) -> Result<T, Stop> {
         match self.entry(option) {
             Some(entry) => T::read(entry, reader),
             None => self.default(option, reader),
@@ -213,7 +212,7 @@ impl<'t> Table<'t> {
     }
 
     /// Reads an option that `Config` has no field for. Notes it in `unset` if it has its default, else in the reader.
-    pub(super) fn newer<T: Value + Shown>(
+    pub(crate) fn newer<T: Value + Shown>(
         &self,
         option: &'static str,
         reader: &mut Reader<'_>,
@@ -229,7 +228,7 @@ impl<'t> Table<'t> {
     }
 
     /// The options that are written with another value than their default.
-    pub(super) fn set_options(&self) -> impl Iterator<Item = &Declared> {
+    pub(crate) fn set_options(&self) -> impl Iterator<Item = &Declared> {
         self.declared.iter().filter(|option| {
             let default = || option.default.and_then(|text| text.parse::<toml::Value>().ok());
             self.entry(option.name).is_some_and(|entry| entry.deserialize::<toml::Value>().ok() != default())
@@ -237,7 +236,7 @@ impl<'t> Table<'t> {
     }
 
     /// Checks that each value has the type of its option.
-    pub(super) fn validate(&self, reader: &mut Reader<'_>) -> Result<(), Stop> {
+    pub(crate) fn validate(&self, reader: &mut Reader<'_>) -> Result<(), Stop> {
         for option in &self.declared {
             if let Some(entry) = self.entry(option.name) {
                 unless_refused((option.validate)(entry, reader))?;
@@ -255,7 +254,7 @@ impl<'t> Table<'t> {
         T::read(Entry { key: self.key(option), value }, reader)
     }
 
-    pub(super) fn declared(&self, option: &str) -> Option<&Declared> {
+    pub(crate) fn declared(&self, option: &str) -> Option<&Declared> {
         self.declared.iter().find(|declared| declared.name == option)
     }
 }

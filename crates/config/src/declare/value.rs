@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | read and printed by serde | `values!(Order => "word")` |
 //! | made from what serde reads, with an error that names the option | [`checked!`], and [`shown!`] |
-//! | a table of options | [`settings!`](super::declare::settings) |
+//! | a table of options | [`settings!`](crate::declare::settings) |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -16,10 +16,9 @@ use hookgate_base::outbound::Network;
 use http::HeaderValue;
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::declare::{Declared, Fault, Group, Read};
-use super::reader::{Entry, Reader, Stop, unless_refused};
-use super::secret::{Secret, WrittenSecret};
-use super::{Name, Rate, duration, size};
+use super::{Declared, Entry, Fault, Group, Read, Reader, Stop, unless_refused};
+use crate::secret::{Secret, WrittenSecret};
+use crate::{Name, Rate, duration, size};
 
 /// The type of an option.
 #[doc(hidden)]
@@ -65,9 +64,9 @@ pub(crate) fn serialize<S: Serializer>(value: &impl Shown, out: S) -> Result<S::
 macro_rules! checked {
     ($type:ty => $kind:expr, from: $from:expr $(, absent: $absent:expr)? $(, secrets: |$it:ident| $secrets:expr)?) => {
         const _: () = {
-            use $crate::reader::{Entry, Reader, Stop};
+            use $crate::declare::{Entry, Reader, Stop};
 
-            impl $crate::value::Value for $type {
+            impl $crate::declare::Value for $type {
                 const KIND: &'static str = $kind;
 
                 fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
@@ -90,10 +89,10 @@ macro_rules! checked {
 /// Implements [`Shown`] by serialising the value, or what the closure makes of it.
 macro_rules! shown {
     ($type:ty) => {
-        $crate::value::shown!($type, |it| it);
+        $crate::declare::shown!($type, |it| it);
     };
     ($type:ty, |$it:ident| $shown:expr) => {
-        impl $crate::value::Shown for $type {
+        impl $crate::declare::Shown for $type {
             fn shown(&self) -> Option<toml::Value> {
                 let $it = self;
                 toml::Value::try_from($shown).ok()
@@ -106,11 +105,11 @@ macro_rules! shown {
 /// `hidden`, the types need only `Deserialize`, and can't be printed.
 macro_rules! values {
     (hidden $($type:ty => $kind:literal),* $(,)?) => {
-        $($crate::value::checked!($type => $kind, from: |_, it, _| Ok(it));)*
+        $($crate::declare::checked!($type => $kind, from: |_, it, _| Ok(it));)*
     };
     ($($type:ty => $kind:literal),* $(,)?) => {$(
-        $crate::value::values!(hidden $type => $kind);
-        $crate::value::shown!($type);
+        $crate::declare::values!(hidden $type => $kind);
+        $crate::declare::shown!($type);
     )*};
 }
 
@@ -133,7 +132,7 @@ values! {
     Rate => "rate",
     Size => "size",
     toml::Table => "table",
-    BTreeSet<super::ProcessRole> => "list of words",
+    BTreeSet<crate::ProcessRole> => "list of words",
 }
 
 values!(hidden When => "conditions", WrittenSecret => "secret", BTreeMap<String, WrittenSecret> => "table");
@@ -248,8 +247,8 @@ impl<T: Shown> Shown for Vec<T> {
 mod tests {
     use toml::de::DeValue;
 
-    use super::*;
     use crate::secret::Keyring;
+    use crate::*;
 
     #[test]
     fn a_header_value_is_printable_ascii() {
