@@ -80,7 +80,7 @@ macro_rules! states {
 
 #[cfg(test)]
 mod tests {
-    super::states! {
+    crate::states! {
         enum Door {
             Open = "open",
             HalfOpen = "half_open",

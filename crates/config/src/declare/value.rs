@@ -247,8 +247,8 @@ impl<T: Shown> Shown for Vec<T> {
 mod tests {
     use toml::de::DeValue;
 
+    use super::*;
     use crate::secret::Keyring;
-    use crate::*;
 
     #[test]
     fn a_header_value_is_printable_ascii() {
