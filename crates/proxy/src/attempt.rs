@@ -120,7 +120,8 @@ impl Attempt<'_> {
             }
             Err(silence) => return self.lost(claimed, silence).await,
         };
-        match verdict(response.status(), response.headers(), is_in_doubt) {
+        let may_not_be_the_apis = self.proxy.upstream.may_be_a_proxys(response.status());
+        match verdict(response.status(), response.headers(), is_in_doubt || may_not_be_the_apis) {
             Verdict::Final => match stream::gathered(response, longest, deadline).await {
                 Some(response) => (RequestOutcome::Sent, claimed.finish(response, longest).await),
                 None => self.lost(claimed, Silence::Broken).await,
@@ -200,7 +201,7 @@ impl Attempt<'_> {
             self.proxy.send(request, self.applied.timeout).await.map_err(|it| format!("`lookup`: {}", it.why()))?;
         let (head, body) = response.into_parts();
         if head.status == StatusCode::NOT_FOUND {
-            return if self.proxy.upstream.is_relayed() { Err(RELAYED_404.to_owned()) } else { Ok(None) };
+            return if self.proxy.upstream.may_be_a_proxys(head.status) { Err(RELAYED_404.to_owned()) } else { Ok(None) };
         }
         if !head.status.is_success() {
             return Err(format!("`lookup` answered {}", head.status.as_u16()));

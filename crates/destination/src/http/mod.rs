@@ -38,6 +38,8 @@ const DRAIN: Duration = Duration::from_secs(1);
 /// The time limit for reading an error response's body, which is quoted in the attempt's error.
 const EXPLAIN: Duration = Duration::from_secs(5);
 
+const RELAYED: &str = "without TLS, this answer may be the proxy's own, so `permanent` does not apply";
+
 struct Http {
     forward: Arc<ForwardSettings>,
     endpoint: Endpoint,
@@ -73,7 +75,7 @@ impl Destination for Http {
         headers.insert(http::header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
         let response = self.request(Method::GET, url, &mut headers, Bytes::new(), deadline).await?;
         if response.status() == StatusCode::NOT_FOUND {
-            return Ok(self.endpoint.is_relayed().then_some(Accepted { status: 404, answer: None }));
+            return Ok(self.endpoint.may_be_a_proxys(response.status()).then_some(Accepted { status: 404, answer: None }));
         }
         self.read(response, &headers, true, deadline).await.map(Some)
     }
@@ -110,6 +112,7 @@ impl Http {
             let (head, body) = response.into_parts();
             let excerpt = excerpt(body, EXPLAIN.min(limit)).await.without(&self.endpoint.secrets(&self.forward, sent));
             let advice = self.credentials.refused(status, &excerpt.text(), sent);
+            let advice = advice.or_else(|| self.endpoint.may_be_a_proxys(status).then(|| RELAYED.to_owned()));
             let permanent = if advice.is_some() { &Permanent::default() } else { &self.forward.permanent };
             let mut refusal = hookgate_net::http::response::refusal(
                 status,

@@ -137,6 +137,7 @@ impl BucketLabel {
                 let why = format!("the store refuses {signer} ({failure}): {first}allow {}", action.permission());
                 return BucketError { kind: Kind::Denied, ..self.unusable(&why) };
             }
+            _ if status.as_u16() == 407 => "the proxy answered 407: check `outbound.proxy_auth`".to_owned(),
             ("", _) => self.is_no_store(&failure.to_string()),
             _ if action == Action::Put
                 && ["encrypt", "kms"].iter().any(|word| format!("{code} {message}").to_lowercase().contains(word)) =>

@@ -18,7 +18,7 @@ use super::response::{Excerpt, LONGEST_READ};
 use super::service::NoAnswer;
 use crate::{BoxError, Dialer, Failure};
 
-/// Why a lookup proves nothing, if [`Endpoint::is_relayed`].
+/// Why a lookup proves nothing, if [`Endpoint::may_be_a_proxys`].
 pub const RELAYED_404: &str = "`lookup` answered 404 through a proxy and without TLS, so the answer may be the proxy's own: use https://, or no proxy";
 
 /// The words in which errors about an endpoint differ.
@@ -108,14 +108,16 @@ impl Endpoint {
         self.past_proxy(response).map_err(|why| NoAnswer { why, was_sent: false })
     }
 
-    /// Whether an answer may be a proxy's own, so that a 404 proves nothing.
-    pub fn is_relayed(&self) -> bool {
-        self.client.is_relayed
+    /// Whether a proxy that reads the request may have given this answer itself, so that it is not the server's last
+    /// word. These are the statuses of <https://www.rfc-editor.org/rfc/rfc9209#section-2.3> that a valid request can get,
+    /// with Envoy's 404 for a missing route.
+    pub fn may_be_a_proxys(&self, status: StatusCode) -> bool {
+        self.client.is_relayed && matches!(status.as_u16(), 403..=406 | 408 | 411..=417 | 429 | 431 | 451 | 500..)
     }
 
     /// Only a proxy answers 407, and it has then passed nothing on: <https://www.rfc-editor.org/rfc/rfc9110#section-15.5.8>.
     fn past_proxy(&self, response: Response<Incoming>) -> Result<Response<Incoming>, String> {
-        if self.is_relayed() && response.status() == StatusCode::PROXY_AUTHENTICATION_REQUIRED {
+        if self.client.is_relayed && response.status() == StatusCode::PROXY_AUTHENTICATION_REQUIRED {
             let through = diagnosis::through(self.client.proxy.as_ref());
             return Err(format!("not sent{through}: the proxy answered 407, so check `proxy_auth`"));
         }

@@ -28,8 +28,8 @@ impl Upstream {
         Endpoint::keeping(IDLE, proxy.to.clone(), connection, &Wording::DESTINATION, dialer).map(Self)
     }
 
-    pub fn is_relayed(&self) -> bool {
-        self.0.is_relayed()
+    pub fn may_be_a_proxys(&self, status: http::StatusCode) -> bool {
+        self.0.may_be_a_proxys(status)
     }
 
     /// Waits for the head of the response. Returns `None` after `timeout`, when the request may have been sent.

@@ -224,3 +224,12 @@ async fn a_request_that_was_redirected_for_a_slash_can_be_approved_and_repeated(
     rig.sent(order("/orders/"), 201, "made").await;
     assert_eq!(rig.unsent(order("/orders")).await.said(), (201, "made"));
 }
+
+#[tokio::test]
+async fn a_refusal_that_may_be_an_egress_proxys_own_is_not_stored() {
+    let rig = Rig::start("").await;
+    rig.change("to = ", &format!("proxy = 'http://{}'\nto = ", rig.api)).await.unwrap();
+    assert_eq!(rig.sent(rig.charge("k"), 413, "too large").await.status, 413);
+    assert_eq!(rig.sent(rig.charge("k"), 422, "no such order").await.status, 422);
+    assert_eq!(rig.unsent(rig.charge("k")).await.said(), (422, "no such order"));
+}
