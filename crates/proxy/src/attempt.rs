@@ -128,10 +128,8 @@ impl Attempt<'_> {
             },
             Verdict::NotNow => {
                 claimed.release().await;
-                (
-                    if is_in_doubt { RequestOutcome::Uncertain } else { RequestOutcome::Declined },
-                    response.map(Body::new),
-                )
+                let outcome = if is_in_doubt { RequestOutcome::Uncertain } else { RequestOutcome::Declined };
+                (outcome, response.map(Body::new))
             }
             Verdict::Unclear => {
                 self.doubt(claimed, &format!("the API answered {}", response.status().as_u16())).await;
@@ -200,11 +198,11 @@ impl Attempt<'_> {
         let response =
             self.proxy.send(request, self.applied.timeout).await.map_err(|it| format!("`lookup`: {}", it.why()))?;
         let (head, body) = response.into_parts();
-        if head.status == StatusCode::NOT_FOUND {
-            return if self.proxy.upstream.may_be_a_proxys(head.status) { Err(RELAYED_404.to_owned()) } else { Ok(None) };
-        }
-        if !head.status.is_success() {
-            return Err(format!("`lookup` answered {}", head.status.as_u16()));
+        match head.status.as_u16() {
+            404 if self.proxy.upstream.may_be_a_proxys(head.status) => return Err(RELAYED_404.to_owned()),
+            404 => return Ok(None),
+            200..=299 => {}
+            status => return Err(format!("`lookup` answered {status}")),
         }
         let reading = Limited::new(body, self.proxy.settings.max_response.0).collect();
         let body = timeout_at(deadline, reading).await.ok().and_then(Result::ok).map(|all| all.to_bytes());

@@ -7,7 +7,7 @@ use reqwest::Url;
 
 use super::Findings;
 use crate::internal::*;
-use crate::{ForwardSettings, Settings};
+use crate::{Connection, ForwardSettings, Http2, Settings};
 
 pub(super) fn check(config: &Settings, found: &mut Findings) {
     if config.outbound.allow.iter().any(Network::is_everybody) {
@@ -32,7 +32,7 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
                  they were received: name the script"
             ));
         }
-        reachable(&format!("forward.{name}"), forward.servers(), &forward.connection.proxy, config, found);
+        reachable(&format!("forward.{name}"), forward.servers(), &forward.connection, config, found);
         for (option, place) in forward.places().filter(|(_, place)| has_unknown_placeholder(place, forward)) {
             found.warning(format!(
                 "`forward.{name}.{option}` is \"{place}\", and only {{event}} and {{source}} are replaced, so the \
@@ -73,15 +73,15 @@ pub(super) fn refuse_forbidden<'u>(
 }
 
 /// Checks where a forward or a proxy connects to.
-pub(super) fn reachable(table: &str, to: &[Url], proxy: &Option<Url>, config: &Settings, found: &mut Findings) {
+pub(super) fn reachable(table: &str, to: &[Url], how: &Connection, config: &Settings, found: &mut Findings) {
     refuse_forbidden(&format!("{table}.to"), to, config, found);
-    refuse_forbidden(&format!("{table}.proxy"), proxy, config, found);
+    refuse_forbidden(&format!("{table}.proxy"), &how.proxy, config, found);
     let is_proxied =
-        |url: &Url| proxy.is_some() || url.host_str().and_then(|it| config.outbound.proxy_for(it)).is_some();
-    if to.iter().any(|url| url.scheme() == "http" && is_proxied(url)) {
+        |url: &Url| how.proxy.is_some() || url.host_str().and_then(|it| config.outbound.proxy_for(it)).is_some();
+    if how.http2 != Http2::PriorKnowledge && to.iter().any(|url| url.scheme() == "http" && is_proxied(url)) {
         found.warning(format!(
-            "`{table}.to` has no TLS and is called through a proxy, whose own answers, such as 403 or 413, then count as \
-             the server's, and which may replace `Host`: begin it with https://, or call it without the proxy"
+            "`{table}.to` has no TLS and is called through a proxy, which may replace `Host` and answer in the server's \
+             place, so a 403, 404 or 413 is never final and a lookup's 404 is no proof: begin it with https://, or call it without the proxy"
         ));
     }
     if config.outbound.allow.is_empty() && to.iter().filter_map(Url::host_str).any(is_usually_private) {

@@ -35,7 +35,7 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
         if proxy.listen_tls && server.tls.is_none() {
             found.error(format!("`{table}.listen_tls` is on and `server.tls` is not set: name the certificate there"));
         }
-        reachable(&table, std::slice::from_ref(&proxy.to), &proxy.proxy, config, found);
+        reachable(&table, std::slice::from_ref(&proxy.to), proxy, config, found);
         if proxy.tls.is_some() && proxy.to.scheme() != "https" {
             found.error(format!(
                 "`{table}.tls` is set and `{table}.to` has no TLS: begin it with https://, or remove `tls`"

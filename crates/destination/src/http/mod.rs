@@ -75,7 +75,8 @@ impl Destination for Http {
         headers.insert(http::header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
         let response = self.request(Method::GET, url, &mut headers, Bytes::new(), deadline).await?;
         if response.status() == StatusCode::NOT_FOUND {
-            return Ok(self.endpoint.may_be_a_proxys(response.status()).then_some(Accepted { status: 404, answer: None }));
+            let is_doubtful = self.endpoint.may_be_a_proxys(response.status());
+            return Ok(is_doubtful.then_some(Accepted { status: 404, answer: None }));
         }
         self.read(response, &headers, true, deadline).await.map(Some)
     }

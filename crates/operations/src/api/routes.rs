@@ -9,6 +9,7 @@ use axum::middleware::{Next, from_fn};
 use axum::response::Response;
 use axum::routing::{self, MethodRouter};
 use axum::{Json, Router};
+use futures_util::future::BoxFuture;
 use hookgate_base::Startup;
 
 use super::auth::{Caller, Role};
@@ -63,7 +64,7 @@ pub struct Routes {
 
 impl Routes {
     /// Adds a read-only API route. Any valid token may call it, unless it is confined to a tenant.
-    pub fn get<T: 'static, H: Handler<T, Arc<Operator>> + Typed<T>>(
+    pub fn get<T, H: Handler<T, Arc<Operator>> + Typed<T>>(
         self,
         path: &str,
         says: &'static str,
@@ -71,12 +72,12 @@ impl Routes {
         handler: H,
     ) -> Self {
         let route = Route { parameters, ..Route::in_api("GET", path, says, Role::Read, H::describe) };
-        self.guarded(path, route, routing::get(handler))
+        self.guarded(path, route, erased("GET", handler))
     }
 
     /// Like [`Routes::get`], and open to callers who are confined to a tenant. The handler must show nothing of other
     /// tenants, and answer their ids like unknown ones. A list must take [`super::parameters::TENANT`].
-    pub(crate) fn get_for_tenants<T: 'static, H: Handler<T, Arc<Operator>> + Typed<T>>(
+    pub(crate) fn get_for_tenants<T, H: Handler<T, Arc<Operator>> + Typed<T>>(
         self,
         path: &str,
         says: &'static str,
@@ -84,22 +85,22 @@ impl Routes {
         handler: H,
     ) -> Self {
         let route = Route::in_api("GET", path, says, Role::Read, H::describe);
-        self.guarded(path, Route { parameters, is_for_tenants: true, ..route }, routing::get(handler))
+        self.guarded(path, Route { parameters, is_for_tenants: true, ..route }, erased("GET", handler))
     }
 
     /// Adds an API route that modifies data. Callers need at least `role`.
-    pub fn post<T: 'static, H: Handler<T, Arc<Operator>> + Typed<T>>(
+    pub fn post<T, H: Handler<T, Arc<Operator>> + Typed<T>>(
         self,
         role: Role,
         path: &str,
         says: &'static str,
         handler: H,
     ) -> Self {
-        self.changing(path, Route::in_api("POST", path, says, role, H::describe), routing::post(handler))
+        self.changing(path, Route::in_api("POST", path, says, role, H::describe), erased("POST", handler))
     }
 
     /// Like [`Routes::post`], with the duties of [`Routes::get_for_tenants`].
-    pub(crate) fn post_for_tenants<T: 'static, H: Handler<T, Arc<Operator>> + Typed<T>>(
+    pub(crate) fn post_for_tenants<T, H: Handler<T, Arc<Operator>> + Typed<T>>(
         self,
         role: Role,
         path: &str,
@@ -107,7 +108,7 @@ impl Routes {
         handler: H,
     ) -> Self {
         let route = Route { is_for_tenants: true, ..Route::in_api("POST", path, says, role, H::describe) };
-        self.changing(path, route, routing::post(handler))
+        self.changing(path, route, erased("POST", handler))
     }
 
     fn changing(self, path: &str, route: Route, mut handler: MethodRouter<Arc<Operator>>) -> Self {
@@ -127,7 +128,7 @@ impl Routes {
 
     /// Adds a route outside `/api/v1`. The route ignores query parameters instead of refusing them, because monitoring
     /// tools and browsers may add their own.
-    pub fn beside<T: 'static, H: Handler<T, Arc<Operator>> + Typed<T>>(
+    pub fn beside<T, H: Handler<T, Arc<Operator>> + Typed<T>>(
         self,
         method: &'static str,
         path: &str,
@@ -136,8 +137,7 @@ impl Routes {
         handler: H,
     ) -> Self {
         let route = Route { path: path.to_owned(), role, ..Route::in_api(method, path, says, Role::Read, H::describe) };
-        let handler = if method == "GET" { routing::get(handler) } else { routing::post(handler) };
-        self.add(path, route, handler)
+        self.add(path, route, erased(method, handler))
     }
 
     fn add(mut self, path: &str, route: Route, handler: MethodRouter<Arc<Operator>>) -> Self {
@@ -146,6 +146,19 @@ impl Routes {
         self.all.push(route);
         Self { router: self.router.route(path, handler), ..self }
     }
+}
+
+/// Hides a handler's type from axum. The compiler would otherwise prove in each of axum's layers, for each handler anew,
+/// that its future is `Send`, which took a third of this crate's build.
+fn erased<T, H: Handler<T, Arc<Operator>>>(method: &str, handler: H) -> MethodRouter<Arc<Operator>> {
+    on(method, Arc::new(move |operator, request| Box::pin(handler.clone().call(request, operator))))
+}
+
+type AnyHandler = Arc<dyn Fn(Arc<Operator>, Request) -> BoxFuture<'static, Response> + Send + Sync>;
+
+fn on(method: &str, handler: AnyHandler) -> MethodRouter<Arc<Operator>> {
+    let handler = move |State(operator), request| handler(operator, request);
+    if method == "GET" { routing::get(handler) } else { routing::post(handler) }
 }
 
 /// Refuses a caller who is confined to a tenant, before anything else is looked at.

@@ -70,7 +70,8 @@ async fn a_proxys_demand_for_a_login_is_not_the_destinations_refusal_and_its_pag
     let gateway = start(&database, &forward("http://nowhere.invalid/hooks", &options), vec![]).await;
     Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
     eventually("its end", tried(&["failed", "failed", "ok"]), async || attempts(&pool).await).await;
-    let errors = sqlx::query_scalar("select error from hookgate.attempts where attempt < 3 order by attempt").fetch_all(&pool);
+    let errors =
+        sqlx::query_scalar("select error from hookgate.attempts where attempt < 3 order by attempt").fetch_all(&pool);
     let errors: Vec<String> = errors.await.unwrap();
     assert!(errors[0].contains("not sent") && errors[0].contains("`proxy_auth`"), "{errors:?}");
     assert!(errors[1].contains("403") && errors[1].contains("***") && !errors[1].contains("Z2F0"), "{errors:?}");
