@@ -45,13 +45,15 @@ enum Verdict {
 }
 
 /// A forward doubts 302 and 303 as well, because it can only send again. Here they are the answer, as after a form.
-fn verdict(status: StatusCode, headers: &HeaderMap, is_in_doubt: bool) -> Verdict {
+fn verdict(status: StatusCode, headers: &HeaderMap, is_in_doubt: bool, may_be_a_proxys: bool) -> Verdict {
     let says_retry =
         || ["stripe-should-retry", "x-should-retry"].iter().any(|it| headers.get(*it).is_some_and(|it| it == "true"));
     match status.as_u16() {
         408 | 500.. => Verdict::Unclear,
         // A client follows these redirects with the same key. The others ask for credentials or for patience.
         301 | 307 | 308 | 401 | 403 | 407 | 421 | 425 | 429 => Verdict::NotNow,
+        400.. if may_be_a_proxys => Verdict::NotNow,
+        _ if may_be_a_proxys => Verdict::Unclear,
         // The refusal of a repeat may only mean that the earlier attempt is still running, or has succeeded.
         400.. if is_in_doubt && status != StatusCode::PAYMENT_REQUIRED || says_retry() => Verdict::NotNow,
         _ => Verdict::Final,
@@ -120,8 +122,8 @@ impl Attempt<'_> {
             }
             Err(silence) => return self.lost(claimed, silence).await,
         };
-        let may_not_be_the_apis = self.proxy.upstream.may_be_a_proxys(response.status());
-        match verdict(response.status(), response.headers(), is_in_doubt || may_not_be_the_apis) {
+        let may_be_a_proxys = self.proxy.upstream.may_be_a_proxys(response.status());
+        match verdict(response.status(), response.headers(), is_in_doubt, may_be_a_proxys) {
             Verdict::Final => match stream::gathered(response, longest, deadline).await {
                 Some(response) => (RequestOutcome::Sent, claimed.finish(response, longest).await),
                 None => self.lost(claimed, Silence::Broken).await,

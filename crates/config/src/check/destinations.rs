@@ -78,7 +78,7 @@ pub(super) fn reachable(table: &str, to: &[Url], how: &Connection, config: &Sett
     refuse_forbidden(&format!("{table}.proxy"), &how.proxy, config, found);
     let is_proxied =
         |url: &Url| how.proxy.is_some() || url.host_str().and_then(|it| config.outbound.proxy_for(it)).is_some();
-    if how.http2 != Http2::PriorKnowledge && to.iter().any(|url| url.scheme() == "http" && is_proxied(url)) {
+    if how.http2 != Http2::PriorKnowledge && to.iter().any(|url| url.scheme().ends_with("http") && is_proxied(url)) {
         found.warning(format!(
             "`{table}.to` has no TLS and is called through a proxy, which may replace `Host` and answer in the server's \
              place, so a 403, 404 or 413 is never final and a lookup's 404 is no proof: begin it with https://, or call it without the proxy"

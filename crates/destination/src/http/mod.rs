@@ -27,7 +27,7 @@ pub(super) use credentials::Credentials;
 use hookgate_config::{ForwardSettings, Permanent};
 use hookgate_net::Dialer;
 pub(super) use hookgate_net::http::endpoint::Endpoint;
-pub(crate) use hookgate_net::http::endpoint::Wording;
+pub(crate) use hookgate_net::http::endpoint::{RELAYED, Wording};
 use hookgate_net::http::response::Excerpt;
 use hookgate_net::{BoxError, Failure, left};
 
@@ -37,8 +37,6 @@ const DRAIN: Duration = Duration::from_secs(1);
 
 /// The time limit for reading an error response's body, which is quoted in the attempt's error.
 const EXPLAIN: Duration = Duration::from_secs(5);
-
-const RELAYED: &str = "without TLS, this answer may be the proxy's own, so `permanent` does not apply";
 
 struct Http {
     forward: Arc<ForwardSettings>,

@@ -33,7 +33,7 @@ pub(super) fn confirmation(answer: &[u8], body: &str) -> Result<(), Failure> {
 pub(super) struct Error {
     status: StatusCode,
     /// Empty if the answer has none.
-    code: String,
+    pub(super) code: String,
     message: String,
 }
 

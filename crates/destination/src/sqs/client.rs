@@ -8,7 +8,7 @@ use bytes::Bytes;
 use hookgate_config::kinds::sqs as settings;
 use hookgate_config::{ForwardSettings, Permanent};
 use hookgate_net::http::caller;
-use hookgate_net::http::endpoint::{Endpoint, Wording, quoted, short_body};
+use hookgate_net::http::endpoint::{Endpoint, RELAYED, Wording, quoted, short_body};
 use hookgate_net::{BoxError, Dialer, Failure};
 use http::header::{CONTENT_TYPE, USER_AGENT};
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
@@ -61,7 +61,10 @@ impl Destination for Sqs {
         let error = answer::Error::read(status, &answered);
         let said = error.said();
         let why = format!("SQS answered {status}: {}", quoted(said.as_bytes(), &secrets()));
+        let may_be_a_proxys =
+            error.code.is_empty() && status.is_client_error() && self.endpoint.may_be_a_proxys(status);
         Err(match self.credentials.refused(status, &said, &headers) {
+            None if may_be_a_proxys => Failure::refused(403, format!("{why}; {RELAYED}"), &Permanent::default()),
             Some(advice) => Failure::refused(403, format!("{why}; {advice}"), &Permanent::default()),
             None => error.judge(why, request.size(), &self.forward.permanent),
         })

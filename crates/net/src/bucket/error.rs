@@ -157,6 +157,7 @@ impl BucketLabel {
     }
 
     fn is_no_store(&self, answer: &str) -> String {
-        format!("{} does not answer like S3 ({answer}): check the scheme, host and port of `s3.endpoint`", self.address)
+        let advice = "check the scheme, host and port of `s3.endpoint`, and that no proxy answers in its place";
+        format!("{} does not answer like S3 ({answer}): {advice}", self.address)
     }
 }

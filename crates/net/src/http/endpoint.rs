@@ -21,6 +21,9 @@ use crate::{BoxError, Dialer, Failure};
 /// Why a lookup proves nothing, if [`Endpoint::may_be_a_proxys`].
 pub const RELAYED_404: &str = "`lookup` answered 404 through a proxy and without TLS, so the answer may be the proxy's own: use https://, or no proxy";
 
+/// What an error adds in that case.
+pub const RELAYED: &str = "without TLS, this answer may be the proxy's own, so it is not final";
+
 /// The words in which errors about an endpoint differ.
 pub struct Wording {
     /// The option that holds its URL.
@@ -109,10 +112,9 @@ impl Endpoint {
     }
 
     /// Whether a proxy that reads the request may have given this answer itself, so that it is not the server's last
-    /// word. These are the statuses of <https://www.rfc-editor.org/rfc/rfc9209#section-2.3> that a valid request can get,
-    /// with Envoy's 404 for a missing route.
+    /// word: <https://www.rfc-editor.org/rfc/rfc9209#section-2.3>. Only an application speaks of money, state or content.
     pub fn may_be_a_proxys(&self, status: StatusCode) -> bool {
-        self.client.is_relayed && matches!(status.as_u16(), 403..=406 | 408 | 411..=417 | 429 | 431 | 451 | 500..)
+        self.client.is_relayed && !matches!(status.as_u16(), ..300 | 402 | 409 | 410 | 422)
     }
 
     /// Only a proxy answers 407, and it has then passed nothing on: <https://www.rfc-editor.org/rfc/rfc9110#section-15.5.8>.

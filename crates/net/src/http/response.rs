@@ -90,11 +90,8 @@ pub fn refusal(
     if permanent.holds(status.as_u16()) {
         return refusal(format!("{why} (not retried: `permanent` holds {})", status.as_u16()), Retry::Never);
     }
-    let retry_after = retry_after(headers, now);
-    match status {
-        StatusCode::TOO_MANY_REQUESTS => refusal(why, Retry::AfterPause(retry_after)),
-        _ => refusal(why, Retry::Later(retry_after)),
-    }
+    let retry = if status == StatusCode::TOO_MANY_REQUESTS { Retry::AfterPause } else { Retry::Later };
+    refusal(why, retry(retry_after(headers, now)))
 }
 
 /// Describes a redirect. Shows only the target's host, since paths and queries may hold tokens.

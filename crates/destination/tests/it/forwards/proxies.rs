@@ -119,3 +119,19 @@ async fn a_404_that_may_be_the_proxys_own_does_not_let_a_call_go_out_again() {
     assert_eq!(proxy.seen().len(), 2);
     gateway.shutdown().await;
 }
+
+#[tokio::test]
+async fn a_proxys_own_limit_is_not_that_of_a_queue() {
+    let (database, pool) = database_with_effects().await;
+    let page = "HTTP/1.1 413 Large\r\nconnection: close\r\ncontent-length: 6\r\n\r\n<html>";
+    let proxy = Wire::doing(&[Does::AnswerAndClose(page)]).await;
+    let options = format!(
+        "proxy = 'http://{}'\naws = {{ region = 'eu-west-1', access_key_id = 'test', secret_access_key = 'test' }}",
+        proxy.addr
+    );
+    let gateway = start(&database, &forward("sqs+http://nowhere.invalid/123456789012/q", &options), vec![]).await;
+    Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+    let told = "attempts where outcome = 'failed' and error like '%may be the proxy''s own%'";
+    eventually("it is not final", 1, async || count(&pool, told).await).await;
+    gateway.shutdown().await;
+}

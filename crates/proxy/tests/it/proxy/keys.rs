@@ -229,7 +229,11 @@ async fn a_request_that_was_redirected_for_a_slash_can_be_approved_and_repeated(
 async fn a_refusal_that_may_be_an_egress_proxys_own_is_not_stored() {
     let rig = Rig::start("").await;
     rig.change("to = ", &format!("proxy = 'http://{}'\nto = ", rig.api)).await.unwrap();
-    assert_eq!(rig.sent(rig.charge("k"), 413, "too large").await.status, 413);
+    rig.sent(rig.charge("blocked"), 302, "").await;
+    rig.unsent(rig.charge("blocked")).await.assert_problem(409, "uncertain");
+    for status in [400, 413] {
+        assert_eq!(rig.sent(rig.charge("k"), status, "not passed on").await.status, status);
+    }
     assert_eq!(rig.sent(rig.charge("k"), 422, "no such order").await.status, 422);
     assert_eq!(rig.unsent(rig.charge("k")).await.said(), (422, "no such order"));
 }
