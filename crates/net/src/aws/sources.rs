@@ -172,8 +172,8 @@ fn handed_out(id: &str, secret: &str, token: Option<&str>, until: Option<DateTim
 struct Answer {
     access_key_id: String,
     secret_access_key: String,
-    #[serde(alias = "SessionToken")]
     token: Option<String>,
+    session_token: Option<String>,
     expiration: Option<DateTime<Utc>>,
 }
 
@@ -181,7 +181,8 @@ impl Answer {
     /// Drops serde's message, which could quote a secret.
     fn read(json: &[u8]) -> Option<Result<Expiring, BoxError>> {
         let answer: Self = serde_json::from_slice(json).ok()?;
-        Some(handed_out(&answer.access_key_id, &answer.secret_access_key, answer.token.as_deref(), answer.expiration))
+        let token = answer.token.or(answer.session_token);
+        Some(handed_out(&answer.access_key_id, &answer.secret_access_key, token.as_deref(), answer.expiration))
     }
 }
 
@@ -199,11 +200,8 @@ async fn ask_program(command: &str, variables: &Variables) -> Result<Expiring, B
         let said = printable(&String::from_utf8_lossy(&output.stderr).trim().replace('\n', " "));
         return Err(format!("{program} failed with status {}: {said}", output.status.code().unwrap_or(-1)).into());
     }
-    Answer::read(&output.stdout).ok_or_else(|| {
-        format!(
-            "{program} printed no JSON object with AccessKeyId and SecretAccessKey, or an Expiration without a zone"
-        )
-    })?
+    let wanted = "JSON object with AccessKeyId and SecretAccessKey, or an Expiration without a zone";
+    Answer::read(&output.stdout).ok_or_else(|| format!("{program} printed no {wanted}"))?
 }
 
 /// `reqsign` refuses an agent's answer without a token or an expiry.

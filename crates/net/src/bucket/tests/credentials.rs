@@ -26,9 +26,11 @@ pub(super) async fn signer(s3: &S3, bucket: &Bucket) -> String {
 }
 
 fn handed_out(id: &str, lasts: TimeDelta) -> Json<Value> {
-    Json(
-        json!({"Code": "Success", "AccessKeyId": id, "SecretAccessKey": "secret", "Token": "token", "Expiration": Utc::now() + lasts}),
-    )
+    // An agent that also serves as a `credential_process` has the token under both names.
+    Json(json!({
+        "Code": "Success", "AccessKeyId": id, "SecretAccessKey": "secret", "Token": "token", "SessionToken": "token",
+        "Expiration": Utc::now() + lasts,
+    }))
 }
 
 #[tokio::test]
