@@ -123,8 +123,8 @@ async fn a_404_that_may_be_the_proxys_own_does_not_let_a_call_go_out_again() {
 #[tokio::test]
 async fn a_proxys_own_limit_is_not_that_of_a_queue() {
     let (database, pool) = database_with_effects().await;
-    let page = "HTTP/1.1 413 Large\r\nconnection: close\r\ncontent-length: 6\r\n\r\n<html>";
-    let proxy = Wire::doing(&[Does::AnswerAndClose(page)]).await;
+    const PAGE: &str = "HTTP/1.1 413 Large\r\nconnection: close\r\ncontent-length: 6\r\n\r\n<html>";
+    let proxy = Wire::doing(&[Does::AnswerAndClose(PAGE)]).await;
     let options = format!(
         "proxy = 'http://{}'\naws = {{ region = 'eu-west-1', access_key_id = 'test', secret_access_key = 'test' }}",
         proxy.addr
