@@ -11,6 +11,7 @@ use super::forward;
 use super::wire::{Does, Wire};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
+use crate::support::one_forward::{OneForward, event};
 use crate::support::rows::count;
 use crate::support::tunnel::Tunnel;
 use crate::support::work::{attempts, database_with_effects, tried};
@@ -114,7 +115,7 @@ async fn a_404_that_may_be_the_proxys_own_does_not_let_a_call_go_out_again() {
     let options = format!("proxy = 'http://{}'\nlookup = 'http://nowhere.invalid/{{key}}'", proxy.addr);
     let gateway = start(&database, &forward("http://nowhere.invalid/hooks", &options), vec![]).await;
     Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
-    let told = "attempts where error like '%may be the proxy''s own%'";
+    let told = "attempts where error like '%`lookup` answered 404%may be the proxy''s own%'";
     eventually("it is held", 1, async || count(&pool, told).await).await;
     assert_eq!(proxy.seen().len(), 2);
     gateway.shutdown().await;
@@ -122,16 +123,14 @@ async fn a_404_that_may_be_the_proxys_own_does_not_let_a_call_go_out_again() {
 
 #[tokio::test]
 async fn a_proxys_own_limit_is_not_that_of_a_queue() {
-    let (database, pool) = database_with_effects().await;
     const PAGE: &str = "HTTP/1.1 413 Large\r\nconnection: close\r\ncontent-length: 6\r\n\r\n<html>";
     let proxy = Wire::doing(&[Does::AnswerAndClose(PAGE)]).await;
     let options = format!(
         "proxy = 'http://{}'\naws = {{ region = 'eu-west-1', access_key_id = 'test', secret_access_key = 'test' }}",
         proxy.addr
     );
-    let gateway = start(&database, &forward("sqs+http://nowhere.invalid/123456789012/q", &options), vec![]).await;
-    Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
-    let told = "attempts where outcome = 'failed' and error like '%may be the proxy''s own%'";
-    eventually("it is not final", 1, async || count(&pool, told).await).await;
-    gateway.shutdown().await;
+    let gateway = OneForward::start(&format!("to = 'sqs+http://nowhere.invalid/123456789012/q'\n{options}"), &[]).await;
+    let attempt = gateway.attempt(event(1)).await;
+    assert!(attempt.outcome == "failed" && attempt.error.contains("may be the proxy's own"), "{attempt:?}");
+    gateway.finish().await;
 }
