@@ -132,5 +132,5 @@ async fn a_proxys_own_limit_is_not_that_of_a_queue() {
     let gateway = OneForward::start(&format!("to = 'sqs+http://nowhere.invalid/123456789012/q'\n{options}"), &[]).await;
     let attempt = gateway.attempt(event(1)).await;
     assert!(attempt.outcome == "failed" && attempt.error.contains("may be the proxy's own"), "{attempt:?}");
-    gateway.finish().await;
+    gateway.running.shutdown().await;
 }
