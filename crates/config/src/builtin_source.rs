@@ -22,6 +22,7 @@ pub(crate) const EVENTS: &[(&str, &str)] = &[
     ("proxy.unsettled", "warning"),
     ("proxy.upgraded", "warning"),
     ("proxy.other_caller", "warning"),
+    ("proxy.other_headers", "warning"),
     ("proxy.late_answer", "error"),
     ("lookup.resent", "warning"),
     ("compensation.dead", "critical"),

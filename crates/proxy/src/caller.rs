@@ -1,6 +1,7 @@
 //! Tells callers apart by their credentials. This module does no I/O.
 
 mod description;
+pub(crate) mod unknown;
 
 use std::sync::Arc;
 

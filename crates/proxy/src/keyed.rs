@@ -22,6 +22,7 @@ use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use sha2::{Digest, Sha256};
 
 use super::attempt::{Attempt, Earlier, Reply};
+use super::caller::unknown::UnknownHeaders;
 use super::caller::{self, Caller};
 use super::{Answer, DerivedKey, Matched, Proxy, RequestOutcome, Shared, message, outcome};
 use crate::keys::{Found, Request, Resend, TO_STORE};
@@ -190,6 +191,8 @@ fn prepare<'a>(
         host,
         operation,
         context: caller::context(parts),
+        unknown: (settings.credentials.is_none() || is_guessed)
+            .then(|| UnknownHeaders::of(settings, &parts.headers, &key)),
         holder,
         rotates: settings.credentials_rotate || is_guessed,
         content: content.clone(),

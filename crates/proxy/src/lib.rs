@@ -84,7 +84,7 @@ pub struct Proxy {
 }
 
 /// When a kind of log line was last written.
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct Warning(Mutex<Option<Instant>>);
 
 impl Warning {

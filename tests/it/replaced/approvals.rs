@@ -61,6 +61,11 @@ async fn a_snapshot_revives_no_approval_although_no_gateway_saw_the_restore() {
     assert!(!bank.has_more());
     approve(&gateway).await;
     bank.next().await;
+
+    finds(&gateway, "database.unwatched", &["database info"]).await;
+    tool(&site, port, "psql -d live -c 'select hookgate.note_restore()'");
+    finds(&gateway, "proxy.restored", &["proxy.pay info"]).await;
+    finds(&gateway, "database.unwatched", &[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -72,6 +77,7 @@ async fn a_gateway_that_sees_a_snapshot_come_back_tells_of_holds_and_keys() {
     hold_one(&gateway).await;
     tool(&site, port, "pg_ctl -D main -m fast -l main.log -w restart");
     finds(&gateway, "proxy.restored", &[]).await;
+    finds(&gateway, "database.unwatched", &[]).await;
     eventually("it only waits", Some(true), async || {
         let hold = waiting(&gateway).await;
         hold.is_object().then(|| hold["why"].is_null())

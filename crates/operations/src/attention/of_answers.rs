@@ -1,4 +1,4 @@
-//! Finds what forwards and proxies have done without proof.
+//! Finds what forwards, proxies and repair have done without proof.
 
 use hookgate_base::counted;
 use hookgate_store::sql::notices::{self, Notice};
@@ -51,6 +51,28 @@ pub(super) async fn noticed(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding
                 let advice = "After a token's renewal that is right. If two callers have one key, the second is never served: \
                               add their account to the route's `key`, or set `credentials` and `credentials_rotate = false`";
                 Finding::new(notices::OTHER_CALLER, &about, summary, advice).info()
+            }
+            notices::OTHER_HEADERS => {
+                let summary = format!("{about} got a used key with other headers, last at {at}: {detail}");
+                let advice = "If one of these chooses a shop, the second shop was refused or got the first one's response. \
+                              List in `credentials` what tells callers apart, and no other header is compared";
+                Finding::new(notices::OTHER_HEADERS, &about, summary, advice).info()
+            }
+            notices::UNWATCHED => {
+                let summary = format!("Postgres started while no gateway ran, between {detail} and {at}");
+                let advice = "After a restart, all is well. If its disk came from a snapshot, commands and proxied requests \
+                              of that time can take effect again: run `select hookgate.note_restore()`, and check for doubles";
+                Finding::new(notices::UNWATCHED, &about, summary, advice).info().event_if(false)
+            }
+            notices::EDITED => {
+                let advice = "The provider shows only the result. If the webhook had yet another URL, state or types in \
+                              between, check your data of that time against the provider's";
+                Finding::new(notices::EDITED, &about, detail, advice).info().event_if(false)
+            }
+            notices::ASSUMED => {
+                let advice = "The provider can't confirm that. If it is wrong, another receiver may have handled these \
+                              events too. The log has their times";
+                Finding::new(notices::ASSUMED, &about, format!("{detail}, last at {at}"), advice).info().event_if(false)
             }
             notices::UPGRADED => {
                 let summary = format!("Proxies have keys of an earlier release, from before {at}");

@@ -8,7 +8,8 @@ mod request;
 pub mod stored;
 mod writers;
 
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use hookgate_config::Guards;
@@ -17,14 +18,16 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+use crate::Warning;
+use crate::caller::unknown::Difference;
 use crate::health::Health;
 use crate::sql::proxy_keys::{Attempt, Claim, ClaimRow};
 use claimed::Before;
 pub(crate) use claimed::{Claimed, Fence, RENEWAL, TO_STORE};
-use hookgate_base::Startup;
 use hookgate_base::sealing::DataKeys;
+use hookgate_base::{Startup, locked};
 use hookgate_store::database::{Pools, polled, query};
-use hookgate_store::sql::{data_keys, notices};
+use hookgate_store::sql::{data_keys, notices, storable};
 pub(crate) use request::{Request, Resend};
 pub use request::{derived_twin, name};
 use writers::Writers;
@@ -42,6 +45,8 @@ struct Shared {
     data_keys: Arc<DataKeys>,
     startup: Startup,
     waiters: Semaphore,
+    /// By proxy.
+    other_headers: Mutex<HashMap<String, Warning>>,
 }
 
 /// What a claim found.
@@ -75,7 +80,13 @@ pub enum Found {
 impl ProxyKeys {
     /// Starts the tasks that write. They connect at the first claim, and end with the last clone.
     pub fn start(pools: &Pools, data_keys: Arc<DataKeys>, startup: Startup) -> Self {
-        Self(Arc::new(Shared { writers: Writers::start(pools), data_keys, startup, waiters: Semaphore::new(WAITERS) }))
+        Self(Arc::new(Shared {
+            writers: Writers::start(pools),
+            data_keys,
+            startup,
+            waiters: Semaphore::new(WAITERS),
+            other_headers: Mutex::default(),
+        }))
     }
 
     /// Claims the request's key, or says why the request must not be sent. Waits for a rival, and for an approval, as
@@ -93,7 +104,12 @@ impl ProxyKeys {
         loop {
             let fence = Fence::within(request.lease);
             let Some(outcome) = self.0.writers.claim(claim.clone()).await else { return Found::Unavailable };
-            let found = self.found(request, &claim, fence, outcome).await;
+            let headers = request.unknown.as_ref().zip(outcome.first_headers.as_ref());
+            let difference = headers.and_then(|(own, first)| own.difference(first));
+            let mut found = self.found(request, &claim, fence, outcome).await;
+            if let Some(difference) = difference {
+                found = self.unless_other_caller(&request.proxy, found, difference).await;
+            }
             let waits = match found {
                 Found::Taken(Taken::Running) => for_rival.pause().await,
                 Found::Held(_) => for_approval.pause().await && !stop.is_cancelled(),
@@ -103,6 +119,29 @@ impl ProxyKeys {
                 return found;
             }
         }
+    }
+
+    /// Reports that a request would get the response or the approval of one with other headers, and may refuse that.
+    async fn unless_other_caller(&self, proxy: &str, found: Found, difference: Difference) -> Found {
+        if !matches!(found, Found::Send(_) | Found::Doubt(..) | Found::Replay(..) | Found::Taken(Taken::Gone { .. })) {
+            return found;
+        }
+        if locked(&self.0.other_headers).entry(proxy.to_owned()).or_default().take_turn() {
+            let headers = storable(&difference.names.join(", "), 200);
+            tracing::warn!(
+                proxy,
+                headers,
+                "proxy.other_headers: a key came again with other headers. Set `credentials`"
+            );
+            self.notice(notices::OTHER_HEADERS, proxy, &headers).await;
+        }
+        if !difference.is_other_caller {
+            return found;
+        }
+        if let Found::Send(claimed) | Found::Doubt(claimed, _) = found {
+            claimed.release().await;
+        }
+        Found::OtherCaller
     }
 
     pub(crate) fn note_health(&self, health: &Health, proxy: &str, is_reached: bool) {

@@ -10,6 +10,7 @@ use http::Method;
 use uuid::Uuid;
 
 use super::stored::{self, Shown};
+use crate::caller::unknown::UnknownHeaders;
 use crate::sql::proxy_keys::{Claim, seconds};
 
 /// A changing request, and the settings of its route. `Debug` is not implemented, because it holds credentials.
@@ -31,6 +32,8 @@ pub struct Request {
     pub operation: String,
     /// All else that may choose a shop or an account. Where it differs, it is unclear whether two callers are one.
     pub context: String,
+    /// `None` if `credentials` says what tells callers apart.
+    pub unknown: Option<UnknownHeaders>,
     /// The credentials as a renewal leaves them, if they show that. An approval passes only to the same holder.
     pub holder: Option<String>,
     /// A hash of the credentials that a session leaves alone. It is empty without any, and `None` if the user lists them.
@@ -137,6 +140,7 @@ impl Request {
             guards_seen,
             passed_as: hashed("passed", &self.passed_as),
             is_random,
+            headers: self.unknown.as_ref().filter(|_| !is_random).map(UnknownHeaders::stored),
             anchor: anchor.map(|anchor| key_id(anchor, &self.proxy, &self.key)),
             owner: Uuid::new_v4(),
             keep_for: self.keep_for.map(seconds),

@@ -54,6 +54,8 @@ pub(crate) struct Claim {
     pub(crate) passed_as: Option<Uuid>,
     pub(crate) rotates: bool,
     pub(crate) is_random: bool,
+    /// For `first_headers`, one on each line.
+    pub(crate) headers: Option<String>,
     /// The version of the guards in force that the request was checked against.
     pub(crate) guards_seen: Option<Uuid>,
     pub(crate) owner: Uuid,
@@ -88,19 +90,22 @@ pub(crate) struct ClaimRow {
     pub(crate) is_done: Option<bool>,
     pub(crate) is_former: bool,
     pub(crate) generation: Option<i32>,
+    pub(crate) first_headers: Option<Vec<String>>,
 }
 
 /// Claims keys and begins their attempts. Returns one outcome for each, in their order.
 pub(crate) async fn claim(conn: &mut PgConnection, claims: &[&Claim]) -> sqlx::Result<Vec<ClaimRow>> {
     let query = "\
-         select c.* from unnest($1::uuid[], $2::uuid[], $3::uuid[], $4::uuid[], $5::uuid[], $6::uuid[], $7::bool[],
+         select c.*, hookgate.first_headers(c.id, a.owner, string_to_array(a.headers, chr(10)))
+                    from unnest($1::uuid[], $2::uuid[], $3::uuid[], $4::uuid[], $5::uuid[], $6::uuid[], $7::bool[],
                                 $8::uuid[], $9::bool[], $10::bytea[], $11::uuid[], $12::float8[], $13::float8[],
                                 $14::bool[], $15::text[], $16::text[], $17::text[], $18::uuid[], $19::float8[],
                                 $20::float8[], $21::bytea[], $22::uuid[], $23::uuid[], $24::uuid[], $25::bool[],
-                                $26::uuid[], $27::uuid[], $28::uuid[])
+                                $26::uuid[], $27::uuid[], $28::uuid[], $29::text[])
                 with ordinality as a(id, spare, name, scope, caller, account, rotates, twin, is_derived, fingerprint,
                                      owner, lease, memory, looks_up, proxy, route, request, downstream, hold_for,
-                                     keep_for, body, host, context, holder, is_random, guards_seen, anchor, passed_as, n),
+                                     keep_for, body, host, context, holder, is_random, guards_seen, anchor, passed_as,
+                                     headers, n),
                 lateral hookgate.claim_request((id, spare, name, scope, host, caller, context, account, holder, rotates,
                                                 is_random, twin, is_derived, fingerprint, owner, lease, memory, looks_up,
                                                 proxy, route, request, downstream, hold_for, keep_for, body, guards_seen,
@@ -134,7 +139,8 @@ pub(crate) async fn claim(conn: &mut PgConnection, claims: &[&Claim]) -> sqlx::R
         .bind_column(claims, |claim| claim.is_random)
         .bind_column(claims, |claim| claim.guards_seen)
         .bind_column(claims, |claim| claim.anchor)
-        .bind_column(claims, |claim| claim.passed_as);
+        .bind_column(claims, |claim| claim.passed_as)
+        .bind_column(claims, |claim| claim.headers.as_deref());
     statement.all(conn).await
 }
 

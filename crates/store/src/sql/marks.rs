@@ -8,7 +8,7 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection, Row};
 use uuid::Uuid;
 
 use super::session::IS_USABLE;
-use super::{Statement, sql};
+use super::{Statement, notices, sql};
 
 /// One database in one run of one server. No copy, standby or restored backup on another server has the same place.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow, Serialize, Deserialize)]
@@ -109,7 +109,9 @@ pub(crate) async fn set(
 ) -> sqlx::Result<i64> {
     note_files(conn, true).await?;
     if lost_deliveries.is_some() {
-        disown_files(conn).await?;
+        note_restore(conn).await?;
+    } else if last == 0 {
+        note_unwatched(conn).await?;
     }
     let query = "\
          with ended as (delete from hookgate.marks where at < now() - interval '90 days' and process <> $1)
@@ -129,7 +131,7 @@ pub async fn note_behind(conn: &mut PgConnection, process: Uuid) -> sqlx::Result
     let query =
         "update hookgate.marks set went_back_at = clock_timestamp() where process = $1 and went_back_at is null";
     sql!(query, process).run(conn).await?;
-    disown_files(conn).await
+    note_restore(conn).await
 }
 
 /// Notes if the database's files are others. A process that `is_joining` can't tell whether that has lost commits.
@@ -144,15 +146,19 @@ pub async fn note_files(conn: &mut PgConnection, is_joining: bool) -> sqlx::Resu
     sql!(query, is_joining).run(conn).await
 }
 
-/// Holds and proxies know of a restore by the database's files, which a snapshot keeps. This tells them all the same.
-async fn disown_files(conn: &mut PgConnection) -> sqlx::Result<()> {
+async fn note_restore(conn: &mut PgConnection) -> sqlx::Result<()> {
+    sql!("select hookgate.note_restore()").run(conn).await
+}
+
+/// Only a process that outlives a start of Postgres can tell it from a restored snapshot. Commands and proxies depend on that.
+async fn note_unwatched(conn: &mut PgConnection) -> sqlx::Result<()> {
     let query = "\
-         with jobs as (update hookgate.holds set database_run = ''
-                        where decision is null and database_run <> (select hookgate.database_run())),
-              requests as (update hookgate.proxy_holds set run = ''
-                            where decision is null and run <> (select hookgate.database_run()))
-         update hookgate.files_seen set changed_at = clock_timestamp(), restored_at = clock_timestamp()";
-    sql!(query).run(conn).await
+         select max(at) from hookgate.marks
+         having max(at) < pg_postmaster_start_time()
+            and not exists (select from hookgate.files_seen where restored_at > pg_postmaster_start_time())
+            and (exists (select from hookgate.proxies) or exists (select from hookgate.sources where provider = 'api'))";
+    let Some::<DateTime<Utc>>(seen) = sql!(query).optional_value(&mut *conn).await? else { return Ok(()) };
+    notices::note(conn, notices::UNWATCHED, "database", &seen.format("%Y-%m-%d %H:%M UTC").to_string()).await
 }
 
 /// That processes have found the database behind.

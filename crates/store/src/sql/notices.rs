@@ -10,10 +10,18 @@ pub const RESENT: &str = "lookup.resent";
 pub const LATE_ANSWER: &str = "proxy.late_answer";
 /// A request got 409 because it may be another caller's. The detail is its route.
 pub const OTHER_CALLER: &str = "proxy.other_caller";
+/// A key came again with other headers of unknown meaning. The detail has their names.
+pub const OTHER_HEADERS: &str = "proxy.other_headers";
+/// Postgres has started while no gateway ran, as it does from a snapshot. The detail says when the last one was seen.
+pub const UNWATCHED: &str = "database.unwatched";
+/// A webhook has changed between two of repair's looks. The detail says which, and when.
+pub const EDITED: &str = "repair.edited";
+/// Repair has taken events for the source's, and the provider can't confirm that. The detail says what it assumed.
+pub const ASSUMED: &str = "repair.assumed";
 /// Migration 0074 has found keys of an earlier release.
 pub const UPGRADED: &str = "proxy.upgraded";
 
-/// The last of one kind about one forward or proxy.
+/// The last of one kind about one forward, proxy or source.
 #[derive(Debug, FromRow)]
 pub struct Notice {
     pub kind: String,

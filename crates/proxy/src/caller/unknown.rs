@@ -1,0 +1,70 @@
+//! Compares the headers whose meaning the proxy does not know. Any of them may choose a shop. This module does no I/O.
+
+use hookgate_config::{ApiProxySettings, chooses_an_account};
+use hookgate_idempotency::contract::key_id;
+use http::HeaderMap;
+
+/// Words in the names of headers that describe one try, its way or its client.
+#[rustfmt::skip]
+const OF_ONE_TRY: [&str; 52] = [
+    "accept", "agent", "amzn", "attempt", "attempts", "b3", "baggage", "cache", "cdn", "cf", "cloudfront", "connection",
+    "content", "correlation", "datadog", "date", "deadline", "envoy", "expect", "forwarded", "hookgate", "host",
+    "idempotence", "idempotency", "ip", "mcp", "newrelic", "nonce", "pragma", "prefer", "priority", "referer", "request",
+    "requestid", "retries", "retry", "sdk", "sec", "span", "stainless", "te", "telemetry", "time", "timeout", "timestamp",
+    "trace", "traceid", "traceparent", "tracestate", "transfer", "try", "via",
+];
+
+#[derive(Clone)]
+struct Header {
+    name: String,
+    /// The name, a space, and a hash of the values.
+    stored: String,
+    /// Whether the value is too short to be a time or the id of one try.
+    is_plain: bool,
+}
+
+#[derive(Clone)]
+pub struct UnknownHeaders(Vec<Header>);
+
+/// How a request differs from the first under its key.
+pub(crate) struct Difference {
+    pub(crate) names: Vec<String>,
+    /// Both have a header whose value reads like a choice, such as `north` and `south`.
+    pub(crate) is_other_caller: bool,
+}
+
+impl UnknownHeaders {
+    pub(crate) fn of(proxy: &ApiProxySettings, headers: &HeaderMap, key: &str) -> Self {
+        let is_known = |name: &str| {
+            proxy.credentials().has_header(name)
+                || chooses_an_account(name)
+                || proxy.key_header.0 == name
+                || proxy.pass_key.as_ref().is_some_and(|header| header.0 == name)
+                || name.split(['-', '_']).any(|word| OF_ONE_TRY.contains(&word))
+        };
+        let header = |name: &str| {
+            let values = headers.get_all(name).iter().map(|value| value.as_bytes().escape_ascii().to_string());
+            let value = values.collect::<Vec<_>>().join(", ");
+            let hash = hex::encode(&key_id(key, name, &value).as_bytes()[..6]);
+            let is_plain = name == "origin" || value.len() < 16 && value.bytes().filter(u8::is_ascii_digit).count() < 6;
+            Header { name: name.to_owned(), stored: format!("{name} {hash}"), is_plain }
+        };
+        Self(headers.keys().map(http::HeaderName::as_str).filter(|name| !is_known(name)).map(header).collect())
+    }
+
+    /// One line for each.
+    pub(crate) fn stored(&self) -> String {
+        self.0.iter().map(|header| header.stored.as_str()).collect::<Vec<_>>().join("\n")
+    }
+
+    pub(crate) fn difference(&self, first: &[String]) -> Option<Difference> {
+        let former = first.iter().filter(|stored| self.0.iter().all(|header| header.stored != **stored));
+        let mut names: Vec<String> = former.filter_map(|stored| Some(stored.split_once(' ')?.0.to_owned())).collect();
+        let new = || self.0.iter().filter(|header| !first.contains(&header.stored));
+        let is_other_caller = new().any(|header| header.is_plain && names.contains(&header.name));
+        names.extend(new().map(|header| header.name.clone()));
+        names.sort();
+        names.dedup();
+        (!names.is_empty()).then_some(Difference { names, is_other_caller })
+    }
+}
