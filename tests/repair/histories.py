@@ -48,6 +48,7 @@ def run_gaps(world: World, verdict: Verdict) -> int:
         (source, event["event_id"])
         for source, plan in plans.items()
         for event in gateway.items(f"repairs/{plan['id']}/events")
+        if event["state"] == "missing"
     )
     gateway.drain()
     if early := world.app.runs()[before:]:
@@ -57,9 +58,12 @@ def run_gaps(world: World, verdict: Verdict) -> int:
     ran = Counter((run.place, run.event) for run in world.app.runs()[before:])
     if extra := ran - planned:
         raise Failure(f"gaps ran events that their plans did not list: {list(extra)}")
-    for source, count in Counter(source for source, _ in planned - ran).items():
+    if any(count > 1 for count in Counter(event for _, event in ran).values()):
+        raise Failure(f"gaps ran one event for two sources: {list(ran)}")
+    anywhere = {event for _, event in ran}
+    for source, count in Counter(source for source, event in planned if event not in anywhere).items():
         # GitHub deletes a hook's deliveries with the hook.
-        if not source.startswith("github") or count != repairs[source]["lost"]:
+        if not source.startswith("github") or count > repairs[source]["lost"] + repairs[source]["in_doubt"]:
             raise Failure(f"{count} events in the plan of gap {gaps[source]} did not run: {repairs[source]}")
     return len(gaps)
 

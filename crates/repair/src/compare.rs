@@ -15,6 +15,7 @@ use super::api::{Endpoint, Listing, Pause};
 use super::client::{ApiError, ErrorKind};
 use super::history::Hook;
 use super::sql::passes::{self, List, Pass, Summary};
+use super::sql::sources::Standing;
 use super::sql::{gaps, missing, sources};
 use super::state::PassState;
 use super::survey::Survey;
@@ -98,7 +99,10 @@ impl Turn<'_> {
         self.survey = None;
         let survey = self.survey().await?;
         let absence = survey.absence.clone().map(Trouble::SetUp);
-        if survey.endpoints.is_empty() {
+        let is_fresh =
+            survey.history.noticed_at > survey.history.looked_at.map(|at| before(at, self.target.repair.overlap));
+        let is_edited = is_fresh && survey.history.hooks.iter().any(|hook| hook.spans.len() > 1);
+        if survey.endpoints.is_empty() && !is_edited {
             return absence.map_or(Ok(()), Err);
         }
         if !pass.has_lists {
@@ -113,6 +117,9 @@ impl Turn<'_> {
             match self.read_list(Reading { pass, survey: &survey, endpoint }, list).await {
                 Ok(Shown::Cancelled) => return Ok(()),
                 Ok(_) => {}
+                // The credentials need not reach a stranger's list. `status` has told of its edit.
+                Err(Trouble::Api(error))
+                    if concerns_one_list(&error) && survey.endpoints.iter().all(|it| it.id != endpoint.id) => {}
                 Err(Trouble::Api(error)) if concerns_one_list(&error) => failed = failed.or(Some(error)),
                 Err(trouble) => return Err(trouble),
             }
@@ -198,8 +205,9 @@ impl Turn<'_> {
         }
         let is_regular = pass.is_regular && !standing.is_start_due;
         let latest = survey.skew.latest(if is_regular { lagging(standing.now, repair.every) } else { standing.now });
-        // Without a webhook, only the time up to the last one's leaving is read, and no cursor moves.
-        let left_at = survey.history.hooks.iter().filter_map(Hook::left_at).max().filter(|_| survey.absence.is_some());
+        // Without a webhook, only the time up to the last edit of a former one is read, and no cursor moves.
+        let last_edit = |hook: &Hook| hook.left_at().map(|at| hook.edits().fold(at, |at, (_, until)| at.max(until)));
+        let left_at = survey.history.hooks.iter().filter_map(last_edit).max().filter(|_| survey.absence.is_some());
         let until = pass.asked_until.into_iter().chain(left_at).fold(latest, DateTime::min);
         let cursors = passes::cursors(&mut tx, source, &names).await?;
         let mut first = first_look(standing.enrolled_at);
@@ -224,9 +232,16 @@ impl Turn<'_> {
                 if is_told && window.since == floor.at {
                     cut = Some(cut.map_or(floor, |cut: Bound| cut.min(floor)));
                 }
+                if matches!(cursor, Cursor::Enrolled(_)) && window.since == creation.at {
+                    window.since = survey
+                        .early_start(&endpoint)
+                        .map_or(window.since, |start| start.max(memory.at).min(window.since));
+                }
                 lists.push(List { endpoint, list: list.clone(), window, page: None, ties: Json(Ties::default()) });
             }
         }
+        let until = pass.asked_until.map_or(latest, |asked| asked.min(latest));
+        lists.extend(self.visits(&mut tx, (pass, survey), &names, Asked { until, ..asked }, &standing).await?);
         lists.retain(|list| !list.window.is_empty());
         passes::set_lists(&mut tx, pass.id, &lists, cut.map(|cut| cut.why)).await?;
         if !pass.is_command {
@@ -236,6 +251,33 @@ impl Turn<'_> {
             missing::hurry(&mut tx, source).await?;
         }
         Ok(tx.commit().await?)
+    }
+
+    /// The lists of webhooks other than `read`, for the times of their edits, in which they may have come and left. The
+    /// account's own list shows that anyway, while the source has a webhook.
+    async fn visits(
+        &self,
+        tx: &mut PgConnection,
+        (pass, survey): (Pass, &Survey),
+        read: &[(String, String)],
+        asked: Asked,
+        standing: &Standing,
+    ) -> Result<Vec<List>, Trouble> {
+        let cursor = survey.compared_to.map_or(Cursor::Enrolled(standing.enrolled_at), Cursor::At);
+        let is_unread = |hook: &&Hook| {
+            let shows_more = hook.is_traceable() || survey.absence.is_some() && !hook.has_own_list && hook.scope == 0;
+            shows_more && !pass.before_source && read.iter().all(|(id, _)| *id != hook.id)
+        };
+        let mut lists = Vec::new();
+        for hook in survey.history.hooks.iter().filter(is_unread) {
+            let Some(endpoint) = survey.endpoint(&hook.id) else { continue };
+            let (creation, memory) = self.bounds(tx, Reading { pass, survey, endpoint }, standing.now).await?;
+            if let Some(window) = Window::of(asked, cursor, creation.max(memory)).around(hook.edits()) {
+                let ties = Json(Ties::default());
+                lists.push(List { endpoint: hook.id.clone(), list: String::new(), window, page: None, ties });
+            }
+        }
+        Ok(lists)
     }
 
     /// Reads a list from the page at which it was left. Returns what the last page has shown.

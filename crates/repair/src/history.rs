@@ -94,6 +94,8 @@ pub(super) struct Look {
     pub(super) asked_at: DateTime<Utc>,
     pub(super) answered_at: DateTime<Utc>,
     pub(super) has_own_lists: bool,
+    /// A webhook has arrived since the last look, which showed all of the source's as disabled.
+    pub(super) was_woken: bool,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -155,6 +157,12 @@ impl History {
         is_new
     }
 
+    /// Whether the source has webhooks, and all of them are disabled.
+    pub(super) fn is_asleep(&self) -> bool {
+        let own = || self.hooks.iter().filter_map(Hook::state).filter(|state| state.owner.is_own());
+        own().next().is_some() && own().all(|state| !state.is_enabled)
+    }
+
     /// The history of the source's former name, which was complete up to `inherited`.
     pub(super) fn renamed(mut self, inherited: Option<DateTime<Utc>>) -> Self {
         for span in self.hooks.iter_mut().flat_map(|hook| &mut hook.spans).filter(|span| span.state.owner.is_own()) {
@@ -189,11 +197,17 @@ impl History {
                     ));
                 } else if span.state.owner == Owner::Nobody && hook.left_at() >= Some(compared_to.min(span.since)) {
                     let until = self.replaced_at(hook).unwrap_or(span.until.max(span.since));
-                    let why = format!(
-                        "the endpoint {} was deleted or is out of the credentials' sight, and so are its events",
-                        hook.id
-                    );
-                    times.push((since.min(compared_to), until, why));
+                    times.push((since.min(compared_to), until, hook.out_of_sight()));
+                } else if span.state.owner.is_own()
+                    && !hook.is_deleted()
+                    && before.is_some_and(|before| before.state == span.state)
+                {
+                    let edit = hook.told(at, "was edited without a visible change");
+                    times.push((
+                        since,
+                        span.since,
+                        format!("{edit}; if it was turned off meanwhile, those events are lost"),
+                    ));
                 }
             }
         }
@@ -242,7 +256,7 @@ impl Hook {
             (last.state.origin, last.state.path) = (state.origin.clone(), state.path.clone());
         }
         let dated = changed_at.filter(|at| before.map_or(*at > last.until, |before| *at > before));
-        if last.state == state && dated.is_none() {
+        if last.state == state && dated.is_none() && !(look.was_woken && state.owner.is_own()) {
             last.until = look.asked_at;
             return false;
         }
@@ -276,19 +290,45 @@ impl Hook {
         (!self.is_own()).then(|| self.spans.get(last + 1).map_or(renamed, |next| next.since))
     }
 
+    /// The times in which it was edited, and so may have had any URL. Oldest first.
+    pub(super) fn edits(&self) -> impl Iterator<Item = (DateTime<Utc>, DateTime<Utc>)> {
+        let first =
+            self.created_at.filter(|_| self.changed_at.is_some()).zip(self.spans.first().map(|span| span.since));
+        let later = self.spans.windows(2).map(|pair| (pair[0].until, pair[1].since));
+        first.filter(|(created, since)| created < since).into_iter().chain(later)
+    }
+
+    /// Whether the provider dates its edits, and tells each delivery's URL.
+    pub(super) fn is_traceable(&self) -> bool {
+        self.has_own_list && self.changed_at.is_some()
+    }
+
+    pub(super) fn has_lost_its_list(&self) -> bool {
+        self.has_own_list && self.is_deleted()
+    }
+
+    pub(super) fn out_of_sight(&self) -> String {
+        format!("the endpoint {} was deleted or is out of the credentials' sight, and so are its events", self.id)
+    }
+
     /// Says `what` the webhook did in the span `at`. The text stays the same until the next edit.
     pub(super) fn told(&self, at: usize, what: &str) -> String {
         format!("the endpoint {} {what} by {}", self.id, self.spans[at].since.format("%Y-%m-%d %H:%M:%S UTC"))
     }
 
     /// The endpoint whose lists have all that the webhook may have taken. `present` is what the provider shows now.
-    /// Unless it `is_alone`, they have every type, because one list must order the events of all webhooks.
-    pub(super) fn for_listing(&self, present: Option<&Endpoint>, is_alone: bool) -> Endpoint {
+    /// Unless it is the source's only one, they have every type, because one list must order the events of all webhooks.
+    pub(super) fn for_listing(&self, present: Option<&Endpoint>, history: &History) -> Endpoint {
+        let is_alone = history.hooks.iter().filter(|hook| hook.is_own()).count() <= 1;
+        let edited = history.hooks.iter().flat_map(Self::edits).map(|(_, until)| until).max();
         let deleted = || Endpoint { id: self.id.clone(), details: self.details.clone(), ..Endpoint::default() };
         let mut endpoint = present.cloned().unwrap_or_else(deleted);
         let settled = self.spans.last().map(|span| span.since);
-        endpoint.other_types_until =
-            if is_alone { settled.filter(|_| settled != self.created_at) } else { Some(DateTime::<Utc>::MAX_UTC) };
+        endpoint.other_types_until = if is_alone {
+            settled.filter(|_| settled != self.created_at).max(edited)
+        } else {
+            Some(DateTime::<Utc>::MAX_UTC)
+        };
         let types = endpoint.events.get_or_insert_default();
         for name in self.own_spans().flat_map(|span| &span.state.types).map(ToString::to_string) {
             if !name.contains('*') && !types.contains(&name) {

@@ -4,7 +4,10 @@
 //! been is left to a person, and the rest is left alone.
 //!
 //! One thing is assumed: if two looks differ, what they agree on also held in between, unless the provider's record of the
-//! event says otherwise.
+//! event says otherwise. `status` tells of each such edit, and of each [`Case::assumption`].
+
+#[cfg(test)]
+mod tests;
 
 use chrono::{DateTime, TimeDelta, Utc};
 
@@ -16,6 +19,8 @@ use super::window::{end_of, is_from};
 const SETTLED: TimeDelta = TimeDelta::minutes(1);
 /// The same for an event with an exact time whose delivery the provider keeps no record of.
 const UNDER_WAY: TimeDelta = TimeDelta::milliseconds(500);
+/// Where the provider does not retry, a person may do so for this long.
+const BY_HAND: TimeDelta = TimeDelta::days(1);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Meant {
@@ -43,6 +48,8 @@ pub(super) struct Circumstances {
     pub(super) closed: Vec<DateTime<Utc>>,
     /// For how long the provider tries again by itself, at whatever URL the webhook has by then.
     pub(super) retries: TimeDelta,
+    /// Whether it is one customer's endpoint.
+    pub(super) is_endpoint: bool,
 }
 
 /// An event in a webhook's list.
@@ -66,18 +73,22 @@ pub(super) struct Case<'a> {
 impl Case<'_> {
     pub(super) fn judge(mut self) -> Meant {
         // A restore explains why a delivered event has no receipt.
-        let is_restored =
-            self.history.restored.is_some_and(|(since, until)| is_from(self.at, since) && self.at < until);
-        if self.outcome == Outcome::NoFailure && is_restored {
+        if self.outcome == Outcome::NoFailure && self.is_restored() {
             self.outcome = Outcome::Unknown;
         }
+        let is_early = !is_from(self.at, self.source.created_at) && self.history.inherited.is_none();
+        if is_early && !matches!(self.outcome, Outcome::Failed | Outcome::FailedSomewhere) {
+            return Meant::Not;
+        }
+        let visit = self.visit();
         if self.outcome == Outcome::FailedSomewhere
             && !self.others().flat_map(|hook| &hook.spans).any(|span| span.state.takes(self.event_type))
         {
             self.outcome = Outcome::Failed;
         }
         let id = &self.hook.id;
-        match (self.by_history(), self.sent_to) {
+        let known = Some(self.by_history()).filter(|verdict| *verdict != Meant::Not);
+        match (known.or(visit).unwrap_or(Meant::Not), self.sent_to) {
             (Meant::Not, _) | (_, Some(Owner::Source(_))) => Meant::Not,
             (_, Some(Owner::Stranger)) if self.outcome == Outcome::NoFailure => Meant::Not,
             (_, Some(Owner::Stranger)) => perhaps(format!("the endpoint {id} had another URL when they were sent")),
@@ -86,19 +97,51 @@ impl Case<'_> {
         }
     }
 
+    /// What [`Meant::Surely`] rests on, if the provider can't confirm it.
+    pub(super) fn assumption(&self) -> Option<&'static str> {
+        let has_failed = self.is_pending || matches!(self.outcome, Outcome::Failed | Outcome::FailedSomewhere);
+        let is_dated = self.hook.changed_at.is_some() || self.sent_to.is_some();
+        let is_older = self.hook.created_at < Some(self.source.created_at) && !self.source.is_endpoint;
+        if !has_failed && !self.was_reached() && is_older {
+            Some("the source's URL already led to this gateway, though no webhook had arrived yet")
+        } else if !is_dated && (!has_failed || self.at < self.hook.first_seen_at) {
+            Some("the webhook did not point elsewhere while repair was not looking")
+        } else {
+            None
+        }
+    }
+
+    fn is_restored(&self) -> bool {
+        self.history.restored.is_some_and(|(since, until)| is_from(self.at, since) && self.at < until)
+    }
+
+    /// The doubt about an event that failed while a webhook was edited, which may have come here and left between two looks.
+    fn visit(&self) -> Option<Meant> {
+        let may_have_failed_here = |hook: &&Hook| match self.outcome {
+            Outcome::Failed => hook.id == self.hook.id && hook.is_traceable() && self.sent_to.is_none_or(Owner::is_own),
+            Outcome::FailedSomewhere => hook.scope == self.hook.scope && self.is_handled && !self.is_covered(),
+            Outcome::Unknown | Outcome::NoFailure => false,
+        };
+        let is_edited = |hook: &&Hook| hook.edits().any(|(since, until)| is_from(self.at, since) && self.at <= until);
+        let id = &self.history.hooks.iter().filter(is_edited).find(may_have_failed_here)?.id;
+        Some(perhaps(format!(
+            "they failed while the endpoint {id} was edited, which may have pointed here for a while"
+        )))
+    }
+
     /// Whether the provider's record of its delivery could change the verdict.
     pub(super) fn needs_trace(self) -> bool {
         let verdict = self.judge();
         let differs = |outcome| Self { outcome, ..self }.judge() != verdict;
         self.hook.has_own_list && matches!(verdict, Meant::Perhaps(_))
             || self.outcome == Outcome::Unknown
-                && !(self.is_unedited_since() && (self.is_pending || self.was_reached()))
-                && (differs(Outcome::Failed) || differs(Outcome::NoFailure))
+                && !(verdict == Meant::Surely && self.is_unedited_since() && (self.is_pending || self.was_reached()))
+                && [Outcome::Failed, Outcome::FailedSomewhere, Outcome::NoFailure].into_iter().any(differs)
     }
 
     /// Whether it is from before the source had a webhook, and of a type that this one then took.
     pub(super) fn is_before_source(self) -> bool {
-        let spans = self.history.hooks.iter().flat_map(|hook| &hook.spans);
+        let spans = self.history.hooks.iter().filter(|hook| !hook.has_lost_its_list()).flat_map(|hook| &hook.spans);
         let first = spans.filter(|span| span.state.owner == Owner::Here).map(|span| span.since).min();
         let first = first.map(|first| first.max(self.source.created_at));
         let then = self.hook.spans.iter().rfind(|span| span.since <= self.at);
@@ -176,12 +219,20 @@ impl Case<'_> {
         let id = &self.hook.id;
         let was_own = self.hook.spans[..at].iter().rev().map(|span| &span.state.owner);
         let was_own = was_own.take_while(|owner| !matches!(owner, Owner::Source(_))).any(Owner::is_own_by_any_name);
-        let is_retried_in = |span: &Span| (self.at..self.at + self.source.retries).contains(&span.since);
+        let is_retried_in = |span: &Span| (self.at..self.at + self.source.retries.max(BY_HAND)).contains(&span.since);
+        let has_own_path = self.hook.own_spans().any(|span| span.state.path == state.path);
+        let is_added = |span: &Span| state.path.is_empty() && state.owner.is_own() && self.is_taken(&span.state);
         let was_sent = self.hook.has_own_list || self.outcome == Outcome::Failed;
         let lasting = |what: &str, so: &str| {
             Meant::Perhaps(Doubt { why: format!("{}, {so}", self.hook.told(at, what)), lasts: true })
         };
         match state.owner {
+            _ if !self.is_taken(state)
+                && self.outcome != Outcome::NoFailure
+                && self.hook.spans[at..].iter().any(is_added) =>
+            {
+                perhaps(format!("the endpoint {id} may have taken their type before `repair.events` did"))
+            }
             _ if !self.is_taken(state) => Meant::Not,
             Owner::Here | Owner::Unclear | Owner::Renamed if !state.is_enabled && !was_sent => {
                 if self.is_covered() {
@@ -205,6 +256,9 @@ impl Case<'_> {
             Owner::Stranger if self.outcome == Outcome::Failed && self.hook.own_spans().any(is_retried_in) => perhaps(
                 format!("they failed at the former URL of the endpoint {id}, and no retry has arrived here yet"),
             ),
+            Owner::Stranger if has_own_path && self.outcome != Outcome::NoFailure => {
+                perhaps(format!("the endpoint {id} had the source's path, but at {}", state.origin))
+            }
             Owner::Nobody if was_own => lasting("was deleted", "and another may have got them"),
             _ => Meant::Not,
         }
@@ -215,9 +269,8 @@ impl Case<'_> {
         let verdicts: Vec<Meant> = (first..=last).map(|at| self.within(at)).collect();
         // The edit was undone, or was of something that repair does not see, such as the secret.
         let is_hidden = spans.windows(2).any(|pair| pair[0].state == pair[1].state);
-        let is_traceable = self.hook.has_own_list && self.hook.changed_at.is_some();
         if verdicts.iter().all(|verdict| *verdict == Meant::Surely) {
-            return if is_hidden || is_traceable { self.edited() } else { Meant::Surely };
+            return if is_hidden || self.hook.is_traceable() { self.edited() } else { Meant::Surely };
         }
         if verdicts.iter().all(|verdict| *verdict == Meant::Not) {
             // The URL and the types may have changed one after the other.
@@ -233,12 +286,16 @@ impl Case<'_> {
     fn before_history(&self, last: usize) -> Meant {
         let spans = self.hook.spans.get(..=last).unwrap_or_default();
         let is_dated = self.hook.changed_at.is_some();
+        // It may have been another customer's.
+        let is_newcomer = self.others().any(|hook| hook.first_seen_at < self.hook.first_seen_at);
+        let is_unknown =
+            self.source.is_endpoint && (is_newcomer || self.hook.created_at.is_none() && !self.was_reached());
         let id = &self.hook.id;
         if (0..=last).all(|at| self.within(at) == Meant::Not) {
             self.unless_unrelated(spans, is_dated && self.hook.changed_at > self.hook.created_at)
         } else if is_dated && !self.was_reached() && self.went_elsewhere(spans) {
             Meant::Not
-        } else if !is_dated && !self.is_shared && self.outcome == Outcome::Failed {
+        } else if !is_dated && !self.is_shared && !is_unknown && self.outcome == Outcome::Failed {
             self.within(0)
         } else {
             perhaps(format!(
@@ -284,7 +341,9 @@ impl Case<'_> {
         let is_vouched = self.was_reached()
             && is_from(at, hook.first_seen_at)
             && (self.is_unedited_since() || self.sent_to.is_some());
-        if !is_from(at, source.created_at) {
+        if !is_from(at, source.created_at) && self.history.inherited.is_none() {
+            Some("they failed before the source existed".to_owned())
+        } else if !is_from(at, source.created_at) {
             Some("they are from before the source was renamed, and its former name may still get them".to_owned())
         } else if source.closed.chunks(2).any(was_closed) {
             Some("the source was disabled in hookgate at the time".to_owned())
@@ -292,6 +351,8 @@ impl Case<'_> {
             Some(format!("the endpoint {id} was deleted, and another may have got them"))
         } else if !source.retries.is_zero() && hook.spans.windows(2).any(may_have_left) {
             Some(format!("the endpoint {id} was edited or moved since, so the provider may retry them at another URL"))
+        } else if !self.was_reached() && hook.spans.iter().all(|span| span.state.path.is_empty()) {
+            Some(format!("no webhook had arrived yet, and the credentials may not see where the endpoint {id} points"))
         } else if self.outcome == Outcome::NoFailure && !is_vouched {
             Some(format!(
                 "the provider shows no failure to deliver them, so another receiver may have got them from the endpoint {id}"

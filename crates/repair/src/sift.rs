@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, HashSet};
 use chrono::{DateTime, Utc};
 use hookgate_store::sql::derived_keys::receipt_key;
 use hookgate_store::sql::missing::unknown;
-use hookgate_store::sql::{listed_order, storable};
+use hookgate_store::sql::{listed_order, notices, storable};
 use sqlx::PgConnection;
+use tracing::field::display;
 
 use super::api::Listed;
 use super::compare::{Reading, Shown};
@@ -29,6 +30,8 @@ struct Sifted {
     chosen: Vec<Key>,
     doubted: BTreeMap<Doubt, Vec<Found>>,
     foreign: Vec<Key>,
+    /// The times of the missing events that rest on each assumption.
+    assumed: BTreeMap<&'static str, Vec<DateTime<Utc>>>,
 }
 
 /// Those of these events that none of the `sources` has received.
@@ -138,7 +141,13 @@ impl Turn<'_> {
                     sifted.chosen.push(key);
                     Meant::Surely
                 }
-                Some(case) => case.judge(),
+                Some(case) => {
+                    let verdict = case.judge();
+                    if let Some(assumption) = case.assumption().filter(|_| verdict == Meant::Surely) {
+                        sifted.assumed.entry(assumption).or_default().push(event.at);
+                    }
+                    verdict
+                }
                 None => continue,
             };
             let found = Found {
@@ -183,6 +192,12 @@ impl Turn<'_> {
         for (doubt, found) in &sifted.doubted {
             let new = missing::add(tx, source, found).await?;
             self.put_in_doubt(tx, &new, doubt).await?;
+        }
+        for (assumption, times) in &sifted.assumed {
+            let source = &self.claim.name;
+            let [since, until] = [times.iter().min(), times.iter().max()].map(|time| time.map(display));
+            tracing::info!(source, events = times.len(), since, until, assumption, "repair.assumed");
+            self.notice(tx, notices::ASSUMED, &format!("Repair of {source} has assumed that {assumption}")).await?;
         }
         if has_left_gap { gaps::recount(tx, source).await } else { Ok(()) }
     }

@@ -7,7 +7,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::PgConnection;
 
-use crate::sql::{gaps, missing};
+use crate::meant::Doubt;
+use crate::sql::{gaps, kin, missing};
 
 /// SQL for the time up to which the source of `repair_sources r` lacks no event, apart from those that are lost or
 /// dismissed. It is null before the first comparison.
@@ -87,8 +88,10 @@ pub async fn ask(conn: &mut PgConnection, request: Request<'_>) -> sqlx::Result<
 }
 
 /// Makes the comparison that was just asked for take the events of a gap instead. Returns `false` if its source has no such
-/// gap, or if the gap's events are not known.
+/// gap, or if the gap's events are not known. Events that another source has move to a gap that says so.
 pub async fn take_gap(conn: &mut PgConnection, pass: i64, gap: i64) -> sqlx::Result<bool> {
+    const SHARED: &str = "another source of this gateway has received them; run them only if they were meant for both";
+    let shared = kin::received_elsewhere(conn, gap, SHARED).await?;
     let query = "\
          with pass as (
              update hookgate.repair_passes p
@@ -97,14 +100,19 @@ pub async fn take_gap(conn: &mut PgConnection, pass: i64, gap: i64) -> sqlx::Res
                from hookgate.repair_gaps g where p.id = $1 and g.id = $2 and g.source = p.source and g.events is not null
              returning p.source, p.is_plan
          ), found as (
-             insert into hookgate.repair_found (pass, key, event_id, event_type, happened_at)
-             select $1, key, event_id, event_type, listed_at from pass, hookgate.missing_events where gap = $2
-             returning key
+             insert into hookgate.repair_found (pass, key, event_id, event_type, happened_at, doubt)
+             select $1, key, event_id, event_type, listed_at, case when key in (select unnest($3::bytea[])) then $4 end
+               from pass, hookgate.missing_events where gap = $2
+             returning key, doubt
          )
-         select source, is_plan, array(select key from found) from pass";
-    let taken: Option<(i32, bool, Vec<[u8; 16]>)> = sql!(query, pass, gap).optional(&mut *conn).await?;
+         select source, is_plan, array(select key from found where doubt is null) from pass";
+    let taken: Option<(i32, bool, Vec<[u8; 16]>)> =
+        sql!(query, pass, gap, &shared, SHARED).optional(&mut *conn).await?;
     if let Some((source, false, keys)) = &taken {
         missing::choose(conn, *source, keys).await?;
+        if !shared.is_empty() {
+            gaps::add_events(conn, *source, &shared, SHARED, Some(&Doubt { why: SHARED.into(), lasts: false })).await?;
+        }
         gaps::recount(conn, *source).await?;
     }
     Ok(taken.is_some())

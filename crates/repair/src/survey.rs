@@ -8,7 +8,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 use hookgate_base::condition::Pattern;
 use hookgate_config::Group;
 use hookgate_store::hashes::receipt_key;
-use hookgate_store::sql::storable;
+use hookgate_store::sql::{notices, storable};
 use sqlx::PgConnection;
 
 use super::api::{Endpoint, Listed, Remark};
@@ -21,7 +21,7 @@ use super::sql::sources::Standing;
 use super::sql::{gaps, kin, missing, sources};
 use super::state::{EndpointProblem, ProblemKind};
 use super::turn::{TEXT, Trouble, Turn};
-use super::window::{Skew, before};
+use super::window::{Skew, before, first_look};
 
 /// How many receipts tell since when a source has been reached.
 const SAMPLE: i64 = 20;
@@ -29,6 +29,8 @@ const SAMPLE: i64 = 20;
 /// The webhooks that are or were the source's, and what is needed to judge their events.
 pub(super) struct Survey {
     pub(super) endpoints: Vec<Endpoint>,
+    /// The others whose lists would show a visit between two looks.
+    strangers: Vec<Endpoint>,
     pub(super) history: History,
     pub(super) circumstances: Circumstances,
     pub(super) skew: Skew,
@@ -45,7 +47,14 @@ pub(super) struct Survey {
 
 impl Survey {
     pub(super) fn endpoint(&self, id: &str) -> Option<&Endpoint> {
-        self.endpoints.iter().find(|endpoint| endpoint.id == id)
+        self.endpoints.iter().chain(&self.strangers).find(|endpoint| endpoint.id == id)
+    }
+
+    /// When the webhook got the source's URL, if that was in the day before the source existed.
+    pub(super) fn early_start(&self, id: &str) -> Option<DateTime<Utc>> {
+        let created_at = self.circumstances.created_at;
+        let since = self.history.hook(id)?.own_spans().next()?.since;
+        (self.history.inherited.is_none() && (first_look(created_at)..created_at).contains(&since)).then_some(since)
     }
 
     /// The sources whose receipt shows that an event of this webhook went to them.
@@ -107,13 +116,26 @@ impl<'a> Turn<'a> {
         let seen = owners.states(&all, &history, source);
         let has_own_lists = self.api()?.provider.has_own_lists();
         let secrets: Vec<u8> = self.target.repair.secret_values().into_values().flatten().flatten().collect();
-        let look = Look { asked_at, answered_at: skew.latest(standing.now), has_own_lists };
+        let last_look = history.looked_at;
+        let was_woken = match last_look.filter(|_| history.is_asleep()) {
+            Some(since) => sources::has_received(&mut tx, id, since, standing.now).await?,
+            None => false,
+        };
+        let look = Look { asked_at, answered_at: skew.latest(standing.now), has_own_lists, was_woken };
+        let returned = all.iter().filter_map(|it| history.hook(&it.id)).filter(|hook| hook.is_deleted());
+        let returned: Vec<String> = returned.map(Hook::out_of_sight).collect();
         let is_new = history.note(&seen, look, &hex::encode(&receipt_key(&hex::encode(secrets))[..2]));
         let compared_to = skew.earliest(standing.compared_to.or(history.inherited).unwrap_or(standing.enrolled_at));
         let circumstances = self.circumstances(&mut tx, &mut history, standing.compared_to, skew).await?;
         if is_new {
             history.noticed_at = Some(standing.now);
             history.adopted.clear();
+        }
+        if let Some(since) = last_look.filter(|_| is_new) {
+            self.note_edits(&mut tx, &history, since).await?;
+        }
+        if !returned.is_empty() {
+            gaps::withdraw(&mut tx, id, &returned, before(compared_to, self.target.repair.overlap)).await?;
         }
         let kin = self.kin(&mut tx, &mut history).await?;
         for (since, until, why) in history.unlisted(compared_to) {
@@ -132,12 +154,13 @@ impl<'a> Turn<'a> {
         }
         sources::set_history(&mut tx, id, &history, &problems).await?;
         let absence = problems.first().filter(|_| !history.hooks.iter().any(Hook::is_own));
-        let has_list = |hook: &&Hook| hook.own_spans().next().is_some() && !(hook.has_own_list && hook.is_deleted());
-        let is_alone = history.hooks.iter().filter(|hook| hook.is_own()).count() <= 1;
-        let listed = |hook: &Hook| hook.for_listing(all.iter().find(|endpoint| endpoint.id == hook.id), is_alone);
+        let has_list = |hook: &&Hook| hook.own_spans().next().is_some() && !hook.has_lost_its_list();
+        let is_stranger = |hook: &&Hook| hook.changed_at.is_some() && !hook.has_lost_its_list() && !has_list(hook);
+        let listed = |hook: &Hook| hook.for_listing(all.iter().find(|endpoint| endpoint.id == hook.id), &history);
         let only: Vec<String> = self.target.repair.events.iter().map(ToString::to_string).collect();
         let survey = Survey {
             endpoints: history.hooks.iter().filter(has_list).map(listed).collect(),
+            strangers: history.hooks.iter().filter(is_stranger).map(|hook| hook.for_listing(None, &history)).collect(),
             circumstances,
             absence: absence.map(|problem| format!("{}: {}", problem.text, problem.advice)),
             kin,
@@ -202,9 +225,14 @@ impl<'a> Turn<'a> {
             let names: Vec<String> = owners(hook).map(str::to_owned).collect();
             let kin = kin::of(tx, self.claim.source, &names, Some(&hook.id)).await?;
             for former in &kin {
-                let is_sole_heir = own.len() == 1 && hook.is_own() && has_no_other(former, &hook.id, history);
-                if (former.is_alias || is_sole_heir) && !history.adopted.contains(&former.id) {
+                // Any other webhook may bring either source a copy of its own.
+                let was_formers = |it: &Hook| it.id == hook.id || owners(it).any(|name| name == former.name);
+                let is_sole_heir = own.iter().all(|it| was_formers(it))
+                    && history.hooks.iter().filter(|it| was_formers(it)).all(Hook::is_own);
+                if (former.is_alias || is_sole_heir) && (former.has_recovered || !history.adopted.contains(&former.id))
+                {
                     kin::copy_recovered(tx, former.id, self.claim.source).await?;
+                    history.adopted.retain(|id| *id != former.id);
                     history.adopted.push(former.id);
                 }
                 let since = former.abandoned_at.filter(|_| !former.is_alias);
@@ -243,6 +271,7 @@ impl<'a> Turn<'a> {
         let horizon = TimeDelta::from_std(self.target.source.provider.retry_horizon).unwrap_or_default();
         Ok(Circumstances {
             created_at: skew.earliest(sources::created_at(tx, self.claim.source).await?),
+            is_endpoint: self.claim.name.contains('.'),
             closed: closed.into_iter().enumerate().map(widened).collect(),
             retries: if self.api()?.provider.retries() { horizon } else { TimeDelta::zero() },
         })
@@ -302,6 +331,29 @@ impl<'a> Turn<'a> {
         for problem in problems.iter().filter(|problem| !told.contains(problem)) {
             tracing::warn!(source = self.claim.name, "repair.endpoint: {}: {}", problem.text, problem.advice);
         }
+    }
+
+    /// Tells of the webhooks that have changed since the look at `since`.
+    async fn note_edits(&self, tx: &mut PgConnection, history: &History, since: DateTime<Utc>) -> sqlx::Result<()> {
+        let edited = history.hooks.iter().filter(|hook| hook.edits().any(|(_, until)| until > since));
+        let ids = edited.map(|hook| hook.id.as_str()).collect::<Vec<_>>().join(", ");
+        if ids.is_empty() {
+            return Ok(());
+        }
+        let source = &self.claim.name;
+        tracing::info!(source, endpoints = ids, %since, "repair.edited");
+        let since = since.format("%Y-%m-%d %H:%M UTC");
+        self.notice(
+            tx,
+            notices::EDITED,
+            &format!("Repair of {source} saw an edit after {since}, of the endpoint {ids}"),
+        )
+        .await
+    }
+
+    /// A template's endpoints share one notice of each kind.
+    pub(super) async fn notice(&self, tx: &mut PgConnection, kind: &str, text: &str) -> sqlx::Result<()> {
+        notices::note(tx, kind, self.claim.name.split('.').next().unwrap_or_default(), &storable(text, TEXT)).await
     }
 
     /// Reports a time whose events can't be known.

@@ -145,6 +145,13 @@ impl Window {
         Self { since, until: asked.until, moves_cursor: since <= needed.max(floor.at) }
     }
 
+    /// The part from the first to the last of these times that it touches.
+    pub(super) fn around(self, times: impl Iterator<Item = (DateTime<Utc>, DateTime<Utc>)>) -> Option<Self> {
+        let touched = times.filter(|(since, until)| *since <= self.until && *until >= self.since);
+        let (since, until) = touched.reduce(|(since, _), (_, until)| (since, until))?;
+        Some(Self { since: since.max(self.since), until: until.min(self.until), moves_cursor: false })
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.since > self.until
     }

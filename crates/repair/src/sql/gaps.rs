@@ -27,6 +27,19 @@ pub(crate) async fn add_range(
     Ok(sql!(query, source, since, until, reason).affected(conn).await? == 1)
 }
 
+/// Deletes the gaps of time with these reasons that the next comparison covers, which begins at `since`.
+pub(crate) async fn withdraw(
+    conn: &mut PgConnection,
+    source: i32,
+    reasons: &[String],
+    since: DateTime<Utc>,
+) -> sqlx::Result<()> {
+    let query = "\
+         delete from hookgate.repair_gaps
+          where source = $1 and reason = any($2) and events is null and since >= $3";
+    sql!(query, source, reasons, since).run(conn).await
+}
+
 /// Gives missing events up, or puts them in doubt. They join the open gap with this reason, unless a person has seen its plan.
 /// Call [`recount`] afterwards.
 pub(crate) async fn add_events(

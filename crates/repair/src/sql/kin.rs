@@ -1,6 +1,7 @@
 //! Queries for the sources that have had the same webhook as another, or are another name of it.
 
 use chrono::{DateTime, Utc};
+use hookgate_store::sql::partitions::first_id_at;
 use hookgate_store::sql::sql;
 use sqlx::types::Json;
 use sqlx::{FromRow, PgConnection};
@@ -12,7 +13,9 @@ pub(crate) struct Kin {
     pub(crate) id: i32,
     pub(crate) name: String,
     pub(crate) is_alias: bool,
-    /// From when on it may lack the webhook's events, if it has left the file or lost its repair.
+    /// Whether it has recovered events since about the other's last look.
+    pub(crate) has_recovered: bool,
+    /// From when on it may lack the webhook's events, if it has left the file, was deleted or has lost its repair.
     pub(crate) abandoned_at: Option<DateTime<Utc>>,
 }
 
@@ -25,7 +28,11 @@ pub(crate) async fn of(
 ) -> sqlx::Result<Vec<Kin>> {
     let query = "\
          select k.id, k.name, k.id = any(s.aliases) as is_alias,
-                case when k.template is null and (not r.is_on or k.removed_at is not null) then least(
+                (r.recovered_at > (select (history ->> 'looked_at')::timestamptz - interval '1 minute'
+                                     from hookgate.repair_sources where source = s.id)) is true as has_recovered,
+                case when k.tenant = s.tenant and (select state from hookgate.endpoints where source = k.id) = 'deleted'
+                     then r.closed[1]
+                     when k.template is null and (not r.is_on or k.removed_at is not null) then least(
                      case when r.endpoints @> w.hook then coalesce(r.compared_to, r.enrolled_at) end,
                      (select min(listed_at) from hookgate.missing_events m
                        where m.source = k.id and m.endpoint = $3
@@ -76,4 +83,35 @@ pub(crate) async fn copy_recovered(conn: &mut PgConnection, former: i32, heir: i
           order by key
              on conflict do nothing";
     sql!(query, former, heir).run(conn).await
+}
+
+/// Those events of a gap in doubt that another source of the provider has received, or is recovering. None if the gap's reason
+/// is `told`.
+///
+/// Among very many sources, only the likely ones are asked: those that a webhook led to, and those that got anything then.
+pub(crate) async fn received_elsewhere(conn: &mut PgConnection, gap: i64, told: &str) -> sqlx::Result<Vec<[u8; 16]>> {
+    let query = "\
+         select since, until + interval '1 minute' from hookgate.repair_gaps where id = $1 and in_doubt and reason <> $2";
+    let Some((since, until)) = sql!(query, gap, told).optional(&mut *conn).await? else { return Ok(Vec::new()) };
+    // Two gaps may have the same event, and be run at the same moment.
+    sql!("select pg_advisory_xact_lock(hashtextextended('hookgate.repair_gaps', 0))").run(&mut *conn).await?;
+    let query = "\
+         with gap as (
+             select g.source, g.events, s.provider,
+                    jsonb_path_query_array(r.history, '$.hooks[*].spans[*].state.owner.source') as owners
+               from hookgate.repair_gaps g join hookgate.repair_sources r using (source)
+               join hookgate.sources s on s.id = g.source where g.id = $1
+         ), others as materialized (
+             select k.id from hookgate.sources k
+              where k.provider = (select provider from gap) and k.id <> (select source from gap)
+              order by (select owners from gap) ? k.name desc,
+                       k.id in (select source from hookgate.deliveries where id between $2 and $3 limit 20000) desc
+              limit (select 3 + 100000 / greatest(events, 1) from gap)
+         )
+         select key from hookgate.missing_events m
+          where gap = $1 and exists (
+                select from others o
+                 where (select true from hookgate.receipts r where r.source = o.id and r.key = m.key)
+                    or (select e.gap is null from hookgate.missing_events e where e.source = o.id and e.key = m.key))";
+    sql!(query, gap, first_id_at(since), first_id_at(until)).values(conn).await
 }

@@ -92,7 +92,7 @@ pub async fn enrol_endpoints(conn: &mut PgConnection, sources: &[i32]) -> sqlx::
          insert into hookgate.repair_gaps (source, since, until, reason)
          select source, r.closed[1], now(), $2 from hookgate.repair_sources r join hookgate.endpoints e using (source)
           where source = any($1) and e.created_at = now() and r.closed <> '{}'";
-    let why = "the endpoint was deleted in hookgate; `hookgate repair` with `--before-source` can bring these events";
+    let why = "the endpoint was deleted in hookgate; bring these events with `hookgate repair --before-source`, then dismiss this";
     sql!(query, sources, why).run(&mut *conn).await?;
     note_enabled(conn, &states).await
 }

@@ -46,7 +46,7 @@ pub async fn forget(conn: &mut PgConnection, source: i32) -> sqlx::Result<()> {
          delete from hookgate.repair_order o
           where o.source = $1 and not exists (select from hookgate.missing_events where source = $1 and gap is null)
             and not exists (select from hookgate.repair_gaps g
-                             where g.source = $1 and g.events is not null and g.dismissed_at is null
+                             where g.source = $1 and g.events is not null
                                and o.listed_at between g.since - interval '1 minute' and g.until + interval '1 minute')";
     sql!(query, source).run(conn).await
 }

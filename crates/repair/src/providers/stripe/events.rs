@@ -93,7 +93,9 @@ impl Stripe {
                 continue;
             }
             let versions = details.version.clone().zip(event.api_version).filter(|(pinned, listed)| pinned != listed);
-            if let Some(versions) = versions.filter(|_| self.repair.method == RepairMethod::Auto) {
+            if let Some(versions) =
+                versions.filter(|_| self.repair.method == RepairMethod::Auto && !endpoint.url.is_empty())
+            {
                 locked(&self.versions).insert(endpoint.id.clone(), versions);
             }
             events.push(Listed {

@@ -58,6 +58,7 @@ async fn a_key_that_may_not_list_endpoints_needs_the_endpoint_and_its_events_nam
     scene.until("hookgate.repair_sources where failure like '%403%or set%`repair.events`'", 1).await;
     gateway.shutdown().await;
     let _gateway = scene.gateway(&format!("{named}events = [\"*\"]")).await;
+    scene.accept(&missed).await;
     scene.has_handled(&missed).await;
 }
 

@@ -41,6 +41,7 @@ async fn a_key_that_may_only_read_notifications_fetches_for_the_named_destinatio
     scene.fake.fail(Fault::status(403).on("/notification-settings").lasting());
     let missed = scene.miss(4);
     let _gateway = scene.started(&format!("{FAST}endpoint = \"{DESTINATION}\"")).await;
+    scene.accept(&missed).await;
     scene.has_handled(&missed).await;
     assert_eq!((scene.fetched().await, scene.requests("POST", "/replay")), (4, 1));
 }

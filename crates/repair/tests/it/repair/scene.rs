@@ -41,7 +41,7 @@ pub(super) async fn accept_unwatched(pool: &PgPool, source: &str) {
     let statements = format!(
         "create temporary table accepted on commit drop as
          select g.id, g.source from hookgate.repair_gaps g join hookgate.repair_sources r using (source)
-          where reason like '%before repair knew%' and r.compared_to is not null
+          where reason ~ 'before repair knew|no webhook had arrived' and r.compared_to is not null
             and source = (select id from hookgate.sources where name = '{source}');
          update hookgate.repair_sources set due_at = now(), is_poked = true where source in (select source from accepted);
          update hookgate.missing_events set gap = null, problem = null, is_chosen = true where gap in (select id from accepted);
@@ -138,6 +138,13 @@ impl<F: Fake> Scene<F> {
         expected.sort();
         assert_eq!(handled, expected);
         assert_eq!(count(&self.pool, "hookgate.conflicts").await, 0);
+    }
+
+    /// Waits until these events are in doubt, and lets them run.
+    pub(super) async fn accept(&self, events: &[Event]) {
+        eventually("the events in doubt", ids(events), async || self.in_doubt().await).await;
+        self.rested().await;
+        accept_unwatched(&self.pool, SOURCE).await;
     }
 
     /// The ids of the events that wait for a person, oldest first.

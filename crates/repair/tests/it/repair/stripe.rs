@@ -240,9 +240,13 @@ async fn a_key_that_reads_only_events_is_enough_if_the_options_describe_the_endp
     shop.gateway.shutdown().await;
 
     let shop = Shop::start(restricted().await, "endpoint = \"we_1Fake0\"\nevents = [\"invoice.*\"]").await;
+    let arrived = shop.stripe.emit(Emit::default()).await;
+    shop.settled().await;
     let missed = [shop.stripe.miss(Emit::default())];
     shop.stripe.miss(Emit::of("charge.refunded"));
-    assert_eq!(shop.settled().await, shop.as_webhooks(&missed, true));
+    let mut handled = shop.settled().await;
+    handled.retain(|it| it.id != arrived.id);
+    assert_eq!(handled, shop.as_webhooks(&missed, true));
     assert_eq!(shop.report().await, "[]");
     shop.gateway.shutdown().await;
 }

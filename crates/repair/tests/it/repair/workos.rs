@@ -30,6 +30,7 @@ async fn the_options_stand_in_for_a_list_of_endpoints_that_is_not_there() {
     let missed = scene.miss(2);
     scene.fake.miss(Emit::of(other).at(missed[0].at));
     let _gateway = scene.started(&format!("{FAST}endpoint = \"we_1\"\nevents = [\"{taken}\"]")).await;
+    scene.accept(&missed).await;
     scene.has_handled(&missed).await;
     scene.until("hookgate.repair_sources where problems = '[]'", 1).await;
 }

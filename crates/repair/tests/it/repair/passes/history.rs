@@ -264,3 +264,52 @@ async fn what_another_receiver_got_at_the_same_url_is_in_doubt() {
     assert_eq!(scene.command(false).await, "done");
     assert_eq!(scene.in_doubt().await, ids(&elsewhere));
 }
+
+#[tokio::test]
+async fn a_gap_runs_what_another_source_has_received_only_after_saying_so() {
+    let scene = Scene::<Workos>::new().await;
+    let gateway = scene.started(FAST).await;
+    let shared = [scene.fake.emit(Emit::default()).await];
+    scene.has_handled(&shared).await;
+    let to_other =
+        "with other as (insert into hookgate.sources (name, provider, release) values ('other', 'workos', 1) returning id)
+                    update hookgate.receipts set source = (select id from other); delete from handled";
+    execute(&scene.pool, to_other).await;
+    let own = [scene.fake.miss(Emit::default())];
+    scene.edit(|_| {}).await;
+    assert_eq!(scene.command(false).await, "done");
+    assert_eq!(count(&scene.pool, "hookgate.notices where kind = 'repair.edited'").await, 1);
+    let gap = number(&scene.pool, "select id from hookgate.repair_gaps").await;
+    assert_eq!(post(&gateway, "repair", json!({"gap": gap, "plan": true})).await["in_doubt"], 1);
+    post(&gateway, "repair", json!({"gap": gap})).await;
+    scene.has_handled(&own).await;
+    assert_eq!(scene.in_doubt().await, ids(&shared));
+    let gap = number(&scene.pool, "select id from hookgate.repair_gaps where reason like 'another source%'").await;
+    post(&gateway, "repair", json!({"gap": gap})).await;
+    scene.has_handled(&[own, shared].concat()).await;
+}
+
+#[tokio::test]
+async fn a_webhook_that_was_only_out_of_sight_leaves_no_gap() {
+    let scene = Scene::<GitHub>::new().await;
+    let _gateway = scene.started(FAST).await;
+    for (exists, state, gaps) in [(false, "failed", 1), (true, "done", 0)] {
+        scene.fake.with(|_, world| world.hook.exists = exists);
+        assert_eq!(scene.command(false).await, state);
+        assert_eq!(count(&scene.pool, "hookgate.repair_gaps").await, gaps);
+    }
+}
+
+#[tokio::test]
+async fn a_webhook_that_arrives_ends_the_dismissal_of_a_disabled_time() {
+    let scene = Scene::<Paddle>::new().await;
+    scene.fake.disable_endpoint();
+    let gateway = scene.started(FAST).await;
+    post(&gateway, "gaps/dismiss", json!({})).await;
+    next_second().await;
+    scene.fake.with(|_, world| world.hook.enabled = true);
+    scene.fake.emit(Emit::default()).await;
+    scene.fake.disable_endpoint();
+    assert_eq!(scene.command(false).await, "done");
+    assert_eq!(count(&scene.pool, "hookgate.repair_gaps where dismissed_at is null").await, 1);
+}
