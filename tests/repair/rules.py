@@ -7,7 +7,7 @@ Stripe goes on retrying an event that the gateway has fetched, or has recorded w
 moves, the retry runs at the new place too. That repeat is a fault only if the gateway knew of the move.
 
 A webhook may come to a source and leave between two of its looks. An event that was missed in such a stay needs no gap
-if the source does not call its time complete, or if GitHub has deleted the record. These events are counted.
+if GitHub has deleted the record with the webhook. These events are counted.
 """
 
 import itertools
@@ -113,9 +113,7 @@ class Verdict:
                 yield "was not recovered, though the edits had ended", sources[0]
             elif not any(self.gaps(source, event) for source in sources):
                 is_deleted = team.provider.name == "github" and webhook.deleted_at < math.inf
-                claims = [self.states[source]["complete_up_to"] for source in sources]
-                is_claimed = any(seconds(claim) >= event.at for claim in claims if claim)
-                if (is_deleted or not is_claimed) and self.was_unseen(team, webhook, event):
+                if is_deleted and self.was_unseen(team, webhook, event):
                     self.lost_unseen.add(event)
                 else:
                     yield "neither ran nor lies in a gap", " ".join(sources)
