@@ -106,7 +106,7 @@ impl Schedule {
                 // There is only one probe, and the slots of pull workers are not known here.
                 i64::MAX
             } else {
-                active.slots.room(held.get(&subscription).copied().unwrap_or(0), free as usize, ahead) as i64
+                active.slots.room(&held, subscription, (slots - free) as usize, ahead) as i64
             }
         });
         if turn.queues.is_empty() && !tests {

@@ -3,12 +3,13 @@
 //! The worker may claim more jobs than it can run at once (prefetching), so that short jobs need not wait for the next
 //! claim query.
 //!
-//! An endpoint never gets all slots. Otherwise its slow jobs would keep other customers waiting until one of them ends.
+//! Any endpoint may take one slot. For further ones, all endpoints share a pool that leaves a quarter of the slots to those
+//! with nothing running. Endpoints that are slow or failing count as one, so they can't take that quarter between them.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use hookgate_base::locked;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -21,13 +22,25 @@ const MOST_AHEAD: usize = 1000;
 const AHEAD_FOR: Duration = Duration::from_millis(50);
 /// Prefetching begins only after this many of a handler's jobs have run, so that their duration can be estimated.
 const SHORT_RUNS: u64 = 50;
-/// An endpoint holds at most this many slots for each one that stays free. So one busy endpoint gets three quarters of
-/// the slots, and each further one leaves less, but always something for an endpoint that has none.
-const HELD_PER_FREE: usize = 3;
+/// A run that takes this long makes its endpoint troubled, as a failure does.
+const SLOW: Duration = Duration::from_secs(5);
+/// For so long, or until a quick success.
+const TROUBLED_FOR: Duration = Duration::from_secs(3600);
 
-/// The slots that one endpoint may use. Each of its claims holds a reference.
+/// The first slot of one endpoint. Each of its claims holds a reference.
 #[derive(Debug)]
-pub(super) struct EndpointSlots(Arc<Semaphore>);
+pub(super) struct EndpointSlots {
+    subscription: i32,
+    first: Arc<Semaphore>,
+}
+
+/// The claims that endpoints hold.
+pub(super) struct Held {
+    /// By subscription. `None` stands for all that are troubled.
+    claims: HashMap<Option<i32>, usize>,
+    /// Those beyond the first slot of each.
+    further: usize,
+}
 
 /// The right to run one job.
 #[derive(Debug)]
@@ -45,6 +58,9 @@ pub struct Slots {
     pub claims: Arc<()>,
     /// The endpoints that have claims, by subscription.
     endpoints: Mutex<HashMap<i32, Weak<EndpointSlots>>>,
+    further: Arc<Semaphore>,
+    /// When each endpoint was last slow or failed, and the first slot that they share.
+    troubled: (Mutex<HashMap<i32, Instant>>, Arc<Semaphore>),
     runs: AtomicU64,
     /// A moving average of the handler's run time, in nanoseconds.
     run_time: AtomicU64,
@@ -73,6 +89,8 @@ impl Slots {
             permits,
             claims,
             endpoints,
+            further: Arc::new(Semaphore::new(most_for_one(concurrency) - 1)),
+            troubled: (Mutex::default(), Arc::new(Semaphore::new(1))),
             runs,
             run_time,
             most_per_slot: 1,
@@ -118,42 +136,71 @@ impl Slots {
         stop: &CancellationToken,
     ) -> Option<Slot> {
         let own = match endpoint {
-            Some(EndpointSlots(permits)) => Some(acquire(permits, within, stop).await?),
+            Some(EndpointSlots { subscription, first }) => {
+                let first = if self.account(*subscription).is_some() { first } else { &self.troubled.1 };
+                Some(tokio::select! {
+                    biased;
+                    own = acquire(first, within, stop) => own?,
+                    further = Arc::clone(&self.further).acquire_owned() => further.ok()?,
+                })
+            }
             None => None,
         };
         Some(Slot { _permits: (self.acquire(within, stop).await?, own) })
     }
 
-    /// The most jobs of one endpoint that run at once.
-    fn most_for_one(&self) -> usize {
-        (self.concurrency.saturating_mul(HELD_PER_FREE) / (HELD_PER_FREE + 1)).max(1)
+    /// Notes how an endpoint's run has ended.
+    pub(super) fn note_health(&self, endpoint: &EndpointSlots, took: Duration, has_failed: bool) {
+        let mut troubled = locked(&self.troubled.0);
+        if has_failed || took >= SLOW {
+            if troubled.len() == troubled.capacity() {
+                troubled.retain(|_, at| at.elapsed() < TROUBLED_FOR);
+            }
+            troubled.insert(endpoint.subscription, Instant::now());
+        } else {
+            troubled.remove(&endpoint.subscription);
+        }
+    }
+
+    /// The key of an endpoint in [`Held::claims`].
+    fn account(&self, subscription: i32) -> Option<i32> {
+        locked(&self.troubled.0)
+            .get(&subscription)
+            .is_none_or(|at| at.elapsed() >= TROUBLED_FOR)
+            .then_some(subscription)
     }
 
     /// Counts one more claim of the endpoint with this subscription, until the result is dropped.
     pub(super) fn of_endpoint(&self, subscription: i32) -> Arc<EndpointSlots> {
         let mut endpoints = locked(&self.endpoints);
         endpoints.get(&subscription).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let slots = Arc::new(EndpointSlots(Arc::new(Semaphore::new(self.most_for_one()))));
+            let slots = Arc::new(EndpointSlots { subscription, first: Arc::new(Semaphore::new(1)) });
             endpoints.insert(subscription, Arc::downgrade(&slots));
             slots
         })
     }
 
-    /// The number of claims of each endpoint that has any, by subscription.
-    pub(super) fn held(&self) -> HashMap<i32, usize> {
+    pub(super) fn held(&self) -> Held {
         let mut endpoints = locked(&self.endpoints);
         endpoints.retain(|_, slots| slots.strong_count() > 0);
-        endpoints.iter().map(|(subscription, slots)| (*subscription, slots.strong_count())).collect()
+        let mut claims = HashMap::<_, usize>::new();
+        for (subscription, slots) in &*endpoints {
+            *claims.entry(self.account(*subscription)).or_default() += slots.strong_count();
+        }
+        Held { further: claims.values().map(|held| held.saturating_sub(self.claims_for(1))).sum(), claims }
     }
 
-    /// How many more claims an endpoint with `held` claims may get, if the handler can accept `free` claims and
-    /// prefetches `ahead`. It gets at most half of the prefetching, so that [`Slots::free`] has room for others.
-    pub(super) fn room(&self, held: usize, free: usize, ahead: usize) -> usize {
+    /// How many more claims an endpoint may get, if others are about to get `planned` and the handler prefetches `ahead`.
+    /// It gets at most half of the prefetching, so that [`Slots::free`] has room for others.
+    pub(super) fn room(&self, all: &Held, subscription: i32, planned: usize, ahead: usize) -> usize {
+        let account = self.account(subscription);
+        let held = all.claims.get(&account).copied().unwrap_or(0);
+        let (first, most) = (self.claims_for(1), self.claims_for(most_for_one(self.concurrency)));
         if ahead == 0 {
-            let room = free.saturating_mul(HELD_PER_FREE).saturating_sub(held) / (HELD_PER_FREE + 1);
-            return room.max(usize::from(held == 0));
+            let own = first.saturating_sub(if account.is_some() { held } else { held + planned });
+            return own + most.saturating_sub(first + all.further + planned);
         }
-        let room = (self.claims_for(self.most_for_one()) + ahead / 2).saturating_sub(held);
+        let room = (most + ahead / 2).saturating_sub(held);
         if room <= ahead / 4 { 0 } else { room }
     }
 
@@ -184,6 +231,11 @@ impl Slots {
         let free = self.claims_for(self.concurrency).saturating_add(ahead).saturating_sub(self.claimed());
         if free <= ahead / 4 { 0 } else { free }
     }
+}
+
+/// The most jobs of one endpoint that run at once.
+fn most_for_one(concurrency: usize) -> usize {
+    (concurrency.saturating_mul(3) / 4).max(1)
 }
 
 async fn acquire(permits: &Arc<Semaphore>, within: Duration, stop: &CancellationToken) -> Option<OwnedSemaphorePermit> {
@@ -220,9 +272,9 @@ mod tests {
     #[tokio::test]
     async fn an_endpoints_prefetched_claims_leave_slots_and_claims_for_others() {
         let (slots, stop, ahead) = (Slots::new(4, None), CancellationToken::new(), 100);
-        let most = slots.room(0, slots.free(ahead), ahead);
+        let most = slots.room(&slots.held(), 1, 0, ahead);
         let claims: Vec<_> = (0..most).map(|_| (slots.of_endpoint(1), Arc::clone(&slots.claims))).collect();
-        assert_eq!(slots.room(slots.held()[&1], slots.free(ahead), ahead), 0);
+        assert_eq!(slots.room(&slots.held(), 1, 0, ahead), 0);
         assert!(slots.free(ahead) > 0);
         let mut running = Vec::new();
         for (own, _) in &claims[..5] {
@@ -231,7 +283,25 @@ mod tests {
         assert_eq!(running.len(), 3);
         assert!(slots.acquire_for(Some(&slots.of_endpoint(2)), Duration::ZERO, &stop).await.is_some());
         drop(claims);
-        assert!(slots.held().is_empty());
+        assert!(slots.held().claims.is_empty());
+    }
+
+    #[tokio::test]
+    async fn neither_three_busy_endpoints_nor_any_number_of_troubled_ones_take_the_last_slot() {
+        for (endpoints, has_failed, most) in [(3, false, 9), (20, true, 7)] {
+            let (slots, stop) = (Slots::new(10, None), CancellationToken::new());
+            let mut running = Vec::new();
+            for id in 1..=endpoints {
+                slots.note_health(&slots.of_endpoint(id), Duration::ZERO, has_failed);
+                for _ in 0..slots.room(&slots.held(), id, 0, 0) {
+                    let own = slots.of_endpoint(id);
+                    running.push((slots.acquire_for(Some(&own), Duration::ZERO, &stop).await.unwrap(), own));
+                }
+                assert!(slots.acquire_for(Some(&slots.of_endpoint(id)), Duration::ZERO, &stop).await.is_none());
+            }
+            assert_eq!((running.len(), slots.room(&slots.held(), 99, 0, 0)), (most, 1));
+            assert!(slots.acquire_for(Some(&slots.of_endpoint(99)), Duration::ZERO, &stop).await.is_some());
+        }
     }
 
     #[tokio::test]

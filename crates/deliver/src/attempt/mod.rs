@@ -23,7 +23,7 @@ use super::Worker;
 use super::claim::Claim;
 use admit::{admit, next_in_turn};
 pub(super) use batch::OpenBatches;
-use hookgate_store::job::{self, History, Transition};
+use hookgate_store::job::{self, History, Outcome, Transition};
 use hookgate_store::sql::deliveries::PayloadRow;
 use hookgate_store::sql::job_updates::Applied;
 use hookgate_store::sql::jobs::Job;
@@ -72,12 +72,21 @@ async fn perform(
         return None;
     }
     attempt.tell_breaker(&result).await;
+    attempt.tell_slots(&result);
     let transition = attempt.decide(&result);
     attempt.measure(&result, transition);
     attempt.store_with_retries(result, transition, next_in_turn(worker, claim, turn_began)).await
 }
 
 impl Attempt<'_> {
+    fn tell_slots(&self, result: &AttemptResult) {
+        if let Some(endpoint) = &self.claim.own_slots {
+            let took = (Utc::now() - self.started_at).to_std().unwrap_or_default();
+            let has_failed = matches!(result.outcome, Outcome::Failed { .. } | Outcome::Timeout);
+            self.claim.active.slots.note_health(endpoint, took, has_failed);
+        }
+    }
+
     /// Ends an attempt that did not get as far as a batch.
     async fn conclude(&self, result: AttemptResult, turn_began: Instant) -> Option<Applied> {
         self.tell_breaker(&result).await;

@@ -139,9 +139,11 @@ impl Attempt<'_> {
         let _running = claim.active.stages.enter(Stage::Running);
         let attempt = Attempt { worker, claim, job, started_at };
         worker.note_progress();
+        let called_at = Utc::now();
         let result = attempt.call_handler(call, Arc::clone(delivery), span).await;
         worker.note_progress();
         attempt.tell_breaker(&result).await;
+        Attempt { started_at: called_at, ..attempt }.tell_slots(&result);
         result
     }
 }
