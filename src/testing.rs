@@ -105,6 +105,18 @@ impl Event {
         self
     }
 
+    /// Marks the event as tied with another of its version.
+    pub fn ambiguous(mut self) -> Self {
+        self.delivery.facts_mut().envelope.ambiguous = true;
+        self
+    }
+
+    /// Marks the event as overtaken by a later one.
+    pub fn out_of_order(mut self) -> Self {
+        self.delivery.facts_mut().envelope.out_of_order = true;
+        self
+    }
+
     /// Marks the event as fetched from its provider's API.
     pub fn fetched(mut self) -> Self {
         self.delivery.facts_mut().envelope.fetched = true;

@@ -123,6 +123,7 @@ function handling({ jobs, attempts }, handlers) {
             ` ${tries.length > 0 ? many(tries.length, 'attempt') : 'no attempt yet'}`,
             lane && `, in order with other events of ${lane}`,
             late && ', out of order',
+            job.ambiguous && ', ambiguous: another event has its version',
           ),
         ),
         forward && h('div', { class: 'faint' }, 'Destination as configured now: ', destination(forward)),

@@ -64,6 +64,7 @@ mod source;
 mod text;
 pub mod tool;
 mod unused_database;
+mod waiting;
 
 use std::collections::BTreeMap;
 
@@ -131,6 +132,7 @@ pub use size::{parse as parse_size, show as show_size};
 pub use source::{OnConflict, ReplayGuard, Source, SourceSettings};
 pub use tool::ToolSettings;
 pub use unused_database::DatabaseVariables;
+pub use waiting::Waiting;
 
 /// A view of [`Settings`](struct.Settings.html) whose fields a program can read and change. Serialising it
 /// hides the secrets.

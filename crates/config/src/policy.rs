@@ -10,6 +10,7 @@ use super::layers::Written;
 use super::places::{self, Places, readable};
 use super::rules::{Quantity, at_least_one, refuse_if};
 use super::secret::Keyring;
+use super::waiting::Debounce;
 use super::{Rate, duration};
 use crate::declare::{Group, Read, Reader, Table, checked, options, settings, values};
 
@@ -29,7 +30,15 @@ settings! {
 settings! {
     /// The options that `HandlerPolicy` lacks. `[handler_defaults]`, each forward and each pull handler have them in
     /// their field `handler`.
-    struct HandlerSettings {}
+    struct HandlerSettings {
+        /// How long after an event is recorded its job first runs, up to 14d.
+        #[option(default = "0s", reload)]
+        delay: Duration,
+        /// Lets a key's events wait until it is quiet, and sorts them by version. The handler then gets the newest with
+        /// the order `"latest"`, and all with `"lane"`, in one request if it has `batch`.
+        #[option(example = { quiet = "10s", longest = "2m" }, reload)]
+        debounce: Option<Debounce>,
+    }
 }
 
 options! {

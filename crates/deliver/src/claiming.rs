@@ -11,7 +11,7 @@ use hookgate_store::sql::job_updates::{self, Applied, JobUpdate, NextJob, Rank};
 use hookgate_store::sql::jobs::{self, Job};
 use hookgate_store::sql::lanes::{self, ClaimedLane, Sequence};
 use hookgate_store::sql::workers::{self, Lease};
-use hookgate_store::sql::{ClaimTarget, LaneKey, Token, newest, pick};
+use hookgate_store::sql::{ClaimTarget, LaneKey, Token, bursts, newest, pick};
 use sqlx::PgConnection;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -19,7 +19,7 @@ use super::claim::Claim;
 use super::claim_request::ClaimRequest;
 use super::permit::Permits;
 use super::unclaim::UnclaimReason;
-use super::{Worker, payload, sooner, suspects};
+use super::{Worker, payload, sooner, suspects, ties};
 use crate::internal::*;
 
 /// How long a lane is postponed if its first job is suspected of crashing workers, and this process is already running
@@ -175,7 +175,21 @@ impl<'a> Claiming<'a> {
         // Rate limit tokens and a breaker's probe are granted only for the first job of a claim. So if either applies,
         // claim one job per lane. Further jobs would bypass the limit or the breaker.
         let is_bounded = |request: &ClaimRequest| request.active.handler.limit().is_some() || request.probes.is_some();
-        let most = |lane: &ClaimedLane| if self.request(lane.subscription).is_some_and(is_bounded) { 1 } else { most };
+        let most = |lane: &ClaimedLane| match self.request(lane.subscription) {
+            Some(request) if is_bounded(request) => 1,
+            Some(request) if lane.is_debounced => {
+                request.active.handler.batching.as_ref().map_or(most, |it| it.limits.events as i64)
+            }
+            _ => most,
+        };
+        let debounced: Vec<LaneKey> = claimed.iter().filter(|lane| lane.is_debounced).map(|lane| lane.lane).collect();
+        let quiet_in = if debounced.is_empty() { HashMap::new() } else { bursts::release(tx, &debounced).await? };
+        let may_tie =
+            |lane: &&ClaimedLane| lane.may_tie && matches!(lane.sequence, Sequence::Sorted | Sequence::Newest);
+        let tied: Vec<LaneKey> = claimed.iter().filter(may_tie).map(|lane| lane.lane).collect();
+        if !tied.is_empty() {
+            ties::settle(tx, &self.worker.data_keys, &tied).await?;
+        }
         let mut heads = load_heads(&mut *tx, &claimed, most).await?;
         let mut updates = Vec::new();
         let mut claims = Vec::new();
@@ -190,7 +204,7 @@ impl<'a> Claiming<'a> {
             jobs.truncate(jobs.iter().enumerate().take_while(|at| at.1.is_due && !is_later(*at)).count());
             let (claim, wait) = match jobs.is_empty() {
                 // The lane was marked as ready, by a redrive or a snooze, but none of its jobs can run yet.
-                true => (None, ready_again(&mut *tx, &lane, due_in).await?),
+                true => (None, ready_again(&mut *tx, &lane, due_in, quiet_in.get(&lane).copied()).await?),
                 false => {
                     self.admit(target, sequence, jobs).map_or((None, SUSPECTS_WAIT), |c| (Some(c), Duration::ZERO))
                 }
@@ -251,7 +265,13 @@ async fn load_heads(
 /// For a lane whose jobs can't run yet, returns the delay before it may be claimed again: normally until its next job
 /// is due. An empty lane gets no delay, because unclaiming it makes it idle. (It stays active if its `pending` counter
 /// shows that a job has just arrived.)
-async fn ready_again(tx: &mut PgConnection, key: &LaneKey, due_in: Option<f64>) -> sqlx::Result<Duration> {
+async fn ready_again(
+    tx: &mut PgConnection,
+    key: &LaneKey,
+    due_in: Option<f64>,
+    quiet_in: Option<f64>,
+) -> sqlx::Result<Duration> {
     let due_in = if due_in.is_some() { due_in } else { jobs::earliest_due(tx, key).await? };
+    let due_in = due_in.into_iter().chain(quiet_in).reduce(f64::min);
     Ok(due_in.map_or(Duration::ZERO, |wait| Duration::from_secs_f64(wait.clamp(0.05, 3600.0))))
 }

@@ -44,6 +44,7 @@ pub mod stall;
 mod streaks;
 mod survey;
 mod suspects;
+mod ties;
 pub mod unclaim;
 mod update_queues;
 

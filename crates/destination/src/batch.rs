@@ -15,6 +15,7 @@ use hookgate_deliver::internal::*;
 use hookgate_net::BoxError;
 use hookgate_net::http::caller::USER_AGENT;
 use hookgate_providers::{Headers, Request, decoded};
+use hookgate_store::envelope::MARKS;
 use hookgate_store::sql::derived_keys::derived;
 use hookgate_telemetry::traces::TRACEPARENT;
 use http::{HeaderMap, HeaderValue, header};
@@ -36,6 +37,8 @@ const OF_AN_ATTEMPT: [&str; 3] = ["hookgate-attempt", "hookgate-replay", TRACEPA
 pub(super) struct Item {
     key: String,
     hops: u32,
+    /// Which of [`MARKS`] it has. The request has those of all items, which may lack an envelope.
+    marks: [bool; 2],
     pub(super) json: String,
 }
 
@@ -91,7 +94,12 @@ impl Packer {
                 }
             }
         };
-        Ok(Item { key: key.to_owned(), hops: hops::so_far(lines()), json })
+        Ok(Item {
+            key: key.to_owned(),
+            hops: hops::so_far(lines()),
+            marks: [delivery.is_ambiguous(), delivery.is_out_of_order()],
+            json,
+        })
     }
 
     /// Makes and signs the request for these items. `first` is the event of the first.
@@ -116,7 +124,10 @@ impl Packer {
         let route = Route::default();
         let signed = self.signer.sign(self.headers.clone(), &key, Utc::now().timestamp(), body.as_bytes(), &route);
         let mut headers = signed.map_err(|error| format!("it cannot be signed: {error}"))?;
+        let mark = |n: usize| (MARKS[n], items.iter().any(|item| item.marks[n]).then(|| "true".to_owned()));
         let own = [
+            mark(0),
+            mark(1),
             ("idempotency-key", Some(key)),
             ("hookgate-batch", Some(items.len().to_string())),
             ("hookgate-source", Some(first.facts().source.clone())),

@@ -39,7 +39,9 @@ const FOR_A_VERDICT: Duration = Duration::from_secs(300);
 /// Makes the handler for a `[[forward]]` of the configuration. Opens no connection yet.
 pub fn configured(forward: &ForwardSettings, dialer: &Arc<Dialer>, schemes: &OwnSchemes) -> Result<Handler, BoxError> {
     let patterns: Vec<&str> = forward.events.iter().map(Pattern::as_str).collect();
-    let named = on(forward.from.as_str(), &patterns).name(forward.name.as_str()).policy(&forward.policy);
+    let named = on(forward.from.as_str(), &patterns)
+        .name(forward.name.as_str())
+        .policy(&forward.policy, forward.handler.waiting(forward.policy.order));
     let named = forward.when.iter().cloned().fold(named, Named::when);
     let named = if forward.respond { named.respond() } else { named };
     let named = if forward.repeats.hold { named.hold_but_commands() } else { named };

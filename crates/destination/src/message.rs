@@ -25,7 +25,9 @@ const FIRST: [&str; 10] = [
 ];
 
 /// Those that follow the operator's own.
-const NEXT: [&str; 6] = [
+const NEXT: [&str; 8] = [
+    "hookgate-ambiguous",
+    "hookgate-out-of-order",
     "hookgate-delivery-id",
     "hookgate-tenant",
     "hookgate-caller",

@@ -25,6 +25,9 @@ const CREDENTIALS: [&str; 9] =
 /// The longest query of a GET request that is repeated in a header. The body has the query in any case.
 const LONGEST_REPEATED: usize = 1024;
 
+/// The headers that say that an event may not be its key's newest.
+pub const MARKS: [&str; 2] = ["hookgate-ambiguous", "hookgate-out-of-order"];
+
 /// A request's metadata. `Debug` is not implemented, because the query is content.
 #[derive(Clone, Serialize, Deserialize, JsonSchema)]
 pub struct Envelope {
@@ -44,6 +47,12 @@ pub struct Envelope {
     /// Whether the event's webhook never arrived, and hookgate fetched the event from its provider's API.
     #[serde(default)]
     pub fetched: bool,
+    /// Whether another event of the key has the same version, and nothing says which is newer. Fetch the object.
+    #[serde(default)]
+    pub ambiguous: bool,
+    /// Whether a later event of the key may have run before this one.
+    #[serde(default)]
+    pub out_of_order: bool,
 }
 
 /// The envelope of a POST to a source's own path.
@@ -57,6 +66,8 @@ impl Default for Envelope {
             tenant: None,
             metadata: None,
             fetched: false,
+            ambiguous: false,
+            out_of_order: false,
         }
     }
 }
@@ -93,6 +104,8 @@ impl Envelope {
             tenant: None,
             metadata: None,
             fetched: sender.is_some_and(|sender| sender.fetched),
+            ambiguous: false,
+            out_of_order: false,
         }
     }
 
@@ -148,6 +161,8 @@ impl Envelope {
             ("hookgate-caller", self.caller.as_deref()),
             ("hookgate-tenant", self.tenant.as_deref()),
             ("hookgate-fetched", self.fetched.then_some("true")),
+            (MARKS[0], self.ambiguous.then_some("true")),
+            (MARKS[1], self.out_of_order.then_some("true")),
         ];
         // `%` is kept, so escapes that the sender wrote stay as they are.
         let values = values.into_iter();

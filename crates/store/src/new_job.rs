@@ -57,6 +57,7 @@ impl JobOptions {
             version,
             elements: (self.whole && is_batch).then(|| vec![event]),
             wait_ms: 0,
+            is_delayed: false,
             eager: self.latest,
         }
     }

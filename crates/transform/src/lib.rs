@@ -100,6 +100,8 @@ pub struct Input {
     pub tenant: Option<String>,
     pub metadata: Option<serde_json::Value>,
     pub fetched: bool,
+    pub ambiguous: bool,
+    pub out_of_order: bool,
     pub received_at: DateTime<Utc>,
     pub env: ScriptEnv,
     /// What the script's clock shows.

@@ -44,6 +44,8 @@ pub fn of(delivery: &Delivery, key: &str, env: ScriptEnv, provider: &Provider) -
         tenant: envelope.tenant,
         metadata: envelope.metadata,
         fetched: envelope.fetched,
+        ambiguous: envelope.ambiguous,
+        out_of_order: envelope.out_of_order,
         received_at: delivery.received_at(),
         env,
         now: delivery.received_at(),

@@ -15,6 +15,7 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
         latest_has_no_head(&handler.section, handler.policy, found);
     }
     responders(config, found);
+    waits(config, found);
     for pull in config.pulls.iter().filter(|pull| pull.hold_for.is_some() && pull.hold_when.is_none()) {
         found.error(format!("`pull.{}.hold_for` is set and nothing is held: add `hold_when`, or remove it", pull.name));
     }
@@ -50,6 +51,19 @@ fn latest_has_no_head(section: &str, policy: &HandlerPolicy, found: &mut Finding
              a failed job waits for its retry unless a newer version replaces it; write on_failure = \"block\" or \
              order = \"lane\""
         ));
+    }
+}
+
+fn waits(config: &Settings, found: &mut Findings) {
+    let inherited = config.handler_defaults.handler.waiting(Order::Lane).debounce;
+    let forwards = config.forwards.iter().map(|it| (&it.handler, it.respond));
+    let own = forwards.chain(config.pulls.iter().map(|it| (&it.handler, false)));
+    for (handler, (settings, responds)) in config.handlers().zip(own) {
+        let written = settings.waiting(Order::Lane);
+        let waiting = if written.debounce == inherited { settings.waiting(handler.policy.order) } else { written };
+        if let Some((option, why)) = waiting.fault(handler.policy, responds) {
+            found.error(format!("`{}.{option}` {why}", handler.section));
+        }
     }
 }
 

@@ -60,6 +60,7 @@ pub struct Handler {
     pub(crate) placement: Option<Placement>,
     pub(crate) timeout: Duration,
     pub(crate) concurrency: usize,
+    pub(crate) waiting: hookgate_config::Waiting,
     /// The name of the circuit breaker of a forward or pull handler. No job starts while the breaker is open.
     pub(crate) breaker: Option<Arc<str>>,
     pub(crate) when: Vec<Condition>,
@@ -83,10 +84,14 @@ impl Handler {
 
     /// The handler's settings that are needed at ingest, to create a job for a received event.
     pub(crate) fn routing(&self) -> Routing {
+        let ms = |time: Duration| i32::try_from(time.as_millis()).unwrap_or(i32::MAX);
+        let (quiet, delay) = self.waiting.debounce.unwrap_or((Duration::ZERO, self.waiting.delay));
         Routing {
             ordering_key: self.options.ordering_key.clone().unwrap_or_default(),
             version: self.options.version.clone().unwrap_or_default(),
-            reorder_ms: i32::try_from(self.options.reorder_window.as_millis()).unwrap_or(i32::MAX),
+            reorder_ms: ms(self.options.reorder_window),
+            delay_ms: ms(delay),
+            quiet_ms: ms(quiet),
             halts: self.policy.on_failure == OnFailure::Halt,
             // `to_value` can't fail: it writes a number that JSON can't represent, such as NaN, as null. That null is
             // never stored, because `Handler::check` rejects a condition with such a number first.

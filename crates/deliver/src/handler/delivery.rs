@@ -120,6 +120,17 @@ impl Delivery {
         self.facts.envelope.fetched
     }
 
+    /// Whether another event of the key has the same version, and nothing says which is newer. Fetch the object's state
+    /// from the provider then.
+    pub fn is_ambiguous(&self) -> bool {
+        self.facts.envelope.ambiguous
+    }
+
+    /// Whether a later event of the key may have run before this one.
+    pub fn is_out_of_order(&self) -> bool {
+        self.facts.envelope.out_of_order
+    }
+
     /// The request's headers as received.
     pub fn headers(&self) -> &HeaderMap {
         &self.facts.headers

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use hookgate_base::condition::Condition;
 use hookgate_config::internal::*;
-use hookgate_config::{self as config, HandlerPolicy, OnFailure, Order, Rate};
+use hookgate_config::{self as config, HandlerPolicy, OnFailure, Order, Rate, Waiting};
 use hookgate_store::job::Policy;
 
 use super::Run;
@@ -57,6 +57,7 @@ impl On {
             attempts: None,
             says_block_for: false,
             hold_for: None,
+            waiting: Waiting::default(),
             when: Vec::new(),
             responds: false,
             approval: Approval::None,
@@ -76,6 +77,7 @@ pub struct Named {
     attempts: Option<u32>,
     says_block_for: bool,
     hold_for: Option<Duration>,
+    waiting: Waiting,
     when: Vec<Condition>,
     responds: bool,
     approval: Approval,
@@ -170,6 +172,19 @@ impl Named {
         self
     }
 
+    /// Runs each job this long after its event was recorded, at most 14 days. Default zero.
+    pub fn delay(mut self, delay: Duration) -> Self {
+        self.waiting.delay = delay;
+        self
+    }
+
+    /// Lets a key's events wait until it has had none for `quiet`, but no longer than `longest`. The handler then gets
+    /// the newest with [`Order::Latest`], and with [`Order::Lane`] all in the order of their versions.
+    pub fn debounce(mut self, quiet: Duration, longest: Duration) -> Self {
+        self.waiting.debounce = Some((quiet, longest));
+        self
+    }
+
     /// Overrides where the ordering key is read from. A location is `json:/pointer`, `header:NAME`, `form:FIELD`,
     /// `query:NAME`, or a combination such as `json:/account + json:/id`. In a batch, JSON pointers are relative to the
     /// event's element.
@@ -237,13 +252,13 @@ where
     /// Sets all options from the configuration. If the handler is unordered, the ordering options are ignored.
     /// Validation rejects ordering options that are set directly on an unordered handler, so only inherited defaults
     /// are ignored here.
-    fn policy(self, policy: &HandlerPolicy) -> Self {
+    fn policy(self, policy: &HandlerPolicy, waiting: Waiting) -> Self {
         let mut options = policy.clone();
         if policy.order == Order::None {
             let &HandlerPolicy { on_failure, reorder_window, .. } = HandlerPolicy::defaults();
             options = HandlerPolicy { on_failure, reorder_window, ordering_key: None, version: None, ..options };
         }
-        Self { options, attempts: Some(policy.attempts), ..self }
+        Self { options, waiting, attempts: Some(policy.attempts), ..self }
     }
 
     fn complete(self, kind: HandlerKind, runner: Arc<dyn Run>) -> Handler {
@@ -267,6 +282,7 @@ where
             concurrency: options.concurrency,
             options,
             says_block_for: self.says_block_for,
+            waiting: self.waiting,
             breaker: None,
             when: self.when,
             responds: self.responds,

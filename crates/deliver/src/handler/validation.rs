@@ -29,6 +29,9 @@ impl Handler {
                 _ => E::Place { handler, option: "version", why },
             });
         }
+        if let Some((option, why)) = self.waiting.fault(policy, self.responds) {
+            return Err(E::Place { handler, option, why: why.to_owned() });
+        }
         let block_for = if self.says_block_for { Duration::MAX } else { policy.block_for };
         let unset = HandlerPolicy { block_for, ..HandlerPolicy::defaults().clone() };
         match policy.conflicts(&unset).next() {

@@ -14,7 +14,8 @@ const LONGEST: usize = 16 * 1024;
 const ALL_HEADERS: usize = 64 * 1024;
 
 /// hookgate's own headers that become variables as they are.
-const OURS: [&str; 9] = [
+const OURS: [&str; 11] = [
+    "hookgate-ambiguous",
     "hookgate-attempt",
     "hookgate-delivery-id",
     "hookgate-event-indexes",
@@ -22,6 +23,7 @@ const OURS: [&str; 9] = [
     "hookgate-hops",
     "hookgate-lane",
     "hookgate-operation-id",
+    "hookgate-out-of-order",
     "hookgate-replay",
     "hookgate-sequence",
 ];

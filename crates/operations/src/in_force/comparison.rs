@@ -166,6 +166,10 @@ fn of_handler(own: &HandlerRow, stored: &StoredHandler) -> Vec<&'static str> {
         ("ordering_key", routing.ordering_key != in_force.ordering_key),
         ("version", routing.version != in_force.version),
         ("reorder_window", routing.reorder_ms != in_force.reorder_ms),
+        (
+            if routing.quiet_ms.max(in_force.quiet_ms) > 0 { "debounce" } else { "delay" },
+            (routing.delay_ms, routing.quiet_ms) != (in_force.delay_ms, in_force.quiet_ms),
+        ),
         ("on_failure", routing.halts != in_force.halts),
         ("when", routing.when != in_force.when),
         ("hold_when", routing.hold_when != in_force.hold_when),

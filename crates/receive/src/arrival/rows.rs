@@ -109,7 +109,11 @@ impl Arrival {
             let place = (key.as_deref(), version);
             let options = JobOptions::from(&**subscription).under(self.subscription_id(subscription.id)?);
             let job = options.job((self.id, index), self.events.len() > 1, &source.retention, place);
-            Some(NewJob { wait_ms: subscription.routing.reorder_ms, ..job })
+            Some(NewJob {
+                wait_ms: subscription.routing.lane_wait_ms(),
+                is_delayed: subscription.routing.delay_ms > 0,
+                ..job
+            })
         })
     }
 }

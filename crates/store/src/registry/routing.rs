@@ -9,6 +9,11 @@ use hookgate_providers::{Locate, Placed, Places, Provider, Request, find, place}
 use crate::sql::registry::Routing;
 
 impl Routing {
+    /// How long an idle lane waits after its first job is recorded.
+    pub fn lane_wait_ms(&self) -> i32 {
+        if self.quiet_ms > 0 { self.quiet_ms } else { self.delay_ms.saturating_add(self.reorder_ms) }
+    }
+
     /// Returns the handler's own locations for the ordering key and version. They override the source's locations.
     /// Returns `None` if the handler has none. Skips locations that only a newer release can parse.
     pub fn placement(&self) -> Option<Placement> {

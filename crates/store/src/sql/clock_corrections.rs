@@ -23,15 +23,16 @@ pub const CORRECTIONS: [&str; 6] = [
        from (select name, greatest(opened_at, closed_at, counting_since) - now() as ahead from hookgate.breakers
               where greatest(opened_at, closed_at, counting_since) > now() order by name for no key update) w
       where b.name = w.name",
-    // Correct the due times of jobs. A job in the state `ready` should never be due in the future, so it becomes due
-    // now. For a waiting job, the time of its last start or first failure shows how far the clock was ahead.
+    // Correct the due times of jobs. A job in the state `ready` that does not wait on purpose becomes due now. For
+    // other jobs, the beginning of the wait, the last start or the first failure shows how far the clock was ahead.
     "update hookgate.jobs j
         set due = case when w.ahead > '0' then j.due - w.ahead else now() end,
             snoozed_until = case when w.ahead > '0' then j.snoozed_until - w.ahead else j.snoozed_until end,
-            started_at = least(j.started_at, now()), failing_since = least(j.failing_since, now())
-       from (select ctid as at, greatest(started_at, failing_since) - now() as ahead from hookgate.jobs
+            started_at = least(j.started_at, now()), failing_since = least(j.failing_since, now()),
+            waits_since = j.waits_since - w.ahead
+       from (select ctid as at, greatest(started_at, failing_since, waits_since) - now() as ahead from hookgate.jobs
               where state <> 'running' and greatest(due, snoozed_until) > now() + interval '5 seconds'
-                and (state = 'ready' or greatest(started_at, failing_since) > now())
+                and (state = 'ready' and waits_since is null or greatest(started_at, failing_since, waits_since) > now())
               order by delivery, event, subscription, run for no key update) w
       where j.ctid = w.at",
     // Find the lanes that were written while the clock was ahead, and make them due now. No job runs too early, because

@@ -163,12 +163,18 @@ pub async fn small_payloads(
     jobs: &[&Job],
     largest: i32,
 ) -> sqlx::Result<HashMap<Uuid, PayloadRow>> {
-    let rows = sql!("select * from hookgate.small_deliveries($1, $2, $3)")
-        .bind_column(jobs, |job| job.delivery)
-        .bind_column(jobs, |job| job.retention.as_str())
-        .bind(largest)
-        .rows(conn)
-        .await?;
+    let (ids, retentions): (Vec<_>, Vec<_>) = jobs.iter().map(|job| (job.delivery, job.retention.as_str())).unzip();
+    small_by_id(conn, &ids, &retentions, largest).await
+}
+
+/// Like [`small_payloads`], for deliveries that have any of these `retentions`.
+pub async fn small_by_id(
+    conn: &mut PgConnection,
+    ids: &[Uuid],
+    retentions: &[&str],
+    largest: i32,
+) -> sqlx::Result<HashMap<Uuid, PayloadRow>> {
+    let rows = sql!("select * from hookgate.small_deliveries($1, $2, $3)", ids, retentions, largest).rows(conn).await?;
     rows.into_iter().map(|row| Ok((row.try_get("id")?, PayloadRow(row)))).collect()
 }
 

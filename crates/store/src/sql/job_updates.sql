@@ -133,7 +133,8 @@ with step as materialized (
            -- With `order = "latest"`, arrival order counts only for jobs without a version.
            out_of_order = j.out_of_order or coalesce(s.done_seq > j.seq and (s.next_first or j.version is null), false)
                           or coalesce(case when s.raises then s.version else s.lane_version end > j.version, false),
-           ambiguous = j.ambiguous or s.next_tied is true
+           ambiguous = j.ambiguous or s.next_tied is true,
+           waits_since = null
       from step s
      where j.ctid = s.next_at
     -- Return the job's counters too. The worker's copy may be stale, because an operator may have cancelled and
@@ -160,6 +161,7 @@ with step as materialized (
                       else clock_timestamp() + s.lane_wait * interval '1 millisecond' end,
            version = case when s.raises then s.version else l.version end,
            mark_seq = case when s.raises then s.mark else l.mark_seq end,
+           mark_delivery = case when s.raises then s.delivery else l.mark_delivery end,
            -- now() is the transaction's start time. That would be too early if this statement ends a handler's long
            -- transaction.
            touched_at = clock_timestamp()

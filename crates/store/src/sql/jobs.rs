@@ -32,7 +32,7 @@ pub struct Job {
     /// of a forward's job.
     pub failing_ms: Option<i64>,
     pub out_of_order: bool,
-    /// Whether another event had the same version, so that only arrival order says which is newer.
+    /// Whether another event had the same version, and nothing says which is newer.
     pub ambiguous: bool,
     pub version: Option<i64>,
     /// Whether the job is due, by the database's clock.
@@ -107,9 +107,12 @@ pub async fn heads(conn: &mut PgConnection, lanes: &[LaneKey], limits: &[i64]) -
     let query = "\
          select h.*
            from unnest($1::bytea[], $2::bigint[]) as c(lane, most)
+          cross join lateral (select done_seq, version from hookgate.lanes where lane = c.lane offset 0) l
           cross join lateral (
                 select j.delivery, j.event, j.subscription, j.run, j.retention, j.lane, j.seq, j.elements, j.due, j.attempt, j.failures,
-                       j.rescues, j.snoozed_ms, j.out_of_order, j.ambiguous, j.version, j.due <= clock_timestamp() and j.state <> 'held' as is_due,
+                       j.rescues, j.snoozed_ms, j.ambiguous, j.version, j.due <= clock_timestamp() and j.state <> 'held' as is_due,
+                       -- A job of a stretch gets its message before it starts.
+                       (j.out_of_order or l.done_seq > j.seq or l.version > j.version) is true as out_of_order,
                        (extract(epoch from clock_timestamp() - j.failing_since) * 1000)::bigint as failing_ms
                   from hookgate.jobs j
                  where j.lane = c.lane and (j.snoozed_until is null or j.snoozed_until <= clock_timestamp())

@@ -28,6 +28,9 @@ pub struct ClaimedLane {
     /// Set if the handler switched to `order = "latest"` while jobs were queued. This is the sequence number of the
     /// last of those jobs. They all run in order, and none is skipped in favour of a newer job.
     pub in_order_to: Option<i64>,
+    /// Whether two of its events can have one version.
+    pub may_tie: bool,
+    pub is_debounced: bool,
 }
 
 /// The order in which the jobs of a lane run.
@@ -48,7 +51,7 @@ pub enum Sequence {
 pub(super) const SEQUENCE: &str = "
     coalesce((select case when l.in_order_to is not null then 'before_newest'
                           when s.ordering = 'latest' then 'newest'
-                          when s.routing ? 'reorder_ms' then 'sorted' end
+                          when s.routing ?| array['reorder_ms', 'quiet_ms'] then 'sorted' end
                 from hookgate.routes s where s.id = l.subscription), 'received') as sequence";
 
 /// Claims lanes that [`super::pick::pick`] locked in this transaction.
@@ -74,7 +77,11 @@ pub async fn take(conn: &mut PgConnection, lanes: &[LaneKey], token: Token) -> s
                             offset 0) f)
            from unnest($1::bytea[]) as picked(lane)
           where l.lane = picked.lane
-         returning l.lane, l.subscription, l.in_order_to, {SEQUENCE}"
+         returning l.lane, l.subscription, l.in_order_to, {SEQUENCE},
+                   (l.pending > 1 or l.version is not null
+                    and l.version = (select j.version from hookgate.jobs j where j.lane = l.lane order by j.seq limit 1))
+                       is true as may_tie,
+                   (select s.routing ? 'quiet_ms' from hookgate.routes s where s.id = l.subscription) is true as is_debounced"
     );
     sql!(AssertSqlSafe(query), lanes, token.worker, token.n).all(conn).await
 }

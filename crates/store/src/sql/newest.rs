@@ -1,15 +1,16 @@
 //! Orders a lane's jobs by event version. Picks the next job for handlers that only need the newest version, and sorts
 //! the queue for handlers that process events in version order.
 //!
-//! A job is newer than another if its (version, seq) pair is greater. If either job has no version, only `seq` is
+//! A job is newer than another if its (version, `tie_place`, seq) is greater. If either job has no version, only `seq` is
 //! compared, so the later arrival is newer. The caller must have locked the lanes, so that no job is added or removed
 //! meanwhile.
 //!
 //! Both happen when a lane is claimed, so that one statement handles all events that have accumulated. On arrival, each
 //! event would have to read its whole lane. Sorting reassigns `seq`, so all other code orders by `seq` alone.
 
-use sqlx::{FromRow, PgConnection};
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
+use super::bursts::WAITS;
 use super::jobs::Job;
 use super::{LaneKey, sql};
 
@@ -33,19 +34,22 @@ pub struct Newest {
 /// A forced replay never supersedes other jobs, and is never stale or superseded itself. If a forced replay is due, it
 /// runs before the newest job, so that the newest version is handled last.
 pub async fn take(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<Vec<Newest>> {
-    let query = "\
-         with queued as materialized (
-             select j.*, l.version as mark,
+    let query = format!("\
+         with every as materialized (
+             select j.*, l.version as mark, {WAITS} as waits,
                     -- A job that awaits approval has no real due time, so report it as due in an hour.
                     case when j.state = 'held' then 3600
                          else extract(epoch from greatest(j.due, j.snoozed_until) - clock_timestamp()) end::float8 as due_in,
                     j.run = 0 and l.mark_seq is not null
                         and case when j.version is not null and l.version is not null
-                                 then (j.version, j.seq) <= (l.version, l.mark_seq)
+                                 then (j.version, j.seq) <= (l.version, l.mark_seq) or j.tie is not distinct from 'older'
                                  else j.seq <= l.mark_seq end as is_stale
                from unnest($1::bytea[]) as c(lane)
                join hookgate.lanes l on l.lane = c.lane
                join hookgate.jobs j on j.lane = l.lane
+         ), queued as materialized (
+             -- A job that waits on purpose replaces none yet, or an endless stream would never run.
+             select * from every where not waits
          ), live as (
              -- A job without a version supersedes all earlier jobs. So find the last such job, and ignore the jobs
              -- before it.
@@ -53,7 +57,7 @@ pub async fn take(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<Ve
                from queued q where q.run = 0 and not q.is_stale
          ), newest as (
              select distinct on (lane) * from live where since is null or seq >= since
-              order by lane, version desc nulls last, seq desc
+              order by lane, version desc nulls last, coalesce(tie_place, 0) desc, seq desc
          ), forced as (
              select distinct on (lane) * from queued where run > 0 order by lane, due_in > 0, seq, run
          ), next as (
@@ -66,7 +70,7 @@ pub async fn take(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<Ve
                  or not exists (select from newest n where n.lane = f.lane and (n.due_in <= 0 or n.due_in <= f.due_in))
          ), ended as (
              select q.delivery, q.event, q.subscription, q.run, case when q.is_stale then 'stale' else 'superseded' end as as_what,
-                    coalesce(q.version = case when q.is_stale then q.mark else n.version end, false) as is_tied
+                    coalesce(q.version = case when q.is_stale then q.mark else n.version end, false) and q.tie is null as is_tied
                from queued q left join next n on n.lane = q.lane
               where q.is_stale
                  or (q.run = 0 and n.run = 0 and n.due_in <= 0
@@ -90,20 +94,22 @@ pub async fn take(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<Ve
               where l.lane = g.lane
          )
          select q.delivery, q.event, q.subscription, q.run, q.retention, q.lane, q.seq, q.elements, q.due, q.attempt, q.failures, q.rescues,
-                q.snoozed_ms, q.out_of_order, q.ambiguous, q.version, q.due_in <= 0 as is_due, q.due_in,
+                q.snoozed_ms, q.out_of_order, q.ambiguous, q.version, q.due_in <= 0 as is_due,
+                case when q.due_in > 0 then least(q.due_in, (select min(due_in) from every w where w.lane = q.lane and w.waits))
+                     else q.due_in end as due_in,
                 (extract(epoch from clock_timestamp() - q.failing_since) * 1000)::bigint as failing_ms,
-                coalesce(q.version = q.mark, false)
-                    or exists (select from live t where t.lane = q.lane and t.version = q.version and t.seq <> q.seq) as is_tied
+                q.tie is null and (coalesce(q.version = q.mark, false)
+                    or exists (select from live t where t.lane = q.lane and t.version = q.version and t.seq <> q.seq)) as is_tied
            from next n
-           join queued q on (q.delivery, q.event, q.subscription, q.run) = (n.delivery, n.event, n.subscription, n.run)";
-    sql!(query, lanes).all(conn).await
+           join queued q on (q.delivery, q.event, q.subscription, q.run) = (n.delivery, n.event, n.subscription, n.run)");
+    sql!(AssertSqlSafe(query), lanes).all(conn).await
 }
 
 /// The maximum number of jobs in a lane that are sorted at a time. Sorting is meant to fix the order of events that
 /// arrive close together, so it need not cover a whole backlog.
-const SORTED: i64 = 500;
+pub(super) const SORTED: i64 = 500;
 
-/// Reorders the jobs of these lanes by version. Jobs with equal versions stay in order of arrival and are marked as
+/// Reorders the jobs of these lanes by version. Those of an unsettled tie stay in order of arrival and are marked as
 /// ambiguous. Only jobs that have a version and have never started are moved.
 pub async fn sort(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<()> {
     let query = "\
@@ -112,19 +118,21 @@ pub async fn sort(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<()
              -- array, because a self-join would be planned as a slow nested loop.
              select q.*, (array_agg(q.seq) over (partition by q.lane order by q.seq
                               rows between unbounded preceding and unbounded following))
-                         [row_number() over (partition by q.lane order by q.version, q.seq)] as place,
-                    count(*) over (partition by q.lane, q.version) > 1 or coalesce(q.version = l.version, false) as is_tied
+                         [row_number() over (partition by q.lane order by q.version, q.tie_place, q.seq)] as place,
+                    q.tie is null and (count(*) over (partition by q.lane, q.version) > 1 or q.tie_place is not null
+                                       or coalesce(q.version = l.version, false)) as is_tied
                from unnest($1::bytea[]) as c(lane)
                join hookgate.lanes l on l.lane = c.lane
               cross join lateral (
-                    select j.delivery, j.event, j.subscription, j.run, j.lane, j.seq, j.version, j.ambiguous
+                    select j.delivery, j.event, j.subscription, j.run, j.lane, j.seq, j.version, j.ambiguous, j.tie, j.tie_place
                       from hookgate.jobs j
                      where j.lane = l.lane and j.run = 0 and j.attempt = 0 and j.state = 'ready' and j.version is not null
                      order by j.seq limit $2) q
          )
-         update hookgate.jobs j set seq = w.place, ambiguous = w.is_tied
+         update hookgate.jobs j set seq = w.place, ambiguous = w.is_tied,
+                out_of_order = j.out_of_order or w.tie is not distinct from 'older'
            from queued w
           where (j.delivery, j.event, j.subscription, j.run) = (w.delivery, w.event, w.subscription, w.run)
-            and (w.seq <> w.place or w.ambiguous <> w.is_tied)";
+            and (w.seq <> w.place or w.ambiguous <> w.is_tied or w.tie = 'older')";
     sql!(query, lanes, SORTED).run(conn).await
 }

@@ -176,7 +176,7 @@ pub async fn pick(conn: &mut PgConnection, groups: &[&Group], terms: Terms) -> s
          ), taken as (
          update hookgate.jobs j
             set state = 'running', worker = $12, claim = $13, attempt = j.attempt + 1, started_at = now(),
-                snoozed_until = null
+                snoozed_until = null, waits_since = null
            from (select job_at, min(n) as n from picked where job_at is not null and (select count from scanned) > 0
                   group by job_at) p
           where j.ctid = p.job_at

@@ -101,6 +101,8 @@ pub struct NewJob {
     pub elements: Option<Vec<i32>>,
     /// How long an idle lane waits before starting this job, so that events that arrive out of order can be sorted.
     pub wait_ms: i32,
+    /// Whether the job itself is due only after its subscription's `delay_ms`.
+    pub is_delayed: bool,
     /// Whether adding this job lets its lane run immediately, even if the lane is waiting to retry an earlier job.
     pub eager: bool,
 }
@@ -145,6 +147,7 @@ pub async fn record(conn: &mut PgConnection, generation: i64, batch: &NewRows<'_
         repeats: batch.receipts.iter().any(|receipt| receipt.guard != Guard::Off || receipt.mistyped),
         endpoints: !batch.endpoints.is_empty(),
         whole: batch.jobs.iter().any(|job| job.elements.is_some()),
+        delays: batch.jobs.iter().any(|job| job.is_delayed),
         lanes: batch.jobs.iter().any(|job| job.lane.is_some()),
     };
     if batch.deliveries.is_empty() {

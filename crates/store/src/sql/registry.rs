@@ -56,6 +56,12 @@ pub struct Routing {
     /// How long an idle lane delays a new job, so that events that arrive out of order can be sorted. Also read by SQL.
     #[serde(skip_serializing_if = "is_zero")]
     pub reorder_ms: i32,
+    /// How long a new job waits. With `quiet_ms`, that is only the upper bound. Both are also read by SQL.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub delay_ms: i32,
+    /// After so long without an event, a lane's jobs wait no longer.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub quiet_ms: i32,
     /// Whether a failure halts the lane. Crash recovery reads this option in SQL, because the process that marks a
     /// crashed job as dead may not run this handler.
     #[serde(skip_serializing_if = "std::ops::Not::not")]

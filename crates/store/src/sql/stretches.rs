@@ -40,7 +40,7 @@ pub async fn start(
                               limit cardinality($1) - 1) next) numbered
          )
          update hookgate.jobs j
-            set state = 'running', worker = $6, claim = $7,
+            set state = 'running', worker = $6, claim = $7, waits_since = null,
                 attempt = j.attempt + (j.ctid <> h.job_at)::int,
                 started_at = case when j.ctid = h.job_at then j.started_at else clock_timestamp() end,
                 -- As in `begun` of `job_updates.sql`.
@@ -67,7 +67,7 @@ pub async fn leave(conn: &mut PgConnection, lane: &LaneKey, jobs: &[JobKey], die
              select j.*
                from unnest($1::uuid[], $2::int[], $3::int[], $4::int[]) as k(delivery, event, subscription, run)
               cross join lateral (
-                    select j.ctid as job_at, j.seq from hookgate.jobs j
+                    select j.ctid as job_at, j.seq, j.version from hookgate.jobs j
                      where (j.delivery, j.event, j.subscription, j.run) = (k.delivery, k.event, k.subscription, k.run)
                     offset 0) j
          ), remembered as (
@@ -75,7 +75,9 @@ pub async fn leave(conn: &mut PgConnection, lane: &LaneKey, jobs: &[JobKey], die
          )
          update hookgate.lanes
             set pending = pending - (select count(*) from leaving),
-                done_seq = greatest(done_seq, (select max(seq) from leaving))
+                done_seq = greatest(done_seq, (select max(seq) from leaving)),
+                version = case when not $6 and (select routing ? 'quiet_ms' from hookgate.routes where id = subscription)
+                               then greatest(version, (select max(version) from leaving)) else version end
           where lane = $5";
     sql!(query).bind_jobs(jobs).bind(lane.as_slice()).bind(die).run(conn).await
 }

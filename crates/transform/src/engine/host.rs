@@ -104,6 +104,10 @@ pub(super) fn facts(input: &Input) -> String {
         metadata: Option<&'i serde_json::Value>,
         #[serde(skip_serializing_if = "std::ops::Not::not")]
         fetched: bool,
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        ambiguous: bool,
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        out_of_order: bool,
         received_at: String,
     }
     let facts = Facts {
@@ -118,6 +122,8 @@ pub(super) fn facts(input: &Input) -> String {
         tenant: input.tenant.as_deref(),
         metadata: input.metadata.as_ref(),
         fetched: input.fetched,
+        ambiguous: input.ambiguous,
+        out_of_order: input.out_of_order,
         received_at: input.received_at.to_rfc3339_opts(SecondsFormat::Millis, true),
     };
     let env: std::collections::BTreeMap<_, _> = input.env.entries().map(|(name, value, _)| (name, value)).collect();

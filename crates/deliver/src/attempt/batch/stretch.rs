@@ -43,8 +43,9 @@ impl<'w> Attempt<'w> {
         let Self { claim, job, .. } = *self;
         let policy = &claim.active.handler.policy;
         let tried = self.tried_behind();
+        let is_burst = self.is_of_burst();
         // Crash recovery would bury a job behind the first without counting it in its lane.
-        if claim.sequence != Sequence::Received || policy.rescues < 2 || (job.failures > 0 && tried == 0) {
+        if claim.sequence != Sequence::Received && !is_burst || policy.rescues < 2 || (job.failures > 0 && tried == 0) {
             return (0, batching.limits);
         }
         // Only the first job of a stretch counts a failure. The others remember it by their attempts.
@@ -52,7 +53,12 @@ impl<'w> Attempt<'w> {
         let limits = limits_after(failures, job, batching.limits, policy);
         let next = claim.jobs.iter().take(reach.min(limits.events - 1));
         let behind = next.take_while(|job| job.attempt == tried && job.failures == 0 && job.elements.is_none()).count();
-        (if behind >= claim.active.slots.claimed() { behind } else { 0 }, limits)
+        (if is_burst || behind >= claim.active.slots.claimed() { behind } else { 0 }, limits)
+    }
+
+    /// Whether the job's batch is its key's burst, and so has no other key's events.
+    pub(super) fn is_of_burst(&self) -> bool {
+        self.claim.sequence == Sequence::Sorted && self.claim.active.handler.waiting.debounce.is_some()
     }
 
     /// How many attempts the claim's next job has had. All that are taken along have had as many.

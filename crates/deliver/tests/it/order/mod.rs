@@ -4,14 +4,17 @@ mod failing_heads;
 mod keys;
 mod latest;
 mod operators;
+mod ties;
+mod waiting;
 mod windows;
 
-use hookgate::{Handler, Named, Running, on};
+use hookgate::config::{Mode, Settings};
+use hookgate::{Gateway, Handler, Named, Running, on};
 use serde_json::{Value, json};
 use sqlx::{AssertSqlSafe, PgPool};
 
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, client, start};
+use crate::support::gateway::{Signed, client, toml};
 use crate::support::postgres::TestDatabase;
 use crate::support::puppet::{Calls, puppet};
 use crate::support::work::{database_with_effects, lanes, unfinished};
@@ -32,8 +35,18 @@ impl Scene {
 
     pub(super) async fn with(handler: Handler, calls: Calls, more: &str) -> Self {
         let (database, pool) = database_with_effects().await;
-        let gateway = start(&database, more, vec![handler]).await;
+        let settings = Settings::from_toml(&toml(&database, more), &Default::default(), Mode::Dev).unwrap();
+        let gateway = Gateway::builder().settings(settings).handler(handler).start().await.unwrap();
         Self { gateway, pool, calls, _database: database }
+    }
+
+    /// A gateway that forwards Stripe's events in lanes.
+    async fn forwarding(to: &str, options: &str) -> Self {
+        let forward = format!(
+            "[[forward]]\nname = 'app'\nfrom = 'stripe'\nto = '{to}'\nsign = 'none'\norder = 'lane'\n{options}"
+        );
+        let (idle, calls) = puppet(on("github", &["*"]).name("idle"));
+        Self::with(idle, calls, &forward).await
     }
 
     /// Sends an event of this key and version. Returns its delivery.

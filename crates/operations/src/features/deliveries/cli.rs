@@ -288,6 +288,11 @@ impl Job {
     }
 }
 
+fn marks(job: &Job) -> String {
+    let marks = [job.ambiguous.then_some("ambiguous"), job.out_of_order.then_some("out_of_order")];
+    marks.into_iter().flatten().collect::<Vec<_>>().join(", ")
+}
+
 fn jobs(jobs: &[Job], is_batch: bool) -> Table {
     Columns::of(jobs)
         .column("HANDLER", |job| text(&job.handler))
@@ -297,6 +302,7 @@ fn jobs(jobs: &[Job], is_batch: bool) -> Table {
         .column("ATTEMPTS", |job| text(&job.attempt))
         .column("DUE", |job| time(job.next_try()))
         .column("LANE", |job| text(&job.lane))
+        .column_if(jobs.iter().any(|job| job.ambiguous || job.out_of_order), "MARKS", marks)
         .column("ERROR", |job| text(&job.error))
         .table()
 }

@@ -35,13 +35,16 @@ pub(super) struct Needs {
     pub(super) whole: bool,
     /// Jobs in lanes.
     pub(super) lanes: bool,
+    /// Jobs that wait on purpose.
+    pub(super) delays: bool,
 }
 
 /// The statement with these parts. It accepts the parameters of those that it lacks, because sqlx declares their types.
 pub(super) fn text(needs: Needs) -> &'static str {
-    static TEXTS: [OnceLock<String>; 16] = [const { OnceLock::new() }; 16];
-    let Needs { repeats, endpoints, whole, lanes } = needs;
-    let index = [repeats, endpoints, whole, lanes].into_iter().fold(0, |index, part| 2 * index + usize::from(part));
+    static TEXTS: [OnceLock<String>; 32] = [const { OnceLock::new() }; 32];
+    let Needs { repeats, endpoints, whole, lanes, delays } = needs;
+    let index =
+        [repeats, endpoints, whole, lanes, delays].into_iter().fold(0, |index, part| 2 * index + usize::from(part));
     TEXTS[index].get_or_init(|| statement(needs))
 }
 
@@ -65,7 +68,8 @@ fn statement(needs: Needs) -> String {
     let Clauses { again, columns, values, not_held, found } = clauses;
     let generation = if needs.endpoints { unless_other_ids(next_parameter) } else { GENERATION.to_owned() };
     let whole = if needs.whole { WHOLE } else { "" };
-    let (lanes, last) = if needs.lanes { (in_lanes(), "ordered") } else { (String::new(), "unordered") };
+    let times = if needs.delays { DELAYED } else { "now(), null" };
+    let (lanes, last) = if needs.lanes { (in_lanes(times), "ordered") } else { (String::new(), "unordered") };
     format!(
         "
 with registry_lock as materialized (
@@ -142,9 +146,9 @@ with registry_lock as materialized (
       from wanted where not whole
 {whole}
 ), unordered as (
-    insert into hookgate.jobs (delivery, event, subscription, run, retention, class, version, elements)
-    select delivery, event, subscription, 0, retention, 0, version, elements
-      from job where lane is null
+    insert into hookgate.jobs (delivery, event, subscription, run, retention, class, version, elements, due, waits_since)
+    select delivery, event, subscription, 0, retention, 0, version, elements, {times}
+      from job j where lane is null
      order by delivery, event, subscription
     returning 1
 {lanes}
@@ -160,6 +164,11 @@ select (select generation from plan) as generation,
     )
 }
 
+/// `due` and `waits_since` of the job `j`.
+const DELAYED: &str = "
+    now() + coalesce((select (routing ->> 'delay_ms')::int from hookgate.routes where id = j.subscription), 0) * interval '1 ms',
+    (select now() from hookgate.routes where id = j.subscription and routing ? 'delay_ms')";
+
 /// The rest of the CTE `job`.
 const WHOLE: &str = "
      union all
@@ -172,7 +181,7 @@ const WHOLE: &str = "
      where place = 1";
 
 /// The CTEs `lane` and `ordered`.
-fn in_lanes() -> String {
+fn in_lanes(times: &str) -> String {
     let end =
         "l.next_seq - count(*) over (partition by j.lane) + row_number() over (partition by j.lane order by j.ord) - 1";
     let (seq, out_of_order) = place::of_job(end);
@@ -197,16 +206,17 @@ fn in_lanes() -> String {
            next_seq = greatest(l.next_seq + excluded.pending, excluded.next_seq),
            state = case l.state when 'idle' then 'ready' else l.state end,
            -- A lane with snoozed jobs also becomes due, because such a job may be waiting for the new event.
-           due = case when l.state = 'idle' or l.snoozed > 0 then excluded.due
+           due = case when l.state = 'idle' then excluded.due
+                      when l.snoozed > 0 then least(greatest(l.due, now()), excluded.due)
                       when excluded.eager then least(l.due, excluded.due)
                       else l.due end,
            class = least(l.class, excluded.class)
     returning lane, next_seq
 ), ordered as (
     insert into hookgate.jobs (delivery, event, subscription, run, retention, class, lane, seq, version, elements,
-                               out_of_order)
+                               out_of_order, due, waits_since)
     select j.delivery, j.event, j.subscription, 0, j.retention, 0, j.lane,
-           {seq}, j.version, j.elements, {out_of_order}
+           {seq}, j.version, j.elements, {out_of_order}, {times}
       -- Every row has a match. A full join is never a nested loop, which would compare every job with every lane.
       from (select * from job where lane is not null) j full join lane l using (lane)
     returning 1"
@@ -229,7 +239,7 @@ mod tests {
             let execute = format!("execute recording(-1{});", ", '{}'".repeat(44));
             let script = format!(
                 "set enable_seqscan = off; set jit = off; prepare recording as {}; {} explain {execute} deallocate recording",
-                text(Needs { repeats: true, endpoints: false, whole, lanes }),
+                text(Needs { repeats: true, endpoints: false, whole, lanes, delays: whole }),
                 execute.repeat(5),
             );
             let rows = sqlx::raw_sql(AssertSqlSafe(script)).fetch_all(&pool).await.unwrap();

@@ -90,8 +90,8 @@ fn job(delivery: Uuid, alike: &Alike) -> Job {
         rescues: 0,
         snoozed_ms: 0,
         failing_ms: None,
-        out_of_order: false,
-        ambiguous: false,
+        out_of_order: alike.out_of_order,
+        ambiguous: alike.ambiguous,
         version: None,
         is_due: true,
     }

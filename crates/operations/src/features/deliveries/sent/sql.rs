@@ -31,6 +31,8 @@ pub(super) struct Alike {
     pub(super) is_lost: bool,
     /// Whether the attempts ended before they reached the destination.
     pub(super) is_unsent: bool,
+    pub(super) ambiguous: bool,
+    pub(super) out_of_order: bool,
 }
 
 /// Returns the newest `limit`. Rows that only record why a job did not run are left out.
@@ -43,7 +45,7 @@ pub(super) async fn alike(
     let query = "\
          select h.name as handler, u.routing, a.retention, a.event, a.subscription, a.run, a.elements, a.script, a.sent,
                 a.outcome = 'skipped' as is_skipped, a.outcome = 'lost' as is_lost,
-                a.status is null and (a.called is false or a.outcome = 'snoozed') as is_unsent,
+                a.status is null and (a.called is false or a.outcome = 'snoozed') as is_unsent, a.ambiguous, a.out_of_order,
                 array_agg(a.attempt order by a.attempt) as attempts
            from hookgate.attempts a
            join hookgate.routes u on u.id = a.subscription
@@ -51,7 +53,7 @@ pub(super) async fn alike(
           where a.delivery = $1 and (h.kind = 'forward' or a.script is not null)
             and a.outcome not in ('cancelled', 'stale', 'superseded')
             and ($2::text is null or h.name = $2) and ($3::int is null or a.event = $3) and ($4::int is null or a.run = $4)
-          group by 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12
+          group by 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14
           order by max(a.started_at) desc, h.name, a.event
           limit $5";
     sql!(query, delivery, handler, event, run, limit).all(conn).await

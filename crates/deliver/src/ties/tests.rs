@@ -1,0 +1,77 @@
+use proptest::prelude::*;
+use serde_json::{Value, json};
+
+use super::*;
+
+fn order(provider: &str, events: [(&str, &Value); 2]) -> [bool; 2] {
+    let chains = Chains::of(&events.map(|(event_type, body)| Facts::of(provider, event_type, body)));
+    [chains.is_older(0, 1), chains.is_older(1, 0)]
+}
+
+#[test]
+fn each_provider_has_its_first_and_last_types() {
+    let stripe = ["customer.subscription.created", "customer.subscription.paused", "customer.subscription.deleted"];
+    let chargebee = ["subscription_created", "payment_succeeded", "subscription_deleted"];
+    for (provider, body, [first, between, last]) in [
+        ("stripe", json!({"data": {"object": {"id": "sub_1"}}}), stripe),
+        ("shopify", json!({"id": 820_982_911_946_154_508_u64}), ["orders/create", "orders/paid", "orders/delete"]),
+        ("github", json!({"issue": {"id": 1}}), ["issues.opened", "issue_comment.deleted", "issues.deleted"]),
+        (
+            "paddle",
+            json!({"data": {"id": "sub_1"}}),
+            ["subscription.created", "subscription.activated", "subscription.canceled"],
+        ),
+        ("chargebee", json!({"content": {"customer": {"id": "c"}, "subscription": {"id": "s"}}}), chargebee),
+    ] {
+        assert_eq!(order(provider, [(first, &body), (between, &body)]), [true, false], "{provider}");
+        assert_eq!(order(provider, [(last, &body), (between, &body)]), [false, true], "{provider}");
+        assert_eq!(order(provider, [(between, &body), (between, &body)]), [false; 2], "{provider}");
+    }
+}
+
+#[test]
+fn the_events_of_two_objects_have_no_order() {
+    let [one, other] = ["in_1", "in_2"].map(|id| json!({"data": {"object": {"id": id}}}));
+    assert_eq!(order("stripe", [("invoice.created", &one), ("invoice.deleted", &other)]), [false; 2]);
+}
+
+#[test]
+fn an_edit_at_github_follows_the_title_that_it_has_replaced() {
+    let edit = |from, to| json!({"changes": {"title": {"from": from}}, "issue": {"id": 1, "title": to}});
+    let (first, second) = (edit("a", "b"), edit("b", "c"));
+    assert_eq!(order("github", [("issues.edited", &second), ("issues.edited", &first)]), [false, true]);
+    assert_eq!(order("github", [("issue_comment.edited", &second), ("issue_comment.edited", &first)]), [false; 2]);
+}
+
+proptest! {
+    /// Two fields of three values each, so values often return. Any arrivals may wait for one claim.
+    #[test]
+    fn the_last_run_is_the_newest_or_marked(
+        changes in prop::array::uniform5((0..2usize, 1..3u8)),
+        arrivals in Just(vec![0u128, 1, 2, 3, 4]).prop_shuffle(),
+        waits: [bool; 4],
+        is_latest: bool,
+    ) {
+        let mut state = [0, 0];
+        let bodies = changes.map(|(field, step)| {
+            let before = json!({"metadata": {field.to_string(): state[field]}});
+            state[field] = (state[field] + step) % 3;
+            json!({"data": {"object": {"id": "s", "metadata": {"0": state[0], "1": state[1]}}, "previous_attributes": before}})
+        });
+        let (provider, queued, earlier) = Default::default();
+        let mut tie = Tie { lane: [0; 16], subscription: 1, version: 1, provider, is_latest, queued, earlier, mark: None };
+        let mut is_marked = false;
+        for (n, event) in arrivals.into_iter().enumerate() {
+            tie.queued.push(Uuid::from_u128(event));
+            if waits.get(n) != Some(&true) {
+                let placed = place(&tie, |id| Facts::of("stripe", "a.updated", &bodies[id.as_u128() as usize]));
+                let runs = placed.into_iter().filter(|it| !is_latest || it.verdict != Some(Verdict::Older));
+                if let Some(Placed { delivery, verdict, .. }) = runs.max_by_key(|it| it.place) {
+                    (tie.mark, is_marked) = (Some(delivery), verdict != Some(Verdict::Clear));
+                }
+                tie.earlier.append(&mut tie.queued);
+            }
+        }
+        prop_assert!(is_marked || tie.mark == Some(Uuid::from_u128(4)));
+    }
+}

@@ -1,0 +1,122 @@
+//! Events with one version: what the provider says orders them, and the handler is told of the rest.
+
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream};
+use hookgate::{Context, HandlerError, Order, Raw, Running, on};
+use serde_json::{Value, json};
+use sqlx::PgPool;
+
+use super::{Scene, outcomes};
+use crate::support::destination::Destination;
+use crate::support::eventually::eventually;
+use crate::support::gateway::{Signed, start};
+use crate::support::work::{database_with_effects, execute, number, unfinished};
+
+/// An event's type, the subscription's status, and its status before.
+type Step = (&'static str, &'static str, Option<&'static str>);
+
+const LIFE: [Step; 5] = [
+    ("created", "incomplete", None),
+    ("updated", "active", Some("incomplete")),
+    ("updated", "past_due", Some("active")),
+    ("updated", "unpaid", Some("past_due")),
+    ("deleted", "canceled", None),
+];
+
+/// Has the shape of <https://docs.stripe.com/api/events/object>.
+async fn send(gateway: &Running, key: usize, n: usize, (kind, status, before): Step) -> uuid::Uuid {
+    let mut data = json!({"object": {"id": format!("sub_{key}"), "object": "subscription", "status": status}});
+    if let Some(before) = before {
+        data["previous_attributes"] = json!({"status": before});
+    }
+    let kind = format!("customer.subscription.{kind}");
+    let body = json!({"id": format!("evt_{key}_{n}"), "object": "event", "type": kind, "created": 1_800_000_000, "data": data});
+    Signed::stripe(body.to_string()).send(gateway.ingest_addr().unwrap()).await.id().parse().unwrap()
+}
+
+async fn mirror(Raw(body): Raw, cx: &mut Context) -> Result<(), HandlerError> {
+    let object = &serde_json::from_slice::<Value>(&body).unwrap()["data"]["object"];
+    let is_marked = cx.delivery().is_ambiguous() || cx.delivery().is_out_of_order();
+    let write = "insert into mirror values ($1, $2, $3) on conflict (id) do update set status = $2, is_marked = $3";
+    let write = sqlx::query(write).bind(object["id"].as_str()).bind(object["status"].as_str()).bind(is_marked);
+    write.execute(cx.tx().await?).await?;
+    Ok(())
+}
+
+async fn drained(pool: &PgPool) {
+    eventually("unfinished jobs", 0, async || unfinished(pool).await).await;
+}
+
+/// Sends every permutation to a subscription of its own. Returns how many end right and unmarked, and how many marked.
+async fn endings(order: Order, steps: [Step; 5], is_one_by_one: bool) -> [i64; 2] {
+    let (database, pool) = database_with_effects().await;
+    execute(&pool, "create table mirror (id text primary key, status text, is_marked bool)").await;
+    let handler = on("stripe", &["*"]).name("mirror").order(order).reorder_window(Duration::from_millis(1));
+    let gateway = start(&database, "", vec![handler.run(mirror)]).await;
+    execute(&pool, &format!("update hookgate.subscriptions set paused = {}", !is_one_by_one)).await;
+    let permutation = |mut code: usize| {
+        let mut left = vec![0, 1, 2, 3, 4];
+        [5, 4, 3, 2, 1].map(|size| {
+            let next = left.remove(code % size);
+            code /= size;
+            next
+        })
+    };
+    for round in 0..5 {
+        let sent = (0..120).map(|key| (key, permutation(key)[round])).map(|(key, n)| send(&gateway, key, n, steps[n]));
+        stream::iter(sent).buffer_unordered(30).count().await;
+        if is_one_by_one {
+            drained(&pool).await;
+        }
+    }
+    execute(&pool, "update hookgate.subscriptions set paused = false").await;
+    drained(&pool).await;
+    gateway.shutdown().await;
+    let right = format!("select count(*) from mirror where status = '{}' and not is_marked", steps[4].1);
+    [number(&pool, &right).await, number(&pool, "select count(*) from mirror where is_marked").await]
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_permutation_of_a_subscriptions_life_ends_in_its_last_state() {
+    assert_eq!(endings(Order::Latest, LIFE, true).await, [120, 0]);
+    assert_eq!(endings(Order::Latest, LIFE, false).await, [120, 0]);
+    assert_eq!(endings(Order::Lane, LIFE, false).await, [120, 0]);
+    assert_eq!(endings(Order::Lane, LIFE, true).await, [24, 96], "a lane also runs what comes late");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_permutation_with_a_status_that_returns_ends_marked() {
+    let mut steps = LIFE;
+    steps[4] = ("updated", "active", Some("unpaid"));
+    assert_eq!(endings(Order::Latest, steps, true).await, [0, 120]);
+}
+
+#[tokio::test]
+async fn a_newer_event_that_is_recorded_late_is_not_stale() {
+    let mut scene = Scene::new(|handler| handler.order(Order::Latest)).await;
+    send(&scene.gateway, 0, 0, LIFE[0]).await;
+    let running = scene.calls.next().await;
+    let newer = send(&scene.gateway, 0, 1, LIFE[1]).await;
+    execute(&scene.pool, "update hookgate.jobs set seq = 1 where state = 'ready'").await;
+    running.succeed();
+    scene.calls.next().await.succeed();
+    drained(&scene.pool).await;
+    assert_eq!(outcomes(&scene.pool, newer).await, ["ok"]);
+}
+
+#[tokio::test]
+async fn a_forward_a_batch_and_a_script_get_both_marks() {
+    let script = "transform = 'e => ({ body: [!!e.ambiguous, !!e.outOfOrder] })'";
+    for options in [script, "batch = { envelope = false }"] {
+        let mut app = Destination::answering(&[]).await;
+        let scene = Scene::forwarding(&app.url(), &format!("reorder_window = '1ms'\n{options}")).await;
+        for (n, marks) in [(1, [false, false]), (3, [true, false]), (0, [false, true])] {
+            send(&scene.gateway, 0, n, LIFE[n]).await;
+            let got = app.next().await;
+            assert_eq!(["hookgate-ambiguous", "hookgate-out-of-order"].map(|name| got.header(name).is_some()), marks);
+            assert!(options != script || got.body == json!(marks).to_string());
+            drained(&scene.pool).await;
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! `delay` and `debounce`. The waits are hours long, and the tests move the rows' times.
+
+use std::time::Duration;
+
+use hookgate::{HandlerError, Order};
+use hookgate_store::sql::clock_corrections::CORRECTIONS;
+use serde_json::Value;
+
+use super::{Scene, outcomes};
+use crate::support::destination::Destination;
+use crate::support::eventually::eventually;
+use crate::support::work::{execute, number};
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+impl Scene {
+    async fn pass(&self, minutes: i32) {
+        let by = format!("interval '{minutes} minutes'");
+        let moved = format!(
+            "update hookgate.lanes set due = greatest(due - {by}, now());
+             update hookgate.jobs set due = greatest(due - {by}, now()), waits_since = waits_since - {by}"
+        );
+        execute(&self.pool, &moved).await;
+    }
+
+    /// Waits until nothing is due, and checks that so many jobs are left and none has started.
+    async fn rests(&mut self, jobs: i64) {
+        let due = "select (select count(*) from hookgate.lanes where state <> 'idle' and due <= now())
+                        + (select count(*) from hookgate.jobs where due <= now() or state <> 'ready')";
+        eventually("due work", 0, async || number(&self.pool, due).await).await;
+        assert_eq!(number(&self.pool, "select count(*) from hookgate.jobs").await, jobs);
+        assert!(!self.calls.has_more());
+    }
+
+    async fn runs(&mut self, delivery: uuid::Uuid) {
+        let call = self.calls.next().await;
+        assert_eq!(call.delivery, delivery);
+        call.succeed();
+    }
+}
+
+#[tokio::test]
+async fn each_event_waits_for_its_own_delay_in_every_order() {
+    for order in [Order::None, Order::Lane, Order::Latest] {
+        let mut scene = Scene::new(|handler| handler.order(order).delay(HOUR)).await;
+        let first = scene.send("evt_1", "a", 1).await;
+        scene.pass(40).await;
+        let second = scene.send("evt_2", "a", 2).await;
+        execute(&scene.pool, &CORRECTIONS.join(";")).await;
+        scene.rests(2).await;
+        scene.pass(30).await;
+        scene.runs(first).await;
+        scene.rests(1).await;
+        scene.pass(31).await;
+        scene.runs(second).await;
+        scene.all_done().await;
+    }
+}
+
+#[tokio::test]
+async fn a_delayed_event_replaces_a_failing_one_when_it_is_due() {
+    let mut scene = Scene::new(|handler| handler.order(Order::Latest).delay(HOUR / 6).retry(&[9 * HOUR])).await;
+    let failed = scene.send("evt_1", "a", 1).await;
+    scene.pass(10).await;
+    let running = scene.calls.next().await;
+    let newer = scene.send("evt_2", "a", 2).await;
+    running.end(HandlerError::because("down"));
+    let waits = "select count(*) from hookgate.lanes where state = 'ready' and due > now()";
+    eventually("the lane waits", 1, async || number(&scene.pool, waits).await).await;
+    scene.pass(11).await;
+    scene.runs(newer).await;
+    assert_eq!(outcomes(&scene.pool, failed).await, ["failed", "superseded"]);
+}
+
+#[tokio::test]
+async fn the_newest_runs_once_its_key_is_quiet_or_the_bound_is_reached() {
+    let mut scene = Scene::new(|handler| handler.order(Order::Latest).debounce(HOUR, 2 * HOUR)).await;
+    let newest = scene.send("evt_2", "a", 2).await;
+    scene.pass(40).await;
+    scene.send("evt_1", "a", 1).await;
+    scene.pass(40).await;
+    scene.rests(2).await;
+    scene.pass(21).await;
+    scene.runs(newest).await;
+
+    let mut last = newest;
+    for n in 0..3 {
+        scene.rests(n).await;
+        last = scene.send(&format!("evt_endless_{n}"), "a", 3 + n).await;
+        scene.pass(41).await;
+    }
+    scene.runs(last).await;
+    scene.all_done().await;
+}
+
+#[tokio::test]
+async fn with_batch_each_keys_burst_is_one_request_in_the_order_of_versions() {
+    let mut app = Destination::answering(&[]).await;
+    let scene = Scene::forwarding(&app.url(), "debounce = { quiet = '1h' }\nbatch = {}").await;
+    let mut burst = async || {
+        let items: Vec<Value> = serde_json::from_slice(&app.next().await.body).unwrap();
+        let late = |item: &Value| if item["headers"]["hookgate-out-of-order"].is_null() { "" } else { "!" };
+        items.iter().map(|item| format!("{}{} ", item["body"]["id"].as_str().unwrap(), late(item))).collect::<String>()
+    };
+    let send = async |events: &[(&str, i64)]| {
+        for (key, version) in events {
+            scene.send(&format!("{key}{version}"), key, *version).await;
+        }
+        scene.pass(61).await;
+    };
+    send(&[("a", 5), ("b", 1), ("a", 3), ("c", 1), ("a", 4)]).await;
+    let mut bursts = [burst().await, burst().await, burst().await];
+    bursts.sort();
+    assert_eq!(bursts, ["a3 a4 a5 ", "b1 ", "c1 "]);
+    eventually("jobs", 0, async || number(&scene.pool, "select count(*) from hookgate.jobs").await).await;
+    send(&[("a", 6), ("a", 2), ("a", 1)]).await;
+    assert_eq!(burst().await, "a1! a2! a6 ");
+    scene.all_done().await;
+}
