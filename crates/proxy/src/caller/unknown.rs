@@ -4,22 +4,38 @@ use hookgate_config::{ApiProxySettings, chooses_an_account};
 use hookgate_idempotency::contract::key_id;
 use http::HeaderMap;
 
-/// Words in the names of headers that describe one try, its way or its client.
+/// The beginnings of the names of well-known headers that describe one try, its way or its client.
 #[rustfmt::skip]
-const OF_ONE_TRY: [&str; 52] = [
-    "accept", "agent", "amzn", "attempt", "attempts", "b3", "baggage", "cache", "cdn", "cf", "cloudfront", "connection",
-    "content", "correlation", "datadog", "date", "deadline", "envoy", "expect", "forwarded", "hookgate", "host",
-    "idempotence", "idempotency", "ip", "mcp", "newrelic", "nonce", "pragma", "prefer", "priority", "referer", "request",
-    "requestid", "retries", "retry", "sdk", "sec", "span", "stainless", "te", "telemetry", "time", "timeout", "timestamp",
-    "trace", "traceid", "traceparent", "tracestate", "transfer", "try", "via",
+const OF_ONE_TRY: &[&str] = &[
+    "accept", "amz-sdk-", "b3", "baggage", "cache-control", "cdn-loop", "cf-ray", "connection", "content-encoding",
+    "content-length", "content-type", "date", "expect", "forwarded", "hookgate-", "host", "mcp-", "newrelic", "pragma",
+    "prefer", "priority", "sec-", "transfer-encoding", "user-agent", "via", "x-b3-", "x-datadog-", "x-envoy-",
+    "x-forwarded-", "x-real-ip", "x-request-start", "x-stainless-", "x-varnish",
 ];
+/// Parts of names that say the same.
+const SURELY_OF_A_TRY: &[&str] = &[
+    "attempt",
+    "correlation",
+    "idempoten",
+    "nonce",
+    "request-id",
+    "retrie",
+    "retry",
+    "telemetry",
+    "timeout",
+    "timestamp",
+    "trace",
+];
+/// With these, a difference is only reported.
+const PERHAPS_OF_A_TRY: &[&str] =
+    &["-ip", "-try", "agent", "cf-", "-count", "deadline", "referer", "req", "span", "time"];
 
 #[derive(Clone)]
 struct Header {
     name: String,
     /// The name, a space, and a hash of the values.
     stored: String,
-    /// Whether the value is too short to be a time or the id of one try.
+    /// Whether it looks neither like a time nor like the id of one try.
     is_plain: bool,
 }
 
@@ -40,13 +56,16 @@ impl UnknownHeaders {
                 || chooses_an_account(name)
                 || proxy.key_header.0 == name
                 || proxy.pass_key.as_ref().is_some_and(|header| header.0 == name)
-                || name.split(['-', '_']).any(|word| OF_ONE_TRY.contains(&word))
+                || OF_ONE_TRY.iter().any(|start| name.starts_with(start))
+                || SURELY_OF_A_TRY.iter().any(|part| name.contains(part))
         };
         let header = |name: &str| {
             let values = headers.get_all(name).iter().map(|value| value.as_bytes().escape_ascii().to_string());
             let value = values.collect::<Vec<_>>().join(", ");
             let hash = hex::encode(&key_id(key, name, &value).as_bytes()[..6]);
-            let is_plain = name == "origin" || value.len() < 16 && value.bytes().filter(u8::is_ascii_digit).count() < 6;
+            let digits = value.bytes().filter(u8::is_ascii_digit).count();
+            let is_word = value.len() < 16 && digits < 6 || digits == 0 && !value.contains(char::is_uppercase);
+            let is_plain = name == "origin" || is_word && !PERHAPS_OF_A_TRY.iter().any(|part| name.contains(part));
             Header { name: name.to_owned(), stored: format!("{name} {hash}"), is_plain }
         };
         Self(headers.keys().map(http::HeaderName::as_str).filter(|name| !is_known(name)).map(header).collect())

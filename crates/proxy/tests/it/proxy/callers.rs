@@ -74,11 +74,13 @@ async fn a_session_beside_a_fixed_api_key_makes_no_other_caller() {
 #[tokio::test]
 async fn a_header_of_unknown_meaning_may_choose_another_shop() {
     let rig = Rig::start("").await;
-    for (name, own, other) in [("x-outlet", "north", "south"), ("origin", "https://north.test", "https://south.test")] {
+    for (name, own, other) in
+        [("x-site-host", "north", "amsterdam-centraal"), ("origin", "https://north.test", "https://south.test")]
+    {
         let request = |value: &str| rig.charge(name).bearer_auth("both").header(name, value);
-        rig.sent(request(own), 201, "north").await;
+        rig.sent(request(own).header("x-retrycount", "0"), 201, "north").await;
         rig.unsent(request(other)).await.assert_problem(409, "other-caller");
-        assert_eq!(rig.unsent(request(own).header("x-attempt", "2")).await.said(), (201, "north"));
+        assert_eq!(rig.unsent(request(own).header("x-retrycount", "1")).await.said(), (201, "north"));
     }
     let random = |pod: &str| rig.charge("8f14e45f-ceea-467f-a8cb-1f3a7c0de9b2").header("x-pod", pod);
     rig.sent(random("a"), 201, "").await;
