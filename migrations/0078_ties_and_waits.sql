@@ -14,4 +14,5 @@ alter table hookgate.lanes
 alter table hookgate.jobs
   add column tie_place   smallint,               -- how many events of its version are surely older. Null: not looked at
   add column tie         text,                   -- 'clear', or 'older' than one that has run. Null: no rule settles it
+  add column quiet_ms    integer,                -- of its `debounce`
   add column waits_since timestamptz;            -- set while `due` comes from `delay`, or is the upper bound of `debounce`

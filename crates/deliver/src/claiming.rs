@@ -1,17 +1,19 @@
 //! The claim transaction, in which a worker reserves ready lanes and jobs. The first job of each claim is marked
 //! as started. If this process will run that job, the same statement returns the job's payload, unless that is large.
 
+mod heads;
+
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 use hookgate_store::database::{Single, begin, single};
 use hookgate_store::job::LaneTransition;
 use hookgate_store::sql::deliveries::PayloadRow;
-use hookgate_store::sql::job_updates::{self, Applied, JobUpdate, NextJob, Rank};
-use hookgate_store::sql::jobs::{self, Job};
+use hookgate_store::sql::job_updates::{self, Applied, JobUpdate, NextJob};
+use hookgate_store::sql::jobs::Job;
 use hookgate_store::sql::lanes::{self, ClaimedLane, Sequence};
 use hookgate_store::sql::workers::{self, Lease};
-use hookgate_store::sql::{ClaimTarget, LaneKey, Token, bursts, newest, pick};
+use hookgate_store::sql::{ClaimTarget, LaneKey, Token, pick};
 use sqlx::PgConnection;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -19,8 +21,9 @@ use super::claim::Claim;
 use super::claim_request::ClaimRequest;
 use super::permit::Permits;
 use super::unclaim::UnclaimReason;
-use super::{Worker, payload, sooner, suspects, ties};
+use super::{Worker, payload, sooner, suspects};
 use crate::internal::*;
+use heads::{Heads, ready_again};
 
 /// How long a lane is postponed if its first job is suspected of crashing workers, and this process is already running
 /// another such job.
@@ -182,15 +185,7 @@ impl<'a> Claiming<'a> {
             }
             _ => most,
         };
-        let debounced: Vec<LaneKey> = claimed.iter().filter(|lane| lane.is_debounced).map(|lane| lane.lane).collect();
-        let quiet_in = if debounced.is_empty() { HashMap::new() } else { bursts::release(tx, &debounced).await? };
-        let may_tie =
-            |lane: &&ClaimedLane| lane.may_tie && matches!(lane.sequence, Sequence::Sorted | Sequence::Newest);
-        let tied: Vec<LaneKey> = claimed.iter().filter(may_tie).map(|lane| lane.lane).collect();
-        if !tied.is_empty() {
-            ties::settle(tx, &self.worker.data_keys, &tied).await?;
-        }
-        let mut heads = load_heads(&mut *tx, &claimed, most).await?;
+        let (mut heads, quiet_in) = heads::load(tx, &self.worker.data_keys, &claimed, most).await?;
         let mut updates = Vec::new();
         let mut claims = Vec::new();
         let largest_payload = self.largest_payload;
@@ -224,54 +219,4 @@ impl<'a> Claiming<'a> {
         }
         Ok(())
     }
-}
-
-/// The first jobs of a claimed lane.
-#[derive(Default)]
-struct Heads {
-    jobs: Vec<Job>,
-    rank: Rank,
-    /// Seconds until the lane's newest job is due. Only used with `order = "latest"`.
-    due_in: Option<f64>,
-}
-
-/// Loads the first jobs of each claimed lane. `most` gives the limit for a lane.
-async fn load_heads(
-    tx: &mut PgConnection,
-    claimed: &[ClaimedLane],
-    most: impl Fn(&ClaimedLane) -> i64,
-) -> sqlx::Result<HashMap<LaneKey, Heads>> {
-    let keys = |of| claimed.iter().filter(|lane| lane.sequence == of).map(|lane| lane.lane).collect::<Vec<_>>();
-    let (sorted, latest) = (keys(Sequence::Sorted), keys(Sequence::Newest));
-    if !sorted.is_empty() {
-        newest::sort(&mut *tx, &sorted).await?;
-    }
-    let mut heads: HashMap<LaneKey, Heads> = HashMap::new();
-    if !latest.is_empty() {
-        for newest::Newest { job, due_in, is_tied } in newest::take(&mut *tx, &latest).await? {
-            let lane = job.lane.unwrap_or_default();
-            let rank = Rank::Newest { ambiguous: is_tied };
-            heads.insert(lane, Heads { jobs: vec![job], rank, due_in: Some(due_in) });
-        }
-    }
-    let others = claimed.iter().filter(|lane| lane.sequence != Sequence::Newest);
-    let (others, limits): (Vec<LaneKey>, Vec<i64>) = others.map(|lane| (lane.lane, most(lane))).unzip();
-    for job in jobs::heads(tx, &others, &limits).await? {
-        heads.entry(job.lane.unwrap_or_default()).or_default().jobs.push(job);
-    }
-    Ok(heads)
-}
-
-/// For a lane whose jobs can't run yet, returns the delay before it may be claimed again: normally until its next job
-/// is due. An empty lane gets no delay, because unclaiming it makes it idle. (It stays active if its `pending` counter
-/// shows that a job has just arrived.)
-async fn ready_again(
-    tx: &mut PgConnection,
-    key: &LaneKey,
-    due_in: Option<f64>,
-    quiet_in: Option<f64>,
-) -> sqlx::Result<Duration> {
-    let due_in = if due_in.is_some() { due_in } else { jobs::earliest_due(tx, key).await? };
-    let due_in = due_in.into_iter().chain(quiet_in).reduce(f64::min);
-    Ok(due_in.map_or(Duration::ZERO, |wait| Duration::from_secs_f64(wait.clamp(0.05, 3600.0))))
 }

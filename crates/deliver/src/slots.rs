@@ -4,7 +4,7 @@
 //! claim query.
 //!
 //! Any endpoint may take one slot. For further ones, all endpoints share a pool that leaves a quarter of the slots to those
-//! with nothing running. Endpoints that are slow or failing count as one, so they can't take that quarter between them.
+//! with nothing running. Endpoints that are slow count as one, so they can't take that quarter between them.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -22,9 +22,9 @@ const MOST_AHEAD: usize = 1000;
 const AHEAD_FOR: Duration = Duration::from_millis(50);
 /// Prefetching begins only after this many of a handler's jobs have run, so that their duration can be estimated.
 const SHORT_RUNS: u64 = 50;
-/// A run that takes this long makes its endpoint troubled, as a failure does.
+/// A run that takes this long makes its endpoint troubled, as a timeout does. A quick failure keeps no slot from others.
 const SLOW: Duration = Duration::from_secs(5);
-/// For so long, or until a quick success.
+/// For so long, or until a quick run.
 const TROUBLED_FOR: Duration = Duration::from_secs(3600);
 
 /// The first slot of one endpoint. Each of its claims holds a reference.
@@ -59,7 +59,7 @@ pub struct Slots {
     /// The endpoints that have claims, by subscription.
     endpoints: Mutex<HashMap<i32, Weak<EndpointSlots>>>,
     further: Arc<Semaphore>,
-    /// When each endpoint was last slow or failed, and the first slot that they share.
+    /// When each endpoint was last slow, and the first slot that they share.
     troubled: (Mutex<HashMap<i32, Instant>>, Arc<Semaphore>),
     runs: AtomicU64,
     /// A moving average of the handler's run time, in nanoseconds.
@@ -150,9 +150,9 @@ impl Slots {
     }
 
     /// Notes how an endpoint's run has ended.
-    pub(super) fn note_health(&self, endpoint: &EndpointSlots, took: Duration, has_failed: bool) {
+    pub(super) fn note_health(&self, endpoint: &EndpointSlots, took: Duration, has_timed_out: bool) {
         let mut troubled = locked(&self.troubled.0);
-        if has_failed || took >= SLOW {
+        if has_timed_out || took >= SLOW {
             if troubled.len() == troubled.capacity() {
                 troubled.retain(|_, at| at.elapsed() < TROUBLED_FOR);
             }
@@ -288,11 +288,11 @@ mod tests {
 
     #[tokio::test]
     async fn neither_three_busy_endpoints_nor_any_number_of_troubled_ones_take_the_last_slot() {
-        for (endpoints, has_failed, most) in [(3, false, 9), (20, true, 7)] {
+        for (endpoints, has_timed_out, most) in [(3, false, 9), (20, true, 7)] {
             let (slots, stop) = (Slots::new(10, None), CancellationToken::new());
             let mut running = Vec::new();
             for id in 1..=endpoints {
-                slots.note_health(&slots.of_endpoint(id), Duration::ZERO, has_failed);
+                slots.note_health(&slots.of_endpoint(id), Duration::ZERO, has_timed_out);
                 for _ in 0..slots.room(&slots.held(), id, 0, 0) {
                     let own = slots.of_endpoint(id);
                     running.push((slots.acquire_for(Some(&own), Duration::ZERO, &stop).await.unwrap(), own));

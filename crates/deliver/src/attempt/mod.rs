@@ -82,8 +82,7 @@ impl Attempt<'_> {
     fn tell_slots(&self, result: &AttemptResult) {
         if let Some(endpoint) = &self.claim.own_slots {
             let took = (Utc::now() - self.started_at).to_std().unwrap_or_default();
-            let has_failed = matches!(result.outcome, Outcome::Failed { .. } | Outcome::Timeout);
-            self.claim.active.slots.note_health(endpoint, took, has_failed);
+            self.claim.active.slots.note_health(endpoint, took, result.outcome == Outcome::Timeout);
         }
     }
 

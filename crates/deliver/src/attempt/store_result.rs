@@ -282,6 +282,8 @@ impl Attempt<'_> {
             _ => error,
         });
         let is_done = transition == Transition::Done;
+        // The lane will not hear of its success outside, and must still mark older events.
+        let goes_ahead = claim.sequence == Sequence::Sorted && matches!(transition, Transition::RetryOutside { .. });
         let on_failure = claim.active.handler.policy.on_failure;
         JobUpdate {
             target: claim.target,
@@ -305,7 +307,7 @@ impl Attempt<'_> {
                 ClaimTarget::Lane(_) => job::decide_lane(transition, claim.sequence == Sequence::Newest, on_failure),
                 ClaimTarget::Job(_) => LaneTransition::KeepsPosition,
             },
-            mark: claim.mark(job).filter(|_| is_done),
+            mark: claim.mark(job).filter(|_| is_done || goes_ahead),
             next: next.filter(|_| is_done).map(start),
         }
     }

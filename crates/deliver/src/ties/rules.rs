@@ -83,7 +83,9 @@ impl Facts {
 
     /// Whether anything speaks for this order. A lane may have several objects, whose events say nothing of each other.
     pub(super) fn may_follow(&self, other: &Self) -> bool {
-        let continues = || self.before.as_ref().is_some_and(|before| agrees(before, &other.state));
+        // An event that does not say what it has changed may have brought those values back.
+        let continues =
+            || other.before.is_some() && self.before.as_ref().is_some_and(|before| agrees(before, &other.state));
         (self.kind, &self.state["id"]) == (other.kind, &other.state["id"])
             && (self.stage > other.stage || self.stage == other.stage && continues())
     }

@@ -43,6 +43,14 @@ fn an_edit_at_github_follows_the_title_that_it_has_replaced() {
     assert_eq!(order("github", [("issue_comment.edited", &second), ("issue_comment.edited", &first)]), [false; 2]);
 }
 
+#[test]
+fn an_event_without_former_values_may_have_brought_them_back() {
+    let paused =
+        json!({"data": {"object": {"id": "s", "status": "paused"}, "previous_attributes": {"status": "active"}}});
+    let resumed = json!({"data": {"object": {"id": "s", "status": "active"}}});
+    assert_eq!(order("stripe", [("a.updated", &paused), ("a.resumed", &resumed)]), [false; 2]);
+}
+
 proptest! {
     /// Two fields of three values each, so values often return. Any arrivals may wait for one claim.
     #[test]

@@ -131,7 +131,8 @@ pub async fn earliest_due(conn: &mut PgConnection, lane: &LaneKey) -> sqlx::Resu
                     where lane = $1 and (snoozed_until is null or snoozed_until <= clock_timestamp())
                     order by seq, run limit 1),
                   (select min(snoozed_until) from hookgate.jobs
-                    where lane = $1 and snoozed_until > clock_timestamp())) - clock_timestamp())::float8";
+                    where lane = $1 and snoozed_until > clock_timestamp()
+                      and (select snoozed from hookgate.lanes where lane = $1) > 0)) - clock_timestamp())::float8";
     sql!(query, lane.as_slice()).value(conn).await
 }
 

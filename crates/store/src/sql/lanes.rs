@@ -78,7 +78,7 @@ pub async fn take(conn: &mut PgConnection, lanes: &[LaneKey], token: Token) -> s
            from unnest($1::bytea[]) as picked(lane)
           where l.lane = picked.lane
          returning l.lane, l.subscription, l.in_order_to, {SEQUENCE},
-                   (l.pending > 1 or l.version is not null
+                   (l.pending > 1 or (select true from hookgate.dead d where d.lane = l.lane limit 1) or l.version is not null
                     and l.version = (select j.version from hookgate.jobs j where j.lane = l.lane order by j.seq limit 1))
                        is true as may_tie,
                    (select s.routing ? 'quiet_ms' from hookgate.routes s where s.id = l.subscription) is true as is_debounced"

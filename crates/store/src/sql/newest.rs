@@ -99,6 +99,7 @@ pub async fn take(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<Ve
                      else q.due_in end as due_in,
                 (extract(epoch from clock_timestamp() - q.failing_since) * 1000)::bigint as failing_ms,
                 q.tie is null and (coalesce(q.version = q.mark, false)
+                    or (select true from hookgate.dead d where d.lane = q.lane and d.version = q.version and d.run = 0 limit 1) is true
                     or exists (select from live t where t.lane = q.lane and t.version = q.version and t.seq <> q.seq)) as is_tied
            from next n
            join queued q on (q.delivery, q.event, q.subscription, q.run) = (n.delivery, n.event, n.subscription, n.run)");

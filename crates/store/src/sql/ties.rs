@@ -27,7 +27,7 @@ pub struct Tie {
 pub async fn find(conn: &mut PgConnection, lanes: &[LaneKey], providers: &[&str]) -> sqlx::Result<Vec<Tie>> {
     let query = format!(
         "select l.lane, l.subscription, s.provider, s.is_latest, g.version, g.queued,
-                g.begun || case when l.tied_version = g.version then l.tied else '{{}}' end as earlier,
+                g.begun || d.dead || case when l.tied_version = g.version then l.tied else '{{}}' end as earlier,
                 case when l.version = g.version then coalesce(
                      (select a.delivery from hookgate.attempts a
                        where (a.delivery, a.subscription, a.seq) = (l.mark_delivery, l.subscription, l.mark_seq) limit 1),
@@ -47,7 +47,9 @@ pub async fn find(conn: &mut PgConnection, lanes: &[LaneKey], providers: &[&str]
                            and not (s.is_latest and {WAITS})
                          order by j.seq limit case when not s.is_latest then {SORTED} end) j
                  group by version order by version desc limit case when s.is_latest then 1 end) g
-          where g.is_new and (g.jobs > 1 or g.version = l.version)"
+          cross join lateral (select array_agg(delivery) as dead from hookgate.dead
+                               where s.is_latest and lane = l.lane and version = g.version and run = 0) d
+          where g.is_new and (g.jobs > 1 or g.version = l.version or d.dead is not null)"
     );
     sql!(AssertSqlSafe(query), lanes, providers, Uuid::nil()).all(conn).await
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use hookgate::{Context, HandlerError, Order, Raw, Running, on};
+use hookgate::{Context, HandlerError, Named, OnFailure, Order, Raw, Running, on};
 use serde_json::{Value, json};
 use sqlx::PgPool;
 
@@ -119,4 +119,30 @@ async fn a_forward_a_batch_and_a_script_get_both_marks() {
             drained(&scene.pool).await;
         }
     }
+}
+
+#[tokio::test]
+async fn a_tie_with_a_dead_job_is_marked() {
+    let mut scene = Scene::new(|handler| handler.order(Order::Latest)).await;
+    send(&scene.gateway, 0, 1, LIFE[1]).await;
+    scene.calls.next().await.end(HandlerError::because("hopeless").permanent());
+    let older = send(&scene.gateway, 0, 0, LIFE[0]).await;
+    scene.calls.next().await.succeed();
+    drained(&scene.pool).await;
+    assert_eq!(outcomes(&scene.pool, older).await, ["ok?"]);
+}
+
+#[tokio::test]
+async fn an_event_that_is_older_than_one_which_has_left_the_lane_is_marked() {
+    let moment = Duration::from_millis(1);
+    let skips =
+        |handler: Named| handler.order(Order::Lane).on_failure(OnFailure::Skip).reorder_window(moment).retry(&[moment]);
+    let mut scene = Scene::new(skips).await;
+    send(&scene.gateway, 0, 1, LIFE[1]).await;
+    scene.calls.next().await.end(HandlerError::because("down"));
+    scene.calls.next().await.succeed();
+    let older = send(&scene.gateway, 0, 0, LIFE[0]).await;
+    scene.calls.next().await.succeed();
+    drained(&scene.pool).await;
+    assert_eq!(outcomes(&scene.pool, older).await, ["ok!"]);
 }

@@ -117,3 +117,12 @@ async fn with_batch_each_keys_burst_is_one_request_in_the_order_of_versions() {
     assert_eq!(burst().await, "a1! a2! a6 ");
     scene.all_done().await;
 }
+
+#[tokio::test]
+async fn a_burst_ends_when_it_is_quiet_although_the_option_is_gone() {
+    let mut scene = Scene::new(|handler| handler.order(Order::Lane).debounce(HOUR, 9 * HOUR)).await;
+    let waiting = scene.send("evt_1", "a", 1).await;
+    execute(&scene.pool, "update hookgate.subscriptions set routing = '{}'").await;
+    scene.pass(61).await;
+    scene.runs(waiting).await;
+}

@@ -68,7 +68,7 @@ fn statement(needs: Needs) -> String {
     let Clauses { again, columns, values, not_held, found } = clauses;
     let generation = if needs.endpoints { unless_other_ids(next_parameter) } else { GENERATION.to_owned() };
     let whole = if needs.whole { WHOLE } else { "" };
-    let times = if needs.delays { DELAYED } else { "now(), null" };
+    let times = if needs.delays { DELAYED } else { "now(), null, null" };
     let (lanes, last) = if needs.lanes { (in_lanes(times), "ordered") } else { (String::new(), "unordered") };
     format!(
         "
@@ -146,7 +146,7 @@ with registry_lock as materialized (
       from wanted where not whole
 {whole}
 ), unordered as (
-    insert into hookgate.jobs (delivery, event, subscription, run, retention, class, version, elements, due, waits_since)
+    insert into hookgate.jobs (delivery, event, subscription, run, retention, class, version, elements, due, waits_since, quiet_ms)
     select delivery, event, subscription, 0, retention, 0, version, elements, {times}
       from job j where lane is null
      order by delivery, event, subscription
@@ -164,10 +164,11 @@ select (select generation from plan) as generation,
     )
 }
 
-/// `due` and `waits_since` of the job `j`.
+/// `due`, `waits_since` and `quiet_ms` of the job `j`.
 const DELAYED: &str = "
     now() + coalesce((select (routing ->> 'delay_ms')::int from hookgate.routes where id = j.subscription), 0) * interval '1 ms',
-    (select now() from hookgate.routes where id = j.subscription and routing ? 'delay_ms')";
+    (select now() from hookgate.routes where id = j.subscription and routing ? 'delay_ms'),
+    (select (routing ->> 'quiet_ms')::int from hookgate.routes where id = j.subscription)";
 
 /// The rest of the CTE `job`.
 const WHOLE: &str = "
@@ -214,7 +215,7 @@ fn in_lanes(times: &str) -> String {
     returning lane, next_seq
 ), ordered as (
     insert into hookgate.jobs (delivery, event, subscription, run, retention, class, lane, seq, version, elements,
-                               out_of_order, due, waits_since)
+                               out_of_order, due, waits_since, quiet_ms)
     select j.delivery, j.event, j.subscription, 0, j.retention, 0, j.lane,
            {seq}, j.version, j.elements, {out_of_order}, {times}
       -- Every row has a match. A full join is never a nested loop, which would compare every job with every lane.
