@@ -26,17 +26,12 @@ const SURELY_OF_A_TRY: &[&str] = &[
     "timestamp",
     "trace",
 ];
-/// With these, a difference is only reported.
-const PERHAPS_OF_A_TRY: &[&str] =
-    &["-ip", "-try", "agent", "cf-", "-count", "deadline", "referer", "req", "span", "time"];
 
 #[derive(Clone)]
 struct Header {
     name: String,
     /// The name, a space, and a hash of the values.
     stored: String,
-    /// Whether it looks neither like a time nor like the id of one try.
-    is_plain: bool,
 }
 
 #[derive(Clone)]
@@ -45,7 +40,7 @@ pub struct UnknownHeaders(Vec<Header>);
 /// How a request differs from the first under its key.
 pub(crate) struct Difference {
     pub(crate) names: Vec<String>,
-    /// Both have a header whose value reads like a choice, such as `north` and `south`.
+    /// They come from two sites. Any other header may describe a try, whose caller must still get its response.
     pub(crate) is_other_caller: bool,
 }
 
@@ -63,10 +58,7 @@ impl UnknownHeaders {
             let values = headers.get_all(name).iter().map(|value| value.as_bytes().escape_ascii().to_string());
             let value = values.collect::<Vec<_>>().join(", ");
             let hash = hex::encode(&key_id(key, name, &value).as_bytes()[..6]);
-            let digits = value.bytes().filter(u8::is_ascii_digit).count();
-            let is_word = value.len() < 16 && digits < 6 || digits == 0 && !value.contains(char::is_uppercase);
-            let is_plain = name == "origin" || is_word && !PERHAPS_OF_A_TRY.iter().any(|part| name.contains(part));
-            Header { name: name.to_owned(), stored: format!("{name} {hash}"), is_plain }
+            Header { name: name.to_owned(), stored: format!("{name} {hash}") }
         };
         Self(headers.keys().map(http::HeaderName::as_str).filter(|name| !is_known(name)).map(header).collect())
     }
@@ -80,7 +72,7 @@ impl UnknownHeaders {
         let former = first.iter().filter(|stored| self.0.iter().all(|header| header.stored != **stored));
         let mut names: Vec<String> = former.filter_map(|stored| Some(stored.split_once(' ')?.0.to_owned())).collect();
         let new = || self.0.iter().filter(|header| !first.contains(&header.stored));
-        let is_other_caller = new().any(|header| header.is_plain && names.contains(&header.name));
+        let is_other_caller = new().any(|header| header.name == "origin" && names.contains(&header.name));
         names.extend(new().map(|header| header.name.clone()));
         names.sort();
         names.dedup();

@@ -72,19 +72,16 @@ async fn a_session_beside_a_fixed_api_key_makes_no_other_caller() {
 }
 
 #[tokio::test]
-async fn a_header_of_unknown_meaning_may_choose_another_shop() {
+async fn another_origin_may_be_another_shop() {
     let rig = Rig::start("").await;
-    for (name, own, other) in
-        [("x-site-host", "north", "amsterdam-centraal"), ("origin", "https://north.test", "https://south.test")]
-    {
-        let request = |value: &str| rig.charge(name).bearer_auth("both").header(name, value);
-        rig.sent(request(own).header("x-retrycount", "0"), 201, "north").await;
-        rig.unsent(request(other)).await.assert_problem(409, "other-caller");
-        assert_eq!(rig.unsent(request(own).header("x-retrycount", "1")).await.said(), (201, "north"));
-    }
-    let random = |pod: &str| rig.charge("8f14e45f-ceea-467f-a8cb-1f3a7c0de9b2").header("x-pod", pod);
-    rig.sent(random("a"), 201, "").await;
-    assert!(rig.unsent(random("b")).await.is_replayed());
+    let request =
+        |key: &str, shop: &str| rig.charge(key).bearer_auth("both").header("origin", format!("https://{shop}.test"));
+    rig.sent(request("k", "north"), 201, "north").await;
+    rig.unsent(request("k", "south")).await.assert_problem(409, "other-caller");
+    assert_eq!(rig.unsent(request("k", "north")).await.said(), (201, "north"));
+    let random = "8f14e45f-ceea-467f-a8cb-1f3a7c0de9b2";
+    rig.sent(request(random, "north"), 201, "").await;
+    assert!(rig.unsent(request(random, "south")).await.is_replayed());
 }
 
 #[tokio::test]
@@ -92,8 +89,8 @@ async fn a_header_that_may_name_a_try_is_reported_unless_credentials_are_listed(
     for (options, is_reported) in [("", true), ("credentials = ['header:authorization']", false)] {
         let rig = Rig::start(options).await;
         let request = |flow: &str| rig.charge("k").bearer_auth("ann").header("x-flow", flow);
-        rig.sent(request("1800000001"), 201, "").await;
-        assert!(rig.unsent(request("1800000002")).await.is_replayed());
+        rig.sent(request("a"), 201, "").await;
+        assert!(rig.unsent(request("b")).await.is_replayed());
         let url = format!("http://{}/api/v1/attention", rig.gateway.operator_addr().unwrap());
         let findings = crate::support::gateway::client().get(url).send().await.unwrap().text().await.unwrap();
         assert_eq!(findings.contains("proxy.other_headers") && findings.contains("x-flow"), is_reported, "{findings}");
