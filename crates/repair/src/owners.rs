@@ -51,6 +51,17 @@ impl Owners<'_> {
         }
     }
 
+    /// The owner of a delivery's URL. A look has seen all webhooks, and so knows another deployment with the same path.
+    pub(super) fn of_delivery(&self, url: &str, id: &str, history: &History) -> Owner {
+        let (origin, path) = place(url);
+        let mut states = history.hook(id).into_iter().flat_map(|hook| &hook.spans).map(|span| &span.state);
+        let is_strangers = states.any(|it| it.owner == Owner::Stranger && it.origin == origin && it.path == path);
+        match self.of(url, id, history) {
+            Owner::Here if is_strangers => Owner::Stranger,
+            owner => owner,
+        }
+    }
+
     pub(super) fn states<'e>(
         &self,
         all: &'e [Endpoint],

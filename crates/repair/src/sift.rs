@@ -134,7 +134,7 @@ impl Turn<'_> {
             self.owners(tx, events.values().filter_map(|(event, _)| event.trace.url.as_deref()).collect()).await?;
         let mut sifted = Sifted::default();
         for (key, (event, happened_at)) in events {
-            let sent_to = event.trace.url.as_ref().map(|url| owners.of(url, &endpoint.id, &survey.history));
+            let sent_to = event.trace.url.as_ref().map(|url| owners.of_delivery(url, &endpoint.id, &survey.history));
             let verdict = match survey.case(&endpoint.id, &event).map(|case| Case { sent_to: sent_to.as_ref(), ..case })
             {
                 Some(case) if pass.before_source && case.is_before_source() => {

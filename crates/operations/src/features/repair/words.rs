@@ -75,6 +75,9 @@ pub(crate) fn details(state: &Completeness, now: DateTime<Utc>) -> Vec<String> {
         );
         lines.push(("seen", text(&seen)));
     }
+    let unseen =
+        "a webhook that existed only between two comparisons, or an undone edit that the provider does not date";
+    lines.extend((!state.history.is_empty()).then(|| ("can't see", unseen.to_owned())));
     lines.into_iter().chain(faults(state)).map(|(label, phrase)| format!("{label:<10} {phrase}")).collect()
 }
 
