@@ -16,7 +16,7 @@ import { count, exact, many, when } from './format.js';
  * @param {Completeness} state
  * @returns {Element}
  */
-export function completeness({ complete_up_to: time, recovered, missing, failure, problems, gaps }) {
+export function completeness({ complete_up_to: time, edited, recovered, missing, failure, problems, gaps }) {
   const lost = gaps.filter((gap) => !gap.in_doubt).length;
   const doubted = gaps.reduce((sum, gap) => sum + (gap.in_doubt ? (gap.events ?? 0) : 0), 0);
   const faults = [
@@ -28,7 +28,7 @@ export function completeness({ complete_up_to: time, recovered, missing, failure
   return h(
     'span',
     null,
-    time ? ['complete up to ', minute(time)] : 'not compared yet',
+    time ? ['complete up to ', minute(time), edited ? ' as far as the provider shows edits' : ''] : 'not compared yet',
     lost > 0 && h('span', { class: 'bad' }, time ? ' except for ' : ', ', many(lost, 'gap')),
     `, ${count(recovered)} recovered`,
     faults.map((fault) => fault && [', ', h('span', { class: 'bad' }, fault)]),

@@ -279,8 +279,23 @@ impl Case<'_> {
         if self.went_elsewhere(spans) {
             return Meant::Not;
         }
+        if self.is_of_arrival(spans) {
+            return self.within(last);
+        }
         // A dismissal does not cover what may have come after its cause had ended.
         Some(self.within(last)).filter(|verdict| matches!(verdict, Meant::Perhaps(_))).unwrap_or_else(|| self.edited())
+    }
+
+    /// Whether it is from the second in which the webhook was first seen here, and has failed.
+    /// Whichever URL it failed at, the provider's next try comes here.
+    fn is_of_arrival(&self, spans: &[Span]) -> bool {
+        let [former, own] = spans else { return false };
+        (&former.state.owner, &own.state.owner) == (&Owner::Stranger, &Owner::Here)
+            && spans.iter().all(|span| span.state.is_enabled && self.is_taken(&span.state))
+            && self.hook.spans.len() == 2
+            && own.since < end_of(self.at)
+            && self.outcome == Outcome::Failed
+            && !self.source.retries.is_zero()
     }
 
     fn before_history(&self, last: usize) -> Meant {

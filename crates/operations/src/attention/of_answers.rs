@@ -66,7 +66,8 @@ pub(super) async fn noticed(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding
             }
             notices::EDITED => {
                 let advice = "The provider shows only the result. If the webhook had yet another URL, state or types in \
-                              between, check your data of that time against the provider's";
+                              between, check your data of that time against the provider's. Don't roll back to a release \
+                              before schema 0076 within `repair.overlap`: it would run what the former URL got";
                 Finding::new(notices::EDITED, &about, detail, advice).info().event_if(false)
             }
             notices::ASSUMED => {

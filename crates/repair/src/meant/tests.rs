@@ -136,3 +136,14 @@ fn an_own_list_may_lack_the_time_of_an_invisible_edit() {
     let times: Vec<_> = history.unlisted(minute(10)).into_iter().map(|(since, until, _)| (since, until)).collect();
     assert_eq!(times, [(minute(10), end_of(minute(15)))]);
 }
+
+#[test]
+fn what_fails_in_the_second_of_a_move_in_is_retried_here() {
+    let mut history = history(false, &[&[(Stranger, "b", "*", None)], &[(Here, "a", "*", None)]]);
+    history.hooks[0].spans[1].since += TimeDelta::milliseconds(300);
+    let retrying = Circumstances { retries: TimeDelta::days(3), ..source() };
+    let events = [(20, Failed), (19, Failed), (20, NoFailure), (20, Unknown)];
+    let said = events.map(|(at, outcome)| word(case(&history, &retrying, at, outcome)));
+    assert_eq!(said, ["surely", "perhaps", "not", "perhaps"]);
+    assert_eq!(words(&history, [(20, Failed)]), ["perhaps"]);
+}

@@ -1,7 +1,6 @@
 //! Queries for the sources that have had the same webhook as another, or are another name of it.
 
 use chrono::{DateTime, Utc};
-use hookgate_store::sql::partitions::first_id_at;
 use hookgate_store::sql::sql;
 use sqlx::types::Json;
 use sqlx::{FromRow, PgConnection};
@@ -87,31 +86,20 @@ pub(crate) async fn copy_recovered(conn: &mut PgConnection, former: i32, heir: i
 
 /// Those events of a gap in doubt that another source of the provider has received, or is recovering. None if the gap's reason
 /// is `told`.
-///
-/// Among very many sources, only the likely ones are asked: those that a webhook led to, and those that got anything then.
 pub(crate) async fn received_elsewhere(conn: &mut PgConnection, gap: i64, told: &str) -> sqlx::Result<Vec<[u8; 16]>> {
     let query = "\
-         select since, until + interval '1 minute' from hookgate.repair_gaps where id = $1 and in_doubt and reason <> $2";
-    let Some((since, until)) = sql!(query, gap, told).optional(&mut *conn).await? else { return Ok(Vec::new()) };
+         select array(select k.id from hookgate.sources k where k.provider = s.provider and k.id <> s.id),
+                array(select key from hookgate.missing_events where gap = $1)
+           from hookgate.repair_gaps g join hookgate.sources s on s.id = g.source
+          where g.id = $1 and g.in_doubt and g.reason <> $2";
+    let found: Option<(Vec<i32>, Vec<[u8; 16]>)> = sql!(query, gap, told).optional(&mut *conn).await?;
+    let Some((others, keys)) = found else { return Ok(Vec::new()) };
     // Two gaps may have the same event, and be run at the same moment.
     sql!("select pg_advisory_xact_lock(hashtextextended('hookgate.repair_gaps', 0))").run(&mut *conn).await?;
+    // Postgres chooses between a lookup for each pair and one scan.
     let query = "\
-         with gap as (
-             select g.source, g.events, s.provider,
-                    jsonb_path_query_array(r.history, '$.hooks[*].spans[*].state.owner.source') as owners
-               from hookgate.repair_gaps g join hookgate.repair_sources r using (source)
-               join hookgate.sources s on s.id = g.source where g.id = $1
-         ), others as materialized (
-             select k.id from hookgate.sources k
-              where k.provider = (select provider from gap) and k.id <> (select source from gap)
-              order by (select owners from gap) ? k.name desc,
-                       k.id in (select source from hookgate.deliveries where id between $2 and $3 limit 20000) desc
-              limit (select 3 + 100000 / greatest(events, 1) from gap)
-         )
-         select key from hookgate.missing_events m
-          where gap = $1 and exists (
-                select from others o
-                 where (select true from hookgate.receipts r where r.source = o.id and r.key = m.key)
-                    or (select e.gap is null from hookgate.missing_events e where e.source = o.id and e.key = m.key))";
-    sql!(query, gap, first_id_at(since), first_id_at(until)).values(conn).await
+         select key from hookgate.receipts where source = any($1) and key = any($2)
+          union
+         select key from hookgate.missing_events where source = any($1) and key = any($2) and gap is null";
+    sql!(query, others, keys).values(conn).await
 }
