@@ -94,7 +94,14 @@ fn routing_table() -> &'static RoutingTable {
         };
         RoutingTable::from_snapshot(Snapshot {
             generation: 1,
-            sources: vec![("x".to_owned(), 1, "standard".to_owned(), "park".to_owned(), None)],
+            sources: vec![(
+                "x".to_owned(),
+                1,
+                "standard".to_owned(),
+                "park".to_owned(),
+                None,
+                Some(sqlx::types::Json(vec!["tenant".into(), "json:/account".into()])),
+            )],
             subscriptions: vec![subscription(1, false, own), subscription(2, true, json!({}))],
         })
     });
@@ -111,6 +118,7 @@ fn handler() -> &'static Handler {
 /// Converts a newly recorded job to the form in which a worker would receive it for its first attempt.
 fn first_try(new: &NewJob) -> Job {
     Job {
+        tenant_key: new.tenant_key,
         delivery: new.delivery,
         event: new.event,
         subscription: new.subscription,

@@ -172,6 +172,7 @@ async fn claims(pool: &PgPool, times: usize) -> Vec<Duration> {
 /// Sets up a registry with one source and one handler, and one delivery for all jobs.
 async fn stage(pool: &PgPool) {
     let source = SourceRow {
+        tenant_from: Vec::new(),
         name: "s".to_owned(),
         provider: "stripe".to_owned(),
         tenant: None,

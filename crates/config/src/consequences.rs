@@ -134,6 +134,11 @@ fn of_source(
         (is_narrower, false, "gets another `allow_from`, so senders outside it get 404"),
         (before.subpaths && !after.subpaths, false, "loses `subpaths`, so senders that use one get 404"),
         (largest(new, after) < largest(old, before), false, "gets a lower `max_body`, so larger requests get 413"),
+        (
+            before.tenant_places() != after.tenant_places(),
+            false,
+            "gets another `tenant_from`, so its events get other lanes, and queued jobs keep the tenant that they have",
+        ),
     ];
     changes.into_iter().find(|(applies, ..)| *applies).map(|(_, needs_yes, what)| (needs_yes, what))
 }

@@ -10,6 +10,7 @@ use super::layers::Written;
 use super::places::{self, Places, readable};
 use super::rules::{Quantity, at_least_one, refuse_if};
 use super::secret::Keyring;
+use super::tenants::PerTenant;
 use super::waiting::Debounce;
 use super::{Rate, duration};
 use crate::declare::{Group, Read, Reader, Table, checked, options, settings, values};
@@ -38,6 +39,9 @@ settings! {
         /// the order `"latest"`, and all with `"lane"`, in one request if it has `batch`.
         #[option(example = { quiet = "10s", longest = "2m" }, reload)]
         debounce: Option<Debounce>,
+        /// Limits for each tenant, whether it comes from `tenant_from`, an endpoint or a source's `tenant`.
+        #[option(example = { concurrency = 2, rate = "2/s" }, reload)]
+        per_tenant: Option<PerTenant>,
     }
 }
 

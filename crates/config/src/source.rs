@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize, Serializer};
 use super::places::{Places, listed};
 use super::rules::{Quantity, base_url, refuse_if};
 use super::secret::{Secret, WrittenSecret};
+use super::tenants::TenantFrom;
 use super::{Invalid, Name, Rate, RepairSettings, Reply, RetentionClass, provider, size};
 use crate::declare::{Reader, Size, Stop, Table, declare, settings, values};
 use crate::internal::*;
@@ -34,6 +35,10 @@ settings! {
         /// in `Authorization: Bearer` or in `?token=`.
         #[option(example = "header:x-ci-token", apart = TOKEN_EXAMPLE)]
         token_in: Option<String>,
+        /// Where a request names its tenant, if all customers' events come to one URL. For GitHub, Shopify, Slack and
+        /// Stripe, write `"provider"`. Each tenant gets its own lanes and a fair share of every handler.
+        #[option(example = ["json:/account"], apart = TOKEN_EXAMPLE)]
+        tenant_from: Option<TenantFrom>,
     }
 }
 

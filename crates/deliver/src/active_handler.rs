@@ -52,7 +52,8 @@ impl ActiveHandler {
     pub(super) fn new(handler: Handler, shares: [u32; 3], before: Option<&Self>) -> Self {
         let events = handler.batching.as_ref().map(|batching| batching.limits.events);
         Self {
-            slots: Slots::new(handler.concurrency, before.map(|before| &before.slots)).shared_by(events.unwrap_or(1)),
+            slots: Slots::new(handler.concurrency, before.map(|before| &before.slots))
+                .shared_by(events.unwrap_or(1), events.and(handler.per_tenant.concurrency)),
             preparing: events.map(|_| Slots::new(PREPARING, None)),
             batches: OpenBatches::default(),
             handler,
@@ -97,7 +98,11 @@ impl ActiveHandler {
     /// How many claims to prefetch. A handler with a rate limit prefetches nothing: its jobs use up the rate when they
     /// are claimed, so they must start at once.
     pub(super) fn ahead(&self, handlers: usize) -> usize {
-        if self.handler.limit().is_some() { 0 } else { self.slots.ahead(handlers) }
+        if self.handler.limit().is_some() || self.handler.per_tenant.rate.is_some() {
+            0
+        } else {
+            self.slots.ahead(handlers)
+        }
     }
 }
 

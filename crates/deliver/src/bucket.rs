@@ -56,6 +56,10 @@ impl Bucket {
         self.tokens
     }
 
+    pub(super) fn seconds_to_fill(&self) -> f64 {
+        (self.limit.burst - self.tokens) / self.limit.per_second
+    }
+
     /// Time until a job may start; zero if one may start now.
     pub(super) fn wait(&self) -> Duration {
         if self.whole() > 0 {

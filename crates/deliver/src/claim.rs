@@ -15,6 +15,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::Worker;
 use super::active_handler::ActiveHandler;
+use super::allowance::Counted;
 use super::own_claims::InUse;
 use super::slots::EndpointSlots;
 
@@ -36,11 +37,11 @@ pub struct Claim {
     /// The permit to run a job that is suspected of crashing workers, if this claim has such a job. The process has
     /// only one permit, so it never runs two such jobs at once.
     pub(super) suspect: Option<OwnedSemaphorePermit>,
-    /// Set if the jobs belong to an endpoint.
+    /// Set if the jobs belong to an endpoint, or to a tenant that was read from their request.
     pub(super) endpoint: Option<EndpointKey>,
     /// The endpoint's share of the slots, if this process runs the jobs.
     pub(super) own_slots: Option<Arc<EndpointSlots>>,
-    _guards: (InUse, Arc<()>),
+    _guards: (InUse, Arc<()>, Option<Counted>),
 }
 
 impl Claim {
@@ -48,14 +49,15 @@ impl Claim {
     pub(super) fn new(
         worker: &Worker,
         active: &Arc<ActiveHandler>,
-        (target, subscription): (ClaimTarget, i32),
+        (target, job): (ClaimTarget, &Job),
         token: Token,
         sequence: Sequence,
     ) -> Self {
-        let is_endpoint = worker.survey.is_endpoint(&active.handler.name, subscription);
-        let endpoint = is_endpoint.then_some(subscription.into());
-        let own_slots = (is_endpoint && !active.is_pulled()).then(|| active.slots.of_endpoint(subscription));
-        let _guards = (worker.own_claims.register(token.n, Some(target)), Arc::clone(&active.slots.claims));
+        let owner = (job.subscription, job.tenant_key);
+        let endpoint = worker.survey.customer(&active.handler.name, owner);
+        let own_slots = endpoint.filter(|_| !active.is_pulled()).map(|key| active.slots.of_endpoint(key));
+        let counted = active.handler.per_tenant.concurrency.map(|_| Counted(Arc::clone(active), owner));
+        let _guards = (worker.own_claims.register(token.n, Some(target)), Arc::clone(&active.slots.claims), counted);
         let active = Arc::clone(active);
         let made_at = Instant::now();
         let jobs = VecDeque::new();

@@ -8,13 +8,14 @@ use std::time::{Duration, Instant};
 use chrono::{DateTime, Utc};
 use hookgate_base::locked;
 use hookgate_config::Order;
-use hookgate_store::breaker::{Availability, Breakers, EndpointKey};
+use hookgate_store::breaker::{Availability, Breakers};
 use hookgate_store::job::Policy;
 use hookgate_store::registry::RoutingTable;
 use hookgate_store::sql::pick::{Group, Picked, Queue, Scan};
 use sqlx::PgConnection;
 
 use super::active_handler::ActiveHandler;
+use super::allowance::Waits;
 use super::low_water::{FRONT, LowWater};
 use super::rotation::{Rotation, Turn};
 use super::share::Shares;
@@ -39,6 +40,7 @@ pub(super) struct Schedule {
     /// Takes the place of `shares` if the survey serves the handler.
     pub(super) rotation: Rotation,
     pub(super) low_water: LowWater,
+    pub(super) waits: Waits,
     /// Until this time, the handler's rate limit or breaker prevents jobs from starting.
     blocked_until: Option<Instant>,
     /// Whether the next query first fills up to half of the slots with fresh jobs: those that became due in the last
@@ -62,6 +64,7 @@ impl Schedule {
             shares: Shares::new(shares),
             rotation: Rotation::new(shares),
             low_water: LowWater::default(),
+            waits: Waits::default(),
             blocked_until: None,
             favours_fresh: false,
             retried_early: None,
@@ -99,18 +102,22 @@ impl Schedule {
         let held = active.slots.held();
         let ahead = active.ahead(worker.handlers.load().all.len());
         let paused = handler.breaker.as_ref().map(|name| breakers.paused_endpoints(name)).unwrap_or_default();
-        let mut turn = self.rotation.turn(slots, |subscription, free| {
-            if paused.contains_key(&EndpointKey::from(subscription)) {
+        let mut turn = self.rotation.turn(slots, |owner, free| {
+            if self.waits.has(owner) {
+                return 0;
+            }
+            let Some(customer) = worker.survey.customer(&handler.name, owner) else { return i64::MAX };
+            if paused.contains_key(&customer) {
                 0
             } else if probes || active.is_pulled() {
                 // There is only one probe, and the slots of pull workers are not known here.
                 i64::MAX
             } else {
-                active.slots.room(&held, subscription, (slots - free) as usize, ahead) as i64
+                active.slots.room(&held, customer, (slots - free) as usize, ahead) as i64
             }
         });
         if turn.queues.is_empty() && !tests {
-            return Err(paused.into_values().min());
+            return Err(sooner(paused.into_values().min(), self.waits.next()));
         }
         // Scans for fresh jobs may find nothing in a queue that has older ones.
         turn.is_partial |= self.favours_fresh;
@@ -151,6 +158,8 @@ pub struct ClaimRequest {
     pub(super) generation: i64,
     /// Whether the claim found that generation still current.
     pub(super) is_confirmed: bool,
+    /// Whether a tenant could not take the slots that were planned for it.
+    pub(super) is_trimmed: bool,
     made_at: Instant,
     /// Set if the rotation has chosen the queues.
     turn: Option<Turn>,
@@ -170,6 +179,7 @@ impl ClaimRequest {
         let handler = &active.handler;
         let breakers = &worker.breakers;
         let mut schedule = locked(&active.schedule);
+        schedule.waits.expire(now);
         let probes = match handler.breaker.as_ref().map(|name| breakers.availability(name)) {
             Some(Availability::Open(left)) => return Err(Some(left)),
             Some(Availability::Due) => handler.breaker.clone(),
@@ -210,6 +220,7 @@ impl ClaimRequest {
             blocked_for: None,
             generation,
             is_confirmed,
+            is_trimmed: false,
             made_at: now,
             turn,
         })
@@ -220,6 +231,7 @@ impl ClaimRequest {
         let handler = &self.active.handler;
         handler.order != Order::None
             || handler.limit().is_some()
+            || handler.per_tenant.are_set()
             || self.probes.is_some()
             || locked(&self.active.schedule).met_lanes
     }
@@ -287,9 +299,9 @@ impl ClaimRequest {
             }
             None => schedule.shares.charge(&self.sources, &read),
         }
-        let is_partial = self.turn.as_ref().is_some_and(|turn| turn.is_partial);
+        let is_partial = self.turn.as_ref().is_some_and(|turn| turn.is_partial) || self.is_trimmed;
         let more_in = if is_partial && self.group.slots > 0 { Some(AT_ONCE) } else { is_cut.then_some(SEARCH_AGAIN) };
-        NextSearch { again_in: sooner(self.blocked_for, more_in), front_in }
+        NextSearch { again_in: sooner(sooner(self.blocked_for, more_in), schedule.waits.next()), front_in }
     }
 }
 

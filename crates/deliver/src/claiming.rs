@@ -17,6 +17,7 @@ use hookgate_store::sql::{ClaimTarget, LaneKey, Token, pick};
 use sqlx::PgConnection;
 use tokio::sync::OwnedSemaphorePermit;
 
+use super::allowance::Allowances;
 use super::claim::Claim;
 use super::claim_request::ClaimRequest;
 use super::permit::Permits;
@@ -61,6 +62,7 @@ pub async fn claim(
     let holds_locks = lease.is_some() || requests.iter().any(ClaimRequest::needs_transaction);
     let mut tx = if holds_locks { Single::Within(begin(&worker.pool).await?) } else { single(&worker.pool).await? };
     let permits = Permits::lock(&mut tx, requests, token).await?;
+    let allowances = Allowances::apply(&mut tx, requests).await?;
     let began = Instant::now();
     // Read no payloads here for a pull worker. `load_lease` reads them afterwards, because it must also return them
     // when the worker repeats its request and nothing new is claimed.
@@ -92,6 +94,7 @@ pub async fn claim(
         request.started = request.sources.keys().filter_map(|subscription| counts.get(subscription)).sum();
     }
     permits.consume(&mut tx, requests, token, &worker.breakers).await?;
+    allowances.consume(&mut tx, claims.iter().map(|(_, claim)| &claim.jobs[0]).collect()).await?;
     let mut front_in = None;
     let mut retried = Vec::new();
     for request in requests.iter().filter(|request| request.needs_early_retry(&worker.breakers)).collect::<Vec<_>>() {
@@ -148,7 +151,7 @@ impl<'a> Claiming<'a> {
         let suspect_at = jobs.iter().position(|job| job.rescues >= suspects::threshold(&active.handler));
         let suspect = if suspect_at == Some(0) { Some(self.suspect.take()?) } else { None };
         jobs.truncate(suspect_at.unwrap_or(usize::MAX).max(1));
-        let mut claim = Claim::new(self.worker, active, (target, jobs[0].subscription), self.token, sequence);
+        let mut claim = Claim::new(self.worker, active, (target, &jobs[0]), self.token, sequence);
         (claim.made_at, claim.jobs, claim.is_probe, claim.suspect) =
             (self.began, jobs.into(), probes.is_some(), suspect);
         Some(claim)
@@ -176,14 +179,15 @@ impl<'a> Claiming<'a> {
     async fn start_lanes(&mut self, tx: &mut PgConnection, keys: &[LaneKey], most: i64) -> sqlx::Result<()> {
         let claimed = lanes::take(&mut *tx, keys, self.token).await?;
         // Rate limit tokens and a breaker's probe are granted only for the first job of a claim. So if either applies,
-        // claim one job per lane. Further jobs would bypass the limit or the breaker.
-        let is_bounded = |request: &ClaimRequest| request.active.handler.limit().is_some() || request.probes.is_some();
-        let most = |lane: &ClaimedLane| match self.request(lane.subscription) {
-            Some(request) if is_bounded(request) => 1,
-            Some(request) if lane.is_debounced => {
-                request.active.handler.batching.as_ref().map_or(most, |it| it.limits.events as i64)
+        // claim one job per lane. Further jobs would bypass the limit or the breaker. A burst is one request, and takes one token.
+        let most = |lane: &ClaimedLane| {
+            let Some(ClaimRequest { active, probes, .. }) = self.request(lane.subscription) else { return most };
+            match &active.handler.batching {
+                _ if probes.is_some() => 1,
+                Some(batching) if lane.is_debounced => batching.limits.events as i64,
+                _ if active.handler.limit().is_some() || active.handler.per_tenant.rate.is_some() => 1,
+                _ => most,
             }
-            _ => most,
         };
         let (mut heads, quiet_in) = heads::load(tx, &self.worker.data_keys, &claimed, most).await?;
         let mut updates = Vec::new();

@@ -32,7 +32,12 @@ pub fn delivery(stored: Stored, job: &Job, handler: &Handler) -> Delivery {
 /// Like [`delivery`], for a handler of which only the locations of ordering keys and versions are known.
 pub fn placed_delivery(stored: Stored, job: &Job, placement: Option<&Placement>) -> Delivery {
     let origin = origins::of_job(&stored, job);
-    let envelope = Envelope { ambiguous: job.ambiguous, out_of_order: job.out_of_order, ..Envelope::of(&stored) };
+    let envelope = Envelope {
+        tenant_key: job.tenant_key,
+        ambiguous: job.ambiguous,
+        out_of_order: job.out_of_order,
+        ..Envelope::of(&stored)
+    };
     // If the request was a batch, the delivery's columns describe only its first event. In that case, the id, type,
     // ordering key and version of this job's event are taken from `stored.batch` below.
     let (mut event_id, mut event_type, mut ordering_key) = (stored.provider_id, stored.event_type, stored.ordering_key);

@@ -17,6 +17,7 @@
 extern crate hookgate_base;
 
 mod active_handler;
+mod allowance;
 pub mod attempt;
 mod bucket;
 pub mod claim;

@@ -121,7 +121,7 @@ impl LowWater {
 mod tests {
     use super::*;
 
-    const QUEUE: Queue = Queue { subscription: 1, class: 0, in_lanes: true };
+    const QUEUE: Queue = Queue { subscription: 1, tenant_key: None, class: 0, in_lanes: true };
     const TOOK: Duration = Duration::from_millis(10);
 
     fn at(second: i64) -> Option<DateTime<Utc>> {

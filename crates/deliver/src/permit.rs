@@ -21,7 +21,7 @@ use super::claim_request::ClaimRequest;
 use crate::internal::*;
 
 /// The retry delay if another gateway has locked the row of a rate limit or circuit breaker.
-const ELSEWHERE: Duration = Duration::from_millis(20);
+pub(super) const ELSEWHERE: Duration = Duration::from_millis(20);
 
 /// The rate limits and circuit breakers whose rows the claim transaction has locked, by name.
 #[derive(Default)]

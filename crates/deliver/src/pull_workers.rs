@@ -315,7 +315,7 @@ impl Worker {
         result: AttemptResult,
     ) -> sqlx::Result<bool> {
         let Leased { job, sequence, started_at, .. } = leased;
-        let claim = Claim::new(self, active, (job.target(), job.subscription), token, *sequence);
+        let claim = Claim::new(self, active, (job.target(), job), token, *sequence);
         Attempt { worker: self, claim: &claim, job, started_at: *started_at }.conclude_pulled(result).await
     }
 }

@@ -2,12 +2,13 @@
 //! however many sources the handler has, and however many of them are busy. This module does no I/O.
 //!
 //! The shares are those of `share.rs`: sources by weight, then classes, then lanes and unordered jobs evenly. Each
-//! endpoint is a source with its template's weight. Busy sources stand in a line, ordered by a counter that grows by
+//! endpoint is a source with its template's weight, and each tenant one with its source's.
+//! Busy sources stand in a line, ordered by a counter that grows by
 //! `1 / weight` with each job. A claim reads the first few of them. A queue leaves when a claim has emptied it.
 
 use std::collections::{BTreeSet, HashMap};
 
-use hookgate_store::sql::pick::Queue;
+use hookgate_store::sql::pick::{Owner, Queue};
 
 /// A claim tries at least this many sources, because some may have been emptied by other processes.
 const FEWEST_TRIED: usize = 128;
@@ -17,7 +18,7 @@ const FEWEST_TRIED: usize = 128;
 pub(super) struct Rotation {
     /// The weights of first attempts, retries and replays.
     classes: [f64; 3],
-    members: HashMap<i32, Member>,
+    members: HashMap<Owner, Member>,
     line: BTreeSet<Rank>,
     /// The sum of the members' weights.
     weight: f64,
@@ -28,15 +29,14 @@ pub(super) struct Rotation {
     clock: u64,
 }
 
-/// The bits of a member's counter, when it took its place, and its subscription. Counters are never negative, so their
+/// The bits of a member's counter, when it took its place, and its owner. Counters are never negative, so their
 /// bits have their order.
-type Rank = (u64, u64, i32);
+type Rank = (u64, u64, Owner);
 
-/// A busy subscription.
+/// A busy subscription, or tenant of one.
 #[derive(Debug)]
 struct Member {
     weight: f64,
-    is_endpoint: bool,
     place: Rank,
     queues: Vec<Account>,
 }
@@ -91,12 +91,12 @@ impl Rotation {
     }
 
     /// Notes that a queue has work. Returns whether that is news.
-    pub(super) fn add(&mut self, queue: Queue, weight: f64, is_endpoint: bool) -> bool {
+    pub(super) fn add(&mut self, queue: Queue, weight: f64) -> bool {
         self.clock += 1;
-        let place = (self.floor.to_bits(), self.clock, queue.subscription);
-        let member = self.members.entry(queue.subscription).or_insert_with(|| {
+        let place = (self.floor.to_bits(), self.clock, queue.owner());
+        let member = self.members.entry(queue.owner()).or_insert_with(|| {
             self.line.insert(place);
-            Member { weight: 0.0, is_endpoint, place, queues: Vec::with_capacity(1) }
+            Member { weight: 0.0, place, queues: Vec::with_capacity(1) }
         });
         self.weight += weight - member.weight;
         member.weight = weight;
@@ -109,9 +109,9 @@ impl Rotation {
         true
     }
 
-    /// Plans a claim of `slots` jobs. `room(subscription, free)` says how many of `free` slots an endpoint may take.
-    pub(super) fn turn(&self, slots: i64, room: impl Fn(i32, i64) -> i64) -> Turn {
-        let room = |member: &Member, free| if member.is_endpoint { room(member.place.2, free) } else { i64::MAX };
+    /// Plans a claim of `slots` jobs. `room(owner, free)` says how many of `free` slots a member may take.
+    pub(super) fn turn(&self, slots: i64, room: impl Fn(Owner, i64) -> i64) -> Turn {
+        let room = |member: &Member, free| room(member.place.2, free);
         let mut able = self.line.iter().map(|(_, _, id)| &self.members[id]).filter(|member| room(member, slots) > 0);
         let tried: Vec<&Member> = able.by_ref().take(FEWEST_TRIED.max(2 * slots as usize)).collect();
         let total: f64 = tried.iter().map(|member| member.weight).sum();
@@ -136,7 +136,7 @@ impl Rotation {
         let lowest = self.floor - read.iter().map(|(_, jobs, _)| jobs).sum::<i64>() as f64;
         let weight = self.weight.max(1.0);
         for &(queue, jobs, may_have_more) in read {
-            let Some(member) = self.members.get_mut(&queue.subscription) else { continue };
+            let Some(member) = self.members.get_mut(&queue.owner()) else { continue };
             let stride = member.stride(&self.classes, queue);
             member.queues.retain_mut(|account| {
                 if account.queue != queue {
@@ -149,13 +149,13 @@ impl Rotation {
             self.line.remove(&member.place);
             if member.queues.is_empty() {
                 self.weight -= member.weight;
-                self.members.remove(&queue.subscription);
+                self.members.remove(&queue.owner());
                 continue;
             }
             if jobs > 0 {
                 self.clock += 1;
                 let counter = f64::from_bits(member.place.0).max(lowest) + jobs as f64 / member.weight;
-                member.place = (counter.to_bits(), self.clock, queue.subscription);
+                member.place = (counter.to_bits(), self.clock, queue.owner());
             }
             self.line.insert(member.place);
         }

@@ -77,7 +77,7 @@ impl Shares {
         Self { classes: classes.map(f64::from), root: Account::default() }
     }
 
-    fn path(&self, sources: &HashMap<i32, f64>, Queue { subscription, class, in_lanes }: Queue) -> Path {
+    fn path(&self, sources: &HashMap<i32, f64>, Queue { subscription, class, in_lanes, .. }: Queue) -> Path {
         [
             (subscription, sources[&subscription]),
             (class.into(), self.classes[class as usize]),

@@ -4,7 +4,8 @@
 //! claim query.
 //!
 //! Any endpoint may take one slot. For further ones, all endpoints share a pool that leaves a quarter of the slots to those
-//! with nothing running. Endpoints that are slow count as one, so they can't take that quarter between them.
+//! with nothing running. Endpoints that are slow count as one, so they can't take that quarter between them. A tenant that is
+//! read from requests counts as an endpoint.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -12,6 +13,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use hookgate_base::locked;
+use hookgate_store::breaker::EndpointKey;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
@@ -30,14 +32,16 @@ const TROUBLED_FOR: Duration = Duration::from_secs(3600);
 /// The first slot of one endpoint. Each of its claims holds a reference.
 #[derive(Debug)]
 pub(super) struct EndpointSlots {
-    subscription: i32,
+    key: EndpointKey,
     first: Arc<Semaphore>,
+    /// Has [`Slots::most_each`] permits.
+    all: Option<Arc<Semaphore>>,
 }
 
 /// The claims that endpoints hold.
 pub(super) struct Held {
-    /// By subscription. `None` stands for all that are troubled.
-    claims: HashMap<Option<i32>, usize>,
+    /// By key. `None` stands for all that are troubled.
+    claims: HashMap<Option<EndpointKey>, usize>,
     /// Those beyond the first slot of each.
     further: usize,
 }
@@ -45,7 +49,7 @@ pub(super) struct Held {
 /// The right to run one job.
 #[derive(Debug)]
 pub(super) struct Slot {
-    _permits: (OwnedSemaphorePermit, Option<OwnedSemaphorePermit>),
+    _permits: (OwnedSemaphorePermit, [Option<OwnedSemaphorePermit>; 2]),
 }
 
 /// A handler's concurrency slots.
@@ -56,11 +60,13 @@ pub struct Slots {
     permits: Arc<Semaphore>,
     /// Each claim holds a clone, so the reference count tells how many claims exist.
     pub claims: Arc<()>,
-    /// The endpoints that have claims, by subscription.
-    endpoints: Mutex<HashMap<i32, Weak<EndpointSlots>>>,
+    /// The endpoints that have claims, by key.
+    endpoints: Mutex<HashMap<EndpointKey, Weak<EndpointSlots>>>,
     further: Arc<Semaphore>,
+    /// The most batches of one endpoint that run at once. A claim can limit only their jobs.
+    most_each: Option<u32>,
     /// When each endpoint was last slow, and the first slot that they share.
-    troubled: (Mutex<HashMap<i32, Instant>>, Arc<Semaphore>),
+    troubled: (Mutex<HashMap<EndpointKey, Instant>>, Arc<Semaphore>),
     runs: AtomicU64,
     /// A moving average of the handler's run time, in nanoseconds.
     run_time: AtomicU64,
@@ -93,14 +99,15 @@ impl Slots {
             troubled: (Mutex::default(), Arc::new(Semaphore::new(1))),
             runs,
             run_time,
+            most_each: None,
             most_per_slot: 1,
             per_slot: AtomicUsize::new(1),
         }
     }
 
     /// Lets each slot take a batch of up to `jobs` jobs.
-    pub(super) fn shared_by(self, jobs: usize) -> Self {
-        Self { most_per_slot: jobs, per_slot: AtomicUsize::new(jobs), ..self }
+    pub(super) fn shared_by(self, jobs: usize, most_each: Option<u32>) -> Self {
+        Self { most_each, most_per_slot: jobs, per_slot: AtomicUsize::new(jobs), ..self }
     }
 
     /// Notes how many jobs a batch had, or `None` if it could have taken more. If batches stay small, because jobs are
@@ -135,9 +142,13 @@ impl Slots {
         within: Duration,
         stop: &CancellationToken,
     ) -> Option<Slot> {
+        let allowed = match endpoint.and_then(|endpoint| endpoint.all.as_ref()) {
+            Some(all) => Some(acquire(all, within, stop).await?),
+            None => None,
+        };
         let own = match endpoint {
-            Some(EndpointSlots { subscription, first }) => {
-                let first = if self.account(*subscription).is_some() { first } else { &self.troubled.1 };
+            Some(EndpointSlots { key, first, .. }) => {
+                let first = if self.account(*key).is_some() { first } else { &self.troubled.1 };
                 Some(tokio::select! {
                     biased;
                     own = acquire(first, within, stop) => own?,
@@ -146,7 +157,7 @@ impl Slots {
             }
             None => None,
         };
-        Some(Slot { _permits: (self.acquire(within, stop).await?, own) })
+        Some(Slot { _permits: (self.acquire(within, stop).await?, [own, allowed]) })
     }
 
     /// Notes how an endpoint's run has ended.
@@ -156,26 +167,24 @@ impl Slots {
             if troubled.len() == troubled.capacity() {
                 troubled.retain(|_, at| at.elapsed() < TROUBLED_FOR);
             }
-            troubled.insert(endpoint.subscription, Instant::now());
+            troubled.insert(endpoint.key, Instant::now());
         } else {
-            troubled.remove(&endpoint.subscription);
+            troubled.remove(&endpoint.key);
         }
     }
 
     /// The key of an endpoint in [`Held::claims`].
-    fn account(&self, subscription: i32) -> Option<i32> {
-        locked(&self.troubled.0)
-            .get(&subscription)
-            .is_none_or(|at| at.elapsed() >= TROUBLED_FOR)
-            .then_some(subscription)
+    fn account(&self, key: EndpointKey) -> Option<EndpointKey> {
+        locked(&self.troubled.0).get(&key).is_none_or(|at| at.elapsed() >= TROUBLED_FOR).then_some(key)
     }
 
-    /// Counts one more claim of the endpoint with this subscription, until the result is dropped.
-    pub(super) fn of_endpoint(&self, subscription: i32) -> Arc<EndpointSlots> {
+    /// Counts one more claim of the endpoint with this key, until the result is dropped.
+    pub(super) fn of_endpoint(&self, key: EndpointKey) -> Arc<EndpointSlots> {
         let mut endpoints = locked(&self.endpoints);
-        endpoints.get(&subscription).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let slots = Arc::new(EndpointSlots { subscription, first: Arc::new(Semaphore::new(1)) });
-            endpoints.insert(subscription, Arc::downgrade(&slots));
+        endpoints.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let all = self.most_each.map(|most| Arc::new(Semaphore::new(most as usize)));
+            let slots = Arc::new(EndpointSlots { key, all, first: Arc::new(Semaphore::new(1)) });
+            endpoints.insert(key, Arc::downgrade(&slots));
             slots
         })
     }
@@ -184,16 +193,16 @@ impl Slots {
         let mut endpoints = locked(&self.endpoints);
         endpoints.retain(|_, slots| slots.strong_count() > 0);
         let mut claims = HashMap::<_, usize>::new();
-        for (subscription, slots) in &*endpoints {
-            *claims.entry(self.account(*subscription)).or_default() += slots.strong_count();
+        for (key, slots) in &*endpoints {
+            *claims.entry(self.account(*key)).or_default() += slots.strong_count();
         }
         Held { further: claims.values().map(|held| held.saturating_sub(self.claims_for(1))).sum(), claims }
     }
 
     /// How many more claims an endpoint may get, if others are about to get `planned` and the handler prefetches `ahead`.
     /// It gets at most half of the prefetching, so that [`Slots::free`] has room for others.
-    pub(super) fn room(&self, all: &Held, subscription: i32, planned: usize, ahead: usize) -> usize {
-        let account = self.account(subscription);
+    pub(super) fn room(&self, all: &Held, key: EndpointKey, planned: usize, ahead: usize) -> usize {
+        let account = self.account(key);
         let held = all.claims.get(&account).copied().unwrap_or(0);
         let (first, most) = (self.claims_for(1), self.claims_for(most_for_one(self.concurrency)));
         if ahead == 0 {

@@ -1,5 +1,6 @@
 //! Finds the queues that have due work, for handlers that have too many queues to try them all in each claim: those of
-//! a template's endpoints, and all handlers of a large file. What it finds goes into the handler's `rotation.rs`.
+//! a template's endpoints or a source's tenants, and all handlers of a large file.
+//! What it finds goes into the handler's `rotation.rs`.
 //!
 //! The survey goes round the indexes of due work in steps of limited size. Normally a whole round is one quick step,
 //! which precedes every claim. But a step also passes paused queues, future retries and dead index entries. If these
@@ -13,8 +14,11 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use hookgate_base::locked;
+use hookgate_store::breaker::EndpointKey;
 use hookgate_store::database::single;
 use hookgate_store::sql::due::{self, Declared, Found, Position, START};
+use hookgate_store::sql::pick::{Owner, Queue};
+use hookgate_store::tenant::NOBODY;
 use sqlx::PgConnection;
 
 use super::{Worker, low_water};
@@ -23,7 +27,10 @@ use super::{Worker, low_water};
 const FEW: usize = 32;
 /// The most queues that one step reads from each index.
 const STEP: usize = 512;
-const FRONT: [Option<Position>; 2] = [Some(START); 2];
+const FRONT: [Option<Position>; 4] = [Some(START); 4];
+/// A source with tenants may have jobs without a key, from before the option or from an earlier release. A claim has to pass all
+/// tenants' due jobs to find these, so it tries only this often.
+const KEYLESS_EVERY: Duration = Duration::from_secs(2);
 
 /// A worker's survey.
 #[derive(Debug, Default)]
@@ -43,45 +50,66 @@ struct Catalog {
     subscriptions: HashMap<i32, Declared>,
     /// The subscriptions of each handler that the survey serves.
     surveyed: HashMap<String, Vec<i32>>,
+    /// The handlers with `per_tenant`. A tenant's allowance must go to queues that have work.
+    limited: Vec<Arc<str>>,
 }
 
 impl Catalog {
-    fn new(generation: i64, declared: Vec<Declared>, is_large: bool) -> Self {
-        let mut surveyed: HashMap<String, Vec<i32>> = HashMap::new();
-        for row in declared.iter().filter(|row| row.has_endpoints || is_large) {
+    fn has_tenants(&self, subscription: i32) -> bool {
+        self.subscriptions.get(&subscription).is_some_and(|row| row.has_tenants)
+    }
+
+    fn new(generation: i64, declared: Vec<Declared>, is_large: bool, limited: Vec<Arc<str>>) -> Self {
+        let mut surveyed: HashMap<String, Vec<i32>> =
+            limited.iter().map(|name| (name.to_string(), Vec::new())).collect();
+        for row in declared.iter().filter(|row| row.has_endpoints || row.has_tenants || is_large) {
             surveyed.entry(row.handler.clone()).or_default();
         }
         for row in &declared {
             surveyed.get_mut(&row.handler).into_iter().for_each(|ids| ids.push(row.id));
         }
         let subscriptions = declared.into_iter().map(|row| (row.id, row)).collect();
-        Self { generation: Some(generation), subscriptions, surveyed }
+        Self { generation: Some(generation), subscriptions, surveyed, limited }
     }
 }
 
 /// How far the survey has come.
 #[derive(Debug)]
 struct Round {
-    /// The last queue read in the index of jobs and in that of lanes. `None` once the index is read to its end.
-    at: [Option<Position>; 2],
+    /// The last queue read in the index of jobs and in that of lanes, and then in the same for tenants. `None` once the index
+    /// is read to its end.
+    at: [Option<Position>; 4],
+    /// When each queue without a key was last handed out, of the sources with tenants.
+    keyless: HashMap<Queue, Instant>,
     rests_until: Option<Instant>,
 }
 
 impl Default for Round {
     fn default() -> Self {
-        Self { at: FRONT, rests_until: None }
+        Self { at: FRONT, keyless: HashMap::new(), rests_until: None }
     }
 }
 
 impl Round {
+    /// Keeps the queues without a key from being handed out more often than [`KEYLESS_EVERY`].
+    fn hold_back(&mut self, found: &mut [Found], catalog: &Catalog, now: Instant) {
+        self.keyless.retain(|_, at| now < *at + KEYLESS_EVERY);
+        for one in found.iter_mut().filter(|one| one.tenant_key.is_none() && !one.is_hinted) {
+            if catalog.has_tenants(one.subscription) && *self.keyless.entry(one.queue()).or_insert(now) < now {
+                one.declared = None;
+            }
+        }
+    }
+
     /// Moves past the queues that a step has found. `new` of them were not known to have work.
     fn advance(&mut self, found: &[Found], new: usize, took: Duration) {
-        self.at = [false, true].map(|in_lanes| {
-            let read = found.iter().filter(|queue| !queue.is_hinted && queue.in_lanes == in_lanes);
-            let read = read.map(|queue| (queue.subscription, queue.class));
+        self.at = [(false, false), (false, true), (true, false), (true, true)].map(|index| {
+            let read =
+                found.iter().filter(|queue| !queue.is_hinted && (queue.tenant_key.is_some(), queue.in_lanes) == index);
+            let read = read.map(|queue| (queue.subscription, queue.class, queue.tenant_key.unwrap_or(NOBODY)));
             if read.clone().count() < STEP { None } else { read.max() }
         });
-        if self.at == [None; 2] {
+        if self.at == [None; 4] {
             self.at = FRONT;
         }
         // A step that found much new work was worth its time.
@@ -96,10 +124,14 @@ impl Survey {
         self.catalog.load().surveyed.contains_key(handler)
     }
 
-    /// Whether this subscription of the handler belongs to an endpoint.
-    pub(super) fn is_endpoint(&self, handler: &str, subscription: i32) -> bool {
-        let catalog = self.catalog.load();
-        catalog.surveyed.contains_key(handler) && !catalog.subscriptions.contains_key(&subscription)
+    /// The endpoint or tenant that owns these queues of the handler, if one does.
+    pub(super) fn customer(&self, handler: &str, (subscription, tenant): Owner) -> Option<EndpointKey> {
+        tenant.filter(|key| *key != NOBODY).or_else(|| {
+            let catalog = self.catalog.load();
+            let is_endpoint =
+                catalog.surveyed.contains_key(handler) && !catalog.subscriptions.contains_key(&subscription);
+            is_endpoint.then_some(subscription.into())
+        })
     }
 
     /// Call this when the worker is woken: the new work may be in a queue that the round has passed.
@@ -129,11 +161,14 @@ impl Worker {
     pub async fn survey(&self, generation: i64, now: Instant) -> sqlx::Result<Option<Duration>> {
         let Survey { catalog: known, round, is_owed, .. } = &self.survey;
         let mut round = round.lock().await;
-        if known.load().generation != Some(generation) {
+        let handlers = self.handlers.load_full();
+        let limited = handlers.all.iter().map(|active| &active.handler).filter(|it| it.per_tenant.are_set());
+        let limited: Vec<_> = limited.map(|handler| Arc::clone(&handler.name)).collect();
+        if known.load().generation != Some(generation) || known.load().limited != limited {
             let declared = due::declared(&mut *single(&self.pool).await?).await?;
             let is_large = declared.len() > FEW;
             let is_large = is_large || self.survey.serves_all.load(Ordering::Relaxed);
-            known.store(Arc::new(Catalog::new(generation, declared, is_large)));
+            known.store(Arc::new(Catalog::new(generation, declared, is_large, limited)));
             *round = Round::default();
         }
         let catalog = known.load_full();
@@ -147,9 +182,18 @@ impl Worker {
         }
         if steps || !hinted.is_empty() {
             let mut conn = single(&self.pool).await?;
-            let after = if steps { round.at } else { [None; 2] };
+            let [jobs, lanes, of_tenants @ ..] = if steps { round.at } else { [None; 4] };
             let began = Instant::now();
-            let found = due::queues(&mut conn, after, STEP as i32, &hinted).await?;
+            let mut found = due::queues(&mut conn, [jobs, lanes], STEP as i32, &hinted).await?;
+            for (in_lanes, after) in [false, true].into_iter().zip(of_tenants) {
+                // The first two indexes have the tenants' work too.
+                let read = || found.iter().filter(|one| one.in_lanes == in_lanes && !one.is_hinted);
+                let has_work = read().count() >= STEP || read().any(|one| catalog.has_tenants(one.subscription));
+                if let Some(after) = after.filter(|after| *after != START || has_work) {
+                    found.extend(due::of_tenants(&mut conn, in_lanes, after, STEP as i32).await?);
+                }
+            }
+            round.hold_back(&mut found, &catalog, now);
             let took = began.elapsed();
             let new = self.hand_out(&catalog, &found);
             if steps {
@@ -176,7 +220,7 @@ impl Worker {
             let mut schedule = locked(&active.schedule);
             let mut has_new = false;
             for (queue, declared) in queues {
-                let is_new = schedule.rotation.add(queue.queue(), declared.weight, queue.subscription != declared.id);
+                let is_new = schedule.rotation.add(queue.queue(), declared.weight);
                 has_new |= is_new;
                 new += usize::from(is_new && !queue.is_hinted);
             }

@@ -39,9 +39,11 @@ const FOR_A_VERDICT: Duration = Duration::from_secs(300);
 /// Makes the handler for a `[[forward]]` of the configuration. Opens no connection yet.
 pub fn configured(forward: &ForwardSettings, dialer: &Arc<Dialer>, schemes: &OwnSchemes) -> Result<Handler, BoxError> {
     let patterns: Vec<&str> = forward.events.iter().map(Pattern::as_str).collect();
-    let named = on(forward.from.as_str(), &patterns)
-        .name(forward.name.as_str())
-        .policy(&forward.policy, forward.handler.waiting(forward.policy.order));
+    let named = on(forward.from.as_str(), &patterns).name(forward.name.as_str()).policy(
+        &forward.policy,
+        forward.handler.waiting(forward.policy.order),
+        forward.handler.tenant_limits(),
+    );
     let named = forward.when.iter().cloned().fold(named, Named::when);
     let named = if forward.respond { named.respond() } else { named };
     let named = if forward.repeats.hold { named.hold_but_commands() } else { named };
@@ -142,7 +144,7 @@ impl Forwarder {
         };
         match sent {
             Ok(accepted) => {
-                if let Some(pace) = locked(&self.paces).known(cx.delivery().source()) {
+                if let Some(pace) = locked(&self.paces).known(customer(cx)) {
                     pace.accepted();
                 }
                 cx.notes_mut().status = Some(accepted.status);
@@ -168,9 +170,8 @@ impl Forwarder {
     /// Postpones the job during the pause that follows a 429. Normally the circuit breaker keeps jobs from starting
     /// then. This check covers forwards without a breaker, and jobs that were about to start when the pause began.
     fn wait_for_pause(&self, cx: &Context) -> Result<(), HandlerError> {
-        let source = cx.delivery().source();
         let now = std::time::Instant::now();
-        let Some(left) = locked(&self.paces).known(source).and_then(|pace| pace.left(now)) else { return Ok(()) };
+        let Some(left) = locked(&self.paces).known(customer(cx)).and_then(|pace| pace.left(now)) else { return Ok(()) };
         let why = "not sent: the destination answered 429 to another event, and this forward pauses".to_owned();
         Err(HandlerError::deferred(left, why))
     }
@@ -251,7 +252,7 @@ impl Forwarder {
                 match retry {
                     Retry::Later(None) => HandlerError::because(why),
                     Retry::Later(Some(wait)) => HandlerError::because(why).retry_after(wait),
-                    Retry::AfterPause(asked) => self.pause(&why, asked, cx.delivery().source()),
+                    Retry::AfterPause(asked) => self.pause(&why, asked, cx),
                     Retry::Never => HandlerError::permanently(why),
                 }
             }
@@ -271,20 +272,25 @@ impl Forwarder {
 
     /// Pauses the requests of this forward after a 429 response: all of them, or those of one endpoint. The returned
     /// error postpones the job without counting a failure.
-    fn pause(&self, why: &str, asked: Option<Duration>, source: &str) -> HandlerError {
+    fn pause(&self, why: &str, asked: Option<Duration>, cx: &Context) -> HandlerError {
         let now = std::time::Instant::now();
-        let pause = locked(&self.paces).of(source, now).limited(asked, self.settings.policy.backoff_cap, now);
+        let pause = locked(&self.paces).of(customer(cx), now).limited(asked, self.settings.policy.backoff_cap, now);
         let wait = config::show_duration(pause.wait);
         if pause.is_news {
             tracing::warn!(
                 handler = self.settings.name.as_str(),
-                source,
+                source = cx.delivery().source(),
+                tenant = cx.delivery().tenant(),
                 wait,
                 "forward.limited: the destination answers 429, so the forward pauses; this uses up no retries"
             );
         }
         HandlerError::deferred(pause.wait, format!("{why} (no failure: this forward pauses for {wait})"))
     }
+}
+
+fn customer(cx: &Context) -> Option<hookgate_store::breaker::EndpointKey> {
+    cx.delivery().facts().envelope.customer(cx.delivery().source())
 }
 
 fn busy(why: &str) -> Unmade {

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use hookgate_base::Backoff;
-use hookgate_store::breaker::{EndpointKey, endpoint_named};
+use hookgate_store::breaker::EndpointKey;
 
 /// The minimum pause after a 429. A 429 doesn't count towards the job's retry limit, so without a pause the job could
 /// be retried in an endless busy loop.
@@ -19,22 +19,22 @@ const TELL_EVERY: Duration = Duration::from_secs(60);
 /// How long an endpoint's backoff is remembered after its last pause.
 const REMEMBERED: Duration = Duration::from_secs(3600);
 
-/// A forward's backoff states. Each endpoint has its own, because a destination may limit each customer separately.
+/// A forward's backoff states. Each endpoint or tenant has its own, because a destination may limit each customer separately.
 /// `store/breaker/endpoints.rs` decides when all of them pause. The sources of the file share one.
 #[derive(Debug, Default)]
 pub(super) struct Paces(HashMap<Option<EndpointKey>, Pace>);
 
 impl Paces {
-    /// The state for events of this source, if they have met a 429.
-    pub(super) fn known(&mut self, source: &str) -> Option<&mut Pace> {
-        self.0.get_mut(&endpoint_named(source))
+    /// The state for events of this customer, if they have met a 429.
+    pub(super) fn known(&mut self, customer: Option<EndpointKey>) -> Option<&mut Pace> {
+        self.0.get_mut(&customer)
     }
 
-    /// The state for events of this source, which has just met a 429.
-    pub(super) fn of(&mut self, source: &str, now: Instant) -> &mut Pace {
+    /// The state for events of this customer, which has just met a 429.
+    pub(super) fn of(&mut self, customer: Option<EndpointKey>, now: Instant) -> &mut Pace {
         let is_recent = |pace: &Pace| pace.until.is_some_and(|until| now.saturating_duration_since(until) < REMEMBERED);
         self.0.retain(|endpoint, pace| endpoint.is_none() || is_recent(pace));
-        self.0.entry(endpoint_named(source)).or_default()
+        self.0.entry(customer).or_default()
     }
 }
 

@@ -33,6 +33,7 @@ use hookgate_store::sql::repeats::Guard;
 use hookgate_store::sql::request_events::RequestEvents;
 use hookgate_store::sql::sources::OwnIds;
 use hookgate_store::sql::storable;
+use hookgate_store::tenant::Tenants;
 pub(super) use late::doubt_old_places;
 pub(super) use repaired::find_missed;
 
@@ -68,6 +69,8 @@ pub struct Arrival {
     /// A handler may override where in a request the ordering key and version are found. This list has one entry for
     /// each distinct override, with the key and version that it gives for every event.
     placed: Vec<(Placement, Vec<Placed>)>,
+    /// The events' tenants and where they were read, if the source has or had `tenant_from`.
+    tenants: Option<(Arc<Placement>, Tenants)>,
     /// The registry generation for which the handlers' filter conditions were last evaluated.
     routed: Option<i64>,
     /// The encrypted request, which is stored instead of the plaintext. The plaintext stays in memory, because a new
@@ -205,6 +208,7 @@ impl Arrival {
             events,
             provider,
             placed: Vec::new(),
+            tenants: None,
             routed: None,
             form: None,
             sealed: None,

@@ -6,7 +6,7 @@
 //!
 //! A refused request is read as if it were authentic, so it has the types and keys that it would have if released.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::time::Instant;
 
 use hookgate_base::headers;
@@ -15,11 +15,13 @@ use hookgate_providers::{Coding, Event, Placed, Provider, Request, find};
 use hookgate_store::database::{begin, query, single};
 use hookgate_store::hashes::storable_key;
 use hookgate_store::registry::{Placement, RequestParts};
-use hookgate_store::sql::deliveries::{self, Stored};
+use hookgate_store::sql::deliveries::{self, Locked, Stored};
 use hookgate_store::sql::ordering_keys::{self as store, Unread};
 use hookgate_store::sql::refusals::{self, StoredRefusal};
 use hookgate_store::sql::search::hours;
 use hookgate_store::sql::search::scan::{self, Order, Range, Window};
+use hookgate_store::sql::tenants;
+use hookgate_store::tenant::{self, Tenants};
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 use sqlx::{PgConnection, PgPool};
@@ -101,14 +103,20 @@ pub async fn read(pool: &PgPool, keys: &DataKeys, ids: &[Uuid]) -> sqlx::Result<
 }
 
 /// Reads the missing keys of deliveries that the caller's transaction has locked. Call it before queuing jobs for them,
-/// so that the key of each job's lane stays known.
-pub async fn read_locked(tx: &mut PgConnection, keys: &DataKeys, ids: &[Uuid]) -> sqlx::Result<()> {
+/// so that the key of each job's lane stays known, and they get their tenant.
+pub async fn read_locked(tx: &mut PgConnection, keys: &DataKeys, locked: &mut [Locked]) -> sqlx::Result<()> {
     if !store::are_defined(&mut *tx).await? {
         return Ok(());
     }
-    let unread = store::unread_among(&mut *tx, ids).await?;
+    let all: Vec<Uuid> = locked.iter().map(|one| one.id).collect();
+    let unread = store::unread_among(&mut *tx, &all).await?;
     let (ids, found) = load_keys(&mut *tx, keys, &unread).await?;
-    if ids.is_empty() { Ok(()) } else { store::add(tx, &ids, &found).await }
+    if !ids.is_empty() {
+        store::add(tx, &ids, &found).await?;
+    }
+    let tenants: HashMap<_, _> = tenants::keys(tx, &all).await?.into_iter().collect();
+    locked.iter_mut().for_each(|one| one.tenant_key = tenants.get(&one.id).copied());
+    Ok(())
 }
 
 async fn read_batch(pool: &PgPool, keys: &DataKeys, unread: &[Unread]) -> sqlx::Result<()> {
@@ -160,7 +168,17 @@ fn handler_keys(
 ) -> Value {
     let placements: Vec<_> = places.iter().map(|at| Placement::of(at, &[])).collect();
     let placed = received.place(provider, pointers, &placements.iter().collect::<Vec<_>>());
-    Value::Object(places.iter().zip(&placed).map(|(at, placed)| member(at, placed, stored)).collect::<Map<_, _>>())
+    let members = |(at, placed): (&Vec<String>, &Vec<Placed>)| match at.first() {
+        Some(first) if first == tenant::MEMBER => tenant_members(at, &Tenants::of(placed), stored).to_vec(),
+        _ => vec![member(at, placed, stored)],
+    };
+    Value::Object(places.iter().zip(&placed).flat_map(members).collect::<Map<_, _>>())
+}
+
+/// Like [`member`], for the tenants at these locations.
+pub(super) fn tenant_members(place: &[String], tenants: &Tenants, stored: fn(&str) -> String) -> [(String, Value); 2] {
+    let names: Value = tenants.marked().map(|name| stored(&name)).collect();
+    [(member_name(place), names.clone()), (tenant::MEMBER.to_owned(), names)]
 }
 
 /// Builds the member of the column `handler_keys` for the keys that were found at these locations.

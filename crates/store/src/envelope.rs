@@ -10,7 +10,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::breaker::{EndpointKey, endpoint_named};
 use crate::sql::deliveries::{Sender, Stored};
+use crate::tenant::{NOBODY, TenantKey};
 
 /// The content type of the body that an event by GET is given.
 pub const FORM: &str = "application/x-www-form-urlencoded";
@@ -39,8 +41,11 @@ pub struct Envelope {
     pub query: Option<String>,
     /// The name of the token that a command was sent with.
     pub caller: Option<String>,
-    /// The source's tenant.
+    /// The tenant of the event, or of its source.
     pub tenant: Option<String>,
+    /// That of the job.
+    #[serde(skip)]
+    pub tenant_key: Option<TenantKey>,
     /// The metadata that the event's endpoint has at this attempt. Absent if the source is not an endpoint.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metadata: Option<Value>,
@@ -64,6 +69,7 @@ impl Default for Envelope {
             query: None,
             caller: None,
             tenant: None,
+            tenant_key: None,
             metadata: None,
             fetched: false,
             ambiguous: false,
@@ -73,6 +79,11 @@ impl Default for Envelope {
 }
 
 impl Envelope {
+    /// The endpoint or tenant that an answer to this event of `source` may concern alone.
+    pub fn customer(&self, source: &str) -> Option<EndpointKey> {
+        self.tenant_key.filter(|key| *key != NOBODY).or_else(|| endpoint_named(source))
+    }
+
     /// Reads the envelope of a stored request.
     pub fn of(stored: &Stored) -> Self {
         let provider = find(&stored.provider);
@@ -102,6 +113,7 @@ impl Envelope {
             query: only(query, |name| !is_credential(name)),
             caller: sender.and_then(|sender| sender.caller.clone()),
             tenant: None,
+            tenant_key: None,
             metadata: None,
             fetched: sender.is_some_and(|sender| sender.fetched),
             ambiguous: false,

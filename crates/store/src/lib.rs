@@ -26,4 +26,5 @@ pub mod new_job;
 pub mod outage;
 pub mod registry;
 pub mod sql;
+pub mod tenant;
 pub mod wake;

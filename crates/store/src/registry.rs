@@ -42,6 +42,8 @@ pub struct RoutedSource {
     pub parks_conflicts: bool,
     /// When the source first had `repair`, even if it no longer has.
     pub repaired_since: Option<DateTime<Utc>>,
+    /// Where requests name their tenant, if the source has or had `tenant_from`.
+    pub tenants: Option<Arc<Placement>>,
 }
 
 /// A handler's subscription to one source.
@@ -99,8 +101,9 @@ impl RoutingTable {
         for subscription in subscriptions.values().flatten() {
             by_handler.entry(subscription.handler.clone()).or_default().push(Arc::clone(subscription));
         }
-        let sources = snapshot.sources.into_iter().map(|(name, id, retention, on_conflict, repaired_since)| {
-            (name, RoutedSource { id, retention, parks_conflicts: on_conflict == "park", repaired_since })
+        let sources = snapshot.sources.into_iter().map(|(name, id, retention, on_conflict, repaired_since, place)| {
+            let tenants = place.map(|place| Arc::new(Placement::of(&place, &[])));
+            (name, RoutedSource { id, retention, parks_conflicts: on_conflict == "park", repaired_since, tenants })
         });
         Self { generation: snapshot.generation, sources: sources.collect(), subscriptions, by_handler }
     }
@@ -200,6 +203,7 @@ pub fn internal_source(name: &str) -> SourceRow {
         name: name.to_owned(),
         provider: builtin_source::PROVIDER.to_owned(),
         tenant: None,
+        tenant_from: Vec::new(),
         retention: "standard".to_owned(),
         on_conflict: "park".to_owned(),
         weight: 1,

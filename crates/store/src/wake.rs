@@ -34,9 +34,9 @@ const TIME_LIMIT: Duration = Duration::from_secs(3);
 const RETRY: Duration = Duration::from_secs(2);
 /// The most hints that wait for this process's worker.
 const MOST_HINTS: usize = 10_000;
-/// The most hints in a notification. Each takes up to 13 bytes, and a payload must be shorter than 8,000.
+/// The most hints in a notification. Each takes up to 30 bytes, and a payload must be shorter than 8,000.
 /// <https://www.postgresql.org/docs/current/sql-notify.html>
-const MOST_ANNOUNCED: usize = 600;
+const MOST_ANNOUNCED: usize = 260;
 
 /// Signals "there may be work" to this process and others. A signal is kept until it is received, so a worker can't
 /// miss one between finding no jobs and going to sleep.
@@ -85,11 +85,12 @@ impl Wake {
         self.sender.get_or_init(|| format!("{:x}", rand::random::<u64>()))
     }
 
-    /// The payload of the next notification: the sender, then a number for each hint.
+    /// The payload of the next notification: the sender, then a number for each hint, with its tenant after a colon.
     fn take_payload(&self) -> String {
         let hints = std::mem::take(&mut *locked(&self.outward_hints));
         let number = |queue: Queue| {
-            (i64::from(queue.subscription) * 10 + i64::from(queue.class) * 2 + i64::from(queue.in_lanes)).to_string()
+            let number = i64::from(queue.subscription) * 10 + i64::from(queue.class) * 2 + i64::from(queue.in_lanes);
+            queue.tenant_key.map_or_else(|| number.to_string(), |tenant| format!("{number}:{tenant:x}"))
         };
         std::iter::once(self.sender().to_owned()).chain(hints.into_iter().map(number)).collect::<Vec<_>>().join(" ")
     }
@@ -99,10 +100,12 @@ impl Wake {
         let mut words = payload.split(' ');
         if words.next() != Some(self.sender()) {
             self.hint_local(words.filter_map(|word| {
+                let (word, tenant) = word.split_once(':').unwrap_or((word, ""));
+                let tenant_key = u64::from_str_radix(tenant, 16).ok().map(u64::cast_signed);
                 let number: u64 = word.parse().ok()?;
                 let subscription = i32::try_from(number / 10).ok()?;
                 let class = (number % 10 / 2) as i16;
-                Some(Queue { subscription, class, in_lanes: number % 2 == 1 })
+                Some(Queue { subscription, tenant_key, class, in_lanes: number % 2 == 1 })
             }));
         }
     }
@@ -204,7 +207,9 @@ mod tests {
     #[test]
     fn hints_reach_other_processes_in_a_payload_that_fits() {
         let (sender, other) = (Wake::default(), Wake::default());
-        let queues: HashSet<Queue> = Queue::all_of(i32::MAX).collect();
+        let queues: HashSet<Queue> = Queue::all_of(i32::MAX)
+            .flat_map(|it| [None, Some(0), Some(-7)].map(|tenant_key| Queue { tenant_key, ..it }))
+            .collect();
         sender.hint(queues.clone());
         assert_eq!(sender.take_hints().len(), 6);
         let payload = sender.take_payload();
@@ -212,7 +217,7 @@ mod tests {
         assert_eq!(sender.take_hints(), [], "its own notification");
         assert_eq!(other.take_hints().into_iter().collect::<HashSet<_>>(), queues);
 
-        sender.hint((i32::MAX - 2000..i32::MAX).flat_map(Queue::all_of));
+        sender.hint((i32::MAX - 2000..i32::MAX).flat_map(Queue::all_of).map(|it| Queue { tenant_key: Some(-1), ..it }));
         assert!(sender.take_payload().len() < 8000);
         assert_eq!(sender.take_hints().len(), MOST_HINTS);
         ["", "x y -1 99999999999999"].into_iter().for_each(|payload| other.hear(payload));

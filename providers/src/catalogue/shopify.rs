@@ -17,9 +17,21 @@
 
 use std::time::Duration;
 
-use crate::locate::Locate::{Family, Join, Json};
+use crate::locate::Condition::Begins;
+use crate::locate::Locate::{Family, If, Join, Json, Lit};
 use crate::scheme::{Scheme, Signed};
 use crate::{Coverage, IdNames, Provider, Sample, TypeSign};
+
+/// The key that `admin_graphql_api_id` would give. A deletion has only `id`, and `include_fields` may leave no more:
+/// <https://shopify.dev/docs/api/webhooks>
+macro_rules! by_id {
+    ($topic:literal, $kind:literal) => {
+        If(
+            &Begins(Family("topic"), $topic),
+            &Join("", &[Family("shop-domain"), Lit(concat!("|gid://shopify/", $kind, "/")), Json("/id")]),
+        )
+    };
+}
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "shopify",
@@ -39,6 +51,10 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[
         Join("|", &[Family("shop-domain"), Family("resource-id")]),
         Join("|", &[Family("shop-domain"), Json("/admin_graphql_api_id")]),
+        by_id!("products/", "Product"),
+        by_id!("orders/", "Order"),
+        by_id!("draft_orders/", "DraftOrder"),
+        by_id!("locations/", "Location"),
         Join("|", &[Family("shop-domain"), Json("/id")]),
     ],
     version: &[Family("triggered-at"), Json("/updated_at")],

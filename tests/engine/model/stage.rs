@@ -143,6 +143,7 @@ impl Stage {
         let holder = options.connect().await?;
         let crossing = vec![options.connect().await?, options.connect().await?];
         let source = SourceRow {
+            tenant_from: Vec::new(),
             name: "s".to_owned(),
             provider: "stripe".to_owned(),
             tenant: None,

@@ -64,6 +64,16 @@ fn waits(config: &Settings, found: &mut Findings) {
         if let Some((option, why)) = waiting.fault(handler.policy, responds) {
             found.error(format!("`{}.{option}` {why}", handler.section));
         }
+        let mut sources = config.sources.values().filter(|source| handler.from.matches(source.name.as_str()));
+        let limits = settings.tenant_limits();
+        if limits != config.handler_defaults.handler.tenant_limits()
+            && !sources.any(|source| source.template || source.tenant.is_some() || source.tenant_from.is_some())
+        {
+            found.warning(format!(
+                "`{}.per_tenant` limits nothing, because no source of the handler has tenants: set `tenant_from` there",
+                handler.section
+            ));
+        }
     }
 }
 

@@ -14,6 +14,20 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
         lanes(source, config, found);
         pairing(source, config, found);
         pasted(source, found);
+        tenants(source, found);
+    }
+}
+
+fn tenants(source: &SourceSettings, found: &mut Findings) {
+    let name = &source.name;
+    if let Some(fault) = source.tenant_fault() {
+        found.error(format!("`source.{name}.tenant_from` {fault}"));
+    } else if source.has_unsigned_tenant() {
+        found.warning(format!(
+            "`source.{name}.tenant_from`: {} does not sign this value, so anyone who has seen a request can send it again \
+             as another tenant's: before you give out a tenant's token, which shows requests, set `source.{name}.url_key`",
+            source.provider.title
+        ));
     }
 }
 

@@ -96,7 +96,7 @@ fn others(stored: &Stored, job: &Job, handler: &Handler) -> Vec<NewJob> {
     let provider = find(&stored.provider).unwrap_or(&Provider::DEFAULT);
     let placements: Vec<_> = handler.placement.iter().collect();
     let mut placed = request.place(provider, &pointers, &placements).into_iter().flatten();
-    let options = JobOptions::per_event(job.subscription, handler.order);
+    let options = JobOptions::per_event(job.subscription, handler.order).of_tenant(job.tenant_key);
     let jobs = events.into_iter().map(|(index, event)| {
         let own = placed.next().unwrap_or_default();
         let key = own.ordering_key.map(|key| storable_key(&key)).or_else(|| event?.key.clone());

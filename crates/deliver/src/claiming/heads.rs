@@ -7,10 +7,13 @@ use hookgate_base::sealing::DataKeys;
 use hookgate_store::sql::job_updates::Rank;
 use hookgate_store::sql::jobs::{self, Job};
 use hookgate_store::sql::lanes::{ClaimedLane, Sequence};
-use hookgate_store::sql::{LaneKey, bursts, newest};
+use hookgate_store::sql::{LaneKey, bursts, newest, tenants};
 use sqlx::PgConnection;
 
 use crate::ties;
+
+/// The seconds after which a lane looks again whether the lane that had its key before is empty.
+const BEHIND_FORMER: f64 = 1.0;
 
 /// The first jobs of a claimed lane.
 #[derive(Default)]
@@ -29,15 +32,19 @@ pub(super) async fn load(
     claimed: &[ClaimedLane],
     most: impl Fn(&ClaimedLane) -> i64,
 ) -> sqlx::Result<(HashMap<LaneKey, Heads>, HashMap<LaneKey, f64>)> {
+    let changed: Vec<_> = claimed.iter().filter(|lane| lane.tenants_since.is_some()).collect();
+    let behind = tenants::follow_change(tx, &changed).await?;
+    let claimed = &claimed.iter().filter(|lane| !behind.contains(&lane.lane)).cloned().collect::<Vec<_>>();
     let mut quiet_in = bursts::release(tx, &keys(claimed, |lane| lane.is_debounced), true).await?;
     let tied = keys(claimed, |lane| lane.may_tie && matches!(lane.sequence, Sequence::Sorted | Sequence::Newest));
     if !tied.is_empty() {
         ties::settle(tx, data_keys, &tied).await?;
     }
-    let heads = in_order(tx, claimed, most).await?;
+    let mut heads = in_order(tx, claimed, most).await?;
     // `debounce` may have been removed while jobs waited.
     let stalled = keys(claimed, |lane| !lane.is_debounced && heads.get(&lane.lane).is_none_or(|it| !it.jobs[0].is_due));
     quiet_in.extend(bursts::release(tx, &stalled, false).await?);
+    heads.extend(behind.into_iter().map(|lane| (lane, Heads { due_in: Some(BEHIND_FORMER), ..Heads::default() })));
     Ok((heads, quiet_in))
 }
 

@@ -61,6 +61,7 @@ pub struct Handler {
     pub(crate) timeout: Duration,
     pub(crate) concurrency: usize,
     pub(crate) waiting: hookgate_config::Waiting,
+    pub(crate) per_tenant: hookgate_config::TenantLimits,
     /// The name of the circuit breaker of a forward or pull handler. No job starts while the breaker is open.
     pub(crate) breaker: Option<Arc<str>>,
     pub(crate) when: Vec<Condition>,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use hookgate_base::condition::Condition;
 use hookgate_config::internal::*;
-use hookgate_config::{self as config, HandlerPolicy, OnFailure, Order, Rate, Waiting};
+use hookgate_config::{self as config, HandlerPolicy, OnFailure, Order, Rate, TenantLimits, Waiting};
 use hookgate_store::job::Policy;
 
 use super::Run;
@@ -58,6 +58,7 @@ impl On {
             says_block_for: false,
             hold_for: None,
             waiting: Waiting::default(),
+            per_tenant: TenantLimits::default(),
             when: Vec::new(),
             responds: false,
             approval: Approval::None,
@@ -78,6 +79,7 @@ pub struct Named {
     says_block_for: bool,
     hold_for: Option<Duration>,
     waiting: Waiting,
+    per_tenant: TenantLimits,
     when: Vec<Condition>,
     responds: bool,
     approval: Approval,
@@ -172,6 +174,18 @@ impl Named {
         self
     }
 
+    /// Limits how many of one tenant's jobs run at once, across all processes. Default: no limit.
+    pub fn concurrency_per_tenant(mut self, jobs: u32) -> Self {
+        self.per_tenant.concurrency = Some(jobs);
+        self
+    }
+
+    /// Limits the rate of one tenant's attempts, across all processes. Default: no limit.
+    pub fn rate_per_tenant(mut self, jobs: u32, per: Duration) -> Self {
+        self.per_tenant.rate = Some(Rate { jobs, per });
+        self
+    }
+
     /// Runs each job this long after its event was recorded, at most 14 days. Default zero.
     pub fn delay(mut self, delay: Duration) -> Self {
         self.waiting.delay = delay;
@@ -252,13 +266,13 @@ where
     /// Sets all options from the configuration. If the handler is unordered, the ordering options are ignored.
     /// Validation rejects ordering options that are set directly on an unordered handler, so only inherited defaults
     /// are ignored here.
-    fn policy(self, policy: &HandlerPolicy, waiting: Waiting) -> Self {
+    fn policy(self, policy: &HandlerPolicy, waiting: Waiting, per_tenant: TenantLimits) -> Self {
         let mut options = policy.clone();
         if policy.order == Order::None {
             let &HandlerPolicy { on_failure, reorder_window, .. } = HandlerPolicy::defaults();
             options = HandlerPolicy { on_failure, reorder_window, ordering_key: None, version: None, ..options };
         }
-        Self { options, waiting, attempts: Some(policy.attempts), ..self }
+        Self { options, waiting, per_tenant, attempts: Some(policy.attempts), ..self }
     }
 
     fn complete(self, kind: HandlerKind, runner: Arc<dyn Run>) -> Handler {
@@ -283,6 +297,7 @@ where
             options,
             says_block_for: self.says_block_for,
             waiting: self.waiting,
+            per_tenant: self.per_tenant,
             breaker: None,
             when: self.when,
             responds: self.responds,

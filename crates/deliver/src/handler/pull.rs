@@ -17,9 +17,11 @@ use hookgate_store::sql::derived_keys as keys;
 /// Makes the handler for a `[[pull]]` of the configuration.
 pub fn configured(pull: &config::PullSettings) -> Handler {
     let patterns: Vec<&str> = pull.events.iter().map(Pattern::as_str).collect();
-    let named = on(pull.from.as_str(), &patterns)
-        .name(pull.name.as_str())
-        .policy(&pull.policy, pull.handler.waiting(pull.policy.order));
+    let named = on(pull.from.as_str(), &patterns).name(pull.name.as_str()).policy(
+        &pull.policy,
+        pull.handler.waiting(pull.policy.order),
+        pull.handler.tenant_limits(),
+    );
     let named = pull.when.iter().cloned().fold(named, Named::when);
     let breaker = pull.breaker.then(|| names::of_pull(pull.name.as_str()).into());
     Handler { breaker, ..named.complete(HandlerKind::Pull, Arc::new(Elsewhere)) }

@@ -29,6 +29,9 @@ impl Handler {
                 _ => E::Place { handler, option: "version", why },
             });
         }
+        if self.per_tenant.allow_nothing() {
+            return Err(E::Zero { handler, option: "a limit per tenant" });
+        }
         if let Some((option, why)) = self.waiting.fault(policy, self.responds) {
             return Err(E::Place { handler, option, why: why.to_owned() });
         }

@@ -10,7 +10,7 @@ struct Backlog {
 }
 
 fn queue(subscription: i32, class: i16) -> Queue {
-    Queue { subscription, class, in_lanes: false }
+    Queue { subscription, tenant_key: None, class, in_lanes: false }
 }
 
 impl Backlog {
@@ -20,7 +20,7 @@ impl Backlog {
 
     fn add(&mut self, queue: Queue, weight: f64, jobs: i64) {
         *self.waiting.entry(queue).or_default() += jobs;
-        self.rotation.add(queue, weight, true);
+        self.rotation.add(queue, weight);
     }
 
     /// Simulates a claim query, and returns how many queues it asked for.
@@ -109,9 +109,9 @@ fn a_claim_asks_for_few_of_many_busy_queues_and_each_leaves_when_it_is_empty() {
 #[test]
 fn a_queue_that_got_work_during_a_claim_stays() {
     let mut rotation = Rotation::new(CLASSES);
-    assert!(rotation.add(queue(1, 0), 1.0, true));
+    assert!(rotation.add(queue(1, 0), 1.0));
     let turn = rotation.turn(1, |_, _| 1);
-    assert!(!rotation.add(queue(1, 0), 1.0, true));
+    assert!(!rotation.add(queue(1, 0), 1.0));
     rotation.charge(turn.planned_at, &[(queue(1, 0), 0, false)]);
     assert!(!rotation.is_empty());
 }

@@ -17,6 +17,7 @@ mod of_process;
 mod of_proxies;
 mod of_repair;
 mod of_sources;
+mod of_tenants;
 mod problem;
 mod sql;
 
@@ -58,6 +59,7 @@ pub(crate) async fn find(conn: &mut PgConnection, receiving: &Receiving) -> sqlx
     check!("steps", of_handlers::unsettled);
     check!("lanes", of_handlers::stopped_lanes);
     check!("former keys", of_handlers::former_lanes);
+    check!("tenants", of_tenants::missing);
     check!("queues", of_handlers::queues);
     check!("answers", of_answers::doubted);
     check!("notices", of_answers::noticed);

@@ -75,6 +75,16 @@ pub(super) async fn noticed(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding
                               events too. The log has their times";
                 Finding::new(notices::ASSUMED, &about, format!("{detail}, last at {at}"), advice).info().event_if(false)
             }
+            notices::UNTOLD_TIE => {
+                let summary = format!(
+                    "Handler {about} skipped an event that was recorded late and has the version of one that has run, last at {at}"
+                );
+                let advice = format!(
+                    "It was received or listed first, but its content does not show that it is the older. Check the object \
+                     of `hookgate deliveries show {detail}` at the provider"
+                );
+                Finding::new(notices::UNTOLD_TIE, &about, summary, advice).info().event_if(false)
+            }
             notices::UPGRADED => {
                 let summary = format!("Proxies have keys of an earlier release, from before {at}");
                 let advice = "These don't tell hosts apart, and miss a repeat whose token and content have both changed. If the \

@@ -110,7 +110,7 @@ pub(super) struct Backlog {
 pub(super) async fn queues(conn: &mut PgConnection, late: Duration) -> sqlx::Result<Vec<Backlog>> {
     let query = "\
          with counted as (
-             select j.subscription, count(*) as jobs, count(*) filter (where j.state = 'held') as held,
+             select j.subscription, j.tenant_key, count(*) as jobs, count(*) filter (where j.state = 'held') as held,
                     count(*) filter (where case when j.state = 'held' then (
                         select o.why is not null from hookgate.holds o
                          where (o.delivery, o.event, o.subscription, o.run) = (j.delivery, j.event, j.subscription, j.run)
@@ -125,15 +125,19 @@ pub(super) async fn queues(conn: &mut PgConnection, late: Duration) -> sqlx::Res
               cross join lateral (
                     select j.failures > 0 and j.state <> 'held' and l.lane is null as is_retried,
                            j.state in ('ready', 'waiting') and l.state is distinct from 'paused'
-                           and greatest(j.due, j.snoozed_until) < now() - $2 as is_late) v
-              group by j.subscription
+                           and greatest(j.due, j.snoozed_until) < now() - $2
+                           -- A replay may stand behind a job that waits on purpose.
+                           and (j.class = 0 or (select h.waits_since is not null and h.due > now() from hookgate.jobs h
+                                                 where h.lane = j.lane order by h.seq limit 1) is not true) as is_late) v
+              group by j.subscription, j.tenant_key
          ), summed as (
              select u.handler, sum(jobs) as jobs, sum(held) as held, sum(retrying) as retrying, sum(failing) as failing,
                     sum(uncertain) as uncertain,
-                    array_agg(c.subscription) filter (where c.began is not null and not u.paused) as troubled,
+                    array_agg(distinct c.subscription) filter (where c.began is not null and not u.paused) as troubled,
                     max(c.began) filter (where not u.paused) as began,
                     sum(late) filter (where not u.paused) as late, min(due) filter (where not u.paused) as due
-               from counted c, lateral (select handler, paused from hookgate.routes where id = c.subscription offset 0) u
+               from counted c, lateral (select handler, paused or hookgate.is_paused(c.tenant_key) is true as paused
+                                          from hookgate.routes where id = c.subscription offset 0) u
               group by u.handler
          )
          select h.name as handler, h.sources = $1 as takes_alerts, h.kind = 'pull' as is_pulled,

@@ -150,6 +150,7 @@ fn of_source(own: &SourceRow, stored: &StoredSource) -> Vec<&'static str> {
         ("provider", own.provider != stored.provider),
         ("template", own.is_template != stored.is_template),
         ("tenant", own.tenant != stored.tenant),
+        ("tenant_from", own.tenant_from != stored.tenant_from),
         ("on_conflict", own.on_conflict != stored.on_conflict),
         ("weight", own.weight != stored.weight),
     ])

@@ -48,6 +48,7 @@ impl FileSettings {
             name: source.name.to_string(),
             provider: source.provider.name.to_owned(),
             tenant: source.tenant.as_ref().map(ToString::to_string),
+            tenant_from: source.tenant_places(),
             retention: source.retention.as_str().to_owned(),
             on_conflict: match source.on_conflict {
                 OnConflict::Park => "park",

@@ -6,6 +6,7 @@ use hookgate_base::unpack::{Packed, aside};
 use hookgate_providers::Placed;
 use hookgate_store::hashes::storable_key;
 use hookgate_store::registry::{Placement, RequestParts, RoutedSource, RoutingTable, Subscription};
+use hookgate_store::tenant::Tenants;
 
 use super::Arrival;
 use crate::matching;
@@ -18,6 +19,14 @@ impl Arrival {
         let placements = table.placements(source.id);
         let placed = self.placed_at(&placements);
         self.placed = placements.into_iter().cloned().zip(placed).collect();
+        self.find_tenants(source);
+    }
+
+    fn find_tenants(&mut self, source: &RoutedSource) {
+        if self.tenants.as_ref().map(|(place, _)| place) != source.tenants.as_ref() {
+            let read = |place: &Arc<Placement>| (Arc::clone(place), Tenants::of(&self.placed_at(&[place]).concat()));
+            self.tenants = source.tenants.as_ref().map(read);
+        }
     }
 
     fn parts(&self) -> RequestParts<'_> {
@@ -54,6 +63,7 @@ impl Arrival {
         }
         let Some(source) = table.declared(&self.source) else { return };
         self.routed = Some(table.generation);
+        self.find_tenants(source);
         let was_filtered = self.is_filtered();
         // Fast path: for most sources, no handler has a filter condition.
         if !was_filtered && table.on(source.id).iter().all(|subscription| subscription.filter.is_none()) {

@@ -29,8 +29,11 @@ impl Arrival {
     /// The keys that `find_custom_keys` found, for the column `handler_keys`.
     pub(super) fn handler_keys(&self) -> Option<serde_json::Value> {
         let keyed = self.placed.iter().filter(|(placement, _)| !placement.ordering_key.is_empty());
-        let members: serde_json::Map<_, _> =
+        let mut members: serde_json::Map<_, _> =
             keyed.map(|(placement, placed)| stored_keys::member(&placement.written, placed, storable_key)).collect();
+        if let Some((place, tenants)) = self.tenants.as_ref().filter(|(place, _)| !place.written.is_empty()) {
+            members.extend(stored_keys::tenant_members(&place.written, tenants, storable_key));
+        }
         (!members.is_empty()).then_some(members.into())
     }
 
@@ -103,11 +106,13 @@ impl Arrival {
     /// Builds one job for each pair of an event and a matching subscription. If a subscription handles whole batches,
     /// its jobs are merged into one when they are written.
     pub fn jobs<'a>(&'a self, source: &'a RoutedSource, table: &'a RoutingTable) -> impl Iterator<Item = NewJob> + 'a {
+        let tenant_key = self.tenants.as_ref().map(|(_, tenants)| tenants.key());
         self.fan_out(source, table).filter_map(move |(n, subscription)| {
             let index = self.events[n].index;
             let (key, version) = self.key_and_version(n, subscription);
             let place = (key.as_deref(), version);
-            let options = JobOptions::from(&**subscription).under(self.subscription_id(subscription.id)?);
+            let options =
+                JobOptions::from(&**subscription).under(self.subscription_id(subscription.id)?).of_tenant(tenant_key);
             let job = options.job((self.id, index), self.events.len() > 1, &source.retention, place);
             Some(NewJob {
                 wait_ms: subscription.routing.lane_wait_ms(),

@@ -79,7 +79,8 @@ pub(crate) async fn works(
               group by a.subscription
          ), queued as materialized (
              select j.subscription, bool_and(j.state = 'held') as asks,
-                    bool_and(u.paused or j.state = 'held' or coalesce(l.state in ('halted', 'paused'), false)) as held
+                    bool_and(u.paused or hookgate.is_paused(j.tenant_key) is true
+                         or j.state = 'held' or coalesce(l.state in ('halted', 'paused'), false)) as held
                from hookgate.jobs j
                join hookgate.routes u on u.id = j.subscription
                left join hookgate.lanes l on l.lane = j.lane

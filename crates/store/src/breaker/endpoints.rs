@@ -13,12 +13,13 @@ use super::{HealthReport, Policy};
 /// How long the end of an endpoint's pause is remembered.
 const REMEMBERED: Duration = Duration::from_secs(3600);
 
-/// Tells the endpoints that use one breaker apart: the id of the subscription, or a hash of the name.
+/// Tells the endpoints that use one breaker apart: the id of the subscription, or a hash of the name. A tenant that is
+/// read from requests counts as an endpoint, under its negative key.
 pub type EndpointKey = i64;
 
 /// The key of the endpoint with this name. `None` for a source of the file.
 pub fn endpoint_named(source: &str) -> Option<EndpointKey> {
-    is_endpoint(source).then(|| BuildHasherDefault::<DefaultHasher>::default().hash_one(source).cast_signed())
+    is_endpoint(source).then(|| (BuildHasherDefault::<DefaultHasher>::default().hash_one(source) >> 1).cast_signed())
 }
 
 /// What this process has seen of the endpoints that use one breaker.
@@ -55,7 +56,9 @@ impl Endpoints {
                     let known = self.pauses.entry(endpoint).or_insert(until);
                     *known = until.max(*known);
                 }
-                let is_general = self.paused(now).count() >= policy.failures.max(2) as usize;
+                // Among thousands of tenants, a few are always at their own limit.
+                let endpoints = self.paused(now).filter(|(key, _)| *key >= 0).count();
+                let is_general = endpoint >= 0 && endpoints >= policy.failures.max(2) as usize;
                 if is_general { report } else { HealthReport::Succeeded }
             }
             _ => report,

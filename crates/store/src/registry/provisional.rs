@@ -19,7 +19,14 @@ impl RoutingTable {
         let mut snapshot = Snapshot { generation: NO_GENERATION, sources: Vec::new(), subscriptions: Vec::new() };
         for (source, id) in config.sources.values().zip(1..) {
             let name = source.name.as_str();
-            snapshot.sources.push((name.to_owned(), id, source.retention.as_str().to_owned(), String::new(), None));
+            snapshot.sources.push((
+                name.to_owned(),
+                id,
+                source.retention.as_str().to_owned(),
+                String::new(),
+                None,
+                None,
+            ));
             let known: Vec<_> = responding.iter().filter(|handler| takes(&handler.from, name)).collect();
             let unknown = unknown_handler(source, known.is_empty());
             for handler in known.into_iter().copied().chain([&unknown]) {

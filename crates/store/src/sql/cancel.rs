@@ -51,7 +51,7 @@ pub async fn pick(
 ) -> sqlx::Result<Vec<Picked>> {
     let (first, last) = wanted.deliveries();
     let is_selected = is_among("j.subscription", "$8");
-    let is_of_tenant = serves("j.subscription", "$12::text");
+    let is_of_tenant = serves(("j.subscription", "j.tenant_key"), "$12::text");
     let query = format!(
         "select delivery, event, subscription, run, lane from hookgate.jobs j
           where delivery >= $1 and delivery <= $2 and (delivery, event, subscription, run) > ($3, $4, $5, $6)
@@ -70,7 +70,7 @@ pub async fn pick(
 pub async fn count(conn: &mut PgConnection, wanted: &JobSelection) -> sqlx::Result<(i64, i64)> {
     let (first, last) = wanted.deliveries();
     let is_selected = is_among("j.subscription", "$4");
-    let is_of_tenant = serves("j.subscription", "$7::text");
+    let is_of_tenant = serves(("j.subscription", "j.tenant_key"), "$7::text");
     let query = format!(
         "select count(*) filter (where $6 or state <> 'running'), count(*) filter (where state = 'running')
            from hookgate.jobs j

@@ -168,6 +168,8 @@ pub struct StoredSource {
     pub name: String,
     pub provider: String,
     pub tenant: Option<String>,
+    #[sqlx(json)]
+    pub tenant_from: Vec<String>,
     pub retention: String,
     pub on_conflict: String,
     pub weight: i16,
@@ -179,6 +181,7 @@ pub struct StoredSource {
 pub async fn sources(conn: &mut PgConnection) -> sqlx::Result<BTreeMap<String, StoredSource>> {
     let query = "\
          select s.name, s.provider, s.tenant, s.retention, s.on_conflict, s.weight, s.is_template, s.release,
+                case when s.reads_tenants then s.tenant_place - 0 else '[]' end as tenant_from,
                 (select digest from hookgate.setting_digests d where d.kind = 'source' and d.name = s.name)
            from hookgate.sources s where s.template is null";
     let rows: Vec<StoredSource> = sql!(query).all(conn).await?;

@@ -100,6 +100,7 @@ pub async fn redrive(
         Requester::Operator { is_bulk, runs_uncertain: false } => (format!("not {}", is_uncertain("x")), is_bulk),
         Requester::Operator { is_bulk, runs_uncertain: true } => ("true".to_owned(), is_bulk),
     };
+    let tenant_key = super::tenants::key_of("x");
     let query = format!(
         "\
          with ticket as (
@@ -109,11 +110,11 @@ pub async fn redrive(
                 and ($2::int[] is null or (event in (select * from unnest($2))) is true or elements && $2)
                 and ($3::int[] is null or subscription = any($3))
                 and redriven_to is null and not erased and {may_run}
-             returning *
+             returning *, {tenant_key} as tenant_key
          ), lane as (
-             insert into hookgate.lanes as l (lane, subscription, label, state, class, pending, next_seq, due)
+             insert into hookgate.lanes as l (lane, subscription, label, state, class, pending, next_seq, due, tenant_key)
              select lane, min(subscription), coalesce(min(lane_label), ''), 'ready', case when $4 then 2 else 0 end,
-                    count(*), (extract(epoch from clock_timestamp()) * 1000000)::bigint, now()
+                    count(*), (extract(epoch from clock_timestamp()) * 1000000)::bigint, now(), min(tenant_key)
                from ticket where lane is not null group by lane order by lane
                  on conflict (lane) do update
                 set pending = l.pending + excluded.pending,
@@ -126,9 +127,9 @@ pub async fn redrive(
          )
          insert into hookgate.jobs
                 (delivery, event, subscription, run, retention, class, lane, seq, version, attempt, elements,
-                 out_of_order)
+                 tenant_key, out_of_order)
          select t.delivery, t.event, t.subscription, t.run, t.retention, case when $4 then 2 else 1 end, t.lane, t.seq,
-                t.version, t.attempt, t.elements,
+                t.version, t.attempt, t.elements, case when l.done_seq is null then t.tenant_key else l.tenant_key end,
                 -- The job is out of order if its lane has already finished a later job. This does not apply to `latest`
                 -- ordering, which chooses jobs by version instead of `seq`.
                 s.ordering <> 'latest' and t.lane is not null
@@ -143,7 +144,7 @@ pub async fn redrive(
            join hookgate.routes s on s.id = t.subscription
            -- Look up each lane by key in the table. A join with the CTE `lane` might compare every job with every lane.
            -- The caller has locked the lanes, so `done_seq` is current.
-           left join lateral (select done_seq from hookgate.lanes l where l.lane = t.lane offset 0) l on true
+           left join lateral (select done_seq, tenant_key from hookgate.lanes l where l.lane = t.lane offset 0) l on true
           where (select count(*) from lane) >= 0
          returning subscription, out_of_order, event, elements"
     );

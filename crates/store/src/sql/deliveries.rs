@@ -17,6 +17,7 @@ use super::receipts::origins::NO_FORMER_WORKER;
 use super::record::{NewDelivery, NewReceipt};
 use super::request_events::RequestEvents;
 use super::restored::UNGUARDED;
+use super::tenants::OF_DELIVERY;
 use super::{data_keys, partitions, sql};
 
 /// A stored request, with extracted values such as its event type. The `Debug` output omits the payload.
@@ -126,8 +127,8 @@ impl Row {
 fn select_sql(table: Option<&str>) -> String {
     format!(
         "select d.id, s.name as source, s.provider, d.received_at, d.target, d.headers, d.body, d.content_type, d.provider_id,
-                d.event_type, d.ordering_key, d.version as event_version, d.batch, d.data_key, d.method, s.tenant, d.sender,
-                d.origins, d.reused,
+                d.event_type, d.ordering_key, d.version as event_version, d.batch, d.data_key, d.method, d.sender,
+                {OF_DELIVERY} as tenant, d.origins, d.reused,
                 case when s.template is not null
                      then coalesce((select e.metadata from hookgate.endpoints e where e.source = s.id), '{{}}') end as metadata
            from hookgate.{} d join hookgate.sources s on s.id = d.source
@@ -309,6 +310,9 @@ pub struct Locked {
     pub erased_at: Option<DateTime<Utc>>,
     /// Whether the delivery is restored, and its guards have expired.
     pub is_unguarded: bool,
+    /// What its new jobs get. `stored_keys::read_locked` sets it.
+    #[sqlx(skip)]
+    pub tenant_key: Option<crate::tenant::TenantKey>,
 }
 
 /// Sorts the ids and removes duplicates, which occur because all events of one request share a delivery.

@@ -3,10 +3,11 @@
 //! An index by due time alone would find new work directly. But every job of every deployment would pay for writing it,
 //! and a paused customer's backlog would lie in front of all other jobs.
 
-use sqlx::{FromRow, PgConnection};
+use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
-use super::pick::Queue;
+use super::pick::{OF_TENANTS, Queue};
 use super::sql;
+use crate::tenant::TenantKey;
 
 /// A subscription of the file.
 #[derive(Debug, Clone, FromRow)]
@@ -16,12 +17,14 @@ pub struct Declared {
     pub weight: f64,
     /// Whether endpoints take their settings from this subscription.
     pub has_endpoints: bool,
+    /// Whether its source has or had `tenant_from`.
+    pub has_tenants: bool,
 }
 
 /// Reads the subscriptions of the file. Inactive ones are included, because they may still have jobs.
 pub async fn declared(conn: &mut PgConnection) -> sqlx::Result<Vec<Declared>> {
     let query = "\
-         select u.id, h.name as handler, s.weight::float8 as weight,
+         select u.id, h.name as handler, s.weight::float8 as weight, s.tenant_place is not null as has_tenants,
                 s.is_template or (select true from hookgate.subscriptions e where e.parent = u.id limit 1) is true
                     as has_endpoints
            from hookgate.subscriptions u
@@ -31,16 +34,17 @@ pub async fn declared(conn: &mut PgConnection) -> sqlx::Result<Vec<Declared>> {
     sql!(query).all(conn).await
 }
 
-/// A place in the indexes of due work: a subscription and a class.
-pub type Position = (i32, i16);
+/// A place in the indexes of due work: a subscription, a class and, in those of tenants, a tenant.
+pub type Position = (i32, i16, TenantKey);
 
 /// The position before all queues.
-pub const START: Position = (i32::MIN, 0);
+pub const START: Position = (i32::MIN, 0, 0);
 
 /// A queue that has due work, or that a hint has named.
 #[derive(Debug, Clone, Copy, FromRow)]
 pub struct Found {
     pub subscription: i32,
+    pub tenant_key: Option<TenantKey>,
     pub class: i16,
     pub in_lanes: bool,
     pub is_hinted: bool,
@@ -50,7 +54,12 @@ pub struct Found {
 
 impl Found {
     pub fn queue(&self) -> Queue {
-        Queue { subscription: self.subscription, class: self.class, in_lanes: self.in_lanes }
+        Queue {
+            subscription: self.subscription,
+            tenant_key: self.tenant_key,
+            class: self.class,
+            in_lanes: self.in_lanes,
+        }
     }
 }
 
@@ -92,19 +101,54 @@ pub async fn queues(
               where a.n < $5
          )
          select q.*, (select coalesce(r.parent, r.id) from hookgate.routes r
-                       where r.id = q.subscription and not r.paused) as declared
-           from (select subscription, class, false as in_lanes, false as is_hinted from alone where n > 0
+                       where r.id = q.subscription and not r.paused and hookgate.is_paused(q.tenant_key) is not true) as declared
+           from (select subscription, class, false as in_lanes, null::bigint as tenant_key, false as is_hinted
+                   from alone where n > 0
                   union all
-                 select subscription, class, true, false from in_lanes where n > 0
+                 select subscription, class, true, null, false from in_lanes where n > 0
                   union all
-                 select *, true from unnest($6::int[], $7::smallint[], $8::bool[])) q";
+                 select *, true from unnest($6::int[], $7::smallint[], $8::bool[], $9::bigint[])) q";
     let [jobs, lanes] = after;
     sql!(query, jobs.map(|at| at.0), jobs.map(|at| at.1), lanes.map(|at| at.0), lanes.map(|at| at.1), most)
         .bind_column(hinted, |queue| queue.subscription)
         .bind_column(hinted, |queue| queue.class)
         .bind_column(hinted, |queue| queue.in_lanes)
+        .bind_column(hinted, |queue| queue.tenant_key)
         .all(conn)
         .await
+}
+
+/// Like [`queues`], for one index of tenants' queues. [`queues`] takes their work for the subscription's own.
+pub async fn of_tenants(
+    conn: &mut PgConnection,
+    in_lanes: bool,
+    after: Position,
+    most: i32,
+) -> sqlx::Result<Vec<Found>> {
+    let [lanes, jobs] = OF_TENANTS;
+    let rows = match in_lanes {
+        true => format!("lanes w where {lanes}"),
+        false => {
+            format!("jobs w where {jobs} and state in ('ready', 'waiting') and (snoozed_until > now()) is not true")
+        }
+    };
+    let query = format!(
+        "with recursive q(subscription, class, tenant_key, n) as (
+             select $1::int, $2::smallint, $3::bigint, 0
+              union all
+             select w.*, q.n + 1
+               from q cross join lateral (
+                    select w.subscription, w.class, w.tenant_key from hookgate.{rows} and due <= now()
+                       and (w.subscription, w.class, w.tenant_key) >= (q.subscription, q.class, q.tenant_key + 1)
+                     order by 1, 2, 3 limit 1) w
+              where q.n < $4
+         )
+         select q.*, {in_lanes} as in_lanes, false as is_hinted,
+                (select id from hookgate.subscriptions
+                  where id = q.subscription and not paused and not hookgate.is_paused(q.tenant_key)) as declared
+           from q where n > 0"
+    );
+    sql!(AssertSqlSafe(query), after.0, after.1, after.2, most).all(conn).await
 }
 
 /// Returns the first subscription above `after` that has a retry waiting, is not paused, and is one of `declared` or
@@ -178,8 +222,8 @@ mod tests {
             found.iter().map(|queue| (queue.subscription, queue.declared)).collect()
         };
         assert_eq!(step(START, &[]).await, [(1000, Some(1)), (2000, None)]);
-        let hint = Queue { subscription: 7, class: 0, in_lanes: true };
-        assert_eq!(step((2000, 0), &[hint]).await, [(3000, Some(1)), (7, Some(1))]);
+        let hint = Queue { subscription: 7, tenant_key: None, class: 0, in_lanes: true };
+        assert_eq!(step((2000, 0, 0), &[hint]).await, [(3000, Some(1)), (7, Some(1))]);
         assert_eq!(next_waiting(&mut tx, &[1], 0).await.unwrap(), Some(3));
         assert_eq!(next_waiting(&mut tx, &[1], 3001).await.unwrap(), None);
         let read = rows_read(&mut tx).await - before;

@@ -144,11 +144,14 @@ impl Day {
         sql!(query, first, end).value(conn).await
     }
 
-    /// The ids of this day, if a legal hold with an ordering key is active.
+    /// The ids of this day, if a legal hold with an ordering key, or with a tenant that may have to be read, is active.
     pub async fn held_by_key(&self, conn: &mut PgConnection) -> sqlx::Result<Option<Range>> {
         let (first, end) = self.ids();
-        let query =
-            "select exists (select from hookgate.legal_holds where released_at is null and ordering_key is not null)";
+        let query = "\
+             select exists (select from hookgate.legal_holds
+                             where released_at is null
+                               and (ordering_key is not null
+                                    or tenant is not null and exists (select from hookgate.sources where tenant_place is not null)))";
         let by_key: bool = sql!(query).value(conn).await?;
         Ok(by_key.then_some(Range { after: Uuid::from_u128(first.as_u128().saturating_sub(1)), last: end }))
     }

@@ -44,7 +44,7 @@ with step as materialized (
                -- The size limit for the next job's payload, in bytes.
                next_largest int)
       left join lateral (
-               select l.ctid, l.pausing, l.snoozed, l.done_seq, l.version,
+               select l.ctid, l.tenant_key, l.pausing, l.snoozed, l.done_seq, l.version,
                       -- `raises` is true if the finished job is newer than every job that the lane has handled.
                       coalesce(s.mark is not null
                                and (l.mark_seq is null
@@ -81,6 +81,7 @@ with step as materialized (
                   and b.state <> 'running'
                   -- An operator may have paused the lane or its handler since the claim was made.
                   and not l.pausing and not (select paused from hookgate.routes where id = s.subscription)
+                  and hookgate.is_paused(l.tenant_key) is not true
                   -- Don't start the job if an earlier job was redriven, replayed or woken from a snooze after the lane
                   -- was claimed. This check reads only the lane's first job. NOT EXISTS would be planned as a scan of
                   -- the whole lane.

@@ -17,6 +17,7 @@ pub struct Job {
     pub event: i32,
     pub subscription: i32,
     pub run: i32,
+    pub tenant_key: Option<crate::tenant::TenantKey>,
     /// The delivery's retention class, which also applies to the job's attempts.
     pub retention: String,
     pub lane: Option<LaneKey>,
@@ -63,7 +64,7 @@ impl Job {
     /// The queue in which the job's lane is likely to be when this job has ended, if it has a lane.
     pub fn queue_of_lane(&self) -> Option<Queue> {
         let class = if self.run == 0 { 0 } else { 2 };
-        self.lane.map(|_| Queue { subscription: self.subscription, class, in_lanes: true })
+        self.lane.map(|_| Queue { subscription: self.subscription, tenant_key: self.tenant_key, class, in_lanes: true })
     }
 
     /// Updates this in-memory job with the values that the database returned when the attempt started.
@@ -92,6 +93,7 @@ pub async fn all_may_run(conn: &mut PgConnection, jobs: &[JobKey]) -> sqlx::Resu
     let query = "\
          select bool_and((select j.state = 'running'
                                  and not (select r.paused from hookgate.routes r where r.id = j.subscription)
+                                 and hookgate.is_paused(j.tenant_key) is not true
                                  and (select l.pausing from hookgate.lanes l where l.lane = j.lane) is not true
                             from hookgate.jobs j
                            where (j.delivery, j.event, j.subscription, j.run)
@@ -110,7 +112,8 @@ pub async fn heads(conn: &mut PgConnection, lanes: &[LaneKey], limits: &[i64]) -
           cross join lateral (select done_seq, version from hookgate.lanes where lane = c.lane offset 0) l
           cross join lateral (
                 select j.delivery, j.event, j.subscription, j.run, j.retention, j.lane, j.seq, j.elements, j.due, j.attempt, j.failures,
-                       j.rescues, j.snoozed_ms, j.ambiguous, j.version, j.due <= clock_timestamp() and j.state <> 'held' as is_due,
+                       j.rescues, j.snoozed_ms, j.ambiguous, j.version, j.tenant_key,
+                       j.due <= clock_timestamp() and j.state <> 'held' as is_due,
                        -- A job of a stretch gets its message before it starts.
                        (j.out_of_order or l.done_seq > j.seq or l.version > j.version) is true as out_of_order,
                        (extract(epoch from clock_timestamp() - j.failing_since) * 1000)::bigint as failing_ms

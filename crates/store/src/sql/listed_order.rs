@@ -12,7 +12,8 @@ use super::sql;
 /// SQL for a hash of each ordering key of the delivery `d`.
 const OBJECTS: &str = "\
      select hashtextextended(coalesce(d.ordering_key, ''), 0) as object
-      union select hashtextextended(k.key || k.value, 1) from jsonb_each_text(d.handler_keys) k where k.value is not null";
+      union select hashtextextended(k.key || k.value, 1) from jsonb_each_text(d.handler_keys) k
+             where k.value is not null and k.key !~ '^(..)?tenant'";
 
 /// Notes the order of listed events, which are pairs of a receipt key and a time that no other has.
 pub async fn note(conn: &mut PgConnection, source: i32, events: &[([u8; 16], DateTime<Utc>)]) -> sqlx::Result<()> {

@@ -77,6 +77,7 @@ pub mod sources;
 mod statement;
 pub mod streaks;
 pub mod stretches;
+pub mod tenants;
 pub mod ties;
 pub mod treatments;
 pub mod unserved;

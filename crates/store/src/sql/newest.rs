@@ -12,6 +12,7 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
 use super::bursts::WAITS;
 use super::jobs::Job;
+use super::notices::UNTOLD_TIE;
 use super::{LaneKey, sql};
 
 /// The next job of a lane.
@@ -88,13 +89,20 @@ pub async fn take(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<Ve
                     clock_timestamp(), out_of_order, elements, is_tied
                from gone
                  on conflict do nothing
+         ), untold as (
+             insert into hookgate.notices (kind, about, detail)
+             select distinct on (2) '{UNTOLD_TIE}',
+                    (select name from hookgate.handlers
+                      where id = (select handler from hookgate.subscriptions where id = g.subscription)), delivery
+               from gone g where is_tied and as_what = 'stale' and attempt = 1
+                 on conflict (kind, about) do update set detail = excluded.detail, seen_at = excluded.seen_at
          ), counted as (
              update hookgate.lanes l set pending = l.pending - g.jobs
                from (select lane, count(*) as jobs from gone group by lane) g
               where l.lane = g.lane
          )
          select q.delivery, q.event, q.subscription, q.run, q.retention, q.lane, q.seq, q.elements, q.due, q.attempt, q.failures, q.rescues,
-                q.snoozed_ms, q.out_of_order, q.ambiguous, q.version, q.due_in <= 0 as is_due,
+                q.snoozed_ms, q.out_of_order, q.ambiguous, q.version, q.tenant_key, q.due_in <= 0 as is_due,
                 case when q.due_in > 0 then least(q.due_in, (select min(due_in) from every w where w.lane = q.lane and w.waits))
                      else q.due_in end as due_in,
                 (extract(epoch from clock_timestamp() - q.failing_since) * 1000)::bigint as failing_ms,

@@ -18,6 +18,8 @@ pub const UNWATCHED: &str = "database.unwatched";
 pub const EDITED: &str = "repair.edited";
 /// Repair has taken events for the source's, and the provider can't confirm that. The detail says what it assumed.
 pub const ASSUMED: &str = "repair.assumed";
+/// An event that was recorded late became stale, though it may be the newest of its version. The detail is its delivery.
+pub const UNTOLD_TIE: &str = "lane.untold_tie";
 /// Migration 0074 has found keys of an earlier release.
 pub const UPGRADED: &str = "proxy.upgraded";
 

@@ -71,6 +71,7 @@ pub async fn take(
          update hookgate.open_calls c set check_at = now() + $2 * interval '1 second', tries = c.tries + 1, told_at = null
            from due where c.step = due.step
          returning due.*, c.verifies, c.tries, c.delivery, c.event, c.subscription, c.run, now() as due, true as is_due,
+                   null::bigint as tenant_key,
                    0 as failures, 0 as rescues, 0::bigint as snoozed_ms, null::bigint as failing_ms, false as out_of_order,
                    false as ambiguous";
     sql!(query, handlers, lease.as_secs_f64(), overdue.as_secs_f64(), limit).all(conn).await

@@ -32,29 +32,33 @@ pub(super) fn hashed(key: &str) -> String {
     format!("left(encode(sha256(convert_to({key}, 'UTF8')), 'hex'), 32)")
 }
 
-/// The SQL `from` and `where` clauses for the subscriptions `u` whose handlers look for a key of their own in the
-/// request `d`. `w.place` is a list of locations, as JSON text: the present one, or a former one that was replaced after
+/// The SQL `from` clause for the places `w.place` at which handlers look for a key of their own in the request `d`, and its
+/// source for the tenant. Each is a list of locations, as JSON text: the present one, or a former one that was replaced after
 /// the request arrived (see `registry::subscribe`).
-const FROM_KEYED_SUBSCRIPTIONS: &str = "from hookgate.subscriptions u join hookgate.handlers n on n.id = u.handler
-    cross join lateral (select u.routing ->> 'ordering_key' as place where u.routing ? 'ordering_key'
-                         union all
-                        select f.key from jsonb_each_text(u.routing -> 'former_keys') f
-                         where d.received_at <= f.value::timestamptz) w
-    where u.source = coalesce((select e.template from hookgate.sources e where e.id = d.source), d.source)
-      and u.routing ?| array['ordering_key', 'former_keys']
-      and (n.retired_at is null or d.received_at <= n.retired_at)";
+const FROM_PLACES: &str = "from (
+    select p.place from hookgate.subscriptions u join hookgate.handlers n on n.id = u.handler
+     cross join lateral (select u.routing ->> 'ordering_key' as place where u.routing ? 'ordering_key'
+                          union all
+                         select f.key from jsonb_each_text(u.routing -> 'former_keys') f
+                          where d.received_at <= f.value::timestamptz) p
+     where u.source = coalesce((select e.template from hookgate.sources e where e.id = d.source), d.source)
+       and u.routing ?| array['ordering_key', 'former_keys']
+       and (n.retired_at is null or d.received_at <= n.retired_at)
+     union all
+    select e.tenant_place::text from hookgate.sources e
+     where e.id = d.source and e.tenant_place is not null and (e.reads_tenants or d.received_at <= e.tenants_changed_at)) w";
 
 /// SQL condition: the request `d` may have a handler's key that is not stored yet.
 pub fn is_unread() -> String {
     format!(
         "(d.erased_at is null
-          and exists (select {FROM_KEYED_SUBSCRIPTIONS} and not coalesce(d.handler_keys ? w.place, false)))"
+          and exists (select {FROM_PLACES} where not coalesce(d.handler_keys ? w.place, false)))"
     )
 }
 
 /// The SQL column `places`: the lists of locations at which handlers look in the request `d`.
 pub fn places() -> String {
-    format!("to_jsonb(array(select distinct w.place::jsonb {FROM_KEYED_SUBSCRIPTIONS})) as places")
+    format!("to_jsonb(array(select distinct w.place::jsonb {FROM_PLACES})) as places")
 }
 
 /// A delivery whose keys must be read.
@@ -102,7 +106,9 @@ pub async fn any_unread(conn: &mut PgConnection, range: Range) -> sqlx::Result<b
 /// SQL: a hash of all that [`is_unread`] reads apart from the request.
 pub(super) const PLACES_HASH: &str = "(select md5(coalesce(string_agg(
             concat_ws(' ', u.id, u.routing -> 'ordering_key', u.routing -> 'former_keys', extract(epoch from n.retired_at)),
-            ',' order by u.id), ''))
+            ',' order by u.id), '')
+            || (select coalesce(string_agg(concat(id, tenant_place, extract(epoch from tenants_changed_at)), ',' order by id), '')
+                  from hookgate.sources where tenant_place is not null))
        from hookgate.subscriptions u join hookgate.handlers n on n.id = u.handler
       where u.parent is null and u.routing ?| array['ordering_key', 'former_keys'])";
 
@@ -116,11 +122,12 @@ pub async fn unread_among(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result
     sql!(AssertSqlSafe(query), ids).all(conn).await
 }
 
-/// Whether any handler, retired or not, has or had an ordering key of its own.
+/// Whether any handler, retired or not, has or had an ordering key of its own, or any source `tenant_from`.
 pub async fn are_defined(conn: &mut PgConnection) -> sqlx::Result<bool> {
     let query = "\
          select exists (select from hookgate.subscriptions
-                         where parent is null and routing ?| array['ordering_key', 'former_keys'])";
+                         where parent is null and routing ?| array['ordering_key', 'former_keys'])
+             or exists (select from hookgate.sources where tenant_place is not null)";
     sql!(query).value(conn).await
 }
 

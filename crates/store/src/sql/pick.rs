@@ -1,6 +1,7 @@
 //! Selects the lanes and jobs that a worker should claim next. A single statement searches `lanes` and `jobs` for all
 //! handlers, and claims the jobs that have no lane.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
@@ -10,21 +11,30 @@ use sqlx::{FromRow, PgConnection, Row};
 use super::deliveries::PayloadRow;
 use super::jobs::Job;
 use super::{LaneKey, Token, sql};
+use crate::tenant::TenantKey;
 
 /// A queue of claimable work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Queue {
     pub subscription: i32,
+    pub tenant_key: Option<TenantKey>,
     /// The priority class: 0 for first attempts, 1 for retries and 2 for replays.
     pub class: i16,
     /// `true` if this is a queue of lanes, `false` if it is a queue of jobs that have no lane.
     pub in_lanes: bool,
 }
 
+/// Whose a queue is: a subscription's, or one tenant's there.
+pub type Owner = (i32, Option<TenantKey>);
+
 impl Queue {
-    /// The six queues of a subscription.
+    pub fn owner(self) -> Owner {
+        (self.subscription, self.tenant_key)
+    }
+
+    /// The six queues that a subscription has apart from its tenants'.
     pub fn all_of(subscription: i32) -> impl Iterator<Item = Self> {
-        (0..6).map(move |n| Self { subscription, class: n / 2, in_lanes: n % 2 == 0 })
+        (0..6).map(move |n| Self { subscription, tenant_key: None, class: n / 2, in_lanes: n % 2 == 0 })
     }
 }
 
@@ -91,6 +101,7 @@ pub struct Found {
 #[derive(Debug, FromRow)]
 pub struct Picked {
     pub subscription: i32,
+    tenant_key: Option<TenantKey>,
     class: i16,
     pub lane: Option<LaneKey>,
     pub due: DateTime<Utc>,
@@ -102,7 +113,12 @@ pub struct Picked {
 
 impl Picked {
     pub fn queue(&self) -> Queue {
-        Queue { subscription: self.subscription, class: self.class, in_lanes: self.lane.is_some() }
+        Queue {
+            subscription: self.subscription,
+            tenant_key: self.tenant_key,
+            class: self.class,
+            in_lanes: self.lane.is_some(),
+        }
     }
 }
 
@@ -130,44 +146,75 @@ pub async fn pick(conn: &mut PgConnection, groups: &[&Group], terms: Terms) -> s
         scans.extend(&group.scans);
         last.push(scans.len() as i32);
     }
-    let query = concat!(
+    static STATEMENTS: LazyLock<[String; 2]> = LazyLock::new(|| [false, true].map(statement));
+    let query = STATEMENTS[usize::from(scans.iter().any(|scan| scan.queue.tenant_key.is_some()))].as_str();
+    let Terms { token, generation, within, payloads } = terms;
+    let mut rows = sql!(query)
+        .bind_column(groups, |group| group.slots)
+        .bind(first)
+        .bind(last)
+        .bind_column(&scans, |scan| scan.queue.subscription)
+        .bind_column(&scans, |scan| scan.queue.class)
+        .bind_column(&scans, |scan| scan.queue.in_lanes)
+        .bind_column(&scans, |scan| scan.at_most)
+        .bind_column(groups, |group| group.rescues_below)
+        .bind_column(&scans, |scan| scan.from)
+        .bind(generation)
+        .bind(within)
+        .bind(token.worker)
+        .bind(token.n)
+        .bind(payloads.map(|room| room.together))
+        .bind(payloads.map(|room| room.most_each))
+        .bind(payloads.map(|room| room.claims))
+        .bind_column(&scans, |scan| scan.queue.tenant_key)
+        .rows(conn)
+        .await?;
+    // The joins may reorder the rows. The first is then the one that says that the terms held.
+    rows.sort_by_cached_key(|row| row.try_get::<i64, _>("n").ok());
+    let mut rows = rows.into_iter();
+    let Some(first) = rows.next() else { return Ok(None) };
+    let took = Duration::try_from_secs_f64(first.try_get("took")?).unwrap_or_default();
+    let mut found = Found { took, ..Found::default() };
+    for row in rows {
+        found.picked.push(Picked::from_row(&row)?);
+        if row.try_get::<Option<i32>, _>("attempt")?.is_some() {
+            found.jobs.push((Job::from_row(&row)?, PayloadRow(row)));
+        }
+    }
+    Ok(Some(found))
+}
+
+/// SQL conditions that choose the indexes `lanes_of_tenant` and `jobs_of_tenant`.
+pub(super) const OF_TENANTS: [&str; 2] =
+    ["tenant_key is not null and state || '' = 'ready'", "tenant_key is not null and num_nulls(lane) = 1"];
+
+/// Postgres sets up every part of a statement, so only a claim for tenants has their scans.
+fn statement(has_tenants: bool) -> String {
+    let generation = super::registry::generation_sql!();
+    let mut scans =
+        scans_of(["state = 'ready'", "lane is null"], "g.tenant_key is null and num_nulls(tenant_key) <> 0");
+    if has_tenants {
+        scans = format!("{scans} union all {}", scans_of(OF_TENANTS, "tenant_key = g.tenant_key"));
+    }
+    format!(
         "with terms as materialized (
-         select from hookgate.registry where ",
-        super::registry::generation_sql!(),
-        " = $10 and clock_timestamp() < now() + $11 limit 1
+         select from hookgate.registry where {generation} = $10 and clock_timestamp() < now() + $11 limit 1
          ), picked as materialized (
          select p.*, row_number() over () as n
            from unnest($1::bigint[], $2::int[], $3::int[], $8::int[]) as w(slots, first, last, rescues_below)
           cross join lateral (
-                select g.subscription, g.class, q.*, g.since is null as is_fresh,
+                select g.subscription, g.class, g.tenant_key, q.*, g.since is null as is_fresh,
                        q.due < now() - interval '1 minute' as is_old
                   from unnest(($4::int[])[w.first:w.last], ($5::smallint[])[w.first:w.last],
                               ($6::bool[])[w.first:w.last], ($7::bigint[])[w.first:w.last],
-                              ($9::timestamptz[])[w.first:w.last])
-                       as g(subscription, class, in_lanes, n, since)
+                              ($9::timestamptz[])[w.first:w.last], ($17::bigint[])[w.first:w.last])
+                       as g(subscription, class, in_lanes, n, since, tenant_key)
                  cross join lateral (
                        select least(coalesce(g.since, now() - interval '10 seconds'), now() - interval '200 ms') as due) b
                  cross join lateral (
-                       select from hookgate.routes s where s.id = g.subscription and not s.paused limit 1) s
-                 cross join lateral (
-                       select l.lane, null::tid as job_at, l.due
-                         from (select l.lane, l.due from hookgate.lanes l
-                                where g.in_lanes and l.subscription = g.subscription and l.state = 'ready'
-                                  and l.class = g.class and l.due >= b.due and l.due <= now()
-                                order by l.due
-                                limit g.n
-                                  for no key update skip locked) l
-                        union all
-                       select null, j.ctid, j.due
-                         from (select j.ctid, j.due from hookgate.jobs j
-                                where not g.in_lanes and j.subscription = g.subscription and j.lane is null
-                                  and j.class = g.class and j.due >= b.due and j.due <= now()
-                                  and j.state in ('ready', 'waiting')
-                                  and (j.snoozed_until is null or j.snoozed_until <= now())
-                                  and j.rescues < w.rescues_below
-                                order by j.due
-                                limit g.n
-                                  for no key update skip locked) j) q
+                       select from hookgate.routes s
+                        where s.id = g.subscription and not s.paused and hookgate.is_paused(g.tenant_key) is not true limit 1) s
+                 cross join lateral ({scans}) q
                  limit w.slots) p
           where exists (select from terms)
          ), scanned as materialized (
@@ -192,45 +239,36 @@ pub async fn pick(conn: &mut PgConnection, groups: &[&Group], terms: Terms) -> s
          -- These full joins give the same rows as left joins, because every payload has a job that was picked. A left join
          -- might run as a nested loop, which compares each row with each other. A full join never does.
          select (select took from scanned), *
-           from (select n, subscription, class, lane, due, is_fresh, is_old from picked
+           from (select n, subscription, class, tenant_key, lane, due, is_fresh, is_old from picked
                   union all
-                 select 0, null, null, null, null, null, null from terms) p
+                 select 0, null, null, null, null, null, null, null from terms) p
            full join taken t using (n)
            full join payloads d on d.id = t.delivery"
-    );
-    let Terms { token, generation, within, payloads } = terms;
-    let mut rows = sql!(query)
-        .bind_column(groups, |group| group.slots)
-        .bind(first)
-        .bind(last)
-        .bind_column(&scans, |scan| scan.queue.subscription)
-        .bind_column(&scans, |scan| scan.queue.class)
-        .bind_column(&scans, |scan| scan.queue.in_lanes)
-        .bind_column(&scans, |scan| scan.at_most)
-        .bind_column(groups, |group| group.rescues_below)
-        .bind_column(&scans, |scan| scan.from)
-        .bind(generation)
-        .bind(within)
-        .bind(token.worker)
-        .bind(token.n)
-        .bind(payloads.map(|room| room.together))
-        .bind(payloads.map(|room| room.most_each))
-        .bind(payloads.map(|room| room.claims))
-        .rows(conn)
-        .await?;
-    // The joins may reorder the rows. The first is then the one that says that the terms held.
-    rows.sort_by_cached_key(|row| row.try_get::<i64, _>("n").ok());
-    let mut rows = rows.into_iter();
-    let Some(first) = rows.next() else { return Ok(None) };
-    let took = Duration::try_from_secs_f64(first.try_get("took")?).unwrap_or_default();
-    let mut found = Found { took, ..Found::default() };
-    for row in rows {
-        found.picked.push(Picked::from_row(&row)?);
-        if row.try_get::<Option<i32>, _>("attempt")?.is_some() {
-            found.jobs.push((Job::from_row(&row)?, PayloadRow(row)));
-        }
-    }
-    Ok(Some(found))
+    )
+}
+
+/// Reads the queue `g`, by the indexes with these conditions.
+fn scans_of([lanes, jobs]: [&str; 2], whose: &str) -> String {
+    format!(
+        "select l.lane, null::tid as job_at, l.due
+           from (select l.lane, l.due from hookgate.lanes l
+                  where g.in_lanes and l.subscription = g.subscription and {lanes} and {whose}
+                    and l.class = g.class and l.due >= b.due and l.due <= now()
+                  order by l.due
+                  limit g.n
+                    for no key update skip locked) l
+          union all
+         select null, j.ctid, j.due
+           from (select j.ctid, j.due from hookgate.jobs j
+                  where not g.in_lanes and j.subscription = g.subscription and {jobs} and {whose}
+                    and j.class = g.class and j.due >= b.due and j.due <= now()
+                    and j.state in ('ready', 'waiting')
+                    and (j.snoozed_until is null or j.snoozed_until <= now())
+                    and j.rescues < w.rescues_below
+                  order by j.due
+                  limit g.n
+                    for no key update skip locked) j"
+    )
 }
 
 /// For each queue, the earliest due time before its mark at which [`pick`] may find something, and how long the
@@ -280,7 +318,7 @@ pub async fn run_one_now(conn: &mut PgConnection, subscriptions: &[i32]) -> sqlx
              update hookgate.lanes l set due = now()
               where l.ctid = any(array(select w.ctid from hookgate.lanes w
                                         where w.subscription = any(array(table unpaused))
-                                          and w.state = 'ready' and w.due > now()
+                                          and w.state = 'ready' and w.due > now() and hookgate.is_paused(w.tenant_key) is not true
                                           -- Skip lanes that wait for an approval or for their `reorder_window`.
                                           and (select h.state from hookgate.jobs h where h.lane = w.lane
                                                 order by h.seq, h.run limit 1) is distinct from 'held'
@@ -297,6 +335,7 @@ pub async fn run_one_now(conn: &mut PgConnection, subscriptions: &[i32]) -> sqlx
               where j.ctid = any(array(select w.ctid from hookgate.jobs w
                                         where w.subscription = any(array(table unpaused)) and w.lane is null
                                           and w.state = 'waiting' and w.due > now() and not exists (select from lane)
+                                          and hookgate.is_paused(w.tenant_key) is not true
                                         limit 1 for no key update skip locked))
              returning 1
          )
@@ -333,7 +372,7 @@ mod tests {
         .fetch_one(&mut *tx)
         .await
         .unwrap();
-        let queue = Queue { subscription, class: 0, in_lanes: false };
+        let queue = Queue { subscription, tenant_key: None, class: 0, in_lanes: false };
         let group = Group { slots: 10, rescues_below: 3, scans: vec![Scan { queue, at_most: 10, from: Some(mark) }] };
         let generation = crate::sql::registry::generation(&mut tx).await.unwrap();
         let token = Token { worker: uuid::Uuid::nil(), n: 1 };

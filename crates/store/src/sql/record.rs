@@ -92,6 +92,7 @@ pub struct NewJob {
     pub delivery: Uuid,
     pub event: i32,
     pub subscription: i32,
+    pub tenant_key: Option<crate::tenant::TenantKey>,
     pub retention: String,
     /// The key and display label of the job's lane, if it has one.
     pub lane: Option<(LaneKey, String)>,
@@ -110,7 +111,12 @@ pub struct NewJob {
 impl NewJob {
     /// The queue of first attempts that the job joins.
     pub fn queue(&self) -> super::pick::Queue {
-        super::pick::Queue { subscription: self.subscription, class: 0, in_lanes: self.lane.is_some() }
+        super::pick::Queue {
+            subscription: self.subscription,
+            tenant_key: self.tenant_key,
+            class: 0,
+            in_lanes: self.lane.is_some(),
+        }
     }
 }
 
@@ -134,7 +140,7 @@ pub struct RecordedRows {
 pub const OTHER_IDS: i64 = -2;
 
 /// The most parameters that the statement has.
-const ARGUMENTS: usize = 50;
+const ARGUMENTS: usize = 51;
 /// Approximate size in bytes of the SQL parameters for one delivery and its job, excluding headers and body.
 const REST_OF_A_ROW: usize = 640;
 
@@ -147,6 +153,7 @@ pub async fn record(conn: &mut PgConnection, generation: i64, batch: &NewRows<'_
         repeats: batch.receipts.iter().any(|receipt| receipt.guard != Guard::Off || receipt.mistyped),
         endpoints: !batch.endpoints.is_empty(),
         whole: batch.jobs.iter().any(|job| job.elements.is_some()),
+        tenants: batch.jobs.iter().any(|job| job.tenant_key.is_some()),
         delays: batch.jobs.iter().any(|job| job.is_delayed),
         lanes: batch.jobs.iter().any(|job| job.lane.is_some()),
     };
@@ -226,6 +233,9 @@ fn query(generation: i64, batch: &NewRows<'_>, needs: Needs) -> Statement {
             .bind(receipts.iter().map(|r| r.guard != Guard::Off).bind_iter())
             .bind(receipts.iter().map(|r| r.guard == Guard::Park).bind_iter())
             .bind(receipts.iter().map(|r| r.mistyped).bind_iter());
+    }
+    if needs.tenants {
+        query = query.bind_column(jobs, |j| j.tenant_key);
     }
     if endpoints.is_empty() {
         return query;

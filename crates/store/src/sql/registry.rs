@@ -22,6 +22,7 @@ pub struct SourceRow {
     pub name: String,
     pub provider: String,
     pub tenant: Option<String>,
+    pub tenant_from: Vec<String>,
     pub retention: String,
     pub on_conflict: String,
     pub weight: i16,
@@ -145,8 +146,9 @@ pub(crate) async fn patterns_on(conn: &mut PgConnection, source: &str) -> sqlx::
     sql!(query, source).values(conn).await
 }
 
-/// A source's name, id, retention class and conflict policy, and since when it has had `repair`.
-pub type SourceInSnapshot = (String, i32, String, String, Option<DateTime<Utc>>);
+/// A source's name, id, retention class and conflict policy, since when it has had `repair`, and its `tenant_place`. That
+/// is empty if it no longer applies.
+pub type SourceInSnapshot = (String, i32, String, String, Option<DateTime<Utc>>, Option<Json<Vec<String>>>);
 
 /// A consistent copy of the sources and subscriptions at one version (generation) of the registry.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -161,7 +163,9 @@ pub async fn snapshot(conn: &mut PgConnection) -> sqlx::Result<Snapshot> {
     loop {
         let generation = generation(conn).await?;
         let query = "\
-             select name, id, retention, on_conflict, repaired_since from hookgate.sources
+             select name, id, retention, on_conflict, repaired_since,
+                    case when reads_tenants or tenant_place is null then tenant_place else '[]' end
+               from hookgate.sources
               where template is null order by id";
         let sources = sql!(query).all(conn).await?;
         let subscriptions = subscriptions(&mut *conn, false).await?;

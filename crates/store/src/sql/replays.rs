@@ -173,6 +173,7 @@ pub async fn queue(conn: &mut PgConnection, jobs: &[Queued<'_>]) -> sqlx::Result
                 "retention": job.retention, "version": job.version, "lane": lane, "label": label, "seq": seq,
                 "elements": job.elements, "eager": job.eager, "received_at": place.map(|place| place.received_at),
                 "answered_at": place.map(|place| place.answered_at), "is_unsure": place.map(|place| place.is_unsure),
+                "tenant_key": job.tenant_key,
             })
         });
         queued += sql!(AssertSqlSafe(queue_sql()), rows.collect::<Value>()).affected(conn).await?;
@@ -186,14 +187,14 @@ fn queue_sql() -> String {
     with wanted as (
         select w.*, row_number() over (partition by w.lane order by w.n desc) as from_end
           from jsonb_to_recordset($1) as w(n int, delivery uuid, event int, subscription int, run int, retention text,
-                                           version bigint, lane bytea, label text, seq bigint, elements int[],
+                                           version bigint, lane bytea, label text, seq bigint, elements int[], tenant_key bigint,
                                            eager bool, received_at timestamptz, answered_at timestamptz, is_unsure bool)
          where not exists (select from hookgate.jobs j
                             where (j.delivery, j.event, j.subscription, j.run) = (w.delivery, w.event, w.subscription, w.run))
     ), lane as (
-        insert into hookgate.lanes as l (lane, subscription, label, state, class, pending, next_seq, due)
+        insert into hookgate.lanes as l (lane, subscription, label, state, class, pending, next_seq, due, tenant_key)
         select lane, min(subscription), min(label), 'ready', 2, count(*),
-               {FIRST} + count(*), now()
+               {FIRST} + count(*), now(), min(tenant_key)
           from wanted j where lane is not null group by lane order by lane
             on conflict (lane) do update
            set pending = l.pending + excluded.pending, next_seq = greatest(l.next_seq + excluded.pending, excluded.next_seq),
@@ -204,10 +205,10 @@ fn queue_sql() -> String {
         returning lane, next_seq, done_seq
     )
     insert into hookgate.jobs
-           (delivery, event, subscription, run, retention, class, lane, seq, version, elements, out_of_order)
+           (delivery, event, subscription, run, retention, class, lane, seq, version, elements, tenant_key, out_of_order)
     select j.delivery, j.event, j.subscription, j.run, j.retention, 2, j.lane,
            coalesce(j.seq, case when j.lane is not null then {seq} end),
-           j.version, j.elements, coalesce(l.done_seq > j.seq, j.lane is not null and {out_of_order})
+           j.version, j.elements, j.tenant_key, coalesce(l.done_seq > j.seq, j.lane is not null and {out_of_order})
       from wanted j left join lane l on l.lane = j.lane
      order by j.n
         on conflict do nothing")

@@ -89,7 +89,11 @@ pub async fn erasure_in_the_way(
     let query = format!(
         "select min(e.id) from hookgate.erasures e
           where e.state = 'running' and e.after < $3 and ($1::text is null or e.last >= $2 and {})",
-        super::scope::selects("(select id from hookgate.sources where name = $1)", "nullif(e.source, 0)", "e.tenant")
+        super::scope::may_select(
+            "(select id from hookgate.sources where name = $1)",
+            "nullif(e.source, 0)",
+            "e.tenant"
+        )
     );
     sql!(sqlx::AssertSqlSafe(query), source, first, last).value(tx).await
 }

@@ -7,6 +7,7 @@ use uuid::Uuid;
 use super::ordering_keys::{has_key, hashed, is_unread};
 use super::search::scan::{Range, takes};
 use super::sql;
+use super::tenants::{self, SOURCES};
 
 /// A filter on deliveries, with the source's name resolved to its id. A field that is `None` matches any value.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]
@@ -51,29 +52,34 @@ pub fn selects_by_name(of: &str, name: &str, tenant: &str) -> String {
     selects(of, &id, tenant)
 }
 
-/// SQL condition: the subscription whose id is `of` belongs to `tenant`, unless that is null. The tenant's subscriptions are
-/// read once, so this is cheap enough for a scan that skips other tenants' rows.
-pub fn serves(of: &str, tenant: &str) -> String {
+/// Like [`selects`], and also true if the source may have some requests of the tenant.
+pub fn may_select(of: &str, source: &str, tenant: &str) -> String {
+    format!("({} or {of} = any({SOURCES}) and {})", selects(of, source, tenant), selects(of, source, "null::text"))
+}
+
+/// SQL condition: the job or lane of the subscription `of` with this tenant's `key` belongs to `tenant`, unless that is null. The
+/// tenant's subscriptions are read once, so this is cheap enough for a scan that skips other tenants' rows.
+pub fn serves((of, key): (&str, &str), tenant: &str) -> String {
     format!(
         "({tenant} is null
-          or {of} = any(array(select y.id from hookgate.sources z join hookgate.subscriptions y on y.source = z.id
-                               where z.tenant = {tenant})))"
+          or coalesce(nullif({key}, 0) = (select hookgate.tenant_key({tenant})),
+                      {of} = any(array(select y.id from hookgate.sources z join hookgate.subscriptions y on y.source = z.id
+                                        where z.tenant = {tenant}))))"
     )
 }
 
-/// The id of the source, template or endpoint with this name. With `tenant`, only a template or a source of that tenant
+/// The id of the source, template or endpoint with this name. With `tenant`, only a source that may have its requests
 /// is found.
 pub async fn source_id(conn: &mut PgConnection, name: &str, tenant: Option<&str>) -> sqlx::Result<Option<i32>> {
-    let query = "select id from hookgate.sources where name = $1 and ($2::text is null or is_template or tenant = $2)";
+    let query = "\
+         select id from hookgate.sources
+          where name = $1 and ($2::text is null or is_template or tenant = $2 or tenant_place is not null)";
     sql!(query, name, tenant).optional_value(conn).await
 }
 
 /// Whether this delivery is in Postgres, and belongs to the tenant.
 pub async fn is_delivery_of(conn: &mut PgConnection, id: Uuid, tenant: &str) -> sqlx::Result<bool> {
-    let query = "\
-         select exists (select from hookgate.deliveries d join hookgate.sources s on s.id = d.source
-                         where d.id = $1 and s.tenant = $2)";
-    sql!(query, id, tenant).value(conn).await
+    Ok(!tenants::own(conn, &[id], tenant).await?.is_empty())
 }
 
 /// The columns of `deliveries` that [`covers`] and [`is_held`] read.
@@ -113,18 +119,22 @@ impl RequestKind {
     }
 
     /// Like [`RequestKind::covers`]. The two SQL conditions make the filter's event type and its key, in this order, count as
-    /// matched.
+    /// matched. A tenant that is read from requests is like a key.
     fn covers_or(self, scope: &str, (any_type, any_key): (&str, &str)) -> String {
         let key = format!("{scope}.ordering_key");
+        let has = |key: &str| if self == Self::Refusal { has_key(&hashed(key)) } else { has_key(key) };
         format!(
             "d.id > {scope}.after and d.id <= {scope}.last
              and {}
+             and ({} or {} is true or d.source = any({SOURCES}) and ({any_key}))
              and ({scope}.ids is null or d.id = any({scope}.ids))
              and ({scope}.event is null or {} or {any_type})
              and ({key} is null or {} or {any_key})",
-            selects("d.source", &format!("{scope}.source"), &format!("{scope}.tenant")),
+            selects("d.source", &format!("{scope}.source"), "null::text"),
+            selects("d.source", "null::int", &format!("{scope}.tenant")),
+            has(&format!("(chr(1) || {scope}.tenant)")),
             takes(&format!("{scope}.event")),
-            has_key(&if self == Self::Refusal { hashed(&key) } else { key.clone() })
+            has(&key)
         )
     }
 
@@ -167,9 +177,9 @@ pub fn may_cover(scope: &str) -> String {
     )
 }
 
-/// Like [`selects`], for the source of the archived object `o`.
+/// Like [`may_select`], for the source of the archived object `o`.
 pub fn selects_object(source: &str, tenant: &str) -> String {
-    selects("(select id from hookgate.sources where name = o.source)", source, tenant)
+    may_select("(select id from hookgate.sources where name = o.source)", source, tenant)
 }
 
 /// SQL condition: an active legal hold may cover a delivery of the archived object `o`.

@@ -81,7 +81,10 @@ pub async fn subscribe_endpoints(conn: &mut PgConnection, sources: &[i32], paren
     sql!(query, sources, parents).run(conn).await
 }
 
-/// Whether a source or an endpoint has this tenant, even one that is no longer in the file or was deleted.
+/// Whether a source or an endpoint has this tenant, even one that is no longer in the file or was deleted. With
+/// `tenant_from`, any tenant may come.
 pub async fn has_sources(conn: &mut PgConnection, tenant: &str) -> sqlx::Result<bool> {
-    sql!("select exists (select from hookgate.sources where tenant = $1)", tenant).value(conn).await
+    sql!("select exists (select from hookgate.sources where tenant = $1 or tenant_place is not null)", tenant)
+        .value(conn)
+        .await
 }

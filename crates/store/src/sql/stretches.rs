@@ -28,6 +28,7 @@ pub async fn start(
                        and j.state = 'running'
                     offset 0) j
               where l.lane = $5 and not l.pausing and not (select paused from hookgate.routes where id = l.subscription)
+                and hookgate.is_paused(l.tenant_key) is not true
          ), behind as materialized (
              select job_at, bool_and(is_fresh and (delivery, event, run) = ($1[n], $2[n], $4[n])) over (order by n) as goes
                from (select *, row_number() over (order by seq, run)::int + 1 as n

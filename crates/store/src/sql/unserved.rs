@@ -84,7 +84,7 @@ pub async fn names(conn: &mut PgConnection) -> sqlx::Result<Vec<String>> {
 
 /// Returns which of these handlers have unclaimed jobs that have been due for longer than `by`.
 pub async fn overdue(conn: &mut PgConnection, handlers: &[&str], by: Duration) -> sqlx::Result<Vec<String>> {
-    let is_overdue = "due < now() - $2 * interval '1 millisecond'";
+    let is_overdue = "due < now() - $2 * interval '1 millisecond' and hookgate.is_paused(tenant_key) is not true";
     let alone = format!(
         "lane is null and state in ('ready', 'waiting') and {is_overdue}
          and (snoozed_until is null or snoozed_until < now() - $2 * interval '1 millisecond')"

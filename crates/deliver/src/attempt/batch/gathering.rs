@@ -20,8 +20,8 @@ const A_MOMENT: Duration = Duration::from_millis(1);
 const A_READ: Duration = Duration::from_millis(100);
 const READING: Duration = Duration::from_secs(1);
 
-/// A subscription and a number of failures. So no batch mixes sources or tenants, or retries with first attempts.
-type Group = (i32, i32);
+/// A subscription, a tenant and a number of failures. So no batch mixes sources or tenants, or retries with first attempts.
+type Group = (i32, Option<hookgate_store::tenant::TenantKey>, i32);
 
 /// The open batches of one handler.
 pub(crate) struct Gathering<M> {
@@ -162,7 +162,7 @@ mod tests {
         let led = jobs.into_iter().enumerate().filter_map(|(n, (subscription, bytes))| {
             gathering.join(
                 n,
-                Admission { group: (subscription, 0), bytes, deadline: Instant::now(), runs_alone: n == 3 },
+                Admission { group: (subscription, None, 0), bytes, deadline: Instant::now(), runs_alone: n == 3 },
                 &limits,
             )
         });
@@ -175,7 +175,7 @@ mod tests {
     /// The size of an overdue batch for 50 claimed jobs, which join this many milliseconds apart.
     async fn size(apart: u64, is_reading: bool) -> usize {
         let (gathering, limits) = (Gathering::default(), Batch::new().events(25));
-        let entry = Admission { group: (1, 1), bytes: 1, deadline: Instant::now(), runs_alone: false };
+        let entry = Admission { group: (1, None, 1), bytes: 1, deadline: Instant::now(), runs_alone: false };
         let forming = gathering.join(0, entry, &limits).unwrap();
         let joining = async {
             for n in 1..50 {

@@ -157,7 +157,8 @@ async fn perform(
     }
     let deadline = tokio::time::Instant::now() + attempt.left_to_wait(batching.limits.wait);
     let runs_alone = runs_alone || attempt.is_of_burst();
-    let entry = Admission { group: (job.subscription, job.failures), bytes: part.bytes, deadline, runs_alone };
+    let entry =
+        Admission { group: (job.subscription, job.tenant_key, job.failures), bytes: part.bytes, deadline, runs_alone };
     let done = attempt.update(&ready.result, Transition::Done, next_in_turn(worker, claim, turn_began));
     let (reply, verdict) = oneshot::channel();
     let delivery = Arc::clone(&ready.delivery);

@@ -30,7 +30,7 @@ impl Context {
     pub fn dependency(&self, name: impl Into<String>) -> Dependency {
         self.reaches_out.store(true, Ordering::Relaxed);
         let name = names::of_dependency(name.into());
-        let endpoint = hookgate_store::breaker::endpoint_named(&self.parts.delivery.facts.source);
+        let endpoint = self.parts.delivery.facts.envelope.customer(&self.parts.delivery.facts.source);
         let breakers = self.parts.breakers.clone();
         let by = self.parts.token;
         let repeats_failure = self.repeats_failure;

@@ -7,7 +7,9 @@ use hookgate_proxy::keys::stored::{self, Shown};
 use hookgate_proxy::sql::proxy_holds::{UNSENT, WAITS};
 use hookgate_store::sql::holds::MAY_HAVE_RUN;
 use hookgate_store::sql::scope::selects_by_name;
+use hookgate_store::sql::scope::serves;
 use hookgate_store::sql::search::Stamp;
+use hookgate_store::sql::tenants;
 use hookgate_store::sql::{data_keys, sql};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
@@ -58,7 +60,7 @@ pub(super) async fn list(
                    join hookgate.sources s on s.id = u.source
                   where o.id < $1 and ($3::text is null or h.name = $3)
                     and (o.id = $7 or ($7::bigint is null and o.decision is not distinct from nullif($2, 'waiting')))
-                    and {}
+                    and {} and {}
                     -- Hide an undecided hold if its job is no longer held, for example because the job was cancelled.
                     and (o.decision is not null
                          or exists (select from hookgate.jobs j
@@ -68,7 +70,8 @@ pub(super) async fn list(
            left join lateral (select event_type, provider_id, batch -> o.event as element
                                 from hookgate.deliveries where id = o.delivery limit 1) d on true
           order by o.id desc",
-selects_by_name("s.id", "$5::text", "$6::text")
+        selects_by_name("s.id", "$5::text", "null::text"),
+        serves(("o.subscription", &tenants::key_of("o")), "$6::text")
     );
     let mut rows: Vec<HeldJob> =
         sql!(AssertSqlSafe(query), below, state, handler, limit, source, tenant, id, RESTORED, RESTARTED)

@@ -2,6 +2,7 @@
 
 use axum::extract::FromRequestParts;
 use hookgate_idempotency::contract;
+use hookgate_store::sql::tenants;
 use http::request::Parts;
 use serde_json::{Value, json};
 
@@ -57,7 +58,9 @@ async fn start(
     }
     selection.check_names(&mut reading).await?;
     let range = selection.filter.range(end_of_arrived(&mut reading).await?)?;
-    if selection.filter.ordering_key.is_some() {
+    if selection.filter.ordering_key.is_some()
+        || selection.filter.tenant.is_some() && tenants::are_read(&mut reading).await?
+    {
         drop(reading);
         read_keys(&operator, range).await?;
         reading = operator.read().await?;

@@ -10,6 +10,7 @@ use hookgate_store::sql::scope::selects;
 use hookgate_store::sql::search::lookup::{self, Clue, Lead};
 use hookgate_store::sql::search::scan::{Order, Range, Window, takes};
 use hookgate_store::sql::search::{Stamp, like_stored, state};
+use hookgate_store::sql::tenants::OF_DELIVERY;
 use hookgate_store::sql::{Statement, sql};
 use serde_json::Value;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
@@ -144,8 +145,8 @@ impl Criteria {
         let state =
             self.states.as_deref().and_then(|states| if let [only] = states { Some(only.as_str()) } else { None });
         let clue = Clue::of(self.ids.as_deref(), self.ordering_key.as_deref(), state);
-        let sources = lookup::sources(conn, self.source, self.tenant.as_deref()).await?;
-        lookup::window(conn, &Lead { clue, sources }, (range, Order::OldestFirst), most).await
+        let lead = Lead::of(conn, clue, self.source, self.tenant.as_deref()).await?;
+        lookup::window(conn, &lead, (range, Order::OldestFirst), most).await
     }
 }
 
@@ -216,12 +217,13 @@ fn matching(window: &Window, criteria: &Criteria) -> String {
            -- A handler that has left a source keeps only the deliveries that it got.
            and (w.active or w.state in ('dead', 'uncertain', 'waiting', 'queued', 'skipped', 'done'))
            and {}
+           and ($13::text is null or (select {OF_DELIVERY} from hookgate.sources s where s.id = d.source) = $13)
            and ($5::text is null or {})
            and ($6::text is null or {})
            and ($7::uuid[] is null or d.id = any($7))
            and ($8::text[] is null or {state} = any($8))",
         takes(&pattern),
-        selects("d.source", "$4::int", "$13::text"),
+        selects("d.source", "$4::int", "null::text"),
         takes("$5"),
         has_key("$6")
     )

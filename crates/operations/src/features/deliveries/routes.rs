@@ -5,6 +5,7 @@ use hookgate_store::hashes::storable_key;
 use hookgate_store::sql::deliveries;
 use hookgate_store::sql::search::like;
 use hookgate_store::sql::search::scan::Order;
+use hookgate_store::sql::tenants;
 use uuid::Uuid;
 
 use super::api::{Attempt, Delivery, DeliveryState, DeliverySummary, Job};
@@ -99,8 +100,12 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
         filter.exact = Some(storable_key(exact));
         filter.or_ids.extend(Uuid::parse_str(exact).ok());
     }
-    if filter.key.is_some() || filter.exact.is_some() {
+    let reads_tenant = filter.tenant.is_some() && tenants::are_read(&mut *operator.read().await?).await?;
+    if filter.key.is_some() || filter.exact.is_some() || reads_tenant && !is_other_search {
         return by_key(&operator, range, &filter, limit).await.map(Json);
+    }
+    if reads_tenant {
+        filter::read_keys(&operator, range.scanned()).await?;
     }
     if let Some(operation) = parameters.get("operation").map(str::to_owned) {
         if id.or(text).is_some() || condition.is_some() {

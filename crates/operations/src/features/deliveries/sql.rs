@@ -10,6 +10,7 @@ use hookgate_store::sql::restored::{UNGUARDED, all_dead};
 use hookgate_store::sql::search::lookup::{self, Clue, Lead};
 use hookgate_store::sql::search::scan::{Window, just_before};
 use hookgate_store::sql::search::{like, state};
+use hookgate_store::sql::tenants::OF_DELIVERY;
 use hookgate_store::sql::{data_keys, scope, sql};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
@@ -65,10 +66,6 @@ impl Filter {
             Some(name) => Some(scope::source_id(conn, name, self.tenant.as_deref()).await?.unwrap_or(0)),
             None => None,
         };
-        let mut sources = lookup::sources(conn, source, self.tenant.as_deref()).await?;
-        if let (None, Some(handler)) = (&sources, &self.handler) {
-            sources = lookup::sources_of_handler(conn, handler).await?;
-        }
         let clue = match (self.exact.as_ref().or(self.provider_id.as_ref()), &self.ids, &self.key) {
             (Some(text), None, _) => {
                 let or_sources = lookup::sources(conn, None, self.exact.as_deref()).await?.unwrap_or_default();
@@ -78,7 +75,11 @@ impl Filter {
             (_, None, None) if self.held == Some(true) => Clue::Held,
             (_, ids, key) => Clue::of(ids.as_deref(), key.as_deref(), self.state),
         };
-        Ok(Lead { clue, sources })
+        let mut lead = Lead::of(conn, clue, source, self.tenant.as_deref()).await?;
+        if let (None, Some(handler)) = (&lead.sources, &self.handler) {
+            lead.sources = lookup::sources_of_handler(conn, handler).await?;
+        }
+        Ok(lead)
     }
 }
 
@@ -180,9 +181,9 @@ pub(super) async fn list(
     let summaries = format!(
         "select {SUMMARY}
            from ({}) d
-          cross join lateral (select name, provider, tenant from hookgate.sources where id = d.source offset 0) s
+          cross join lateral (select name, provider, {OF_DELIVERY} as tenant from hookgate.sources s where id = d.source offset 0) s
           cross join lateral (select {}) v
-          where {} and {of_handler}
+          where {} and {of_handler} and ($16::text is null or s.tenant = $16)
             and ($5::text is null or {EVENT_LIKE})
             and ($6::text is null or d.id = any($19) or {})
             and (not $7 or d.conflict_with is not null)
@@ -197,7 +198,7 @@ pub(super) async fn list(
           limit $9",
         window.rows("*"),
         states(of),
-        scope::selects_by_name("d.source", "$4::text", "$16::text"),
+        scope::selects_by_name("d.source", "$4::text", "null::text"),
         has_id("$6"),
         has_key("$11"),
         has_key("$15"),
@@ -272,7 +273,7 @@ pub(super) async fn detail(conn: &mut PgConnection, keys: &DataKeys, id: Uuid) -
     let summary = format!(
         "select {SUMMARY}, d.method, d.secret, not d.no_dedup as deduplicated, {UNGUARDED} as unguarded
            from hookgate.deliveries d
-           join hookgate.sources s on s.id = d.source
+          cross join lateral (select name, provider, {OF_DELIVERY} as tenant from hookgate.sources s where id = d.source) s
           cross join lateral (select {}) v
           where d.id = $2",
         states(None)

@@ -43,6 +43,7 @@ use hookgate_store::sql::audit::audit;
 use hookgate_store::sql::scope::Scope;
 use hookgate_store::sql::search::lookup::{self, Clue, Lead};
 use hookgate_store::sql::search::scan::{Order, Range};
+use hookgate_store::sql::tenants;
 use hookgate_store::sql::{LaneKey, deliveries, erase as content, ordering_keys, refusals, restored};
 pub(super) use plan::plan;
 pub(super) use routes::ask;
@@ -149,20 +150,20 @@ async fn search(
     (range, limit): (Range, i64),
     deadline: Instant,
 ) -> sqlx::Result<Option<Matches>> {
-    let reach = match scope.ordering_key {
-        Some(_) => stored_keys::reach(&mut *single(pool).await?, range, Order::OldestFirst).await?,
-        None => None,
+    let by_key =
+        scope.ordering_key.is_some() || scope.tenant.is_some() && tenants::are_read(&mut *single(pool).await?).await?;
+    let reach = match by_key {
+        true => stored_keys::reach(&mut *single(pool).await?, range, Order::OldestFirst).await?,
+        false => None,
     };
     let range = range.up_to(reach, Order::OldestFirst);
-    if scope.ordering_key.is_some() && !stored_keys::read_range(pool, keys, (range, scope.source), deadline).await? {
+    if by_key && !stored_keys::read_range(pool, keys, (range, scope.source), deadline).await? {
         return Ok(None);
     }
     let clue = Clue::of(scope.ids.as_deref(), scope.ordering_key.as_deref(), None);
-    let sources = lookup::sources(&mut *single(pool).await?, scope.source, scope.tenant.as_deref()).await?;
+    let lead = Lead::of(&mut *single(pool).await?, clue, scope.source, scope.tenant.as_deref()).await?;
     // Where most candidates match, more than `limit` of them would be found again in the next step.
-    let most =
-        if scope.event.is_none() && (sources.is_some() || scope.ordering_key.is_some()) { limit } else { EXAMINED };
-    let lead = Lead { clue, sources };
+    let most = if scope.event.is_none() && (lead.sources.is_some() || by_key) { limit } else { EXAMINED };
     let mut has_read = false;
     loop {
         let mut tx = begin(pool).await?;
@@ -253,6 +254,7 @@ async fn lanes(conn: &mut PgConnection, keys: &BTreeMap<i32, Vec<String>>) -> sq
     for (subscription, source) in sql::subscriptions_of(conn, &sources).await? {
         lanes.extend(keys.get(&source).into_iter().flatten().map(|key| lane(subscription, Some(key)).0));
     }
+    lanes.extend(tenants::lanes(conn, &lanes).await?);
     Ok(lanes)
 }
 
@@ -265,7 +267,7 @@ async fn idle_lanes(conn: &mut PgConnection, scope: &Scope) -> sqlx::Result<Vec<
     }
     let subscriptions = sql::subscriptions_in(conn, scope, LOOKED_UP + 1).await?;
     let lanes = match &scope.ordering_key {
-        Some(key) if subscriptions.len() <= LOOKED_UP => {
+        Some(key) if subscriptions.len() <= LOOKED_UP && !tenants::are_read(conn).await? => {
             subscriptions.into_iter().map(|id| lane(id, Some(key)).0).collect()
         }
         _ => sql::named_lanes(conn, scope).await?,

@@ -136,7 +136,7 @@ impl Reading<'_> {
         };
         let mut all: Value = records.iter().map(columns).collect();
         let holds = legal_hold::counts(conn).await?;
-        if self.scope.ordering_key.is_none() && holds.made == holds.released
+        if self.scope.ordering_key.is_none() && self.scope.tenant.is_none() && holds.made == holds.released
             || !ordering_keys::are_defined(conn).await?
         {
             return Ok(all);

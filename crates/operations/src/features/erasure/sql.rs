@@ -125,7 +125,7 @@ pub(super) async fn named_lanes(conn: &mut PgConnection, scope: &Scope) -> sqlx:
         "select l.lane from (select lane, subscription from hookgate.lanes
                               where label not in ('', $1) and label = coalesce($2::text, label) and {} offset 0) l
           where {}",
-        serves("subscription", "$4::text"),
+        serves(("subscription", "tenant_key"), "$4::text"),
         selects("(select u.source from hookgate.subscriptions u where u.id = l.subscription)", "$3::int", "null::text")
     );
     sql!(AssertSqlSafe(query), NO_KEY, &scope.ordering_key, scope.source, &scope.tenant).values(conn).await

@@ -193,7 +193,7 @@ async fn queue(
     }
     let mut locked = deliveries::lock(tx, ids).await?;
     locked.retain(|locked| locked.erased_at.is_none() && !locked.is_unguarded);
-    stored_keys::read_locked(tx, keys, ids).await?;
+    stored_keys::read_locked(tx, keys, &mut locked).await?;
     let sources: Vec<i32> = locked.iter().map(|locked| locked.source).collect();
     let subscriptions = registry::subscriptions_on(tx, &sources, &|one| one.handler == handler).await?;
     let existing = replays::existing_jobs(tx, ids).await?;

@@ -166,8 +166,8 @@ impl RedriveStep<'_> {
     /// is the same as in a replay: deliveries, dead jobs, lanes, jobs. Both handlers' lanes are locked together.
     async fn move_all(&self, tx: &mut PgConnection, picked: &[Movable]) -> sqlx::Result<(i64, i64)> {
         let ids: Vec<Uuid> = picked.iter().map(|job| job.delivery).collect();
-        let locked = deliveries::lock(&mut *tx, &ids).await?;
-        stored_keys::read_locked(&mut *tx, self.keys, &ids).await?;
+        let mut locked = deliveries::lock(&mut *tx, &ids).await?;
+        stored_keys::read_locked(&mut *tx, self.keys, &mut locked).await?;
         let deliveries: HashMap<Uuid, Locked> =
             locked.into_iter().filter(|locked| locked.erased_at.is_none()).map(|locked| (locked.id, locked)).collect();
         let sources: Vec<i32> = deliveries.values().map(|locked| locked.source).collect();

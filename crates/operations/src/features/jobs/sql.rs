@@ -2,6 +2,7 @@
 
 use hookgate_base::sealing::DataKeys;
 use hookgate_store::sql::scope::{selects_by_name, serves};
+use hookgate_store::sql::tenants;
 use hookgate_store::sql::{JobKey, data_keys, sql};
 use sqlx::{AssertSqlSafe, PgConnection};
 
@@ -37,7 +38,8 @@ pub(crate) async fn list(
     limit: i64,
 ) -> sqlx::Result<Vec<QueuedJob>> {
     let query = format!(
-        "select j.delivery, j.event, j.subscription, j.run, s.name as source, h.name as handler, j.state, u.paused,
+        "select j.delivery, j.event, j.subscription, j.run, s.name as source, h.name as handler, j.state,
+                u.paused or hookgate.is_paused(j.tenant_key) is true as paused,
                 j.attempt, j.failures, j.rescues, j.due, j.snoozed_until, j.started_at,
                 case j.state when 'running' then coalesce(j.worker, l.worker) end as worker, l.label as lane, j.seq,
                 j.out_of_order
@@ -56,7 +58,7 @@ pub(crate) async fn list(
                                       and (j.snoozed_until is null or j.snoozed_until <= clock_timestamp())) = $9)
           order by j.delivery desc, j.event desc, j.subscription desc, j.run desc
           limit $10",
-        serves("subscription", "$11::text")
+        serves(("subscription", "tenant_key"), "$11::text")
     );
     sql!(AssertSqlSafe(query), below, examined, filter.state, &filter.subscriptions, &filter.lane, filter.due, limit)
         .bind(&filter.tenant)
@@ -77,7 +79,7 @@ pub(crate) async fn nth_newest(
           where (delivery, event, subscription, run) < ($1, $2, $3, $4) and {}
           order by delivery desc, event desc, subscription desc, run desc
           limit 1 offset $5 - 1",
-        serves("subscription", "$6::text")
+        serves(("subscription", "tenant_key"), "$6::text")
     );
     sql!(AssertSqlSafe(query), below, rows, &filter.tenant).optional(conn).await
 }
@@ -102,7 +104,7 @@ pub(crate) async fn dead(
           order by d.delivery desc, d.event desc, d.subscription desc, d.run desc
           limit $6",
         selects_by_name("s.id", "$7::text", "null::text"),
-        serves("d.subscription", "$8::text")
+        serves(("d.subscription", &tenants::key_of("d")), "$8::text")
     );
     let mut dead: Vec<DeadJob> = sql!(AssertSqlSafe(query), below, handler, limit, source, tenant).all(conn).await?;
     for one in &mut dead {

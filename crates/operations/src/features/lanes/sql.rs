@@ -8,6 +8,7 @@ use hookgate_base::sealing::DataKeys;
 use hookgate_store::sql::dead::is_uncertain;
 use hookgate_store::sql::lane_actions::DEAD_HEAD;
 use hookgate_store::sql::scope::serves;
+use hookgate_store::sql::tenants;
 use hookgate_store::sql::{LaneKey, data_keys, ordering_keys, sql};
 use sqlx::postgres::PgRow;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection, Row};
@@ -31,7 +32,8 @@ pub(crate) const STATES: [&str; 7] = ["ready", "blocked", "claimed", "halted", "
 /// Returns SQL that selects up to $2 candidate lanes for the filter's state, in key order after the key $1. `tenant` is the
 /// parameter with the filter's tenant. The lanes of others do not count, so a cursor tells nothing of them.
 fn examined(filter: &Filter, tenant: &str) -> String {
-    let next = format!("lane > $1 and {} order by lane limit $2", serves("subscription", tenant));
+    let key = if filter.state == Some("unapplied") { &tenants::key_of("dead") } else { "tenant_key" };
+    let next = format!("lane > $1 and {} order by lane limit $2", serves(("subscription", key), tenant));
     match filter.state {
         // Halted and paused lanes have an index of their own.
         Some(state @ ("halted" | "paused")) => {
@@ -53,7 +55,8 @@ const SELECT: &str = "
            coalesce(x.run, j.run) as run, coalesce(x.attempt, j.attempt) as attempt,
            case when x.delivery is null then j.failures else 1 end as failures,
            case when x.delivery is null and j.state not in ('running', 'held')
-                then greatest(j.due, j.snoozed_until, l.due) end as next_try,
+                then greatest(case when j.waits_since is null or j.quiet_ms is null then j.due end, j.snoozed_until, l.due)
+                end as next_try,
            coalesce(x.died_at, j.failing_since) as failing_since,
            extract(epoch from clock_timestamp() - coalesce(x.died_at, j.failing_since))::float8 as blocked_seconds,
            case when x.delivery is not null then x.error
@@ -84,7 +87,10 @@ const FROM: &str = "
              where u.ordering = 'latest' and d.lane = l.lane
                and (l.mark_seq is null
                     or case when d.version is not null and l.version is not null
-                            then (d.version, d.seq) > (l.version, l.mark_seq) else d.seq > l.mark_seq end)
+                            then (d.version, d.seq) > (l.version, l.mark_seq) else d.seq > l.mark_seq end
+                    or d.version = l.version
+                   and (select bool_or(a.ambiguous) from hookgate.attempts a
+                         where (a.delivery, a.subscription, a.seq) = (l.mark_delivery, l.subscription, l.mark_seq)))
              order by d.version desc nulls last, d.seq desc limit 1) n on true
      cross join lateral (
             select case when l.state = 'ready' and l.due > clock_timestamp() and j.failing_since is not null
@@ -150,7 +156,8 @@ pub(crate) async fn one(
     let dead_head = dead_head();
     let query = format!(
         "{SELECT} from hookgate.lanes l {FROM} left join lateral ({dead_head}) x on true
-          where l.lane = $1 and ($2::text is null or s.tenant = $2)"
+          where l.lane = $1 and {}",
+        serves(("l.subscription", "l.tenant_key"), "$2::text")
     );
     ordering_keys::without_jit(&mut *conn).await?;
     match sql!(AssertSqlSafe(query), lane.as_slice(), tenant).optional_row(conn).await? {

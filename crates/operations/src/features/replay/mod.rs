@@ -119,13 +119,13 @@ pub(super) async fn replay_in_transaction(
     registry::lock_shared(&mut *tx).await?;
     session::plan_by_index(&mut *tx).await?;
     // This lock serializes concurrent replays of a delivery, so the second replay sees the jobs that the first created.
-    let locked = deliveries::lock(&mut *tx, ids).await?;
+    let mut locked = deliveries::lock(&mut *tx, ids).await?;
     if bulk.is_none()
         && let Some(at) = locked.first().ok_or(ReplayError::NotFound)?.erased_at
     {
         return Err(ReplayError::Erased(at));
     }
-    stored_keys::read_locked(&mut *tx, keys, ids).await?;
+    stored_keys::read_locked(&mut *tx, keys, &mut locked).await?;
     // A handler that has left the source, as after a rename of the source, still has the deliveries that it got. It gets
     // another one only if the replay of that one delivery names it.
     let is_named = bulk.is_none() && request.handlers.is_some();
@@ -269,7 +269,12 @@ pub(super) fn job(stored: Option<&Stored>, locked: &Locked, event: i32, subscrip
     let placed = placed.unwrap_or_default();
     let key = placed.ordering_key.map(|key| storable_key(&key)).or(key);
     let place = (key.as_deref(), placed.version.or(version));
-    JobOptions::from(subscription).job((locked.id, event), locked.events > 1, &locked.retention, place)
+    JobOptions::from(subscription).of_tenant(locked.tenant_key).job(
+        (locked.id, event),
+        locked.events > 1,
+        &locked.retention,
+        place,
+    )
 }
 
 /// Whether a condition filtered the event out for this subscription when it arrived.

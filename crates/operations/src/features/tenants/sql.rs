@@ -86,10 +86,10 @@ pub(super) async fn count_valid(conn: &mut PgConnection, tenant: &str) -> sqlx::
     sql!(AssertSqlSafe(query), tenant).value(conn).await
 }
 
-/// Whether the tenant has a source, an endpoint or a token, even a removed one.
+/// Whether the tenant has a source, an endpoint or a token, even a removed one. With `tenant_from`, any may have deliveries.
 pub(super) async fn is_known(conn: &mut PgConnection, tenant: &str) -> sqlx::Result<bool> {
     let query = "\
-         select exists (select from hookgate.sources where tenant = $1)
+         select exists (select from hookgate.sources where tenant = $1 or tenant_place is not null)
              or exists (select from hookgate.tenant_tokens where tenant = $1)";
     sql!(query, tenant).value(conn).await
 }

@@ -29,7 +29,7 @@ pub(super) struct Asked<'a> {
 
 pub(super) async fn count(conn: &mut PgConnection, asked: &Asked<'_>) -> sqlx::Result<Traffic> {
     let (step_seconds, seconds) = (asked.step.as_secs(), asked.step.as_secs_f64());
-    let lead = Lead { sources: lookup::sources(conn, None, asked.tenant).await?, ..Lead::default() };
+    let lead = Lead::of(conn, lookup::Clue::None, None, asked.tenant).await?;
     // The sums know no tenants.
     let grain = sums::grain(step_seconds).filter(|_| asked.tenant.is_none());
     let mut hours = if grain.is_some() { hours::summed(conn, asked.range).await? } else { Vec::new() };
@@ -46,7 +46,10 @@ pub(super) async fn count(conn: &mut PgConnection, asked: &Asked<'_>) -> sqlx::R
             }
             _ => {
                 let gap = Range { after: hours.last().map_or(rest.after, |hour| hour.range().last), ..rest };
-                let window = lookup::window(conn, &lead, (gap, Order::NewestFirst), COUNTED).await?;
+                let mut window = lookup::window(conn, &lead, (gap, Order::NewestFirst), COUNTED).await?;
+                if let lookup::Clue::Term { text, .. } = &lead.clue {
+                    window.keep_tenants(conn, text).await?;
+                }
                 rest.last = window.range.after;
                 let is_cut = window.end.is_some();
                 (Counted::Rows(window), is_cut)

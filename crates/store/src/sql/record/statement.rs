@@ -37,14 +37,17 @@ pub(super) struct Needs {
     pub(super) lanes: bool,
     /// Jobs that wait on purpose.
     pub(super) delays: bool,
+    /// Jobs of a source with `tenant_from`.
+    pub(super) tenants: bool,
 }
 
 /// The statement with these parts. It accepts the parameters of those that it lacks, because sqlx declares their types.
 pub(super) fn text(needs: Needs) -> &'static str {
-    static TEXTS: [OnceLock<String>; 32] = [const { OnceLock::new() }; 32];
-    let Needs { repeats, endpoints, whole, lanes, delays } = needs;
-    let index =
-        [repeats, endpoints, whole, lanes, delays].into_iter().fold(0, |index, part| 2 * index + usize::from(part));
+    static TEXTS: [OnceLock<String>; 64] = [const { OnceLock::new() }; 64];
+    let Needs { repeats, endpoints, whole, lanes, delays, tenants } = needs;
+    let index = [repeats, endpoints, whole, lanes, delays, tenants]
+        .into_iter()
+        .fold(0, |index, part| 2 * index + usize::from(part));
     TEXTS[index].get_or_init(|| statement(needs))
 }
 
@@ -66,6 +69,9 @@ fn unless_other_ids(first: usize) -> String {
 fn statement(needs: Needs) -> String {
     let (clauses, next_parameter) = if needs.repeats { (repeats::CLAUSES, 46) } else { (Clauses::default(), 43) };
     let Clauses { again, columns, values, not_held, found } = clauses;
+    let tenant_key =
+        if needs.tenants { format!("(${next_parameter}::bigint[])[j.ord]") } else { "null::bigint".to_owned() };
+    let next_parameter = next_parameter + usize::from(needs.tenants);
     let generation = if needs.endpoints { unless_other_ids(next_parameter) } else { GENERATION.to_owned() };
     let whole = if needs.whole { WHOLE } else { "" };
     let times = if needs.delays { DELAYED } else { "now(), null, null" };
@@ -132,7 +138,7 @@ with registry_lock as materialized (
 ), late as (
     {NOTE_LATE}
 ), wanted as (
-    select j.*
+    select j.*, {tenant_key} as tenant_key
       from unnest($24::uuid[], $25::int[], $26::int[], $27::text[], $28::bytea[], $29::text[], $30::bigint[],
                   $31::bool[], $32::int[], $33::bool[], $39::timestamptz[], $40::timestamptz[], $41::bool[])
            with ordinality as j(delivery, event, subscription, retention, lane, label, version, whole, wait_ms, eager,
@@ -142,12 +148,13 @@ with registry_lock as materialized (
        {not_held}
 ), job as (
     select delivery, event, subscription, retention, lane, label, version, null::int[] as elements, wait_ms, eager,
-           received_at, answered_at, is_unsure, ord
+           received_at, answered_at, is_unsure, ord, tenant_key
       from wanted where not whole
 {whole}
 ), unordered as (
-    insert into hookgate.jobs (delivery, event, subscription, run, retention, class, version, elements, due, waits_since, quiet_ms)
-    select delivery, event, subscription, 0, retention, 0, version, elements, {times}
+    insert into hookgate.jobs (delivery, event, subscription, run, retention, class, version, elements, tenant_key,
+                               due, waits_since, quiet_ms)
+    select delivery, event, subscription, 0, retention, 0, version, elements, tenant_key, {times}
       from job j where lane is null
      order by delivery, event, subscription
     returning 1
@@ -175,7 +182,7 @@ const WHOLE: &str = "
      union all
     -- A handler that processes whole batches gets one job, at the position of the first new event.
     select delivery, event, subscription, retention, lane, label, version, elements, wait_ms, eager,
-           received_at, answered_at, is_unsure, ord
+           received_at, answered_at, is_unsure, ord, tenant_key
       from (select w.*, array_agg(event) over (partition by delivery, subscription) as elements,
                    row_number() over (partition by delivery, subscription order by event) as place
               from wanted w where whole) w
@@ -189,11 +196,11 @@ fn in_lanes(times: &str) -> String {
     format!(
         "
 ), lane as (
-    insert into hookgate.lanes as l (lane, subscription, label, state, class, pending, next_seq, due, eager)
+    insert into hookgate.lanes as l (lane, subscription, label, state, class, pending, next_seq, due, eager, tenant_key)
     -- Sequence numbers start at the current time in microseconds, so a purged and recreated lane never reuses a number.
     select lane, min(subscription), min(label), 'ready', 0, count(*),
            {FIRST} + count(*),
-           now() + max(wait_ms) * interval '1 millisecond', bool_or(eager)
+           now() + max(wait_ms) * interval '1 millisecond', bool_or(eager), min(tenant_key)
       from job j
      where lane is not null and (select count(*) from unordered) >= 0
      group by lane
@@ -201,7 +208,7 @@ fn in_lanes(times: &str) -> String {
         on conflict (lane) do update
        set pending = l.pending + excluded.pending,
            -- An erasure may have removed the label.
-           label = excluded.label,
+           label = excluded.label, tenant_key = excluded.tenant_key,
            -- The lane stays locked until the commit, so sequence numbers are assigned in commit order.
            -- They also keep up with the clock, so that a late request can be placed by its time (`place.rs`).
            next_seq = greatest(l.next_seq + excluded.pending, excluded.next_seq),
@@ -215,9 +222,9 @@ fn in_lanes(times: &str) -> String {
     returning lane, next_seq
 ), ordered as (
     insert into hookgate.jobs (delivery, event, subscription, run, retention, class, lane, seq, version, elements,
-                               out_of_order, due, waits_since, quiet_ms)
+                               tenant_key, out_of_order, due, waits_since, quiet_ms)
     select j.delivery, j.event, j.subscription, 0, j.retention, 0, j.lane,
-           {seq}, j.version, j.elements, {out_of_order}, {times}
+           {seq}, j.version, j.elements, j.tenant_key, {out_of_order}, {times}
       -- Every row has a match. A full join is never a nested loop, which would compare every job with every lane.
       from (select * from job where lane is not null) j full join lane l using (lane)
     returning 1"
@@ -240,7 +247,7 @@ mod tests {
             let execute = format!("execute recording(-1{});", ", '{}'".repeat(44));
             let script = format!(
                 "set enable_seqscan = off; set jit = off; prepare recording as {}; {} explain {execute} deallocate recording",
-                text(Needs { repeats: true, endpoints: false, whole, lanes, delays: whole }),
+                text(Needs { repeats: true, endpoints: false, whole, lanes, delays: whole, tenants: false }),
                 execute.repeat(5),
             );
             let rows = sqlx::raw_sql(AssertSqlSafe(script)).fetch_all(&pool).await.unwrap();

@@ -21,15 +21,22 @@ pub(crate) async fn upsert_sources(
     let query = "\
          with written as (
              insert into hookgate.sources as s
-                    (name, provider, tenant, retention, on_conflict, weight, is_template, repaired_since, release)
+                    (name, provider, tenant, retention, on_conflict, weight, is_template, repaired_since, release,
+                     tenant_place, reads_tenants)
              select name, provider, tenant, retention, on_conflict, weight, is_template,
-                    case when has_repair then timestamptz 'epoch' end, $1
-               from unnest($2::text[], $3::text[], $4::text[], $5::text[], $6::text[], $7::smallint[], $8::bool[], $9::bool[])
-                    as w(name, provider, tenant, retention, on_conflict, weight, is_template, has_repair)
+                    case when has_repair then timestamptz 'epoch' end, $1,
+                    '[\"tenant\"]' || nullif(tenant_from, '[]'), tenant_from <> '[]'
+               from unnest($2::text[], $3::text[], $4::text[], $5::text[], $6::text[], $7::smallint[], $8::bool[], $9::bool[],
+                           $10::jsonb[])
+                    as w(name, provider, tenant, retention, on_conflict, weight, is_template, has_repair, tenant_from)
                  on conflict (name) do update
                 set provider = excluded.provider, tenant = excluded.tenant, retention = excluded.retention,
                     on_conflict = excluded.on_conflict, release = excluded.release, weight = excluded.weight,
                     is_template = excluded.is_template,
+                    tenant_place = coalesce(excluded.tenant_place, s.tenant_place), reads_tenants = excluded.reads_tenants,
+                    tenants_changed_at = case when excluded.tenant_place is distinct from
+                                                   case when s.reads_tenants then s.tenant_place end
+                                              then clock_timestamp() else s.tenants_changed_at end,
                     former_tenants = array(select distinct t from unnest(s.former_tenants || s.tenant) t
                                             where t is not null and t is distinct from excluded.tenant),
                     repaired_since = coalesce(case when s.provider = excluded.provider then s.repaired_since end,
@@ -39,6 +46,7 @@ pub(crate) async fn upsert_sources(
                 and ((s.provider, s.tenant, s.retention, s.on_conflict, s.release, s.weight, s.is_template)
                      is distinct from (excluded.provider, excluded.tenant, excluded.retention, excluded.on_conflict,
                                        excluded.release, excluded.weight, excluded.is_template)
+                     or excluded.tenant_place is distinct from case when s.reads_tenants then s.tenant_place end
                      or excluded.repaired_since is not null and s.repaired_since is null)
              returning id, provider, is_template)
          -- The subquery sees the row as it was before.
@@ -54,6 +62,7 @@ pub(crate) async fn upsert_sources(
         .bind_column(sources, |source| source.weight)
         .bind_column(sources, |source| source.is_template)
         .bind_column(sources, |source| source.has_repair)
+        .bind_column(sources, |source| Json(&source.tenant_from))
         .values(&mut *conn)
         .await?;
     // The provider is the one setting of which endpoints' rows have a copy that is read.

@@ -31,6 +31,30 @@ pub struct Lead {
     pub sources: Option<Vec<i32>>,
 }
 
+impl Lead {
+    /// The lead of a selection with this clue, source and tenant.
+    pub async fn of(
+        conn: &mut PgConnection,
+        clue: Clue,
+        source: Option<i32>,
+        tenant: Option<&str>,
+    ) -> sqlx::Result<Self> {
+        let own = sources(conn, source, tenant).await?;
+        let Some(tenant) = tenant else { return Ok(Self { clue, sources: own }) };
+        let query = "select id from hookgate.sources where tenant_place is not null and id = coalesce($1, id)";
+        let shared: Vec<i32> = sql!(query, source).values(conn).await?;
+        let own = own.unwrap_or_default();
+        let sources = Some([&own[..], &shared].concat());
+        let clue = match clue {
+            Clue::None if !shared.is_empty() => {
+                Clue::Term { text: tenant.to_owned(), or_ids: Vec::new(), or_sources: own }
+            }
+            clue => clue,
+        };
+        Ok(Self { clue, sources })
+    }
+}
+
 #[derive(Debug, Clone, Default)]
 pub enum Clue {
     #[default]
@@ -45,7 +69,7 @@ pub enum Clue {
     Retrying,
     /// They have a job that awaits approval.
     Held,
-    /// They have `text` as an event id or an ordering key, or are among `or_ids`, or are of `or_sources`.
+    /// They have `text` as an event id, an ordering key or a tenant, or are among `or_ids`, or are of `or_sources`.
     Term { text: String, or_ids: Vec<Uuid>, or_sources: Vec<i32> },
 }
 
@@ -136,7 +160,8 @@ const OF_SOURCES: &str = "($4::int[] is null or source = any($4))";
 const HAS_TERM: &str = "(provider_id = $5 or ordering_key = $5 or source = any($6)
     or batch @> (select jsonb_build_array(jsonb_build_object('id', $5)))
     or batch @> (select jsonb_build_array(jsonb_build_object('key', $5)))
-    or jsonb_path_exists(handler_keys, '$.*[*] ? (@ == $key)', (select jsonb_build_object('key', $5))))";
+    or jsonb_path_exists(handler_keys, '$.*[*] ? (@ == $key || @ == $tenant)',
+                         (select jsonb_build_object('key', $5, 'tenant', chr(1) || $5))))";
 
 /// A search for one window.
 struct Search<'l> {
@@ -274,8 +299,10 @@ impl Search<'_> {
             })
         };
         let Clue::Term { or_sources, .. } = &self.lead.clue else { return of("$4", self.lead.sources.as_deref()?) };
-        let by_term =
-            format!("select id from ({rows} and {TERMS} @> array[hashtext($5)] offset 0) t where {OF_SOURCES}");
+        let by_term = format!(
+            "select id from ({rows} and {TERMS} && array[hashtext($5), hashtext(chr(1) || $5)] offset 0) t
+              where {OF_SOURCES}"
+        );
         match partition.has(Index::Terms) {
             true if or_sources.is_empty() => Some(by_term),
             true => Some(format!("{by_term} union all {}", of("$6", or_sources)?)),

@@ -108,6 +108,14 @@ pub struct Window {
 }
 
 impl Window {
+    /// Drops the listed deliveries that are not this tenant's.
+    pub async fn keep_tenants(&mut self, conn: &mut PgConnection, tenant: &str) -> sqlx::Result<()> {
+        if let Some(ids) = &mut self.ids {
+            *ids = crate::sql::tenants::own(conn, ids, tenant).await?;
+        }
+        Ok(())
+    }
+
     /// All deliveries of a range, which the caller keeps small.
     pub fn whole(range: Range, order: Order) -> Self {
         Self { range, order, ids: None, end: None }

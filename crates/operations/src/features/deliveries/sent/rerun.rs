@@ -76,6 +76,7 @@ pub(super) async fn explain(
 /// The job, as far as it decides what its handler gets.
 fn job(delivery: Uuid, alike: &Alike) -> Job {
     Job {
+        tenant_key: None,
         delivery,
         event: alike.event,
         subscription: alike.subscription,

@@ -1,0 +1,122 @@
+//! `tenant_from` and `per_tenant`: where a request names its tenant, and what one tenant may use of a handler.
+
+use hookgate_providers::{Locate, OneOrMore};
+use serde::Serialize;
+
+use crate::declare::{checked, settings, shown};
+use crate::places::{listed, readable};
+use crate::policy::HandlerSettings;
+use crate::rules::at_least_one;
+use crate::{Rate, SourceSettings};
+
+/// The value of `tenant_from` that stands for the provider's own locations.
+const OF_PROVIDER: &str = "provider";
+
+fn of_provider(name: &str) -> &'static [&'static str] {
+    match name {
+        // <https://shopify.dev/docs/apps/build/webhooks/delivery-structure>
+        "shopify" => &["header:shopify-shop-domain", "header:x-shopify-shop-domain"],
+        // <https://docs.github.com/webhooks/webhook-events-and-payloads#webhook-payload-object-common-properties>
+        "github" => &["json:/installation/id"],
+        // A thin event has `context`: <https://docs.stripe.com/connect/webhooks>, <https://docs.stripe.com/context>
+        "stripe" => &["json:/account", "json:/context"],
+        // In a shared channel, `team_id` may be a workspace that has not installed the app:
+        // <https://github.com/slackapi/bolt-python/blob/main/slack_bolt/request/internals.py>
+        "slack" => &[
+            "json:/view/app_installed_team_id",
+            "json:/authorizations/0/team_id",
+            "json:/team_id",
+            "json:/team/id",
+            "json:/user/team_id",
+            "form:team_id",
+        ],
+        _ => &[],
+    }
+}
+
+/// `tenant_from` as it is written.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct TenantFrom(Vec<String>);
+
+checked!(TenantFrom => OneOrMore::KIND, from: |_, places, _| Ok(Self(listed(places))));
+shown!(TenantFrom);
+
+impl SourceSettings {
+    /// Where a request names its tenant. Empty without `tenant_from`.
+    pub fn tenant_places(&self) -> Vec<String> {
+        let written = self.tenant_from.iter().flat_map(|from| &from.0);
+        let expanded = |place: &String| match place.as_str() {
+            OF_PROVIDER => of_provider(self.provider.name).iter().map(|place| (*place).to_owned()).collect(),
+            _ => vec![place.clone()],
+        };
+        written.flat_map(expanded).collect()
+    }
+
+    /// The rest of a sentence that says why `tenant_from` can't be used.
+    pub(crate) fn tenant_fault(&self) -> Option<String> {
+        let asks_provider = self.tenant_from.as_ref()?.0.iter().any(|place| place == OF_PROVIDER);
+        if self.template || self.tenant.is_some() {
+            return Some("can't be combined with `tenant` or `template`, which also give a tenant: remove one".into());
+        }
+        if asks_provider && of_provider(self.provider.name).is_empty() {
+            return Some(
+                "is \"provider\", which only GitHub, Shopify, Slack and Stripe have: name a location, such as \"json:/account\""
+                    .into(),
+            );
+        }
+        readable(&Some(self.tenant_places())).err()
+    }
+
+    /// Whether whoever has seen a request may be able to send it again for another tenant.
+    pub(crate) fn has_unsigned_tenant(&self) -> bool {
+        let has_token = self.provider.takes_commands() || self.provider.is_plain_token();
+        !has_token && self.tenant_places().iter().filter_map(|at| Locate::parse(at).ok()).any(|at| !self.signs(&at))
+    }
+
+    fn signs(&self, place: &Locate) -> bool {
+        match place {
+            Locate::Join(_, parts) => parts.iter().all(|part| self.signs(part)),
+            Locate::Json(_) | Locate::Form(_) => self.provider.covers.body,
+            Locate::Query(_) => self.provider.scheme.signs_url(),
+            _ => false,
+        }
+    }
+}
+
+settings! {
+    /// Limits for each tenant, across all processes.
+    struct PerTenant {
+        /// How many of a tenant's attempts run at once. With `batch`: how many requests, in each process.
+        #[option(example = 2, check = at_least_one)]
+        concurrency: Option<u32>,
+        /// The rate limit for a tenant's attempts, retries included.
+        #[option(example = "2/s", check = at_least_one)]
+        rate: Option<Rate>,
+    }
+}
+
+/// What one tenant may use of a handler.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct TenantLimits {
+    pub concurrency: Option<u32>,
+    pub rate: Option<Rate>,
+}
+
+impl TenantLimits {
+    pub fn are_set(self) -> bool {
+        self != Self::default()
+    }
+
+    pub fn allow_nothing(self) -> bool {
+        self.concurrency == Some(0) || self.rate.is_some_and(|rate| rate.jobs == 0 || rate.per.is_zero())
+    }
+}
+
+impl HandlerSettings {
+    pub fn tenant_limits(&self) -> TenantLimits {
+        self.per_tenant
+            .as_ref()
+            .map(|it| TenantLimits { concurrency: it.concurrency, rate: it.rate })
+            .unwrap_or_default()
+    }
+}

@@ -1,0 +1,62 @@
+//! Finds the events of sources with `tenant_from` that no tenant's pause, limit or token reaches.
+
+use hookgate_base::counted;
+use hookgate_store::sql::{sql, tenants};
+use sqlx::PgConnection;
+
+use super::Finding;
+
+/// How many of the newest deliveries and of the oldest jobs are read.
+const EXAMINED: i64 = 5_000;
+
+pub(super) async fn missing(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
+    if !tenants::are_read(conn).await? {
+        return Ok(Vec::new());
+    }
+    let query = "\
+         with recent as (
+             select source, count(*) filter (where tenants > 1) as mixed, case when max(tenants) = 0 then count(tenants) end as bare
+               from (select source, jsonb_array_length(handler_keys -> 'tenant') as tenants
+                       from hookgate.deliveries order by id desc limit $1) d group by source
+         ), queued as (
+             select u.source, count(*) as jobs
+               from (select delivery, subscription, tenant_key from hookgate.jobs order by delivery limit $1) j
+               join hookgate.subscriptions u on u.id = j.subscription
+               join hookgate.sources s on s.id = u.source and s.reads_tenants
+              where j.tenant_key is null
+                 or j.tenant_key = 0 and (select min(received_at) from hookgate.deliveries where id = j.delivery) < s.tenants_changed_at
+              group by u.source
+         )
+         select s.name, coalesce(r.mixed, 0), coalesce(r.bare, 0), coalesce(q.jobs, 0)
+           from hookgate.sources s left join recent r on r.source = s.id left join queued q on q.source = s.id
+          where s.tenant_place is not null and s.reads_tenants order by s.name";
+    let findings = |(source, mixed, bare, jobs): (String, i64, i64, i64)| {
+        let finding = |kind, count, summary: String, advice: &str| {
+            (count > 0).then(|| Finding::new(kind, &source, summary, advice).count(count).info().event_if(false))
+        };
+        [
+            finding(
+                "tenant.mixed",
+                mixed,
+                format!(
+                    "Source {source} got {} with the events of several tenants",
+                    counted(mixed, "request", "requests")
+                ),
+                "Such a request has no tenant for handlers, filters, pauses and limits. Each tenant's holds and erasures cover all of it",
+            ),
+            finding(
+                "tenant.missing",
+                bare,
+                format!("No recent request of source {source} names a tenant"),
+                "Compare its `tenant_from` with `hookgate deliveries show`",
+            ),
+            finding(
+                "tenant.former",
+                jobs,
+                format!("Source {source} has {} from before its `tenant_from`", counted(jobs, "job", "jobs")),
+                "A tenant's pause, limits and list of jobs leave them out. This ends when they have run",
+            ),
+        ]
+    };
+    Ok(sql!(query, EXAMINED).all(conn).await?.into_iter().flat_map(findings).flatten().collect())
+}

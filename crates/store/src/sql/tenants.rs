@@ -1,0 +1,98 @@
+//! Queries for the tenants that are read from requests (`store/tenant.rs`).
+
+use sqlx::{AssertSqlSafe, PgConnection};
+use uuid::Uuid;
+
+use super::lanes::ClaimedLane;
+use super::{LaneKey, sql};
+use crate::tenant::{self, NOBODY, TenantKey};
+
+/// SQL for the tenant of the delivery `d`, whose source is `s`.
+pub const OF_DELIVERY: &str = "coalesce(hookgate.tenant_of(d.handler_keys), s.tenant)";
+
+/// SQL for the ids of the sources that have or had `tenant_from`.
+pub const SOURCES: &str = "array(select id from hookgate.sources where tenant_place is not null)";
+
+/// SQL for the key of the tenant that was read from the delivery of `row`, which has a job's columns. It is null if the source
+/// never had `tenant_from`.
+pub fn key_of(row: &str) -> String {
+    format!(
+        "(case when {row}.subscription = any(array(select id from hookgate.subscriptions where source = any({SOURCES})))
+               then coalesce((select hookgate.tenant_key(hookgate.tenant_of(y.handler_keys))
+                                from hookgate.deliveries y where y.id = {row}.delivery limit 1), {NOBODY}) end)"
+    )
+}
+
+/// Whether any source has or had `tenant_from`.
+pub async fn are_read(conn: &mut PgConnection) -> sqlx::Result<bool> {
+    sql!("select exists (select from hookgate.sources where tenant_place is not null)").value(conn).await
+}
+
+/// The keys that new jobs of these deliveries get. Leaves out those that get none.
+pub async fn keys(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<Vec<(Uuid, TenantKey)>> {
+    let query = "\
+         select d.id, coalesce(case when s.reads_tenants then hookgate.tenant_key(hookgate.tenant_of(d.handler_keys)) end, $2)
+           from hookgate.deliveries d join hookgate.sources s on s.id = d.source
+          where d.id = any($1) and s.tenant_place is not null";
+    sql!(query, ids, NOBODY).all(conn).await
+}
+
+/// Those of these deliveries that belong to the tenant.
+pub async fn own(conn: &mut PgConnection, ids: &[Uuid], tenant: &str) -> sqlx::Result<Vec<Uuid>> {
+    let query = format!(
+        "select d.id from hookgate.deliveries d join hookgate.sources s on s.id = d.source
+          where d.id = any($1) and {OF_DELIVERY} = $2 order by d.id desc"
+    );
+    sql!(AssertSqlSafe(query), ids, tenant).values(conn).await
+}
+
+/// The first and last that any tenant's form of a lane can be.
+fn forms(lane: LaneKey) -> [LaneKey; 2] {
+    let (lane, half) = (u128::from_be_bytes(lane), u128::from(u64::MAX));
+    [lane & !half, lane | half].map(u128::to_be_bytes)
+}
+
+/// The tenants' forms of these lanes that exist.
+pub async fn lanes(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<Vec<LaneKey>> {
+    let query = "\
+         select l.lane from unnest($1::bytea[], $2::bytea[]) as f(first, last)
+          cross join lateral (select lane from hookgate.lanes where lane between f.first and f.last and tenant_key < 0 offset 0) l";
+    sql!(query).bind_column(lanes, |it| forms(*it)[0]).bind_column(lanes, |it| forms(*it)[1]).values(conn).await
+}
+
+/// When `tenant_from` is set or removed, a key moves to another lane. Marks the jobs of these claimed lanes that the lane on the
+/// other side of that change has overtaken, and returns the lanes that must wait for its jobs. No job becomes stale, because
+/// the other lane may have had another tenant's object.
+pub async fn follow_change(conn: &mut PgConnection, lanes: &[&ClaimedLane]) -> sqlx::Result<Vec<LaneKey>> {
+    if lanes.is_empty() {
+        return Ok(Vec::new());
+    }
+    let others = |claimed: &ClaimedLane| match claimed.tenant_key {
+        None | Some(NOBODY) => forms(claimed.lane),
+        key => [tenant::lane(claimed.lane, key); 2],
+    };
+    let query = "\
+         with other as materialized (
+             select c.lane as own, c.since, o.*
+               from unnest($1::bytea[], $2::bytea[], $3::bytea[], $4::bigint[]) as c(lane, first, last, since)
+              cross join lateral (select lane, version, eager, greatest(mark_seq, done_seq) as done from hookgate.lanes
+                                   where lane between c.first and c.last and lane <> c.lane limit 100) o
+         ), marked as (
+             update hookgate.jobs set out_of_order = true
+              where ctid = any(array(
+                    select j.ctid from other o
+                     cross join lateral (select ctid, * from hookgate.jobs where lane = o.own order by seq limit 1000) j
+                     where not j.out_of_order and least(j.seq, o.done) < o.since
+                       and coalesce(j.version <= o.version, j.seq < o.done)))
+         )
+         select own from other o
+          where (select seq from hookgate.jobs where lane = o.own order by seq limit 1) >= o.since
+            and (select seq < o.since and not (o.eager and failures > 0) and snoozed_until is null
+                   from hookgate.jobs where lane = o.lane order by seq limit 1)";
+    let statement = sql!(query)
+        .bind_column(lanes, |it| it.lane)
+        .bind_column(lanes, |it| others(it)[0])
+        .bind_column(lanes, |it| others(it)[1])
+        .bind_column(lanes, |it| it.tenants_since);
+    statement.values(conn).await
+}

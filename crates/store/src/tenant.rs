@@ -1,0 +1,100 @@
+//! Tenants that are read from a request (`tenant_from`). This module does no I/O.
+//!
+//! A request's tenants are stored among its keys, in the column `handler_keys`, each after [`MARK`]. So whatever finds, holds,
+//! archives and erases by key does so by tenant, also for requests from before the option. The member [`MEMBER`] has the latest
+//! reading. Jobs and lanes carry a [`TenantKey`], which gives each tenant queues of its own. Receipts know nothing of it.
+
+use std::collections::BTreeSet;
+
+use hookgate_config::check_tenant;
+use hookgate_providers::Placed;
+use sha2::{Digest, Sha256};
+
+use crate::sql::LaneKey;
+
+/// Keeps a tenant apart from an ordering key with the same text. In SQL it is `chr(1)`.
+pub const MARK: char = '\u{1}';
+/// Also the first entry of a list of locations that gives tenants, and not keys.
+pub const MEMBER: &str = "tenant";
+
+/// A hash of a tenant's name, which is negative, or [`NOBODY`]. Jobs of a source that never had `tenant_from` have none.
+pub type TenantKey = i64;
+pub const NOBODY: TenantKey = 0;
+
+/// Equal to the SQL function `hookgate.tenant_key`.
+pub fn key(tenant: &str) -> TenantKey {
+    let hash = Sha256::digest(tenant);
+    i64::from_be_bytes(std::array::from_fn(|n| hash[n])) | i64::MIN
+}
+
+/// The tenant's own form of a lane, because two tenants may use one ordering key. A second call undoes the first, and the
+/// first half is that of the lane without a tenant.
+pub fn lane(lane: LaneKey, tenant: Option<TenantKey>) -> LaneKey {
+    (u128::from_be_bytes(lane) ^ u128::from(tenant.unwrap_or(NOBODY).cast_unsigned())).to_be_bytes()
+}
+
+/// The tenants of a request's events. If only some have one, the others count as the empty name.
+#[derive(Debug, Clone, Default)]
+pub struct Tenants(BTreeSet<String>);
+
+impl Tenants {
+    pub fn of(events: &[Placed]) -> Self {
+        let mut names: BTreeSet<_> =
+            events.iter().map(|it| name(it.ordering_key.as_deref().unwrap_or_default())).collect();
+        if names.len() == 1 {
+            names.remove("");
+        }
+        Self(names)
+    }
+
+    /// A request with the events of several tenants is nobody's, so that none of them sees or stops another's.
+    pub fn key(&self) -> TenantKey {
+        self.0.first().filter(|_| self.0.len() == 1).map_or(NOBODY, |tenant| key(tenant))
+    }
+
+    pub fn marked(&self) -> impl Iterator<Item = String> {
+        self.0.iter().map(|tenant| format!("{MARK}{tenant}"))
+    }
+}
+
+/// A value that is no tenant's name gets one that stays readable and distinct.
+fn name(value: &str) -> String {
+    if value.is_empty() || check_tenant(value).is_ok() {
+        return value.to_owned();
+    }
+    let readable: String = value.chars().take(64).map(|it| if it.is_ascii_alphanumeric() { it } else { '_' }).collect();
+    format!("{readable}@{:x}", key(value))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn of(values: &[Option<&str>]) -> Tenants {
+        let placed = |value: &Option<&str>| Placed { ordering_key: value.map(str::to_owned), version: None };
+        Tenants::of(&values.iter().map(placed).collect::<Vec<_>>())
+    }
+
+    #[tokio::test]
+    async fn rust_and_sql_agree_whose_a_request_is() {
+        let pool = hookgate_testkit::postgres::database().await.pool().await;
+        let [a, b, odd] = ["a", "b", "Café\0 & Co"].map(Some);
+        for (values, has_one) in
+            [([a, a], true), ([odd, odd], true), ([a, b], false), ([a, None], false), ([None, Some("")], false)]
+        {
+            let tenants = of(&values);
+            let stored = serde_json::json!({MEMBER: tenants.marked().collect::<Vec<_>>()});
+            let query = sqlx::query_scalar("select coalesce(hookgate.tenant_key(hookgate.tenant_of($1)), 0)");
+            let in_sql: i64 = query.bind(stored).fetch_one(&pool).await.unwrap();
+            assert_eq!((in_sql, in_sql < 0), (tenants.key(), has_one), "{values:?}");
+        }
+    }
+
+    #[test]
+    fn any_value_gets_a_name_of_its_own() {
+        let long = "x".repeat(200);
+        let names = ["a b", "a/b", "a_b", "日本", &long, &long[1..]].map(name);
+        assert!(names.iter().all(|name| check_tenant(name).is_ok()));
+        assert_eq!(BTreeSet::from(names).len(), 6);
+    }
+}
