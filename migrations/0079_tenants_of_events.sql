@@ -14,9 +14,9 @@ create index sources_with_tenant_place on hookgate.sources (id) where tenant_pla
 create function hookgate.tenant_key(tenant text) returns bigint language plpgsql immutable strict parallel safe
 as $$ begin return ('x' || left(encode(sha256(convert_to(tenant, 'UTF8')), 'hex'), 16))::bit(64)::bigint | (1::bigint << 63); end $$;
 
--- The tenant that all events of a request have.
-create function hookgate.tenant_of(handler_keys jsonb) returns text language plpgsql immutable strict parallel safe
-as $$ begin return case when handler_keys -> 'tenant' -> 1 is null then substr(handler_keys -> 'tenant' ->> 0, 2) end; end $$;
+-- The tenant that all events of a request have, from a member of its `handler_keys`.
+create function hookgate.tenant_of(tenants jsonb) returns text language plpgsql immutable strict parallel safe
+as $$ begin return case when tenants -> 1 is null then substr(tenants ->> 0, 2) end; end $$;
 
 create index tenant_pauses_key on hookgate.tenant_pauses (hookgate.tenant_key(tenant));
 
@@ -55,7 +55,7 @@ begin
     return query
     select d.id, s.name, s.provider, d.received_at, d.target || '', d.headers || '', d.body || '', d.content_type,
            d.provider_id, d.event_type, d.ordering_key, d.version, d.batch || '[]', d.data_key, d.method,
-           coalesce(hookgate.tenant_of(d.handler_keys), s.tenant),
+           coalesce(hookgate.tenant_of(coalesce(d.handler_keys -> s.tenant_place::text, d.handler_keys -> 'tenant')), s.tenant),
            d.sender || '{}', d.origins || '', d.reused || '{}',
            case when s.template is not null
                 then coalesce((select e.metadata || '{}' from hookgate.endpoints e where e.source = s.id), '{}') end

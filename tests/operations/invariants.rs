@@ -86,7 +86,7 @@ fn is_expected(world: &World, call: &Call, event: usize) -> Checked<&'static str
     Rule::Plan.forbid(ledger.request_of(event).place == Place::Erased, "erased content is passed on", &about)?;
     let lacks_query = world.events[event].has_query && !call.text.contains(&query_content(event));
     Rule::Reached.forbid(lacks_query, "a handler gets an event without its query", &call.text)?;
-    let tenant = world.events[event].sent_to.split_once('.').map(|(_, id)| id);
+    let tenant = world.events[event].tenant();
     let named = call.text.lines().find_map(|line| line.strip_prefix("hookgate-tenant: "));
     Rule::Said.forbid(*handler == "feeds" && named != tenant, "a handler gets the wrong tenant", &call.text)?;
     let is_shaped = call.events.len() == 1 && !call.text.contains(world.events[event].key);

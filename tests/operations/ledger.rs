@@ -58,9 +58,17 @@ pub(crate) fn tenant_in(selector: &str) -> Option<&str> {
 }
 
 impl Event {
-    /// Whether `selector` names the tenant of this event, which is its endpoint's id.
+    /// An endpoint's id, or what `tenant_from` reads.
+    pub(crate) fn tenant(&self) -> Option<&'static str> {
+        match self.source {
+            Source::Sms => Some(self.key),
+            Source::Shop if !self.is_listed => Some("cus_1"),
+            _ => self.sent_to.split_once('.').map(|(_, id)| id),
+        }
+    }
+
     fn is_of(&self, selector: &str) -> bool {
-        tenant_in(selector).is_some_and(|tenant| self.sent_to.split_once('.').is_some_and(|(_, id)| id == tenant))
+        tenant_in(selector).is_some_and(|tenant| self.tenant() == Some(tenant))
     }
 
     /// The lane of this event, if the handler is ordered.

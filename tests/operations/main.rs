@@ -138,6 +138,11 @@ const WRITTEN: &[(&str, &str, &[&str])] = &[
         &["sent to an endpoint in an outage", "endpoint changed", "restored", "duplicates", "erased"],
     ),
     (
+        "a tenant that is read from events can be paused and erased",
+        "pause tenant:cus_1; send; text; outage cus_1 crash; resume; hold cus_2; send cus_2; erase tenant:cus_1",
+        &["paused", "erased", "kept for a hold"],
+    ),
+    (
         "a deleted tenant loses what no hold keeps, and can come back",
         "customer feed-customers.b cus_1 rejected; pause tenant:a; customer; customer feed-customers.a cus_2; hold cus_2; \
          delete-tenant; customer; delete-tenant tenant:b keep",

@@ -61,7 +61,7 @@ pub(crate) fn request(events: &[&Event], secret: &str) -> Wire {
             Wire { target: path, headers: vec![("paddle-signature", signature)], body: Some(body) }
         }
         Source::Shop => {
-            let object = json!({"id": event.key, "account": event.account, "note": text});
+            let object = json!({"id": event.key, "account": event.account, "owner": "cus_1", "note": text});
             let body = json!({"id": format!("evt_{number}"), "type": event.kind, "object": object}).to_string();
             Wire { target: path, headers: vec![("x-signature", sign(&body))], body: Some(body) }
         }

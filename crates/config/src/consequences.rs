@@ -137,7 +137,7 @@ fn of_source(
         (
             before.tenant_places() != after.tenant_places(),
             false,
-            "gets another `tenant_from`, so its events get other lanes, and queued jobs keep the tenant that they have",
+            "gets another `tenant_from`, so its events get other lanes, and pauses and holds of tenants may miss them",
         ),
     ];
     changes.into_iter().find(|(applies, ..)| *applies).map(|(_, needs_yes, what)| (needs_yes, what))

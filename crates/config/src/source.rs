@@ -18,6 +18,7 @@ use crate::internal::*;
 use hmac::{HMAC_EXAMPLE, hmac_options};
 
 pub(crate) const TOKEN_EXAMPLE: &str = "[source.ci]\nprovider = \"token\"\nsecrets = [{ env = \"CI_SECRET\" }]";
+const TENANTS_EXAMPLE: &str = "[source.shops]\nprovider = \"shopify\"\nsecrets = [{ env = \"SHOPIFY_SECRET\" }]";
 
 settings! {
     /// A source receives webhooks at `/in/NAME`.
@@ -36,8 +37,9 @@ settings! {
         #[option(example = "header:x-ci-token", apart = TOKEN_EXAMPLE)]
         token_in: Option<String>,
         /// Where a request names its tenant, if all customers' events come to one URL. For GitHub, Shopify, Slack and
-        /// Stripe, write `"provider"`. Each tenant gets its own lanes and a fair share of every handler.
-        #[option(example = ["json:/account"], apart = TOKEN_EXAMPLE)]
+        /// Stripe, write `"provider"`, and for others a location such as `"json:/account"`.
+        /// Each tenant gets its own lanes and a fair share of every handler.
+        #[option(example = "provider", apart = TENANTS_EXAMPLE)]
         tenant_from: Option<TenantFrom>,
     }
 }

@@ -25,10 +25,13 @@ fn of_provider(name: &str) -> &'static [&'static str] {
         "slack" => &[
             "json:/view/app_installed_team_id",
             "json:/authorizations/0/team_id",
+            "json:/authorizations/0/enterprise_id",
             "json:/team_id",
             "json:/team/id",
+            "json:/enterprise/id",
             "json:/user/team_id",
             "form:team_id",
+            "form:enterprise_id",
         ],
         _ => &[],
     }
@@ -54,7 +57,9 @@ impl SourceSettings {
 
     /// The rest of a sentence that says why `tenant_from` can't be used.
     pub(crate) fn tenant_fault(&self) -> Option<String> {
-        let asks_provider = self.tenant_from.as_ref()?.0.iter().any(|place| place == OF_PROVIDER);
+        let (asked, own): (Vec<_>, Vec<_>) =
+            self.tenant_from.clone()?.0.into_iter().partition(|place| place == OF_PROVIDER);
+        let asks_provider = !asked.is_empty();
         if self.template || self.tenant.is_some() {
             return Some("can't be combined with `tenant` or `template`, which also give a tenant: remove one".into());
         }
@@ -64,7 +69,7 @@ impl SourceSettings {
                     .into(),
             );
         }
-        readable(&Some(self.tenant_places())).err()
+        readable(&Some(own).filter(|own| !asks_provider || !own.is_empty())).err()
     }
 
     /// Whether whoever has seen a request may be able to send it again for another tenant.
@@ -118,5 +123,52 @@ impl HandlerSettings {
             .as_ref()
             .map(|it| TenantLimits { concurrency: it.concurrency, rate: it.rate })
             .unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use hookgate_providers::{Headers, Places, Request, place};
+
+    use super::*;
+    use crate::{Mode, Settings};
+
+    fn source(provider: &str, options: &str) -> SourceSettings {
+        let text = format!("[source.s]\nprovider = '{provider}'\nsecrets = ['whsec_0123456789abcdef']\n{options}");
+        Settings::from_toml(&text, &Default::default(), Mode::Dev).unwrap().sources.values().next().unwrap().clone()
+    }
+
+    #[test]
+    fn providers_know_their_tenant_and_whether_it_is_signed() {
+        for (provider, body) in [
+            ("shopify", "{}"),
+            ("github", r#"{"installation": {"id": 7}}"#),
+            ("stripe", r#"{"account": "7"}"#),
+            ("slack", r#"{"team_id": "other", "authorizations": [{"team_id": "7"}]}"#),
+            ("slack", r#"{"team_id": "other", "authorizations": [{"team_id": null, "enterprise_id": "7"}]}"#),
+            ("slack", "command=%2Fgo&team_id=7"),
+            ("slack", "payload=%7B%22team%22%3A%7B%22id%22%3A%227%22%7D%7D"),
+        ] {
+            let source = source(provider, "tenant_from = 'provider'");
+            let kind = if body.starts_with('{') { "application/json" } else { "application/x-www-form-urlencoded" };
+            let headers: Headers = [("content-type", kind), ("x-shopify-shop-domain", "7")].into_iter().collect();
+            let request = Request { method: "POST", url: "/in/s", headers: &headers, body: body.as_bytes() };
+            let at: Vec<_> = source.tenant_places().iter().map(|at| Locate::parse(at).unwrap()).collect();
+            let found = place(&source.provider, &request, &[None], &[Places { ordering_key: &at, version: &[] }]);
+            assert_eq!(found[0][0].ordering_key.as_deref(), Some("7"), "{body}");
+            assert_eq!((source.tenant_fault(), source.has_unsigned_tenant()), (None, provider == "shopify"));
+        }
+    }
+
+    #[test]
+    fn a_tenant_that_cannot_be_read_is_refused() {
+        for (options, why) in [
+            ("tenant_from = 'provider'", "name a location"),
+            ("tenant_from = 'account'", "cannot be read"),
+            ("tenant_from = []", "empty list"),
+            ("tenant_from = 'json:/a'\ntenant = 'b'", "remove one"),
+        ] {
+            assert!(source("paddle", options).tenant_fault().unwrap().contains(why), "{options}");
+        }
     }
 }

@@ -19,6 +19,7 @@ use super::allowance::Waits;
 use super::low_water::{FRONT, LowWater};
 use super::rotation::{Rotation, Turn};
 use super::share::Shares;
+use super::slots::DOUBLING;
 use super::{Worker, sooner, suspects};
 use crate::handler::Handler;
 use crate::internal::*;
@@ -102,7 +103,7 @@ impl Schedule {
         let held = active.slots.held();
         let ahead = active.ahead(worker.handlers.load().all.len());
         let paused = handler.breaker.as_ref().map(|name| breakers.paused_endpoints(name)).unwrap_or_default();
-        let mut turn = self.rotation.turn(slots, |owner, free| {
+        let room = |owner, free| {
             if self.waits.has(owner) {
                 return 0;
             }
@@ -115,9 +116,18 @@ impl Schedule {
             } else {
                 active.slots.room(&held, customer, (slots - free) as usize, ahead) as i64
             }
-        });
+        };
+        // A customer whose own events fail would keep the breaker open for all.
+        let has_failed =
+            |owner| worker.survey.customer(&handler.name, owner).is_some_and(|it| active.slots.has_failed(it));
+        let mut turn =
+            self.rotation.turn(slots, |owner, free| if probes && has_failed(owner) { 0 } else { room(owner, free) });
+        if probes && turn.queues.is_empty() {
+            turn = self.rotation.turn(slots, room);
+        }
         if turn.queues.is_empty() && !tests {
-            return Err(sooner(paused.into_values().min(), self.waits.next()));
+            let grows_in = (active.slots.claimed() > 0).then_some(DOUBLING);
+            return Err(paused.into_values().chain(self.waits.next()).chain(grows_in).min());
         }
         // Scans for fresh jobs may find nothing in a queue that has older ones.
         turn.is_partial |= self.favours_fresh;

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use hookgate_base::locked;
 use hookgate_store::breaker::EndpointKey;
+use hookgate_store::job::Outcome;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
@@ -29,10 +30,29 @@ const SLOW: Duration = Duration::from_secs(5);
 /// For so long, or until a quick run.
 const TROUBLED_FOR: Duration = Duration::from_secs(3600);
 
+/// Until one of an endpoint's runs has ended, they may all hang. So its slots only double this often, and others that hang from
+/// the same moment on still leave one free.
+pub(super) const DOUBLING: Duration = Duration::from_millis(500);
+
+/// How an endpoint's last run has ended.
+#[derive(Debug, Clone, Copy)]
+struct Health {
+    at: Instant,
+    is_slow: bool,
+    has_failed: bool,
+}
+
+impl Health {
+    fn is_recent(&self) -> bool {
+        self.at.elapsed() < if self.is_slow || self.has_failed { TROUBLED_FOR } else { SLOW }
+    }
+}
+
 /// The first slot of one endpoint. Each of its claims holds a reference.
 #[derive(Debug)]
 pub(super) struct EndpointSlots {
     key: EndpointKey,
+    busy_since: Instant,
     first: Arc<Semaphore>,
     /// Has [`Slots::most_each`] permits.
     all: Option<Arc<Semaphore>>,
@@ -44,6 +64,7 @@ pub(super) struct Held {
     claims: HashMap<Option<EndpointKey>, usize>,
     /// Those beyond the first slot of each.
     further: usize,
+    total: usize,
 }
 
 /// The right to run one job.
@@ -65,8 +86,9 @@ pub struct Slots {
     further: Arc<Semaphore>,
     /// The most batches of one endpoint that run at once. A claim can limit only their jobs.
     most_each: Option<u32>,
-    /// When each endpoint was last slow, and the first slot that they share.
-    troubled: (Mutex<HashMap<EndpointKey, Instant>>, Arc<Semaphore>),
+    /// The first slot that troubled endpoints share.
+    troubled: Arc<Semaphore>,
+    health: Mutex<HashMap<EndpointKey, Health>>,
     runs: AtomicU64,
     /// A moving average of the handler's run time, in nanoseconds.
     run_time: AtomicU64,
@@ -96,7 +118,8 @@ impl Slots {
             claims,
             endpoints,
             further: Arc::new(Semaphore::new(most_for_one(concurrency) - 1)),
-            troubled: (Mutex::default(), Arc::new(Semaphore::new(1))),
+            troubled: Arc::new(Semaphore::new(1)),
+            health: Mutex::default(),
             runs,
             run_time,
             most_each: None,
@@ -148,7 +171,7 @@ impl Slots {
         };
         let own = match endpoint {
             Some(EndpointSlots { key, first, .. }) => {
-                let first = if self.account(*key).is_some() { first } else { &self.troubled.1 };
+                let first = if self.account(*key).is_some() { first } else { &self.troubled };
                 Some(tokio::select! {
                     biased;
                     own = acquire(first, within, stop) => own?,
@@ -161,21 +184,29 @@ impl Slots {
     }
 
     /// Notes how an endpoint's run has ended.
-    pub(super) fn note_health(&self, endpoint: &EndpointSlots, took: Duration, has_timed_out: bool) {
-        let mut troubled = locked(&self.troubled.0);
-        if has_timed_out || took >= SLOW {
-            if troubled.len() == troubled.capacity() {
-                troubled.retain(|_, at| at.elapsed() < TROUBLED_FOR);
-            }
-            troubled.insert(endpoint.key, Instant::now());
-        } else {
-            troubled.remove(&endpoint.key);
+    pub(super) fn note_health(&self, endpoint: &EndpointSlots, took: Duration, outcome: &Outcome) {
+        let mut health = locked(&self.health);
+        if health.len() == health.capacity() {
+            health.retain(|_, last| last.is_recent());
+            let kept = health.len();
+            health.reserve(kept);
         }
+        let is_slow = *outcome == Outcome::Timeout || took >= SLOW;
+        let has_failed = matches!(outcome, Outcome::Failed { .. } | Outcome::Timeout);
+        health.insert(endpoint.key, Health { at: Instant::now(), is_slow, has_failed });
+    }
+
+    fn health(&self, key: EndpointKey) -> Option<Health> {
+        locked(&self.health).get(&key).copied().filter(Health::is_recent)
+    }
+
+    pub(super) fn has_failed(&self, key: EndpointKey) -> bool {
+        self.health(key).is_some_and(|last| last.has_failed)
     }
 
     /// The key of an endpoint in [`Held::claims`].
     fn account(&self, key: EndpointKey) -> Option<EndpointKey> {
-        locked(&self.troubled.0).get(&key).is_none_or(|at| at.elapsed() >= TROUBLED_FOR).then_some(key)
+        self.health(key).is_none_or(|last| !last.is_slow).then_some(key)
     }
 
     /// Counts one more claim of the endpoint with this key, until the result is dropped.
@@ -183,7 +214,8 @@ impl Slots {
         let mut endpoints = locked(&self.endpoints);
         endpoints.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| {
             let all = self.most_each.map(|most| Arc::new(Semaphore::new(most as usize)));
-            let slots = Arc::new(EndpointSlots { key, all, first: Arc::new(Semaphore::new(1)) });
+            let slots =
+                Arc::new(EndpointSlots { key, all, busy_since: Instant::now(), first: Arc::new(Semaphore::new(1)) });
             endpoints.insert(key, Arc::downgrade(&slots));
             slots
         })
@@ -196,7 +228,11 @@ impl Slots {
         for (key, slots) in &*endpoints {
             *claims.entry(self.account(*key)).or_default() += slots.strong_count();
         }
-        Held { further: claims.values().map(|held| held.saturating_sub(self.claims_for(1))).sum(), claims }
+        Held {
+            total: claims.values().sum(),
+            further: claims.values().map(|held| held.saturating_sub(self.claims_for(1))).sum(),
+            claims,
+        }
     }
 
     /// How many more claims an endpoint may get, if others are about to get `planned` and the handler prefetches `ahead`.
@@ -205,6 +241,12 @@ impl Slots {
         let account = self.account(key);
         let held = all.claims.get(&account).copied().unwrap_or(0);
         let (first, most) = (self.claims_for(1), self.claims_for(most_for_one(self.concurrency)));
+        if self.most_per_slot == 1 && self.health(key).is_none() {
+            let own = locked(&self.endpoints).get(&key).and_then(Weak::upgrade);
+            let doublings = own.map_or(0, |own| own.busy_since.elapsed().as_millis() / DOUBLING.as_millis());
+            let room = (1_usize << doublings.min(30)).saturating_sub(held);
+            return room.min(most.saturating_sub(all.total + planned)).max(first.saturating_sub(held));
+        }
         if ahead == 0 {
             let own = first.saturating_sub(if account.is_some() { held } else { held + planned });
             return own + most.saturating_sub(first + all.further + planned);
@@ -281,6 +323,7 @@ mod tests {
     #[tokio::test]
     async fn an_endpoints_prefetched_claims_leave_slots_and_claims_for_others() {
         let (slots, stop, ahead) = (Slots::new(4, None), CancellationToken::new(), 100);
+        slots.note_health(&slots.of_endpoint(1), Duration::ZERO, &Outcome::Ok);
         let most = slots.room(&slots.held(), 1, 0, ahead);
         let claims: Vec<_> = (0..most).map(|_| (slots.of_endpoint(1), Arc::clone(&slots.claims))).collect();
         assert_eq!(slots.room(&slots.held(), 1, 0, ahead), 0);
@@ -297,11 +340,11 @@ mod tests {
 
     #[tokio::test]
     async fn neither_three_busy_endpoints_nor_any_number_of_troubled_ones_take_the_last_slot() {
-        for (endpoints, has_timed_out, most) in [(3, false, 9), (20, true, 7)] {
+        for (endpoints, outcome, most) in [(3, Outcome::Ok, 9), (20, Outcome::Timeout, 7)] {
             let (slots, stop) = (Slots::new(10, None), CancellationToken::new());
             let mut running = Vec::new();
             for id in 1..=endpoints {
-                slots.note_health(&slots.of_endpoint(id), Duration::ZERO, has_timed_out);
+                slots.note_health(&slots.of_endpoint(id), Duration::ZERO, &outcome);
                 for _ in 0..slots.room(&slots.held(), id, 0, 0) {
                     let own = slots.of_endpoint(id);
                     running.push((slots.acquire_for(Some(&own), Duration::ZERO, &stop).await.unwrap(), own));
@@ -311,6 +354,14 @@ mod tests {
             assert_eq!((running.len(), slots.room(&slots.held(), 99, 0, 0)), (most, 1));
             assert!(slots.acquire_for(Some(&slots.of_endpoint(99)), Duration::ZERO, &stop).await.is_some());
         }
+    }
+
+    #[test]
+    fn endpoints_that_begin_to_hang_together_leave_a_slot() {
+        let slots = Slots::new(10, None);
+        let claim = |id| vec![id; slots.room(&slots.held(), id, 0, 0)].into_iter().map(|id| slots.of_endpoint(id));
+        let claims: Vec<_> = (1..=9).chain(1..=9).flat_map(claim).collect();
+        assert_eq!((claims.len(), slots.room(&slots.held(), 99, 0, 0)), (9, 1));
     }
 
     #[tokio::test]

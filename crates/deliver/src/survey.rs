@@ -130,7 +130,9 @@ impl Survey {
             let catalog = self.catalog.load();
             let is_endpoint =
                 catalog.surveyed.contains_key(handler) && !catalog.subscriptions.contains_key(&subscription);
-            is_endpoint.then_some(subscription.into())
+            // Among tenants, the events without one count as a further tenant.
+            let is_among_tenants = catalog.subscriptions.get(&subscription).is_some_and(|row| row.reads_tenants);
+            is_endpoint.then_some(subscription.into()).or(is_among_tenants.then_some(EndpointKey::MIN))
         })
     }
 

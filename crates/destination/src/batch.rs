@@ -37,6 +37,8 @@ const OF_AN_ATTEMPT: [&str; 3] = ["hookgate-attempt", "hookgate-replay", TRACEPA
 pub(super) struct Item {
     key: String,
     hops: u32,
+    /// Jobs from before a `tenant_from` may differ in it.
+    tenant: Option<String>,
     /// Which of [`MARKS`] it has. The request has those of all items, which may lack an envelope.
     marks: [bool; 2],
     pub(super) json: String,
@@ -96,6 +98,7 @@ impl Packer {
         };
         Ok(Item {
             key: key.to_owned(),
+            tenant: delivery.tenant().map(str::to_owned),
             hops: hops::so_far(lines()),
             marks: [delivery.is_ambiguous(), delivery.is_out_of_order()],
             json,
@@ -131,7 +134,15 @@ impl Packer {
             ("idempotency-key", Some(key)),
             ("hookgate-batch", Some(items.len().to_string())),
             ("hookgate-source", Some(first.facts().source.clone())),
-            ("hookgate-tenant", first.facts().envelope.tenant.clone()),
+            (
+                "hookgate-tenant",
+                first
+                    .facts()
+                    .envelope
+                    .tenant
+                    .clone()
+                    .filter(|_| items.iter().all(|item| item.tenant.as_deref() == first.tenant())),
+            ),
             (hops::HEADER, items.iter().map(|item| item.hops).max().map(|hops| hops.to_string())),
             (TRACEPARENT, trace),
         ];

@@ -1,8 +1,9 @@
 //! Tenants that are read from a request (`tenant_from`). This module does no I/O.
 //!
 //! A request's tenants are stored among its keys, in the column `handler_keys`, each after [`MARK`]. So whatever finds, holds,
-//! archives and erases by key does so by tenant, also for requests from before the option. The member [`MEMBER`] has the latest
-//! reading. Jobs and lanes carry a [`TenantKey`], which gives each tenant queues of its own. Receipts know nothing of it.
+//! archives and erases by key does so by tenant, also for requests from before the option. The reading at the location in force
+//! counts. A hold heeds every reading, and until a request is read again, its handlers get the last one, from the member [`MEMBER`].
+//! Jobs and lanes carry a [`TenantKey`], which gives each tenant queues of its own. Receipts know nothing of it.
 
 use std::collections::BTreeSet;
 
@@ -58,7 +59,7 @@ impl Tenants {
 }
 
 /// A value that is no tenant's name gets one that stays readable and distinct.
-fn name(value: &str) -> String {
+pub fn name(value: &str) -> String {
     if value.is_empty() || check_tenant(value).is_ok() {
         return value.to_owned();
     }
@@ -83,7 +84,7 @@ mod tests {
             [([a, a], true), ([odd, odd], true), ([a, b], false), ([a, None], false), ([None, Some("")], false)]
         {
             let tenants = of(&values);
-            let stored = serde_json::json!({MEMBER: tenants.marked().collect::<Vec<_>>()});
+            let stored = serde_json::json!(tenants.marked().collect::<Vec<_>>());
             let query = sqlx::query_scalar("select coalesce(hookgate.tenant_key(hookgate.tenant_of($1)), 0)");
             let in_sql: i64 = query.bind(stored).fetch_one(&pool).await.unwrap();
             assert_eq!((in_sql, in_sql < 0), (tenants.key(), has_one), "{values:?}");

@@ -211,7 +211,7 @@ mod tests {
             .flat_map(|it| [None, Some(0), Some(-7)].map(|tenant_key| Queue { tenant_key, ..it }))
             .collect();
         sender.hint(queues.clone());
-        assert_eq!(sender.take_hints().len(), 6);
+        assert_eq!(sender.take_hints().len(), 18);
         let payload = sender.take_payload();
         [&sender, &other].into_iter().for_each(|wake| wake.hear(&payload));
         assert_eq!(sender.take_hints(), [], "its own notification");

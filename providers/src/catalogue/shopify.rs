@@ -55,6 +55,7 @@ pub(super) const PROVIDER: Provider = Provider {
         by_id!("orders/", "Order"),
         by_id!("draft_orders/", "DraftOrder"),
         by_id!("locations/", "Location"),
+        by_id!("themes/", "Theme"),
         Join("|", &[Family("shop-domain"), Json("/id")]),
     ],
     version: &[Family("triggered-at"), Json("/updated_at")],
@@ -106,4 +107,24 @@ const fn headers(topic: &'static str) -> [(&'static str, &'static str); 7] {
         ("x-shopify-triggered-at", "{{now_rfc3339}}"),
         ("content-type", "application/json"),
     ]
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{Headers, Request};
+
+    #[test]
+    fn a_deletion_has_the_key_of_its_object() {
+        let whole = r#"{"id": 7, "admin_graphql_api_id": "gid://shopify/Product/7"}"#;
+        for (topic, body) in
+            [("products/update", whole), ("products/update", r#"{"id": 7}"#), ("products/delete", r#"{"id": 7}"#)]
+        {
+            let headers =
+                [("x-shopify-hmac-sha256", "x"), ("x-shopify-shop-domain", "shop"), ("x-shopify-topic", topic)];
+            let headers: Headers = headers.into_iter().collect();
+            let request = Request { method: "POST", url: "/", headers: &headers, body: body.as_bytes() };
+            let events = super::PROVIDER.claimed_events(&request);
+            assert_eq!(events[0].ordering_key.as_deref(), Some("shop|gid://shopify/Product/7"));
+        }
+    }
 }

@@ -18,6 +18,8 @@ mod races;
 mod reference;
 mod rows;
 mod stage;
+#[cfg(test)]
+mod waits;
 mod world;
 
 use std::io::Write as _;

@@ -71,7 +71,13 @@ pub(super) struct Polled {
 
 impl Process {
     /// Creates a simulated worker process with the registry `table` already loaded.
-    pub(super) fn new(pool: PgPool, engine: PgPool, table: RoutingTable, wake: Arc<Wake>, policy: Policy) -> Self {
+    pub(super) fn new(
+        pool: PgPool,
+        engine: PgPool,
+        table: RoutingTable,
+        wake: Arc<Wake>,
+        handlers: Vec<Handler>,
+    ) -> Self {
         let (told, started) = unbounded_channel();
         let mut state = SharedState::default();
         state.insert(Stage(told));
@@ -103,7 +109,7 @@ impl Process {
         // A capacity of zero is enough, because no request in this test waits for a handler's response.
         let answers = Arc::new(Answers::new(0, stop.clone()));
         let shared = Shared { state: Arc::new(state), wake, answers, data_keys: Arc::default(), stop, tracer: None };
-        let worker = Worker::new(&pools, settings, handlers(policy), shared);
+        let worker = Worker::new(&pools, settings, handlers, shared);
         Self { worker: Arc::new(worker), table: Some(table), polls: 0, started, slots: Vec::new() }
     }
 
@@ -158,7 +164,7 @@ impl Process {
     }
 }
 
-fn handlers(policy: Policy) -> Vec<Handler> {
+pub(super) fn handlers(policy: Policy) -> Vec<Handler> {
     use reference::Handler as Meant;
     let wait = Duration::ZERO;
     let on_failure = match policy {
@@ -197,7 +203,7 @@ pub(super) fn rows(policy: Policy) -> Vec<hookgate_store::sql::registry::Handler
 
 const SNOOZE: Duration = Duration::from_secs(3600);
 
-async fn ordered(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
+pub(super) async fn ordered(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
     obey(reference::Handler::Ordered, cx).await
 }
 

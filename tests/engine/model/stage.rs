@@ -142,20 +142,9 @@ impl Stage {
         observer.execute(FEW_PARTITIONS).await?;
         let holder = options.connect().await?;
         let crossing = vec![options.connect().await?, options.connect().await?];
-        let source = SourceRow {
-            tenant_from: Vec::new(),
-            name: "s".to_owned(),
-            provider: "stripe".to_owned(),
-            tenant: None,
-            retention: "standard".to_owned(),
-            on_conflict: "park".to_owned(),
-            has_repair: false,
-            is_template: false,
-            weight: 1,
-        };
         observer.execute("update hookgate.handlers set paused_at = null").await?;
         let policy = Policy::default();
-        registry::declare(&workers, &[source], &process::rows(policy), 1).await?;
+        registry::declare(&workers, &[source()], &process::rows(policy), 1).await?;
         let table = registry::load(&workers).await?;
         let clock = Arc::new(DatabaseClock::new(partitions::now(&mut observer).await?));
         let wakes = [Arc::new(Wake::default()), Arc::new(Wake::default())];
@@ -218,7 +207,7 @@ impl Stage {
     /// Creates simulated worker process `n` (0 or 1). They find their work in different ways.
     pub(super) fn process(&self, n: usize) -> Process {
         let (pool, engine, wake) = (self.pool.clone(), self.engines[n].clone(), Arc::clone(&self.wakes[n]));
-        let process = Process::new(pool, engine, self.table.clone(), wake, self.policy);
+        let process = Process::new(pool, engine, self.table.clone(), wake, process::handlers(self.policy));
         if n == 1 { process.surveying() } else { process }
     }
 
@@ -330,6 +319,20 @@ impl Stage {
                     hookgate.replays, hookgate.audit, hookgate.workers, hookgate.holds, model_effect",
         )
         .await
+    }
+}
+
+pub(super) fn source() -> SourceRow {
+    SourceRow {
+        tenant_from: Vec::new(),
+        name: "s".to_owned(),
+        provider: "stripe".to_owned(),
+        tenant: None,
+        retention: "standard".to_owned(),
+        on_conflict: "park".to_owned(),
+        has_repair: false,
+        is_template: false,
+        weight: 1,
     }
 }
 

@@ -38,7 +38,7 @@ const fn action(name: &'static str, weight: usize, arguments: &'static [&'static
 // Some keys are prefixes of others.
 const KEYS: &[&str] = &["cus_1", "cus_10", "cus_2"];
 const ACCOUNTS: &[&str] = &["acct_1", "acct_10"];
-const ANY_KEYS: &[&str] = &["cus_1", "cus_10", "cus_2", "acct_1", "acct_10", "tenant:a"];
+const ANY_KEYS: &[&str] = &["cus_1", "cus_10", "cus_2", "acct_1", "acct_10", "tenant:a", "tenant:cus_1"];
 const FATES: &[&str] = &["ok", "ok", "flaky", "rejected"];
 const TYPES: &[&str] = &["invoice.paid", "invoice.created"];
 /// Counts back from the newest.
@@ -77,7 +77,12 @@ pub(crate) static ACTIONS: &[Action] = &[
     action("unhold", 1, &[], erasing::unhold),
     action("replay", 4, &[WHICH, &["unfinished", "force"]], steering::replay),
     action("replay-dead", 2, &[], steering::replay_dead),
-    action("pause", 2, &[&["all", "app", "books", "mirror", "charge", "source", "tenant:a"]], steering::pause),
+    action(
+        "pause",
+        2,
+        &[&["all", "app", "books", "mirror", "charge", "source", "tenant:a", "tenant:cus_1"]],
+        steering::pause,
+    ),
     action("resume", 2, &[], steering::resume),
     action("resume-lanes", 2, &[], steering::resume_lanes),
     action("approve", 2, &[], steering::approve),

@@ -77,11 +77,6 @@ fn scope(name: &str) -> Value {
 pub(super) fn pause(world: &mut World, values: Values) -> Checked {
     let name = if values[0] == "source" { world.gateway.file.shop } else { values[0] };
     let paused = world.gateway.post("pause", &scope(name));
-    if tenant_in(name).is_some_and(|tenant| !world.ledger.endpoints.keys().any(|name| name.ends_with(tenant)))
-        && paused.code == 404
-    {
-        return Ok(());
-    }
     Rule::Said.forbid(!paused.is_2xx(), "a pause is refused", paused)?;
     world.ledger.pauses.insert(name);
     world.note("paused");

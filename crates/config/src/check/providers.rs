@@ -14,6 +14,7 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
         lanes(source, config, found);
         pairing(source, config, found);
         pasted(source, found);
+        deletions(source, config, found);
         tenants(source, found);
     }
 }
@@ -163,6 +164,23 @@ fn coverage(source: &SourceSettings, config: &Settings, found: &mut Findings) {
              `server.trusted_proxies`",
             provider.title
         ));
+    }
+}
+
+/// Shopify's key is `admin_graphql_api_id`, which can't be derived from the bodies of two kinds of deletion.
+fn deletions(source: &SourceSettings, config: &Settings, found: &mut Findings) {
+    if source.provider.name != "shopify" || source.ordering_key.is_some() {
+        return;
+    }
+    let handlers = config.handlers().filter(|it| it.from.matches(source.name.as_str()));
+    for handler in handlers.filter(|it| it.policy.order == Order::Latest && it.policy.ordering_key.is_none()) {
+        let is_taken = |topic: &&str| handler.events.iter().any(|pattern| pattern.matches(topic));
+        for topic in ["inventory_levels/disconnect", "payment_terms/delete"].into_iter().filter(is_taken) {
+            found.warning(format!(
+                "`{}` takes {topic}, which lacks its object's key, so a late update can undo it: set `ordering_key` or `events`",
+                handler.section
+            ));
+        }
     }
 }
 

@@ -23,7 +23,7 @@ use super::Worker;
 use super::claim::Claim;
 use admit::{admit, next_in_turn};
 pub(super) use batch::OpenBatches;
-use hookgate_store::job::{self, History, Outcome, Transition};
+use hookgate_store::job::{self, History, Transition};
 use hookgate_store::sql::deliveries::PayloadRow;
 use hookgate_store::sql::job_updates::Applied;
 use hookgate_store::sql::jobs::Job;
@@ -82,7 +82,7 @@ impl Attempt<'_> {
     fn tell_slots(&self, result: &AttemptResult) {
         if let Some(endpoint) = &self.claim.own_slots {
             let took = (Utc::now() - self.started_at).to_std().unwrap_or_default();
-            self.claim.active.slots.note_health(endpoint, took, result.outcome == Outcome::Timeout);
+            self.claim.active.slots.note_health(endpoint, took, &result.outcome);
         }
     }
 

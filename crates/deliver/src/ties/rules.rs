@@ -74,6 +74,12 @@ impl Facts {
         let is = |endings: &[&str]| endings.iter().any(|ending| event_type.ends_with(ending));
         let stage = match (is(rule.first), is(rule.last)) {
             (true, _) => Stage::First,
+            // Users choose these ids, and may use one again at once: <https://docs.stripe.com/api/coupons/create>
+            _ if provider == "stripe"
+                && ["coupon.deleted", "plan.deleted", "product.deleted"].contains(&event_type) =>
+            {
+                return None;
+            }
             (_, true) => Stage::Last,
             _ => Stage::Between,
         };
@@ -86,7 +92,8 @@ impl Facts {
         // An event that does not say what it has changed may have brought those values back.
         let continues =
             || other.before.is_some() && self.before.as_ref().is_some_and(|before| agrees(before, &other.state));
-        (self.kind, &self.state["id"]) == (other.kind, &other.state["id"])
+        self.kind == other.kind
+            && ["id", "run_attempt"].iter().all(|name| self.state[name] == other.state[name])
             && (self.stage > other.stage || self.stage == other.stage && continues())
     }
 }

@@ -83,3 +83,11 @@ proptest! {
         prop_assert!(is_marked || tie.mark == Some(Uuid::from_u128(4)));
     }
 }
+
+#[test]
+fn an_end_does_not_outrank_another_life_under_the_same_id() {
+    let coupon = json!({"data": {"object": {"id": "SUMMER"}}});
+    assert_eq!(order("stripe", [("coupon.deleted", &coupon), ("coupon.created", &coupon)]), [false; 2]);
+    let [first, again] = [1, 2].map(|attempt| json!({"workflow_run": {"id": 7, "run_attempt": attempt}}));
+    assert_eq!(order("github", [("workflow_run.completed", &first), ("workflow_run.in_progress", &again)]), [false; 2]);
+}

@@ -60,6 +60,7 @@ pub(crate) async fn find(conn: &mut PgConnection, receiving: &Receiving) -> sqlx
     check!("lanes", of_handlers::stopped_lanes);
     check!("former keys", of_handlers::former_lanes);
     check!("tenants", of_tenants::missing);
+    check!("pauses of tenants", of_tenants::unpaused);
     check!("queues", of_handlers::queues);
     check!("answers", of_answers::doubted);
     check!("notices", of_answers::noticed);

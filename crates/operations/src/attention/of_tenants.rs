@@ -42,7 +42,8 @@ pub(super) async fn missing(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding
                     "Source {source} got {} with the events of several tenants",
                     counted(mixed, "request", "requests")
                 ),
-                "Such a request has no tenant for handlers, filters, pauses and limits. Each tenant's holds and erasures cover all of it",
+                "Such a request has no tenant for handlers, filters, pauses and limits. Each tenant's holds cover \
+                 all of it, and so do its erasures once no job is unfinished or dead",
             ),
             finding(
                 "tenant.missing",
@@ -59,4 +60,20 @@ pub(super) async fn missing(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding
         ]
     };
     Ok(sql!(query, EXAMINED).all(conn).await?.into_iter().flat_map(findings).flatten().collect())
+}
+
+pub(super) async fn unpaused(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
+    let query = "\
+         select s.name, count(*) from hookgate.sources s, hookgate.tenant_pauses p
+          where s.tenant_place is not null and not s.reads_tenants and not exists (select from hookgate.sources where tenant = p.tenant)
+          group by s.name order by s.name";
+    let finding = |(source, pauses): (String, i64)| {
+        let paused = counted(pauses, "tenant is", "tenants are");
+        let summary =
+            format!("{paused} paused, but source {source} has lost its `tenant_from`, so their new events run");
+        Finding::new("tenant.unpaused", &source, summary, "Set the option again, or end the pauses")
+            .count(pauses)
+            .notice()
+    };
+    Ok(sql!(query).all(conn).await?.into_iter().map(finding).collect())
 }

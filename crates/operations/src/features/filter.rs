@@ -11,6 +11,7 @@ use hookgate_store::sql::partitions::{first_id_at, now};
 use hookgate_store::sql::scope::{self, Scope};
 use hookgate_store::sql::search::like;
 use hookgate_store::sql::search::scan::{Range, just_before};
+use hookgate_store::sql::tenants;
 use schemars::JsonSchema;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -117,6 +118,7 @@ impl DeliveryFilter {
             range.after = range.after.max(ids.iter().min().copied().map(just_before).unwrap_or_default());
             range.last = range.last.min(ids.iter().max().copied().unwrap_or_default());
         }
+        refuse_renamed(conn, self.tenant.as_deref()).await?;
         Ok(Scope {
             source,
             event: self.event.as_deref().map(like),
@@ -142,6 +144,30 @@ pub(super) fn stored_key(key: Option<&str>) -> Result<Option<String>, ApiError> 
         )));
     }
     Ok(key.map(storable_key))
+}
+
+/// Before a selection by tenant, reads the tenants of the requests from before a change of `tenant_from`. The caller must hold
+/// no connection.
+pub(super) async fn read_tenants(operator: &Operator, tenant: Option<&str>) -> Result<(), ApiError> {
+    if tenant.is_none() {
+        return Ok(());
+    }
+    let Some(changed_at) = tenants::changed_at(&mut *operator.read().await?).await? else { return Ok(()) };
+    let settings = operator.settings();
+    let provider_of = |source: &str| settings.configured.provider_of(source);
+    stored_keys::read_refusals(&operator.pool, &operator.data_keys, None, provider_of).await?;
+    read_keys(operator, Range { after: Uuid::nil(), last: hookgate_store::sql::partitions::first_id_at(changed_at) })
+        .await
+}
+
+/// Refuses a value that `tenant_from` would have given another name, because it would select nothing.
+pub(super) async fn refuse_renamed(conn: &mut PgConnection, value: Option<&str>) -> Result<(), ApiError> {
+    match value.map(hookgate_store::tenant::name).filter(|name| Some(name.as_str()) != value) {
+        Some(name) if tenants::are_read(conn).await? => {
+            Err(ApiError::Invalid(format!("tenant: events with this value have the tenant {name}, so use that name")))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Reads the missing keys of the deliveries in a range. The caller must hold no connection.

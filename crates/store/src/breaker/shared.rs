@@ -289,7 +289,8 @@ impl Breakers {
         {
             locked(&self.cache).unavailable_until.insert(name.to_owned(), until);
         }
-        let report = self.weigh(name, endpoint.filter(|_| !is_probe), report);
+        let is_limit = matches!(report, HealthReport::Limited { .. });
+        let report = self.weigh(name, endpoint.filter(|key| !is_probe || is_limit && *key < 0), report);
         if let HealthReport::Limited { pause } = report
             && let Some(until) = Instant::now().checked_add(pause)
         {

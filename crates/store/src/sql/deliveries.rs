@@ -17,7 +17,6 @@ use super::receipts::origins::NO_FORMER_WORKER;
 use super::record::{NewDelivery, NewReceipt};
 use super::request_events::RequestEvents;
 use super::restored::UNGUARDED;
-use super::tenants::OF_DELIVERY;
 use super::{data_keys, partitions, sql};
 
 /// A stored request, with extracted values such as its event type. The `Debug` output omits the payload.
@@ -128,7 +127,8 @@ fn select_sql(table: Option<&str>) -> String {
     format!(
         "select d.id, s.name as source, s.provider, d.received_at, d.target, d.headers, d.body, d.content_type, d.provider_id,
                 d.event_type, d.ordering_key, d.version as event_version, d.batch, d.data_key, d.method, d.sender,
-                {OF_DELIVERY} as tenant, d.origins, d.reused,
+                coalesce(hookgate.tenant_of(coalesce(d.handler_keys -> s.tenant_place::text, d.handler_keys -> 'tenant')), s.tenant)
+                    as tenant, d.origins, d.reused,
                 case when s.template is not null
                      then coalesce((select e.metadata from hookgate.endpoints e where e.source = s.id), '{{}}') end as metadata
            from hookgate.{} d join hookgate.sources s on s.id = d.source

@@ -19,12 +19,14 @@ pub struct Declared {
     pub has_endpoints: bool,
     /// Whether its source has or had `tenant_from`.
     pub has_tenants: bool,
+    pub reads_tenants: bool,
 }
 
 /// Reads the subscriptions of the file. Inactive ones are included, because they may still have jobs.
 pub async fn declared(conn: &mut PgConnection) -> sqlx::Result<Vec<Declared>> {
     let query = "\
          select u.id, h.name as handler, s.weight::float8 as weight, s.tenant_place is not null as has_tenants,
+                s.reads_tenants,
                 s.is_template or (select true from hookgate.subscriptions e where e.parent = u.id limit 1) is true
                     as has_endpoints
            from hookgate.subscriptions u

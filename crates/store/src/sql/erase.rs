@@ -63,13 +63,17 @@ pub fn kind() -> String {
 pub async fn members(conn: &mut PgConnection, ids: &[Uuid], scope: &Scope) -> sqlx::Result<Vec<Member>> {
     let query = format!(
         "select d.id, d.received_at, coalesce({}, false) as matches, {} as held,
-                w.running is not null or w.publishing as busy, w.running is not true and not w.publishing as cancellable,
+                w.running is not null or w.publishing
+                    or w.is_shared and exists (select from hookgate.dead x where x.delivery = d.id and x.reason <> 'cancelled') as busy,
+                w.running is not true and not w.publishing and not w.is_shared as cancellable,
                 {}
            from hookgate.deliveries d join hookgate.sources s on s.id = d.source cross join {} f
           cross join lateral (
                 select (select bool_or(j.state = 'running') from hookgate.jobs j where j.delivery = d.id) as running,
                        exists (select from {MESSAGES} m join hookgate.outbox o on o.id = m.message
-                                where m.delivery = d.id) as publishing
+                                where m.delivery = d.id) as publishing,
+                       -- One tenant's erasure must not take another's event that has not been handled.
+                       f.tenant is not null and d.handler_keys -> s.tenant_place::text -> 1 is not null as is_shared
                 offset 0) w
           where d.id = any($1) and d.erased_at is null",
         covers("f"),

@@ -32,7 +32,7 @@ pub struct ClaimedLane {
     pub may_tie: bool,
     pub is_debounced: bool,
     pub tenant_key: Option<crate::tenant::TenantKey>,
-    /// When the source's `tenant_from` last changed, as a sequence number.
+    /// When the source's `tenant_from` last changed, as a sequence number, or else 0. `None` if it never had one.
     pub tenants_since: Option<i64>,
 }
 
@@ -81,8 +81,8 @@ pub async fn take(conn: &mut PgConnection, lanes: &[LaneKey], token: Token) -> s
            from unnest($1::bytea[]) as picked(lane)
           where l.lane = picked.lane
          returning l.lane, l.subscription, l.in_order_to, l.tenant_key, {SEQUENCE},
-                   (select (extract(epoch from tenants_changed_at) * 1000000)::bigint from hookgate.sources
-                     where (select true from hookgate.sources where tenant_place is not null limit 1)
+                   (select coalesce(extract(epoch from tenants_changed_at) * 1000000, 0)::bigint from hookgate.sources
+                     where (select true from hookgate.sources where tenant_place is not null limit 1) and tenant_place is not null
                        and id = (select source from hookgate.subscriptions where id = l.subscription)) as tenants_since,
                    (l.pending > 1 or (select true from hookgate.dead d where d.lane = l.lane limit 1) or l.version is not null
                     and l.version = (select j.version from hookgate.jobs j where j.lane = l.lane order by j.seq limit 1))

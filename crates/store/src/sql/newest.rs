@@ -12,8 +12,9 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
 use super::bursts::WAITS;
 use super::jobs::Job;
-use super::notices::UNTOLD_TIE;
+use super::notices::{KEYLESS, UNTOLD_TIE};
 use super::{LaneKey, sql};
+use crate::hashes::NO_KEY;
 
 /// The next job of a lane.
 #[derive(Debug, FromRow)]
@@ -91,10 +92,11 @@ pub async fn take(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<Ve
                  on conflict do nothing
          ), untold as (
              insert into hookgate.notices (kind, about, detail)
-             select distinct on (2) '{UNTOLD_TIE}',
+             select distinct on (1, 2) case when l.is_keyless then '{KEYLESS}' else '{UNTOLD_TIE}' end,
                     (select name from hookgate.handlers
                       where id = (select handler from hookgate.subscriptions where id = g.subscription)), delivery
-               from gone g where is_tied and as_what = 'stale' and attempt = 1
+               from gone g, lateral (select label = '{NO_KEY}' as is_keyless from hookgate.lanes where lane = g.lane offset 0) l
+              where l.is_keyless or is_tied and as_what = 'stale' and attempt = 1
                  on conflict (kind, about) do update set detail = excluded.detail, seen_at = excluded.seen_at
          ), counted as (
              update hookgate.lanes l set pending = l.pending - g.jobs

@@ -20,6 +20,8 @@ pub const EDITED: &str = "repair.edited";
 pub const ASSUMED: &str = "repair.assumed";
 /// An event that was recorded late became stale, though it may be the newest of its version. The detail is its delivery.
 pub const UNTOLD_TIE: &str = "lane.untold_tie";
+/// An event without a key was skipped for another one without a key. The detail is its delivery.
+pub const KEYLESS: &str = "lane.keyless";
 /// Migration 0074 has found keys of an earlier release.
 pub const UPGRADED: &str = "proxy.upgraded";
 

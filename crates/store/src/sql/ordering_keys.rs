@@ -34,7 +34,7 @@ pub(super) fn hashed(key: &str) -> String {
 
 /// The SQL `from` clause for the places `w.place` at which handlers look for a key of their own in the request `d`, and its
 /// source for the tenant. Each is a list of locations, as JSON text: the present one, or a former one that was replaced after
-/// the request arrived (see `registry::subscribe`).
+/// the request arrived (see `registry::subscribe`). That of tenants outlasts the option, as their holds do.
 const FROM_PLACES: &str = "from (
     select p.place from hookgate.subscriptions u join hookgate.handlers n on n.id = u.handler
      cross join lateral (select u.routing ->> 'ordering_key' as place where u.routing ? 'ordering_key'
@@ -45,8 +45,7 @@ const FROM_PLACES: &str = "from (
        and u.routing ?| array['ordering_key', 'former_keys']
        and (n.retired_at is null or d.received_at <= n.retired_at)
      union all
-    select e.tenant_place::text from hookgate.sources e
-     where e.id = d.source and e.tenant_place is not null and (e.reads_tenants or d.received_at <= e.tenants_changed_at)) w";
+    select e.tenant_place::text from hookgate.sources e where e.id = d.source and e.tenant_place is not null) w";
 
 /// SQL condition: the request `d` may have a handler's key that is not stored yet.
 pub fn is_unread() -> String {
@@ -107,7 +106,7 @@ pub async fn any_unread(conn: &mut PgConnection, range: Range) -> sqlx::Result<b
 pub(super) const PLACES_HASH: &str = "(select md5(coalesce(string_agg(
             concat_ws(' ', u.id, u.routing -> 'ordering_key', u.routing -> 'former_keys', extract(epoch from n.retired_at)),
             ',' order by u.id), '')
-            || (select coalesce(string_agg(concat(id, tenant_place, extract(epoch from tenants_changed_at)), ',' order by id), '')
+            || (select coalesce(string_agg(concat(id, tenant_place), ',' order by id), '')
                   from hookgate.sources where tenant_place is not null))
        from hookgate.subscriptions u join hookgate.handlers n on n.id = u.handler
       where u.parent is null and u.routing ?| array['ordering_key', 'former_keys'])";

@@ -173,7 +173,7 @@ pub async fn queue(conn: &mut PgConnection, jobs: &[Queued<'_>]) -> sqlx::Result
                 "retention": job.retention, "version": job.version, "lane": lane, "label": label, "seq": seq,
                 "elements": job.elements, "eager": job.eager, "received_at": place.map(|place| place.received_at),
                 "answered_at": place.map(|place| place.answered_at), "is_unsure": place.map(|place| place.is_unsure),
-                "tenant_key": job.tenant_key,
+                "tenant_key": job.tenant_key, "came_at": super::partitions::stamped_at(job.delivery),
             })
         });
         queued += sql!(AssertSqlSafe(queue_sql()), rows.collect::<Value>()).affected(conn).await?;
@@ -188,6 +188,7 @@ fn queue_sql() -> String {
         select w.*, row_number() over (partition by w.lane order by w.n desc) as from_end
           from jsonb_to_recordset($1) as w(n int, delivery uuid, event int, subscription int, run int, retention text,
                                            version bigint, lane bytea, label text, seq bigint, elements int[], tenant_key bigint,
+                                           came_at timestamptz,
                                            eager bool, received_at timestamptz, answered_at timestamptz, is_unsure bool)
          where not exists (select from hookgate.jobs j
                             where (j.delivery, j.event, j.subscription, j.run) = (w.delivery, w.event, w.subscription, w.run))
@@ -205,11 +206,17 @@ fn queue_sql() -> String {
         returning lane, next_seq, done_seq
     )
     insert into hookgate.jobs
-           (delivery, event, subscription, run, retention, class, lane, seq, version, elements, tenant_key, out_of_order)
+           (delivery, event, subscription, run, retention, class, lane, seq, version, elements, tenant_key, out_of_order,
+            due, waits_since, quiet_ms)
     select j.delivery, j.event, j.subscription, j.run, j.retention, 2, j.lane,
            coalesce(j.seq, case when j.lane is not null then {seq} end),
-           j.version, j.elements, j.tenant_key, coalesce(l.done_seq > j.seq, j.lane is not null and {out_of_order})
+           j.version, j.elements, j.tenant_key, coalesce(l.done_seq > j.seq, j.lane is not null and {out_of_order}),
+           coalesce(w.due, now()), case when w.due is not null then j.came_at end, w.quiet_ms
       from wanted j left join lane l on l.lane = j.lane
+      -- A handler's first job for an event waits for what is left of its `delay` or `debounce`.
+      left join lateral (select j.came_at + (routing ->> 'delay_ms')::int * interval '1 ms' as due,
+                                (routing ->> 'quiet_ms')::int as quiet_ms
+                           from hookgate.routes where id = j.subscription and j.run = 0 and j.seq is null offset 0) w on w.due > now()
      order by j.n
         on conflict do nothing")
 }

@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::ordering_keys::{has_key, hashed, is_unread};
 use super::search::scan::{Range, takes};
 use super::sql;
-use super::tenants::{self, SOURCES};
+use super::tenants::SOURCES;
 
 /// A filter on deliveries, with the source's name resolved to its id. A field that is `None` matches any value.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]
@@ -77,11 +77,6 @@ pub async fn source_id(conn: &mut PgConnection, name: &str, tenant: Option<&str>
     sql!(query, name, tenant).optional_value(conn).await
 }
 
-/// Whether this delivery is in Postgres, and belongs to the tenant.
-pub async fn is_delivery_of(conn: &mut PgConnection, id: Uuid, tenant: &str) -> sqlx::Result<bool> {
-    Ok(!tenants::own(conn, &[id], tenant).await?.is_empty())
-}
-
 /// The columns of `deliveries` that [`covers`] and [`is_held`] read.
 pub(super) const COLUMNS: &str = "id, source, received_at, event_type, ordering_key, batch, handler_keys, erased_at";
 
@@ -115,26 +110,28 @@ impl RequestKind {
     /// SQL condition: `d` matches the filter row whose alias is `scope`. Do not pass the alias `e`, because [`takes`]
     /// uses that name internally.
     pub(super) fn covers(self, scope: &str) -> String {
-        self.covers_or(scope, ("false", "false"))
+        self.covers_or(scope, ("false", "false"), false)
     }
 
     /// Like [`RequestKind::covers`]. The two SQL conditions make the filter's event type and its key, in this order, count as
     /// matched. A tenant that is read from requests is like a key.
-    fn covers_or(self, scope: &str, (any_type, any_key): (&str, &str)) -> String {
+    fn covers_or(self, scope: &str, (any_type, any_key): (&str, &str), is_hold: bool) -> String {
         let key = format!("{scope}.ordering_key");
-        let has = |key: &str| if self == Self::Refusal { has_key(&hashed(key)) } else { has_key(key) };
+        let stored = |key: &str| if self == Self::Refusal { hashed(key) } else { key.to_owned() };
+        let tenant = stored(&format!("(chr(1) || {scope}.tenant)"));
+        let in_force = "(select d.handler_keys -> z.tenant_place::text from hookgate.sources z where z.id = d.source)";
+        let has_tenant = if is_hold { has_key(&tenant) } else { format!("({in_force} ? {tenant})") };
         format!(
             "d.id > {scope}.after and d.id <= {scope}.last
              and {}
-             and ({} or {} is true or d.source = any({SOURCES}) and ({any_key}))
+             and ({} or {has_tenant} is true or d.source = any({SOURCES}) and ({any_key}))
              and ({scope}.ids is null or d.id = any({scope}.ids))
              and ({scope}.event is null or {} or {any_type})
              and ({key} is null or {} or {any_key})",
             selects("d.source", &format!("{scope}.source"), "null::text"),
             selects("d.source", "null::int", &format!("{scope}.tenant")),
-            has(&format!("(chr(1) || {scope}.tenant)")),
             takes(&format!("{scope}.event")),
-            has(&key)
+            has_key(&stored(&key))
         )
     }
 
@@ -146,12 +143,12 @@ impl RequestKind {
             Self::Refusal => "d.batch is null",
             Self::Opaque => "true",
         };
-        under_a_hold(&self.covers_or("h", (is_unknown, &format!("{is_unknown} or {}", is_unread()))))
+        under_a_hold(&self.covers_or("h", (is_unknown, &format!("{is_unknown} or {}", is_unread())), true))
     }
 
     /// SQL condition: what has been read of `d` puts it under an active legal hold.
     pub(super) fn is_surely_held(self) -> String {
-        under_a_hold(&self.covers("h"))
+        under_a_hold(&self.covers_or("h", ("false", "false"), true))
     }
 }
 

@@ -5,10 +5,11 @@ use uuid::Uuid;
 
 use super::lanes::ClaimedLane;
 use super::{LaneKey, sql};
+use crate::hashes::NO_KEY;
 use crate::tenant::{self, NOBODY, TenantKey};
 
 /// SQL for the tenant of the delivery `d`, whose source is `s`.
-pub const OF_DELIVERY: &str = "coalesce(hookgate.tenant_of(d.handler_keys), s.tenant)";
+pub const OF_DELIVERY: &str = "coalesce(hookgate.tenant_of(d.handler_keys -> s.tenant_place::text), s.tenant)";
 
 /// SQL for the ids of the sources that have or had `tenant_from`.
 pub const SOURCES: &str = "array(select id from hookgate.sources where tenant_place is not null)";
@@ -18,8 +19,9 @@ pub const SOURCES: &str = "array(select id from hookgate.sources where tenant_pl
 pub fn key_of(row: &str) -> String {
     format!(
         "(case when {row}.subscription = any(array(select id from hookgate.subscriptions where source = any({SOURCES})))
-               then coalesce((select hookgate.tenant_key(hookgate.tenant_of(y.handler_keys))
-                                from hookgate.deliveries y where y.id = {row}.delivery limit 1), {NOBODY}) end)"
+               then coalesce((select hookgate.tenant_key(hookgate.tenant_of(y.handler_keys -> z.tenant_place::text))
+                                from hookgate.deliveries y join hookgate.sources z on z.id = y.source
+                               where y.id = {row}.delivery limit 1), {NOBODY}) end)"
     )
 }
 
@@ -28,10 +30,16 @@ pub async fn are_read(conn: &mut PgConnection) -> sqlx::Result<bool> {
     sql!("select exists (select from hookgate.sources where tenant_place is not null)").value(conn).await
 }
 
+/// When a source's `tenant_from` last changed.
+pub async fn changed_at(conn: &mut PgConnection) -> sqlx::Result<Option<chrono::DateTime<chrono::Utc>>> {
+    sql!("select max(tenants_changed_at) from hookgate.sources where tenant_place is not null").value(conn).await
+}
+
 /// The keys that new jobs of these deliveries get. Leaves out those that get none.
 pub async fn keys(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<Vec<(Uuid, TenantKey)>> {
     let query = "\
-         select d.id, coalesce(case when s.reads_tenants then hookgate.tenant_key(hookgate.tenant_of(d.handler_keys)) end, $2)
+         select d.id, coalesce(case when s.reads_tenants
+                                    then hookgate.tenant_key(hookgate.tenant_of(d.handler_keys -> s.tenant_place::text)) end, $2)
            from hookgate.deliveries d join hookgate.sources s on s.id = d.source
           where d.id = any($1) and s.tenant_place is not null";
     sql!(query, ids, NOBODY).all(conn).await
@@ -60,39 +68,44 @@ pub async fn lanes(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<V
     sql!(query).bind_column(lanes, |it| forms(*it)[0]).bind_column(lanes, |it| forms(*it)[1]).values(conn).await
 }
 
-/// When `tenant_from` is set or removed, a key moves to another lane. Marks the jobs of these claimed lanes that the lane on the
-/// other side of that change has overtaken, and returns the lanes that must wait for its jobs. No job becomes stale, because
-/// the other lane may have had another tenant's object.
+/// A key moves to another lane when `tenant_from` changes, or if an event gets no tenant, as at an earlier release. Marks the jobs
+/// of these claimed lanes that such a lane has overtaken, and returns the lanes that must wait for one from before a change. No
+/// job becomes stale, because the other lane may have another tenant's object.
 pub async fn follow_change(conn: &mut PgConnection, lanes: &[&ClaimedLane]) -> sqlx::Result<Vec<LaneKey>> {
     if lanes.is_empty() {
         return Ok(Vec::new());
     }
-    let others = |claimed: &ClaimedLane| match claimed.tenant_key {
-        None | Some(NOBODY) => forms(claimed.lane),
-        key => [tenant::lane(claimed.lane, key); 2],
-    };
     let query = "\
          with other as materialized (
-             select c.lane as own, c.since, o.*
-               from unnest($1::bytea[], $2::bytea[], $3::bytea[], $4::bigint[]) as c(lane, first, last, since)
-              cross join lateral (select lane, version, eager, greatest(mark_seq, done_seq) as done from hookgate.lanes
-                                   where lane between c.first and c.last and lane <> c.lane limit 100) o
+             select c.lane as own, c.since, o.*, greatest(o.mark_seq, o.done_seq) as done,
+                    c.plain in (c.lane, o.lane) and o.label <> $6 as may_share_object
+               from unnest($1::bytea[], $2::bytea[], $3::bytea[], $4::bytea[], $5::bigint[]) as c(lane, plain, first, last, since)
+              cross join lateral (select * from hookgate.lanes where lane = c.plain
+                                   union all
+                                  (select * from hookgate.lanes
+                                    where lane between c.first and c.last and (c.since > 0 or c.plain = c.lane) limit 20) offset 0) o
+              where o.lane <> c.lane
          ), marked as (
              update hookgate.jobs set out_of_order = true
               where ctid = any(array(
                     select j.ctid from other o
                      cross join lateral (select ctid, * from hookgate.jobs where lane = o.own order by seq limit 1000) j
-                     where not j.out_of_order and least(j.seq, o.done) < o.since
+                     where not j.out_of_order and (o.may_share_object or least(j.seq, o.done) < o.since)
                        and coalesce(j.version <= o.version, j.seq < o.done)))
          )
          select own from other o
           where (select seq from hookgate.jobs where lane = o.own order by seq limit 1) >= o.since
-            and (select seq < o.since and not (o.eager and failures > 0) and snoozed_until is null
-                   from hookgate.jobs where lane = o.lane order by seq limit 1)";
+            and ((select seq < o.since and not (o.eager and failures > 0) and snoozed_until is null
+                    from hookgate.jobs where lane = o.lane order by seq limit 1)
+                 or o.state in ('halted', 'paused') and o.done < o.since
+                    and (select s.reads_tenants <> ((o.tenant_key < 0) is true) from hookgate.sources s
+                          where s.id = (select source from hookgate.subscriptions where id = o.subscription)))";
     let statement = sql!(query)
         .bind_column(lanes, |it| it.lane)
-        .bind_column(lanes, |it| others(it)[0])
-        .bind_column(lanes, |it| others(it)[1])
-        .bind_column(lanes, |it| it.tenants_since);
+        .bind_column(lanes, |it| tenant::lane(it.lane, it.tenant_key))
+        .bind_column(lanes, |it| forms(it.lane)[0])
+        .bind_column(lanes, |it| forms(it.lane)[1])
+        .bind_column(lanes, |it| it.tenants_since)
+        .bind(NO_KEY);
     statement.values(conn).await
 }

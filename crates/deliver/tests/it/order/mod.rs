@@ -4,6 +4,7 @@ mod failing_heads;
 mod keys;
 mod latest;
 mod operators;
+mod tenants;
 mod ties;
 mod waiting;
 mod windows;

@@ -130,6 +130,7 @@ async fn a_tie_with_a_dead_job_is_marked() {
     scene.calls.next().await.succeed();
     drained(&scene.pool).await;
     assert_eq!(outcomes(&scene.pool, older).await, ["ok?"]);
+    assert_eq!(scene.read("lanes?state=unapplied").await["items"].as_array().unwrap().len(), 1);
 }
 
 #[tokio::test]
@@ -145,4 +146,33 @@ async fn an_event_that_is_older_than_one_which_has_left_the_lane_is_marked() {
     scene.calls.next().await.succeed();
     drained(&scene.pool).await;
     assert_eq!(outcomes(&scene.pool, older).await, ["ok!"]);
+}
+
+#[tokio::test]
+async fn status_tells_of_a_late_event_that_no_rule_places() {
+    let mut scene = Scene::new(|handler| handler.order(Order::Latest)).await;
+    scene.send("evt_1", "a", 1).await;
+    let running = scene.calls.next().await;
+    let late = scene.send("evt_2", "a", 1).await;
+    execute(&scene.pool, "update hookgate.jobs set seq = 1 where state = 'ready'").await;
+    running.succeed();
+    drained(&scene.pool).await;
+    assert_eq!(outcomes(&scene.pool, late).await, ["stale?"]);
+    assert!(scene.read("attention").await.to_string().contains(&format!("deliveries show {late}")));
+}
+
+#[tokio::test]
+async fn a_pull_worker_gets_both_marks() {
+    let pull = "[[pull]]\nname = 'p'\nfrom = 'stripe'\norder = 'lane'\nreorder_window = '1ms'";
+    let app = Destination::answering(&[]).await;
+    let scene = Scene::forwarding(&app.url(), pull).await;
+    for (n, marks) in [(1, [false, false]), (3, [true, false]), (0, [false, true])] {
+        send(&scene.gateway, 0, n, LIFE[n]).await;
+        execute(&scene.pool, "update hookgate.lanes set due = now()").await;
+        let claim = uuid::Uuid::now_v7();
+        let (_, claimed) = scene.post("pull/p/claim", json!({"claim": claim})).await;
+        let job = &claimed["jobs"][0];
+        assert_eq!(json!([job["ambiguous"], job["out_of_order"]]), json!(marks), "{claimed}");
+        assert_eq!(scene.post("pull/p/ack", json!({"claim": claim, "job": job["job"]})).await.0, 200);
+    }
 }

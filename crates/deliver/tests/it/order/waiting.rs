@@ -32,7 +32,7 @@ impl Scene {
         assert!(!self.calls.has_more());
     }
 
-    async fn runs(&mut self, delivery: uuid::Uuid) {
+    pub(super) async fn runs(&mut self, delivery: uuid::Uuid) {
         let call = self.calls.next().await;
         assert_eq!(call.delivery, delivery);
         call.succeed();
@@ -96,7 +96,7 @@ async fn the_newest_runs_once_its_key_is_quiet_or_the_bound_is_reached() {
 #[tokio::test]
 async fn with_batch_each_keys_burst_is_one_request_in_the_order_of_versions() {
     let mut app = Destination::answering(&[]).await;
-    let scene = Scene::forwarding(&app.url(), "debounce = { quiet = '1h' }\nbatch = {}").await;
+    let scene = Scene::forwarding(&app.url(), "debounce = { quiet = '1h' }\nbatch = {}\nrate = '100/s'").await;
     let mut burst = async || {
         let items: Vec<Value> = serde_json::from_slice(&app.next().await.body).unwrap();
         let late = |item: &Value| if item["headers"]["hookgate-out-of-order"].is_null() { "" } else { "!" };
@@ -125,4 +125,15 @@ async fn a_burst_ends_when_it_is_quiet_although_the_option_is_gone() {
     execute(&scene.pool, "update hookgate.subscriptions set routing = '{}'").await;
     scene.pass(61).await;
     scene.runs(waiting).await;
+}
+
+#[tokio::test]
+async fn a_job_that_an_operator_queues_for_the_first_time_waits_too() {
+    let mut scene = Scene::new(|handler| handler.delay(HOUR)).await;
+    let sent = scene.send("evt_1", "a", 1).await;
+    execute(&scene.pool, "delete from hookgate.jobs").await;
+    scene.post(&format!("deliveries/{sent}/replay"), serde_json::json!({})).await;
+    scene.rests(1).await;
+    scene.pass(61).await;
+    scene.runs(sent).await;
 }

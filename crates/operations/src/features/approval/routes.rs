@@ -36,6 +36,7 @@ const SEARCH: &[Parameter] = &[
 ];
 
 async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<HeldJob>> {
+    crate::features::filter::read_tenants(&operator, parameters.get("tenant")).await?;
     let limit = parameters.limit()?;
     let state = parameters.word("state")?.unwrap_or("waiting");
     let below = parameters.get("cursor").map(cursor::number).transpose()?.unwrap_or(i64::MAX);

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
-use hookgate_store::sql::scope::is_delivery_of;
+use hookgate_receive::stored_keys;
+use hookgate_store::sql::tenants;
 use http::request::Parts;
 use uuid::Uuid;
 
@@ -21,9 +22,11 @@ impl FromRequestParts<Arc<Operator>> for Visible {
 
     async fn from_request_parts(parts: &mut Parts, operator: &Arc<Operator>) -> Result<Self, ApiError> {
         let Path(DeliveryId(id)) = Path::from_request_parts(parts, operator).await?;
-        if let Some(tenant) = Caller::from_request_parts(parts, operator).await?.tenant
-            && !is_delivery_of(&mut *operator.read().await?, id, &tenant).await?
-        {
+        let Some(tenant) = Caller::from_request_parts(parts, operator).await?.tenant else { return Ok(Self(id)) };
+        if tenants::are_read(&mut *operator.read().await?).await? {
+            stored_keys::read(&operator.pool, &operator.data_keys, &[id]).await?;
+        }
+        if tenants::own(&mut *operator.read().await?, &[id], &tenant).await?.is_empty() {
             return Err(NO_DELIVERY);
         }
         Ok(Self(id))

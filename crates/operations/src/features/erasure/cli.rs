@@ -238,7 +238,9 @@ pub(in crate::features) fn summary(plan: &ErasurePlan, request: &ErasureRequest)
     match (left, unfinished) {
         (0, _) => {}
         (n, true) => {
-            said += &format!(" {n} more are left alone: their jobs are running, or have calls to undo.{IN_A_BATCH}")
+            said += &format!(
+                " {n} more are left alone: their jobs are running, or have calls to undo or another tenant's events.{IN_A_BATCH}"
+            )
         }
         (n, false) => said += &format!(" {n} more have unfinished jobs and are left alone without --unfinished."),
     }

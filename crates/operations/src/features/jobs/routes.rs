@@ -56,6 +56,7 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
 }
 
 async fn dead(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<DeadJob>> {
+    crate::features::filter::read_tenants(&operator, parameters.get("tenant")).await?;
     let limit = parameters.limit()?;
     let below = parameters.get("cursor").map(cursor::job).transpose()?.unwrap_or(LAST);
     let mut reading = operator.read().await?;

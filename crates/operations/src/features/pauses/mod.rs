@@ -55,6 +55,7 @@ async fn set_paused(
     if let Scope::Subscription { source, handler } = scope {
         pauses::subscribe(&mut tx, source, handler).await?;
     }
+    super::filter::refuse_renamed(&mut tx, scope.tenant()).await?;
     must_exist(&mut tx, scope.handler(), scope.source()).await?;
     if let Some(tenant) = scope.tenant().filter(|_| pausing.is_some())
         && !has_sources(&mut tx, tenant).await?

@@ -56,6 +56,7 @@ async fn recent(operator: OperatorState, parameters: Parameters) -> JsonResult<R
 }
 
 async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<RefusalSummary>> {
+    crate::features::filter::read_tenants(&operator, parameters.get("tenant")).await?;
     let limit = parameters.limit()?;
     let range = Range::of(&parameters)?;
     let text = |name| parameters.get(name).map(str::to_owned);
@@ -166,6 +167,7 @@ impl ReleasedItem {
 
 async fn release(operator: OperatorState, caller: Caller, Body(asked): Body<ReleaseRequest>) -> JsonResult<Released> {
     let ReleaseRequest { filter, count, cursor } = asked.checked()?;
+    crate::features::filter::read_tenants(&operator, filter.tenant.as_deref()).await?;
     let bound = |name: &str, text: &Option<String>| text.as_deref().map(|text| bound(name, text)).transpose();
     let mut range = Range {
         from: bound("filter.after", &filter.after)?.unwrap_or(Uuid::nil()),

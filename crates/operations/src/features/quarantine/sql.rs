@@ -12,7 +12,8 @@ const CHOSEN: &str = "from hookgate.refusals r join hookgate.sources s on s.id =
     where r.id >= $1 and r.id < $2 and ($4::text is null or r.reason = $4) and ($5::uuid[] is null or r.id = any($5))
       and ($3::text is null or s.name = $3 or s.template = (select id from hookgate.sources where name = $3))
       and ($6::text is null or s.tenant = $6
-           or r.handler_keys -> 'tenant' = jsonb_build_array(left(encode(sha256(convert_to(chr(1) || $6, 'UTF8')), 'hex'), 32)))";
+           or r.handler_keys -> s.tenant_place::text
+              = jsonb_build_array(left(encode(sha256(convert_to(chr(1) || $6, 'UTF8')), 'hex'), 32)))";
 
 /// Binds the six parameters of a query that contains [`CHOSEN`].
 fn chosen(query: String, range: Range, filter: &RefusalFilter) -> Statement {

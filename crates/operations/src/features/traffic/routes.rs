@@ -42,6 +42,7 @@ const SEARCH: &[Parameter] = &[
 ];
 
 async fn show(operator: OperatorState, parameters: Parameters) -> JsonResult<Traffic> {
+    crate::features::filter::read_tenants(&operator, parameters.get("tenant")).await?;
     let asked = Asked {
         step: step(parameters.get("step"))?,
         range: Range::of(&parameters)?.scanned(),

@@ -1,0 +1,191 @@
+//! Tenants that are read from events. The engine's model has their limits and pauses.
+
+use hookgate::config::{Mode, Settings};
+use hookgate::{Gateway, Order, on};
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use super::{Scene, outcomes};
+use crate::support::destination::Destination;
+use crate::support::eventually::eventually;
+use crate::support::gateway::{Signed, toml};
+use crate::support::puppet::puppet;
+use crate::support::work::{execute, number};
+
+impl Scene {
+    /// Starts the gateway again, with `tenant_from`.
+    async fn with_tenants(self, order: Order, more: &str) -> Self {
+        self.reading("provider", order, more).await
+    }
+
+    async fn reading(self, place: &str, order: Order, more: &str) -> Self {
+        self.gateway.shutdown().await;
+        let text = toml(&self._database, more)
+            .replace("[source.stripe]", &format!("[source.stripe]\ntenant_from = '{place}'"));
+        let settings = Settings::from_toml(&text, &Default::default(), Mode::Dev).unwrap();
+        let from = if more.is_empty() { "stripe" } else { "github" };
+        let (handler, calls) = puppet(on(from, &["*"]).name("ordered").order(order));
+        let gateway = Gateway::builder().settings(settings).handler(handler).start().await.unwrap();
+        Self { gateway, calls, ..self }
+    }
+
+    /// The event has no ordering key, so without tenants all share a lane.
+    async fn send_for(&self, account: &str, version: i64) -> Uuid {
+        let body = json!({
+            "id": format!("evt_{account}_{version}"), "object": "event", "type": "a.b", "created": version,
+            "account": account, "data": {"object": {}},
+        });
+        Signed::stripe(body.to_string()).send(self.gateway.ingest_addr().unwrap()).await.id().parse().unwrap()
+    }
+
+    async fn column(&self, path: &str, name: &str) -> Value {
+        self.read(path).await["items"].as_array().unwrap().iter().map(|item| item[name].clone()).collect()
+    }
+
+    async fn ends(&self, delivery: Uuid, outcome: &str) {
+        eventually("the outcome", vec![outcome.to_owned()], async || outcomes(&self.pool, delivery).await).await;
+    }
+}
+
+#[tokio::test]
+async fn tenants_with_one_key_neither_wait_for_nor_replace_each_other() {
+    let mut scene = Scene::new(|it| it).await.with_tenants(Order::Latest, "").await;
+    assert_eq!(scene.post("pause", json!({"tenant": "a"})).await.0, 200);
+    let (a, b) = (scene.send_for("a", 1).await, scene.send_for("b", 2).await);
+    scene.runs(b).await;
+    scene.ends(b, "ok").await;
+    assert_eq!(scene.column("jobs?tenant=a", "paused").await, json!([true]));
+    assert_eq!(scene.column("jobs?tenant=b", "paused").await, json!([]));
+    assert_eq!(scene.column("lanes?tenant=a", "key").await, json!(["(no key)"]));
+    assert_eq!(scene.column("deliveries?exact=b", "tenant").await, json!(["b"]));
+    assert_eq!(scene.column("deliveries?key=b", "id").await, json!([]));
+    assert_eq!(scene.post("jobs/cancel", json!({"tenant": "a"})).await.0, 200);
+    assert_eq!(scene.column("dead?tenant=a", "delivery").await, json!([a]));
+    assert_eq!(scene.column("dead?tenant=b", "delivery").await, json!([]));
+    scene.post(&format!("deliveries/{a}/replay"), json!({})).await;
+    assert_eq!(scene.column("jobs?tenant=a", "paused").await, json!([true]));
+    scene.post("resume", json!({"tenant": "a"})).await;
+    scene.runs(a).await;
+    scene.all_done().await;
+}
+
+#[tokio::test]
+async fn receipts_and_downstream_keys_are_the_same_with_the_option() {
+    let mut plain = Scene::new(|it| it).await;
+    let mut scene = Scene::new(|it| it).await.with_tenants(Order::None, "").await;
+    let first = plain.send_for("a", 1).await;
+    scene.send_for("a", 1).await;
+    let (without, with) = (plain.calls.next().await, scene.calls.next().await);
+    assert_eq!(without.key, with.key);
+    without.succeed();
+    assert_eq!(plain.with_tenants(Order::None, "").await.send_for("a", 1).await, first);
+}
+
+#[tokio::test]
+async fn a_key_keeps_its_order_when_the_option_is_added() {
+    let scene = Scene::new(|it| it.order(Order::Latest)).await;
+    scene.post("pause", json!({"all": true})).await;
+    let before = scene.send_for("a", 5).await;
+    let mut scene = scene.with_tenants(Order::Latest, "").await;
+    let late = scene.send_for("a", 4).await;
+    assert!(scene.read("attention").await.to_string().contains("tenant.former"));
+    scene.post("resume", json!({"all": true})).await;
+    scene.runs(before).await;
+    scene.runs(late).await;
+    scene.ends(late, "ok!").await;
+    let newer = scene.send_for("a", 6).await;
+    scene.runs(newer).await;
+    scene.ends(newer, "ok").await;
+    let mut scene = scene.reading("json:/type", Order::Latest, "").await;
+    let tied = scene.send_for("b", 6).await;
+    scene.runs(tied).await;
+    scene.ends(tied, "ok!").await;
+}
+
+#[tokio::test]
+async fn holds_and_erasures_reach_deliveries_from_before_the_option() {
+    let mut scene = Scene::new(|it| it).await;
+    for account in ["a", "b", "c"] {
+        let sent = scene.send_for(account, 1).await;
+        scene.runs(sent).await;
+    }
+    let scene = scene.with_tenants(Order::None, "").await;
+    let kept = "select count(*) from hookgate.deliveries where erased_at is null";
+    scene.post("erasures", json!({"filter": {"tenant": "a"}})).await;
+    eventually("one is erased", 2, async || number(&scene.pool, kept).await).await;
+    scene.post("legal-holds", json!({"filter": {"tenant": "b"}, "reason": "a suit"})).await;
+    scene.post("erasures", json!({"filter": {"source": "stripe"}})).await;
+    eventually("one is held", 1, async || number(&scene.pool, kept).await).await;
+    assert_eq!(scene.column("deliveries?tenant=b", "erased_at").await, json!([null]));
+}
+
+#[tokio::test]
+async fn however_many_tenants_get_429_or_500_the_forward_goes_on() {
+    for status in [429, 500] {
+        let mut app = Destination::answering(&[status; 50]).await;
+        let forward = format!("[[forward]]\nname = 'app'\nfrom = 'stripe'\nto = '{}'\nsign = 'none'", app.url());
+        let scene = Scene::new(|it| it).await.with_tenants(Order::None, &forward).await;
+        for account in (0..15).map(|n| "a".repeat(n)) {
+            scene.send_for(&account, 1).await;
+            while app.next().await.header("hookgate-tenant").unwrap_or_default() != account {}
+        }
+        let opened = "select count(*) from hookgate.breakers where opened_at is not null";
+        assert_eq!(number(&scene.pool, opened).await, 0);
+    }
+}
+
+#[tokio::test]
+async fn a_paused_lane_still_holds_its_key_when_the_option_is_added() {
+    let mut scene = Scene::new(|it| it.order(Order::Lane)).await;
+    let first = scene.send_for("a", 1).await;
+    scene.runs(first).await;
+    scene.act("pause").await;
+    let former = scene.lane().await;
+    let mut scene = scene.with_tenants(Order::Lane, "").await;
+    let next = scene.send_for("a", 2).await;
+    let waits = "select count(*) from hookgate.lanes where state = 'ready' and due > now()";
+    eventually("the new lane waits", 1, async || number(&scene.pool, waits).await).await;
+    assert!(!scene.calls.has_more());
+    scene.post(&format!("lanes/{former}/resume"), json!({})).await;
+    scene.runs(next).await;
+}
+
+#[tokio::test]
+async fn only_the_location_in_force_says_whose_a_delivery_is() {
+    let mut scene = Scene::new(|it| it).await;
+    let sent = scene.send_for("a", 1).await;
+    scene.calls.next().await.end(hookgate::HandlerError::because("hopeless").permanent());
+    for (place, own, other) in [("provider", "a", "1"), ("json:/created", "1", "a"), ("provider", "a", "1")] {
+        scene = scene.reading(place, Order::None, "").await;
+        assert_eq!(scene.column(&format!("dead?tenant={own}"), "delivery").await, json!([sent]));
+        assert_eq!(scene.column(&format!("deliveries?tenant={other}"), "id").await, json!([]));
+        let (_, plan) = scene.post("erasures", json!({"filter": {"tenant": other}, "plan": true})).await;
+        assert_eq!(plan["deliveries"], 0);
+    }
+    assert!(scene.post("pause", json!({"tenant": "a/b"})).await.1.to_string().contains("a_b@"));
+}
+
+#[tokio::test]
+async fn a_tenants_erasure_leaves_an_unhandled_request_that_it_shares() {
+    let scene = Scene::new(|it| it).await.with_tenants(Order::None, "").await;
+    scene.post("pause", json!({"all": true})).await;
+    let shared = scene.send_for("a", 1).await;
+    scene.send_for("a", 2).await;
+    let sharing = format!(
+        "update hookgate.deliveries set handler_keys = (select jsonb_object_agg(key, value || to_jsonb(chr(1) || 'b'))
+                                                          from jsonb_each(handler_keys)) where id = '{shared}'"
+    );
+    execute(&scene.pool, &sharing).await;
+    let (_, plan) = scene.post("erasures", json!({"filter": {"tenant": "a"}, "unfinished": true, "plan": true})).await;
+    assert_eq!([&plan["deliveries"], &plan["left_unfinished"]], [1, 1]);
+    assert!(scene.read("attention").await.to_string().contains("tenant.mixed"));
+}
+
+#[tokio::test]
+async fn status_tells_when_events_without_a_key_replace_each_other() {
+    let mut scene = Scene::new(|it| it.order(Order::Latest)).await;
+    let newer = scene.send_for("a", 2).await;
+    scene.runs(newer).await;
+    scene.ends(scene.send_for("b", 1).await, "stale").await;
+    assert!(scene.read("attention").await.to_string().contains("lane.keyless"));
+}
