@@ -55,7 +55,7 @@ begin
     return query
     select d.id, s.name, s.provider, d.received_at, d.target || '', d.headers || '', d.body || '', d.content_type,
            d.provider_id, d.event_type, d.ordering_key, d.version, d.batch || '[]', d.data_key, d.method,
-           coalesce(hookgate.tenant_of(coalesce(d.handler_keys -> s.tenant_place::text, d.handler_keys -> 'tenant')), s.tenant),
+           coalesce(s.tenant, hookgate.tenant_of(coalesce(d.handler_keys -> s.tenant_place::text, d.handler_keys -> 'tenant'))),
            d.sender || '{}', d.origins || '', d.reused || '{}',
            case when s.template is not null
                 then coalesce((select e.metadata || '{}' from hookgate.endpoints e where e.source = s.id), '{}') end

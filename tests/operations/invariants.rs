@@ -89,7 +89,11 @@ fn is_expected(world: &World, call: &Call, event: usize) -> Checked<&'static str
     let tenant = world.events[event].tenant();
     let named = call.text.lines().find_map(|line| line.strip_prefix("hookgate-tenant: "));
     Rule::Said.forbid(*handler == "feeds" && named != tenant, "a handler gets the wrong tenant", &call.text)?;
-    let is_shaped = call.events.len() == 1 && !call.text.contains(world.events[event].key);
+    let is_shaped = call.events.len() == 1
+        && !call
+            .text
+            .lines()
+            .any(|line| !line.starts_with("hookgate-tenant") && line.contains(world.events[event].key));
     Rule::Said.forbid(*handler == "digest" && !is_shaped, "more is sent than a script returned", &call.text)?;
     Ok(handler)
 }

@@ -15,6 +15,7 @@ use sqlx::PgConnection;
 
 use super::active_handler::ActiveHandler;
 use super::bucket::{Bucket, Limit};
+use super::claim::Claim;
 use super::claim_request::ClaimRequest;
 use super::permit::ELSEWHERE;
 use crate::handler::Handler;
@@ -114,6 +115,18 @@ impl Allowances {
             all.push((Arc::clone(&handler.name), allowed));
         }
         Ok(Self(all))
+    }
+
+    /// Lets a tenant's batches share their slots, whichever of its sources they come from.
+    pub(super) fn join_batches(&self, claim: &mut Claim) {
+        let ActiveHandler { handler, slots, .. } = &*claim.active;
+        let owner = (claim.jobs[0].subscription, claim.jobs[0].tenant_key);
+        if handler.batching.is_some()
+            && handler.per_tenant.concurrency.is_some()
+            && let Some(allowance) = self.0.iter().find_map(|(_, allowed)| allowed.get(&owner))
+        {
+            claim.own_slots = Some(slots.of_endpoint(allowance.tenant));
+        }
     }
 
     /// Takes a token for each job that has started.

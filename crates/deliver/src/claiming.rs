@@ -94,6 +94,7 @@ pub async fn claim(
         request.started = request.sources.keys().filter_map(|subscription| counts.get(subscription)).sum();
     }
     permits.consume(&mut tx, requests, token, &worker.breakers).await?;
+    claims.iter_mut().for_each(|(_, claim)| allowances.join_batches(claim));
     allowances.consume(&mut tx, claims.iter().map(|(_, claim)| &claim.jobs[0]).collect()).await?;
     let mut front_in = None;
     let mut retried = Vec::new();

@@ -27,6 +27,7 @@ use super::active_handler::ActiveHandler;
 use super::attempt::{Attempt, AttemptResult};
 use super::claim::Claim;
 use super::claim_request::ClaimRequest;
+use super::permit::ELSEWHERE;
 use super::unclaim::{UnclaimReason, unclaim};
 use super::{Worker, claiming, event, payload, sooner};
 use crate::handler::{Draft, HandlerError, Pulled, pull};
@@ -36,6 +37,8 @@ const MOST_BYTES: usize = 8 << 20;
 
 /// How long a claim that does not wait goes on past jobs that need approval.
 const PAST_HELD: Duration = Duration::from_secs(2);
+/// For so long, a request that does not wait searches past queues that have turned out empty.
+const PAST_EMPTY: Duration = Duration::from_secs(1);
 
 /// Gives API requests from pull workers access to this process's `Worker`, if it has one.
 #[derive(Debug, Clone, Default)]
@@ -131,6 +134,11 @@ impl Worker {
             let search = with_timeout(self.timeout(), self.search_for(&active, &lease, most));
             let again_in = search.await?;
             if again_in == Some(Duration::ZERO) {
+                continue;
+            }
+            // A search may have read only some queues, or met another gateway's. An empty answer must mean that nothing is due.
+            if let Some(moment) = again_in.filter(|soon| *soon <= ELSEWHERE && began.elapsed() < PAST_EMPTY) {
+                tokio::time::sleep(moment).await;
                 continue;
             }
             let left = wait.saturating_sub(began.elapsed());

@@ -90,6 +90,10 @@ impl Rotation {
         self.members.is_empty()
     }
 
+    pub(super) fn owners(&self) -> impl Iterator<Item = Owner> {
+        self.members.keys().copied()
+    }
+
     /// Notes that a queue has work. Returns whether that is news.
     pub(super) fn add(&mut self, queue: Queue, weight: f64) -> bool {
         self.clock += 1;

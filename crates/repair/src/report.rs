@@ -24,8 +24,8 @@ pub struct Completeness {
     /// Every event that the provider lists up to this time has arrived, except for those that `gaps` calls lost. It
     /// passes no event in doubt. Null until the first comparison has ended.
     pub complete_up_to: Option<Stamp>,
-    /// Whether a webhook has been edited. The provider shows only an edit's result, so `complete_up_to` assumes that there
-    /// was no other state in between.
+    /// Whether a webhook has been edited since the last gap that a person has checked. The provider shows only an edit's
+    /// result, so `complete_up_to` assumes that there was no other state in between.
     #[serde(default)]
     pub edited: bool,
     /// The number of events that repair has brought back, in all.
@@ -144,7 +144,9 @@ pub async fn read(conn: &mut PgConnection, which: Which<'_>) -> sqlx::Result<Vec
     let query = format!(
         "with receiving as (select sources from hookgate.processes where {RUNNING} and 'ingest' = any(roles))
          select s.name as source, {COMPLETE_UP_TO} as complete_up_to, r.recovered, r.recovered_at,
-                (r.history @? '$.hooks[*].spans[1]') is true as edited,
+                (r.history @? '$.hooks[*].spans[1]') is true and not exists (
+                    select from hookgate.repair_gaps g where g.source = r.source and g.dismissed_at is not null
+                       and g.until > (r.history ->> 'noticed_at')::timestamptz - interval '1 minute') as edited,
                 lacks.missing, lacks.missing_since, lacks.missing_because, r.compared_at,
                 least(r.compare_at, case when r.is_started then r.start_at end) as next_at,
                 case when {due} < now() then {due} end as due_since,

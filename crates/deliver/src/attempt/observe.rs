@@ -12,13 +12,7 @@ impl Attempt<'_> {
     pub(super) async fn tell_breaker(&self, result: &AttemptResult) {
         let Self { worker, claim, .. } = self;
         let Some(name) = &claim.active.handler.breaker else { return };
-        // A 500 comes from an application that is up. Among thousands of tenants, it always fails for a few.
-        let is_tenants_own = result.status == Some(500) && claim.endpoint.is_some_and(i64::is_negative);
-        let report = match breaker::judge(&result.outcome, result.status) {
-            HealthReport::Failed { .. } if is_tenants_own && claim.is_probe => HealthReport::Succeeded,
-            HealthReport::Failed { .. } if is_tenants_own => HealthReport::FailedAlone,
-            report => report,
-        };
+        let report = breaker::judge(&result.outcome, result.status);
         Box::pin(worker.breakers.report(name, claim.caller(), report)).await;
     }
 

@@ -74,6 +74,14 @@ async fn in_order(
     for job in jobs::heads(tx, &others, &limits).await? {
         heads.entry(job.lane.unwrap_or_default()).or_default().jobs.push(job);
     }
+    // A job that has failed keeps its place before older ones, and the messages of a batch are made before it has ended.
+    for lane in &sorted {
+        let mut newest = None;
+        for job in heads.get_mut(lane).into_iter().flat_map(|it| &mut it.jobs).filter(|job| job.version.is_some()) {
+            job.out_of_order |= job.version < newest;
+            newest = newest.max(job.version);
+        }
+    }
     Ok(heads)
 }
 

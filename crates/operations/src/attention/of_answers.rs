@@ -87,7 +87,7 @@ pub(super) async fn noticed(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding
             }
             notices::KEYLESS => {
                 let summary = format!(
-                    "Handler {about} skipped an event without an ordering key for another, which may be about something else, \
+                    "Handler {about} has skipped events without an ordering key for others, which may be about something else, \
                      last at {at}"
                 );
                 let advice = format!(

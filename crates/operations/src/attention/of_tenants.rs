@@ -24,7 +24,7 @@ pub(super) async fn missing(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding
                join hookgate.subscriptions u on u.id = j.subscription
                join hookgate.sources s on s.id = u.source and s.reads_tenants
               where j.tenant_key is null
-                 or j.tenant_key = 0 and (select min(received_at) from hookgate.deliveries where id = j.delivery) < s.tenants_changed_at
+                 or (select min(received_at) from hookgate.deliveries where id = j.delivery) < s.tenants_changed_at
               group by u.source
          )
          select s.name, coalesce(r.mixed, 0), coalesce(r.bare, 0), coalesce(q.jobs, 0)
@@ -55,7 +55,7 @@ pub(super) async fn missing(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding
                 "tenant.former",
                 jobs,
                 format!("Source {source} has {} from before its `tenant_from`", counted(jobs, "job", "jobs")),
-                "A tenant's pause, limits and list of jobs leave them out. This ends when they have run",
+                "A tenant's pause, limits and list of jobs go by the tenant that they had. This ends when they have run",
             ),
         ]
     };

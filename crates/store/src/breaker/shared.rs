@@ -29,6 +29,9 @@ use crate::wake::Wake;
 /// to be noticed.
 const STALE: Duration = Duration::from_secs(1);
 
+/// The shortest time between two probes that [`Breakers::hurry`] causes.
+const HURRIED: Duration = Duration::from_millis(500);
+
 /// How long a read or write of a breaker's row may take.
 const TIME_LIMIT: Duration = Duration::from_secs(2);
 
@@ -279,6 +282,32 @@ impl Breakers {
             (None, State::Closed) => Some(false),
             (None, _) => None,
         })
+    }
+
+    /// Makes the probe of a breaker due that failures have opened, if it `is_wanted`. That happens at most every [`HURRIED`], and
+    /// not before the time that the destination or an operator has asked for. Returns when to call again.
+    pub async fn hurry(&self, name: &str, is_wanted: impl FnOnce() -> bool) -> sqlx::Result<Option<Duration>> {
+        let Some(known) = self.known(name).filter(|known| known.breaker.state == State::Open) else { return Ok(None) };
+        let breaker = known.breaker;
+        let Policy { failures, longest, .. } = **self.policy.load();
+        let is_asked = breaker.failures < failures
+            || breaker.open_until > breaker.opened_at.map(|at| later(at, longest))
+            || locked(&self.cache).unavailable_until.get(name).is_some_and(|until| *until > Instant::now());
+        if is_asked || breaker.open_until <= Some(known.now()) || !is_wanted() {
+            return Ok(None);
+        }
+        if breaker.opened_at.is_some_and(|at| later(at, HURRIED) <= known.now()) {
+            let mut tx = begin(&self.pool).await?;
+            for mut named in store::lock_free(&mut tx, &[name]).await? {
+                if named.breaker == breaker {
+                    named.breaker.open_until = Some(named.now);
+                    store::write(&mut tx, name, &named.breaker).await?;
+                }
+                self.learn(&named);
+            }
+            tx.commit().await?;
+        }
+        Ok(Some(HURRIED))
     }
 
     /// Records the outcome of a call. Skips the database write if the outcome can't change the breaker's state.

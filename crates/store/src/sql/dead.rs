@@ -114,7 +114,8 @@ pub async fn redrive(
          ), lane as (
              insert into hookgate.lanes as l (lane, subscription, label, state, class, pending, next_seq, due, tenant_key)
              select lane, min(subscription), coalesce(min(lane_label), ''), 'ready', case when $4 then 2 else 0 end,
-                    count(*), (extract(epoch from clock_timestamp()) * 1000000)::bigint, now(), min(tenant_key)
+                    count(*), (extract(epoch from clock_timestamp()) * 1000000)::bigint, now(),
+                    case when min(tenant_key) <> max(tenant_key) then 0 else min(tenant_key) end
                from ticket where lane is not null group by lane order by lane
                  on conflict (lane) do update
                 set pending = l.pending + excluded.pending,
@@ -127,9 +128,17 @@ pub async fn redrive(
          )
          insert into hookgate.jobs
                 (delivery, event, subscription, run, retention, class, lane, seq, version, attempt, elements,
-                 tenant_key, out_of_order)
+                 tenant_key, ambiguous, out_of_order)
          select t.delivery, t.event, t.subscription, t.run, t.retention, case when $4 then 2 else 1 end, t.lane, t.seq,
-                t.version, t.attempt, t.elements, case when l.done_seq is null then t.tenant_key else l.tenant_key end,
+                t.version, t.attempt, t.elements, t.tenant_key,
+                -- A job that has run is not sorted again, so any tie that it returns to is unsettled.
+                (s.ordering = 'lane' and s.routing ?| array['reorder_ms', 'quiet_ms'] and t.version is not null
+                 and (t.version in (l.version, l.tied_version) or count(*) over (partition by t.lane, t.version) > 1
+                      or t.version in (select version from hookgate.jobs where lane = t.lane order by seq limit 100))
+                 or (select bool_or(a.ambiguous) from hookgate.attempts a
+                      where t.lane is not null
+                        and (a.delivery, a.event, a.subscription, a.run, a.retention)
+                            = (t.delivery, t.event, t.subscription, t.run, t.retention))) is true,
                 -- The job is out of order if its lane has already finished a later job. This does not apply to `latest`
                 -- ordering, which chooses jobs by version instead of `seq`.
                 s.ordering <> 'latest' and t.lane is not null
@@ -144,7 +153,7 @@ pub async fn redrive(
            join hookgate.routes s on s.id = t.subscription
            -- Look up each lane by key in the table. A join with the CTE `lane` might compare every job with every lane.
            -- The caller has locked the lanes, so `done_seq` is current.
-           left join lateral (select done_seq, tenant_key from hookgate.lanes l where l.lane = t.lane offset 0) l on true
+           left join lateral (select * from hookgate.lanes l where l.lane = t.lane offset 0) l on true
           where (select count(*) from lane) >= 0
          returning subscription, out_of_order, event, elements"
     );

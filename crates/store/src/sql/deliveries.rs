@@ -127,7 +127,7 @@ fn select_sql(table: Option<&str>) -> String {
     format!(
         "select d.id, s.name as source, s.provider, d.received_at, d.target, d.headers, d.body, d.content_type, d.provider_id,
                 d.event_type, d.ordering_key, d.version as event_version, d.batch, d.data_key, d.method, d.sender,
-                coalesce(hookgate.tenant_of(coalesce(d.handler_keys -> s.tenant_place::text, d.handler_keys -> 'tenant')), s.tenant)
+                coalesce(s.tenant, hookgate.tenant_of(coalesce(d.handler_keys -> s.tenant_place::text, d.handler_keys -> 'tenant')))
                     as tenant, d.origins, d.reused,
                 case when s.template is not null
                      then coalesce((select e.metadata from hookgate.endpoints e where e.source = s.id), '{{}}') end as metadata

@@ -113,7 +113,7 @@ pub async fn heads(conn: &mut PgConnection, lanes: &[LaneKey], limits: &[i64]) -
           cross join lateral (
                 select j.delivery, j.event, j.subscription, j.run, j.retention, j.lane, j.seq, j.elements, j.due, j.attempt, j.failures,
                        j.rescues, j.snoozed_ms, j.ambiguous, j.version, j.tenant_key,
-                       j.due <= clock_timestamp() and j.state <> 'held' as is_due,
+                       j.due <= clock_timestamp() and j.state <> 'held' and hookgate.is_paused(j.tenant_key) is not true as is_due,
                        -- A job of a stretch gets its message before it starts.
                        (j.out_of_order or l.done_seq > j.seq or l.version > j.version) is true as out_of_order,
                        (extract(epoch from clock_timestamp() - j.failing_since) * 1000)::bigint as failing_ms

@@ -131,9 +131,14 @@ pub async fn sort(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<()
                               rows between unbounded preceding and unbounded following))
                          [row_number() over (partition by q.lane order by q.version, q.tie_place, q.seq)] as place,
                     q.tie is null and (count(*) over (partition by q.lane, q.version) > 1 or q.tie_place is not null
-                                       or coalesce(q.version = l.version, false)) as is_tied
+                                       or q.version in (l.version, b.version)) is true as is_tied,
+                    (q.tie = 'older' or q.version < b.version and q.seq > b.seq) is true as is_overtaken
                from unnest($1::bytea[]) as c(lane)
                join hookgate.lanes l on l.lane = c.lane
+              cross join lateral (
+                    select max(version) as version, min(seq) as seq
+                      from (select * from hookgate.jobs where lane = l.lane order by seq limit $2) j
+                     where attempt > 0 and snoozed_until is null) b
               cross join lateral (
                     select j.delivery, j.event, j.subscription, j.run, j.lane, j.seq, j.version, j.ambiguous, j.tie, j.tie_place
                       from hookgate.jobs j
@@ -141,9 +146,9 @@ pub async fn sort(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<()
                      order by j.seq limit $2) q
          )
          update hookgate.jobs j set seq = w.place, ambiguous = w.is_tied,
-                out_of_order = j.out_of_order or w.tie is not distinct from 'older'
+                out_of_order = j.out_of_order or w.is_overtaken
            from queued w
           where (j.delivery, j.event, j.subscription, j.run) = (w.delivery, w.event, w.subscription, w.run)
-            and (w.seq <> w.place or w.ambiguous <> w.is_tied or w.tie = 'older')";
+            and (w.seq <> w.place or w.ambiguous <> w.is_tied or w.is_overtaken and not j.out_of_order)";
     sql!(query, lanes, SORTED).run(conn).await
 }

@@ -207,11 +207,15 @@ fn queue_sql() -> String {
     )
     insert into hookgate.jobs
            (delivery, event, subscription, run, retention, class, lane, seq, version, elements, tenant_key, out_of_order,
-            due, waits_since, quiet_ms)
+            due, waits_since, quiet_ms, ambiguous)
     select j.delivery, j.event, j.subscription, j.run, j.retention, 2, j.lane,
            coalesce(j.seq, case when j.lane is not null then {seq} end),
            j.version, j.elements, j.tenant_key, coalesce(l.done_seq > j.seq, j.lane is not null and {out_of_order}),
-           coalesce(w.due, now()), case when w.due is not null then j.came_at end, w.quiet_ms
+           coalesce(w.due, now()), case when w.due is not null then j.came_at end, w.quiet_ms,
+           j.lane is not null
+           and (select bool_or(a.ambiguous) from hookgate.attempts a
+                 where (a.delivery, a.event, a.retention) = (j.delivery, j.event, j.retention)
+                   and (j.run = 0 or a.subscription = j.subscription)) is true
       from wanted j left join lane l on l.lane = j.lane
       -- A handler's first job for an event waits for what is left of its `delay` or `debounce`.
       left join lateral (select j.came_at + (routing ->> 'delay_ms')::int * interval '1 ms' as due,

@@ -62,9 +62,9 @@ pub fn may_select(of: &str, source: &str, tenant: &str) -> String {
 pub fn serves((of, key): (&str, &str), tenant: &str) -> String {
     format!(
         "({tenant} is null
-          or coalesce(nullif({key}, 0) = (select hookgate.tenant_key({tenant})),
-                      {of} = any(array(select y.id from hookgate.sources z join hookgate.subscriptions y on y.source = z.id
-                                        where z.tenant = {tenant}))))"
+          or {of} = any(array(select y.id from hookgate.sources z join hookgate.subscriptions y on y.source = z.id
+                               where z.tenant = {tenant}))
+          or ({key} = (select hookgate.tenant_key({tenant}))) is true)"
     )
 }
 

@@ -9,7 +9,7 @@ use crate::hashes::NO_KEY;
 use crate::tenant::{self, NOBODY, TenantKey};
 
 /// SQL for the tenant of the delivery `d`, whose source is `s`.
-pub const OF_DELIVERY: &str = "coalesce(hookgate.tenant_of(d.handler_keys -> s.tenant_place::text), s.tenant)";
+pub const OF_DELIVERY: &str = "coalesce(s.tenant, hookgate.tenant_of(d.handler_keys -> s.tenant_place::text))";
 
 /// SQL for the ids of the sources that have or had `tenant_from`.
 pub const SOURCES: &str = "array(select id from hookgate.sources where tenant_place is not null)";
@@ -93,8 +93,13 @@ pub async fn follow_change(conn: &mut PgConnection, lanes: &[&ClaimedLane]) -> s
                      where not j.out_of_order and (o.may_share_object or least(j.seq, o.done) < o.since)
                        and coalesce(j.version <= o.version, j.seq < o.done)))
          )
+         -- A lane from before the option has no tenant, but a job that was replayed into it has.
+         select lane from unnest($1) as c(lane)
+          where hookgate.is_paused((select tenant_key from hookgate.jobs where lane = c.lane order by seq limit 1))
+          union all
          select own from other o
           where (select seq from hookgate.jobs where lane = o.own order by seq limit 1) >= o.since
+            and hookgate.is_paused(o.tenant_key) is not true
             and ((select seq < o.since and not (o.eager and failures > 0) and snoozed_until is null
                     from hookgate.jobs where lane = o.lane order by seq limit 1)
                  or o.state in ('halted', 'paused') and o.done < o.since

@@ -123,14 +123,17 @@ async fn holds_and_erasures_reach_deliveries_from_before_the_option() {
 async fn however_many_tenants_get_429_or_500_the_forward_goes_on() {
     for status in [429, 500] {
         let mut app = Destination::answering(&[status; 50]).await;
-        let forward = format!("[[forward]]\nname = 'app'\nfrom = 'stripe'\nto = '{}'\nsign = 'none'", app.url());
+        let forward = format!(
+            "[[forward]]\nname = 'app'\nfrom = 'stripe'\nto = '{}'\nsign = 'none'\n[breaker]\nopen_for = '1h'\nlongest = '1h'",
+            app.url()
+        );
         let scene = Scene::new(|it| it).await.with_tenants(Order::None, &forward).await;
-        for account in (0..15).map(|n| "a".repeat(n)) {
+        for account in (0..13).map(|n| "a".repeat(n)) {
             scene.send_for(&account, 1).await;
             while app.next().await.header("hookgate-tenant").unwrap_or_default() != account {}
         }
         let opened = "select count(*) from hookgate.breakers where opened_at is not null";
-        assert_eq!(number(&scene.pool, opened).await, 0);
+        assert_eq!(number(&scene.pool, opened).await, i64::from(status == 500));
     }
 }
 

@@ -176,3 +176,18 @@ async fn a_pull_worker_gets_both_marks() {
         assert_eq!(scene.post("pull/p/ack", json!({"claim": claim, "job": job["job"]})).await.0, 200);
     }
 }
+
+#[tokio::test]
+async fn a_replay_keeps_the_mark_of_its_dead_job() {
+    let mut scene = Scene::new(|handler| handler.order(Order::Latest)).await;
+    scene.post("pause", json!({"all": true})).await;
+    scene.send("evt_1", "a", 1).await;
+    let tied = scene.send("evt_2", "a", 1).await;
+    scene.post("resume", json!({"all": true})).await;
+    scene.calls.next().await.end(HandlerError::because("hopeless").permanent());
+    drained(&scene.pool).await;
+    scene.post(&format!("deliveries/{tied}/replay"), json!({})).await;
+    scene.runs(tied).await;
+    drained(&scene.pool).await;
+    assert_eq!(outcomes(&scene.pool, tied).await, ["permanent?", "ok?"]);
+}

@@ -137,3 +137,23 @@ async fn a_job_that_an_operator_queues_for_the_first_time_waits_too() {
     scene.pass(61).await;
     scene.runs(sent).await;
 }
+
+#[tokio::test]
+async fn older_events_behind_a_failed_burst_are_marked() {
+    let mut app = Destination::answering(&[500]).await;
+    let scene = Scene::forwarding(&app.url(), "debounce = { quiet = '1h' }\nbatch = {}\nretry = ['5m']").await;
+    scene.send("evt_9", "a", 9).await;
+    scene.pass(61).await;
+    app.next().await;
+    eventually("the failure", 1, async || number(&scene.pool, "select sum(failures) from hookgate.jobs").await).await;
+    for version in 4..7 {
+        scene.send(&format!("evt_{version}"), "a", version).await;
+    }
+    scene.pass(61).await;
+    let mut items = Vec::<Value>::new();
+    while items.len() < 4 {
+        items.append(&mut serde_json::from_slice(&app.next().await.body).unwrap());
+    }
+    let marks: Vec<_> = items.iter().map(|item| !item["headers"]["hookgate-out-of-order"].is_null()).collect();
+    assert_eq!(marks, [false, true, true, true]);
+}
