@@ -251,7 +251,8 @@ impl World {
                join hookgate.handlers h on h.id = s.handler
                left join hookgate.lanes l on l.lane = j.lane
               where j.state = 'running'
-                 or j.state <> 'held' and not s.paused and coalesce(l.state, '') not in ('halted', 'paused')",
+                 or j.state <> 'held' and not s.paused and hookgate.is_paused(j.tenant_key) is not true
+                and coalesce(l.state, '') not in ('halted', 'paused')",
         );
         let handlers = handlers.map_err(|error| busy(error.to_string()))?;
         if handlers.iter().any(|handler| handler == "agent") {

@@ -128,6 +128,11 @@ fn of_source(
             "is no longer a template, so the senders of all its endpoints get 404",
         ),
         (has_other_key, true, "gets another `url_key`, so senders that use the old URL get 404"),
+        (
+            before.tenant_from.is_some() && after.tenant.is_some(),
+            true,
+            "gets `tenant` instead of `tenant_from`, so the deliveries of all its tenants become that one's",
+        ),
         (before.provider.name != after.provider.name, true, "gets another `provider`, so its senders may be refused"),
         (loses_secrets && !after.quarantine, true, "keeps none of its secrets, so senders that use them get 401"),
         (loses_secrets, false, "keeps none of its secrets, so senders that use them get 401"),

@@ -29,6 +29,7 @@ fn of_provider(name: &str) -> &'static [&'static str] {
             "json:/team_id",
             "json:/team/id",
             "json:/enterprise/id",
+            "json:/enterprise_id",
             "json:/user/team_id",
             "form:team_id",
             "form:enterprise_id",

@@ -131,7 +131,7 @@ pub async fn sort(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<()
                               rows between unbounded preceding and unbounded following))
                          [row_number() over (partition by q.lane order by q.version, q.tie_place, q.seq)] as place,
                     q.tie is null and (count(*) over (partition by q.lane, q.version) > 1 or q.tie_place is not null
-                                       or q.version in (l.version, b.version)) is true as is_tied,
+                                       or q.ambiguous or q.version in (l.version, b.version)) is true as is_tied,
                     (q.tie = 'older' or q.version < b.version and q.seq > b.seq) is true as is_overtaken
                from unnest($1::bytea[]) as c(lane)
                join hookgate.lanes l on l.lane = c.lane

@@ -102,7 +102,8 @@ pub(in crate::features) async fn watch(
 const NO_MATCH: &str = " Nothing that is stored matches the filter: keys are compared exactly, and what is erased or \
                         expired matches no more.";
 
-const IN_A_BATCH: &str = " A job that waits for its batch counts as running: pause its handler, and erase again.";
+const IN_A_BATCH: &str = " A job that waits for its batch counts as running: pause its handler, and erase again. \
+                          A request with another tenant's events must be handled first.";
 
 /// Says what an erasure did, and why it left anything.
 fn result(erasure: &Erasure, unfinished: bool) -> String {
