@@ -5,7 +5,8 @@ import { count, exact, many, when } from './format.js';
 /**
  * @typedef {{id: number, since: string, until: string, reason: string, events: number | null, in_doubt: boolean}} Gap
  * @typedef {{kind: string, text: string, advice: string}} EndpointProblem
- * @typedef {{complete_up_to: string | null, recovered: number, missing: number, missing_because: string | null,
+ * @typedef {{complete_up_to: string | null, edited: boolean,
+ *   recovered: number, missing: number, missing_because: string | null,
  *   compared_at: string | null, next_at: string | null, quiet_until: string | null, failure: string | null,
  *   endpoints: string[], problems: EndpointProblem[], gaps: Gap[]}} Completeness
  */

@@ -88,6 +88,10 @@ impl Allowances {
             if !handler.per_tenant.are_set() || group.slots == 0 {
                 continue;
             }
+            // Each scan costs a lookup here, whether the claim gets to it or not.
+            let reached = 4 * group.slots as usize + 8;
+            *is_trimmed = group.scans.len() > reached;
+            group.scans.truncate(reached);
             let owners: Vec<Owner> = group.scans.iter().map(|scan| scan.queue.owner()).collect();
             let claimed = active.slots.claimed();
             let Some(usages) = sql::lock(tx, &handler.name, &owners).await? else {
