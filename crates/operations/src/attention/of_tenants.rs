@@ -1,8 +1,9 @@
 //! Finds the events of sources with `tenant_from` that no tenant's pause, limit or token reaches.
 
 use hookgate_base::counted;
+use hookgate_store::sql::processes::RUNNING;
 use hookgate_store::sql::{sql, tenants};
-use sqlx::PgConnection;
+use sqlx::{AssertSqlSafe, PgConnection};
 
 use super::Finding;
 
@@ -63,17 +64,26 @@ pub(super) async fn missing(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding
 }
 
 pub(super) async fn unpaused(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
-    let query = "\
-         select s.name, count(*) from hookgate.sources s, hookgate.tenant_pauses p
-          where s.tenant_place is not null and not s.reads_tenants and not exists (select from hookgate.sources where tenant = p.tenant)
-          group by s.name order by s.name";
-    let finding = |(source, pauses): (String, i64)| {
-        let paused = counted(pauses, "tenant is", "tenants are");
-        let summary =
-            format!("{paused} paused, but source {source} has lost its `tenant_from`, so their new events run");
-        Finding::new("tenant.unpaused", &source, summary, "Set the option again, or end the pauses")
-            .count(pauses)
-            .notice()
+    let query = format!(
+        "select s.name, s.reads_tenants, count(*) from hookgate.sources s, hookgate.tenant_pauses p
+          where s.tenant_place is not null
+            and case when s.reads_tenants then exists (select from hookgate.processes where {RUNNING} and not knows_tenants)
+                     else not exists (select from hookgate.sources where tenant = p.tenant) end
+          group by 1, 2 order by 1"
+    );
+    let finding = |(source, has_option, pauses): (String, bool, i64)| {
+        let (cause, advice) = match has_option {
+            true => (
+                format!("an earlier release may run their events of source {source}"),
+                "Upgrade every gateway, or pause the source",
+            ),
+            false => (
+                format!("source {source} has lost its `tenant_from`, so their new events run"),
+                "Set the option again, or end the pauses",
+            ),
+        };
+        let summary = format!("{} paused, but {cause}", counted(pauses, "tenant is", "tenants are"));
+        Finding::new("tenant.unpaused", &source, summary, advice).count(pauses).notice()
     };
-    Ok(sql!(query).all(conn).await?.into_iter().map(finding).collect())
+    Ok(sql!(AssertSqlSafe(query)).all(conn).await?.into_iter().map(finding).collect())
 }

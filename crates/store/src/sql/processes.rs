@@ -64,8 +64,8 @@ pub async fn put(
          )
          insert into hookgate.processes as p
                 (id, host, pid, address, roles, release, fingerprint, differences, step, sources, asks_for, intake_log,
-                 holds_requests, secret_marks, marks)
-         values ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15)
+                 holds_requests, secret_marks, marks, knows_tenants)
+         values ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, true)
              on conflict (id) do update
             set release = excluded.release, fingerprint = excluded.fingerprint, differences = excluded.differences,
                 step = excluded.step, sources = excluded.sources, asks_for = excluded.asks_for,

@@ -18,9 +18,9 @@ pub(crate) async fn connect(conn: &mut PgConnection, old: i32, new: i32) -> sqlx
     sql!(query, old, new).one(conn).await
 }
 
-/// Copies each legal hold to the other names of its source, for releases that know no `aliases`. This one needs no copy.
+/// Restates the legal holds for releases that know no `aliases` or no `tenant_from`. This one needs no copy.
 pub async fn copy_holds(conn: &mut PgConnection) -> sqlx::Result<()> {
-    sql!("select hookgate.copy_holds()").run(conn).await
+    sql!("select hookgate.copy_holds(), hookgate.widen_holds()").run(conn).await
 }
 
 /// The other names of a source.

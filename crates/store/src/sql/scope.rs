@@ -193,7 +193,7 @@ fn under_a_hold(covers: &str) -> String {
                                union all
                               select s.id, l.event, l.ordering_key, l.ids, l.after, l.last, null
                                 from hookgate.legal_holds l join hookgate.sources s on l.tenant = any(s.former_tenants)
-                               where l.released_at is null and s.former_tenants <> '{{}}'
+                               where l.released_at is null and s.former_tenants <> '{{}}' and l.tenant <> all(s.held_tenants)
                                  and coalesce(l.source, l.template, s.id) = s.id
                                union all
                               select s.id, l.event, l.ordering_key, l.ids, l.after, l.last, l.tenant

@@ -4,6 +4,8 @@ use sqlx::{AssertSqlSafe, PgConnection};
 use uuid::Uuid;
 
 use super::lanes::ClaimedLane;
+use super::search::lookup::{self, Clue, Lead};
+use super::search::scan::{Order, Range};
 use super::{LaneKey, sql};
 use crate::hashes::NO_KEY;
 use crate::tenant::{self, NOBODY, TenantKey};
@@ -52,6 +54,17 @@ pub async fn own(conn: &mut PgConnection, ids: &[Uuid], tenant: &str) -> sqlx::R
           where d.id = any($1) and {OF_DELIVERY} = $2 order by d.id desc"
     );
     sql!(AssertSqlSafe(query), ids, tenant).values(conn).await
+}
+
+/// Whether a source or a recent delivery has this tenant.
+pub async fn is_known(conn: &mut PgConnection, tenant: &str) -> sqlx::Result<bool> {
+    if lookup::sources(conn, None, Some(tenant)).await?.is_some_and(|own| !own.is_empty()) {
+        return Ok(true);
+    }
+    let lead = Lead::of(conn, Clue::None, None, Some(tenant)).await?;
+    let all = Range { after: Uuid::nil(), last: Uuid::max() };
+    let candidates = lookup::window(conn, &lead, (all, Order::NewestFirst), 10).await?.ids.unwrap_or_default();
+    Ok(!own(conn, &candidates, tenant).await?.is_empty())
 }
 
 /// The first and last that any tenant's form of a lane can be.

@@ -34,4 +34,7 @@ pub struct PauseChange {
     pub changed: bool,
     /// All pauses in force after the request.
     pub(crate) pauses: Vec<PauseRow>,
+    /// Whether the paused tenant is that of no source and no recent delivery, as after a typing mistake.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) unknown_tenant: bool,
 }

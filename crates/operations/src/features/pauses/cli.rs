@@ -102,6 +102,9 @@ impl Run for Resume {
 
 fn print_result(screen: Screen, sentence: &str, done: &ApiResponse<PauseChange>) {
     screen.line(sentence);
+    if done.unknown_tenant {
+        screen.line("No recent delivery has this tenant, so the pause may stop nothing. Names are compared exactly.");
+    }
     if done.pauses.is_empty() {
         screen.line("Nothing is paused now.");
     } else {

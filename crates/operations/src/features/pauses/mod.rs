@@ -11,9 +11,9 @@ mod routes;
 
 use hookgate_store::database::begin;
 use hookgate_store::sql::audit::audit;
-use hookgate_store::sql::endpoints;
 use hookgate_store::sql::pauses::{self, Scope};
 use hookgate_store::sql::sources::has_sources;
+use hookgate_store::sql::{endpoints, tenants};
 use serde_json::json;
 use sqlx::PgPool;
 
@@ -31,7 +31,11 @@ pub async fn pause(
     reason: Option<&str>,
     actor: &str,
 ) -> Result<PauseChange, ApiError> {
-    set_paused(pool, scope, Some(reason), actor).await
+    let unknown_tenant = match scope.tenant() {
+        Some(tenant) => !tenants::is_known(&mut *pool.acquire().await?, tenant).await?,
+        None => false,
+    };
+    Ok(PauseChange { unknown_tenant, ..set_paused(pool, scope, Some(reason), actor).await? })
 }
 
 /// Removes the pause with exactly this scope. Other pauses still apply, even if their scopes overlap it. Transaction:
@@ -80,5 +84,5 @@ async fn set_paused(
         audit(&mut tx, actor, action, &object, &detail).await?;
     }
     tx.commit().await?;
-    Ok(PauseChange { changed, pauses })
+    Ok(PauseChange { changed, pauses, unknown_tenant: false })
 }

@@ -1,6 +1,8 @@
 //! Lists stored refused requests, without their payloads.
 
+use hookgate_store::sql::ordering_keys;
 use hookgate_store::sql::{Statement, sql};
+use hookgate_store::tenant::MARK;
 use sqlx::{AssertSqlSafe, PgConnection};
 use uuid::Uuid;
 
@@ -12,12 +14,21 @@ const CHOSEN: &str = "from hookgate.refusals r join hookgate.sources s on s.id =
     where r.id >= $1 and r.id < $2 and ($4::text is null or r.reason = $4) and ($5::uuid[] is null or r.id = any($5))
       and ($3::text is null or s.name = $3 or s.template = (select id from hookgate.sources where name = $3))
       and ($6::text is null or s.tenant = $6
-           or r.handler_keys -> s.tenant_place::text
-              = jsonb_build_array(left(encode(sha256(convert_to(chr(1) || $6, 'UTF8')), 'hex'), 32)))";
+           or r.handler_keys -> s.tenant_place::text = jsonb_build_array($7::text))";
 
-/// Binds the six parameters of a query that contains [`CHOSEN`].
+/// Binds the seven parameters of a query that contains [`CHOSEN`].
 fn chosen(query: String, range: Range, filter: &RefusalFilter) -> Statement {
-    sql!(AssertSqlSafe(query), range.from, range.below, &filter.source, &filter.reason, &filter.ids, &filter.tenant)
+    let stored = filter.tenant.as_ref().map(|tenant| ordering_keys::hash(&format!("{MARK}{tenant}")));
+    sql!(
+        AssertSqlSafe(query),
+        range.from,
+        range.below,
+        &filter.source,
+        &filter.reason,
+        &filter.ids,
+        &filter.tenant,
+        stored
+    )
 }
 
 /// Returns the newest `limit` matches, newest first. The body size excludes the 40 bytes that encryption adds.
@@ -30,7 +41,7 @@ pub(super) async fn list(
     let query = format!(
         "select r.id, r.received_at as at, s.name as source, r.reason, r.peer,
                 octet_length(r.body) - case when r.data_key is null then 0 else 40 end as size
-           {CHOSEN} order by r.id desc limit $7"
+           {CHOSEN} order by r.id desc limit $8"
     );
     chosen(query, range, filter).bind(limit).all(conn).await
 }
@@ -42,7 +53,7 @@ pub(super) async fn oldest(
     filter: &RefusalFilter,
     limit: i64,
 ) -> sqlx::Result<Vec<Uuid>> {
-    let query = format!("select r.id {CHOSEN} order by r.id limit $7");
+    let query = format!("select r.id {CHOSEN} order by r.id limit $8");
     chosen(query, range, filter).bind(limit).values(conn).await
 }
 

@@ -102,7 +102,7 @@ pub struct Window {
     pub range: Range,
     pub(super) order: Order,
     /// The deliveries of the range that may match, or `None` for all.
-    pub(super) ids: Option<Vec<Uuid>>,
+    pub(crate) ids: Option<Vec<Uuid>>,
     /// The last id of the window, or `None` if nothing is left to search.
     pub end: Option<Uuid>,
 }
