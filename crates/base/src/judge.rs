@@ -11,6 +11,7 @@ mod signs;
 use http::HeaderMap;
 use serde::{Deserialize, Serialize};
 
+use crate::handler_protocol::Stated;
 use crate::unpack;
 pub use redirect::{are_namesakes, is_of_a_login};
 pub use rules::{AnswerRules, WrittenRules};
@@ -82,6 +83,11 @@ impl Verdict {
         self.why == Some(OF_A_ROUTER)
     }
 
+    /// What the application says about its job, if that has decided.
+    pub fn stated(&self, headers: &HeaderMap) -> Option<Stated> {
+        Stated::of(headers)?.ok().filter(|_| self.why == Some(STATED))
+    }
+
     /// What is left of this if the answer came after a 307 to another path. Some frameworks redirect so after the work,
     /// and others to a notice in place of it. `is_namesake`: the path ends as before, as that of a new version does.
     pub fn after_307(self, heard: &Heard<'_>, is_namesake: bool) -> Self {
@@ -101,8 +107,18 @@ impl Verdict {
     }
 }
 
-/// The first of the user's rules that applies decides, and otherwise the defaults do.
+/// What the application states decides, or else the first of the user's rules that applies, or else the defaults.
 pub fn judge(asked: Asked<'_>, heard: &Heard<'_>, rules: &AnswerRules) -> Verdict {
+    if let Some(stated) = Stated::of(heard.headers).filter(|_| asked != Asked::Lookup) {
+        let meaning = match stated {
+            // A part of a call may have been carried out before, and a proxy would free its key.
+            _ if asked != Asked::Event => Meaning::Unknown,
+            Ok(Stated::Permanent) => Meaning::Refused,
+            Ok(Stated::Later(_)) => Meaning::NotNow,
+            Ok(Stated::Uncertain(_)) | Err(_) => Meaning::Unknown,
+        };
+        return Verdict { meaning, why: Some(stated.err().unwrap_or(STATED)), is_by_rule: false };
+    }
     if let Some((meaning, why)) = rules.decide(asked == Asked::Lookup, heard) {
         return Verdict { meaning, why: Some(why), is_by_rule: true };
     }
@@ -140,6 +156,7 @@ pub fn judge(asked: Asked<'_>, heard: &Heard<'_>, rules: &AnswerRules) -> Verdic
     Verdict { meaning, why, is_by_rule: false }
 }
 
+const STATED: &str = "with the header hookgate-outcome";
 const OF_A_PROXY: &str = "which without TLS may be the proxy's own answer";
 const OF_A_ROUTER: &str = "in the words of a router or a web server";
 

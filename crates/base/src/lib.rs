@@ -21,6 +21,7 @@ pub mod condition;
 mod error;
 pub mod fields;
 pub mod git_ignore;
+pub mod handler_protocol;
 pub mod headers;
 pub mod hops;
 pub mod internal;

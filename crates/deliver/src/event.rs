@@ -12,6 +12,7 @@ use hookgate_store::sql::request_events;
 use super::payload::Payload;
 use crate::handler::{Delivery, Handler, HandlerError, HandlerKind};
 use crate::internal::*;
+use crate::remote::Guarding;
 
 /// The handler's input, or the error with which the attempt ends before the handler is called.
 pub(super) fn for_handler(payload: Payload, job: &Job, handler: &Handler) -> Result<Delivery, HandlerError> {
@@ -26,7 +27,9 @@ pub(super) fn for_handler(payload: Payload, job: &Job, handler: &Handler) -> Res
 }
 
 pub fn delivery(stored: Stored, job: &Job, handler: &Handler) -> Delivery {
-    placed_delivery(stored, job, handler.placement.as_ref())
+    let mut delivery = placed_delivery(stored, job, handler.placement.as_ref());
+    delivery.facts.guarding = Guarding::of(&delivery, job, handler);
+    delivery
 }
 
 /// Like [`delivery`], for a handler of which only the locations of ordering keys and versions are known.
@@ -84,6 +87,7 @@ pub fn placed_delivery(stored: Stored, job: &Job, placement: Option<&Placement>)
         replay: job.run > 0,
         origin,
         envelope,
+        guarding: Guarding::default(),
     })
     .with_query_as_body()
 }

@@ -35,6 +35,7 @@ mod own_claims;
 mod payload;
 mod permit;
 mod pull_workers;
+pub mod remote;
 pub mod rescue;
 mod rotation;
 mod savepoints;

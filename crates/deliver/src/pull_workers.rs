@@ -29,7 +29,7 @@ use super::claim::Claim;
 use super::claim_request::ClaimRequest;
 use super::permit::ELSEWHERE;
 use super::unclaim::{UnclaimReason, unclaim};
-use super::{Worker, claiming, event, payload, sooner};
+use super::{Worker, claiming, event, payload, remote, sooner};
 use crate::handler::{Draft, HandlerError, Pulled, pull};
 
 /// The limit on a claim's total payload size. Jobs beyond it are requeued, but the first job is always included.
@@ -237,7 +237,10 @@ impl Worker {
                 continue;
             }
             match event {
-                Ok(event) if jobs.is_empty() || bytes + event.body.len() <= MOST_BYTES => {
+                Ok(mut event) if jobs.is_empty() || bytes + event.body.len() <= MOST_BYTES => {
+                    if remote::may_have_asked(job, handler) {
+                        remote::add_decisions(self, job, &mut event.delivery).await?;
+                    }
                     bytes += event.body.len();
                     jobs.push((Ticket { key: job.key(), attempt: job.attempt, n: leased.claim }, event));
                 }

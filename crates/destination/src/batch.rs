@@ -124,8 +124,8 @@ impl Packer {
             all => derived("hookgate batch key 1", &all.iter().map(|item| item.key.as_bytes()).collect::<Vec<_>>())
                 .to_string(),
         };
-        let route = Route::default();
-        let signed = self.signer.sign(self.headers.clone(), &key, Utc::now().timestamp(), body.as_bytes(), &route);
+        let (route, now) = (Route::default(), Utc::now().timestamp());
+        let signed = self.signer.sign(self.headers.clone(), &key, now, body.as_bytes(), &route);
         let mut headers = signed.map_err(|error| format!("it cannot be signed: {error}"))?;
         let mark = |n: usize| (MARKS[n], items.iter().any(|item| item.marks[n]).then(|| "true".to_owned()));
         let own = [
@@ -133,6 +133,7 @@ impl Packer {
             mark(1),
             ("idempotency-key", Some(key)),
             ("hookgate-batch", Some(items.len().to_string())),
+            ("hookgate-envelope", self.settings.envelope.then(|| "true".to_owned())),
             ("hookgate-source", Some(first.facts().source.clone())),
             (
                 "hookgate-tenant",
@@ -153,6 +154,7 @@ impl Packer {
         }
         headers.entry(header::CONTENT_TYPE).or_insert(HeaderValue::from_static(content_type));
         headers.entry(header::USER_AGENT).or_insert(USER_AGENT);
+        self.signer.sign_headers(&mut headers, now);
         Ok(Outgoing { headers, body: body.into(), route })
     }
 }

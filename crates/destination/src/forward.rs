@@ -254,6 +254,11 @@ impl Forwarder {
                     Retry::Later(Some(wait)) => HandlerError::because(why).retry_after(wait),
                     Retry::AfterPause(asked) => self.pause(&why, asked, cx),
                     Retry::Never => HandlerError::permanently(why),
+                    Retry::AsStated(stated) => {
+                        // Its earlier steps, or the events before it in a batch, may have had their effects.
+                        cx.notes_mut().sent = Some(true);
+                        hookgate_deliver::remote::ending(stated, why)
+                    }
                 }
             }
         }

@@ -6,6 +6,7 @@ use hookgate_base::percent::{IN_HEADER, percent_encoded};
 use hookgate_config::{ForwardSettings, Signing, is_of_a_hop, is_ours};
 use hookgate_deliver::handler::Delivery;
 use hookgate_deliver::internal::*;
+use hookgate_deliver::remote;
 use hookgate_net::http::caller::USER_AGENT;
 use hookgate_providers::{Provider, SignError};
 use hookgate_telemetry::traces::TRACEPARENT;
@@ -70,26 +71,21 @@ pub(super) fn outgoing(delivery: &Delivery, facts: Facts<'_>) -> Result<HeaderMa
         set_header(TRACEPARENT, traceparent);
     }
     set_header("idempotency-key", facts.id);
-    set_header("hookgate-source", delivery.source());
-    if let Some(event_type) = &delivery.facts().event_type {
-        set_header("hookgate-event", event_type);
-    }
     if !delivery.facts().indexes.is_empty() {
         set_header("hookgate-event-indexes", &indexes::ranges(&delivery.facts().indexes));
     }
-    set_header("hookgate-delivery-id", &delivery.id().to_string());
     set_header("hookgate-operation-id", &delivery.operation());
     set_header("hookgate-attempt", &facts.attempt.to_string());
     let received = delivery.headers().iter().map(|(name, value)| (name.as_str(), value.as_bytes()));
     set_header(hops::HEADER, &(hops::so_far(received) + 1).to_string());
     set_header("hookgate-replay", if delivery.is_replay() { "true" } else { "false" });
-    if let Some(sequence) = delivery.sequence() {
-        set_header("hookgate-sequence", &sequence.to_string());
-        if let Some(key) = &delivery.facts().ordering_key {
-            set_header("hookgate-lane", key);
-        }
+    let is_http = facts.forward.is_http();
+    if is_http && !delivery.facts().indexes.is_empty() {
+        set_header("hookgate-events", &delivery.facts().indexes.len().to_string());
     }
-    for (name, text) in delivery.facts().envelope.headers() {
+    let of_job = remote::job_headers(delivery).filter(|(_, text)| text.len() <= LONGEST_VALUE);
+    let for_guards = remote::guard_headers(delivery).filter(|_| is_http);
+    for (name, text) in of_job.chain(for_guards).chain(delivery.facts().envelope.headers()) {
         if let Ok(value) = HeaderValue::try_from(text) {
             out.insert(HeaderName::from_static(name), value);
         }
@@ -99,6 +95,7 @@ pub(super) fn outgoing(delivery: &Delivery, facts: Facts<'_>) -> Result<HeaderMa
         out.insert(header::CONTENT_LENGTH, HeaderValue::from_static("0"));
     }
     out.entry(header::USER_AGENT).or_insert(USER_AGENT);
+    facts.signer.sign_headers(&mut out, facts.timestamp);
     Ok(out)
 }
 

@@ -12,7 +12,7 @@ use hookgate_base::lookup_wait;
 use hookgate_config as config;
 use hookgate_deliver::handler::{CHOICES, Context, HandlerError};
 use hookgate_deliver::internal::*;
-use hookgate_net::Failure;
+use hookgate_net::{Failure, Retry};
 use hookgate_store::sql::attempts::EarlierAttempts;
 use tokio::time::Instant;
 
@@ -168,12 +168,12 @@ fn is_retry_or_replay(cx: &Context) -> bool {
     cx.attempt() > 1 || cx.delivery().is_replay()
 }
 
-/// Whether the message may have taken effect, although it was not accepted.
+/// Whether the message may have taken effect, although it was not accepted, and nothing says what follows.
 pub(super) fn is_unclear(failure: &Failure) -> bool {
     match failure {
         Failure::Unsendable(_) | Failure::Unreachable(_) => false,
         Failure::Unanswered(_) | Failure::TimedOut(_) => true,
-        Failure::Refused(refusal) => !refusal.proves_no_effect,
+        Failure::Refused(refusal) => !refusal.proves_no_effect && !matches!(refusal.retry, Retry::AsStated(_)),
     }
 }
 

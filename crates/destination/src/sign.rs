@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use hookgate_config::{ForwardSettings, Signing};
+use hookgate_deliver::internal::*;
 use hookgate_providers::scheme::SharedKey;
 use hookgate_providers::{Headers, SignError, Unsigned, resign};
 use http::header::{HeaderMap, HeaderName, HeaderValue};
@@ -40,6 +41,13 @@ impl Signer {
         const RESERVED: &str = "webhook-";
         let Signing::Provider { provider, .. } = &self.forward.signing else { return false };
         name.as_str().starts_with(RESERVED) && provider.families.contains(&RESERVED)
+    }
+
+    /// Signs hookgate's own headers, once all are set.
+    pub(super) fn sign_headers(&self, headers: &mut HeaderMap, now: i64) {
+        if let Some(key) = self.key.as_ref().filter(|_| self.forward.is_http()) {
+            hookgate_base::handler_protocol::sign_headers(key, headers, now);
+        }
     }
 
     /// Returns `headers` with the signature for the downstream key `id` and the time `now` (Unix seconds).

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use hookgate_base::handler_protocol::Stated;
 use hookgate_config::Permanent;
 use tokio::time::Instant;
 
@@ -62,6 +63,8 @@ pub enum Retry {
     /// The destination limits its rate, so the whole forward pauses, and the job counts no failure.
     AfterPause(Option<Duration>),
     Never,
+    /// The application has said what becomes of this job.
+    AsStated(Stated),
 }
 
 /// The time until `deadline`.

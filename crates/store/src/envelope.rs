@@ -181,15 +181,15 @@ impl Envelope {
         let values = values.filter_map(|(name, value)| Some((name, percent_encoded(value?, INVISIBLE))));
         let metadata =
             self.metadata.as_ref().filter(|metadata| metadata.as_object().is_some_and(|all| !all.is_empty()));
-        values.chain(metadata.map(|metadata| ("hookgate-metadata", in_ascii(metadata))))
+        values.chain(metadata.map(|metadata| ("hookgate-metadata", in_ascii(&metadata.to_string()))))
     }
 }
 
-/// Writes JSON that a header can hold. Other characters occur only in strings, where they can be escaped:
+/// Writes JSON that a header can hold. Other characters than white space occur only in strings, where they can be escaped:
 /// <https://www.rfc-editor.org/rfc/rfc8259#section-7>
-fn in_ascii(value: &Value) -> String {
+pub fn in_ascii(json: &str) -> String {
     let mut text = String::new();
-    for character in value.to_string().chars() {
+    for character in json.chars().filter(|it| !matches!(it, '\n' | '\r' | '\t')) {
         if character == ' ' || character.is_ascii_graphic() {
             text.push(character);
         } else {

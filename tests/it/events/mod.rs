@@ -5,6 +5,7 @@ mod fetched;
 mod messages;
 pub(crate) mod missed;
 mod own_ids;
+mod vectors;
 mod whole_request;
 
 use hookgate::Running;

@@ -29,6 +29,7 @@ use crate::handler::{
 };
 use crate::internal::*;
 use crate::payload::Payload;
+use crate::remote;
 use crate::slots::Slot;
 use crate::stall::{InStage, Stage};
 use crate::{Worker, event};
@@ -129,7 +130,12 @@ impl<'a> Attempt<'a> {
         } else {
             event::for_handler(payload, self.job, &active.handler)
         };
-        delivery.map(|delivery| Arc::new(active.under_hold_in_force(delivery)))
+        let mut delivery = active.under_hold_in_force(delivery?);
+        if remote::may_have_asked(self.job, &active.handler) {
+            let unread = |error| HandlerError::unprepared(format!("not sent: its decisions can't be read: {error}"));
+            Box::pin(remote::add_decisions(self.worker, self.job, &mut delivery)).await.map_err(unread)?;
+        }
+        Ok(Arc::new(delivery))
     }
 
     pub(super) async fn call_handler(

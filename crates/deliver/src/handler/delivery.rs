@@ -14,6 +14,8 @@ use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue};
 use uuid::Uuid;
 
+use crate::remote::Guarding;
+
 /// An event's stored request and metadata.
 #[derive(Clone)]
 pub struct Delivery {
@@ -48,6 +50,7 @@ pub struct DeliveryFacts {
     /// Identifies the work by what the sender sent. `None` if the job's downstream key follows from the delivery's id.
     pub origin: Option<Uuid>,
     pub envelope: Envelope,
+    pub guarding: Guarding,
 }
 
 impl Delivery {
@@ -226,6 +229,7 @@ where
             replay: false,
             origin: Some(Uuid::new_v4()),
             envelope: Envelope::default(),
+            guarding: Guarding::default(),
         })
     }
 

@@ -22,7 +22,7 @@ pub struct HandlerError {
 }
 
 impl HandlerError {
-    fn new(outcome: Outcome, text: String) -> Self {
+    pub(crate) fn new(outcome: Outcome, text: String) -> Self {
         Self { outcome, cause: text.into() }
     }
 

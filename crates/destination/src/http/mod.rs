@@ -133,10 +133,18 @@ impl Http {
         let excerpt = read.excerpt(&self.endpoint.secrets(&self.forward, sent));
         let advice = self.credentials.refused(status, &excerpt.text(), sent);
         let is_doubted = verdict.why.is_some() && status == StatusCode::NOT_FOUND;
-        let may_pass = advice.is_some() || is_doubted || verdict.is_by_rule || self.endpoint.may_be_a_proxys(status);
+        let stated = verdict.stated(headers);
+        let may_pass = stated.is_some()
+            || advice.is_some()
+            || is_doubted
+            || verdict.is_by_rule
+            || self.endpoint.may_be_a_proxys(status);
         let permanent = if may_pass { &Permanent::default() } else { &self.forward.permanent };
         let mut refusal = refusal(status, headers, &self.forward.to, &excerpt, permanent, Utc::now());
-        refusal.why.extend(verdict.why.map(|why| format!(" ({why})")));
+        match stated {
+            Some(stated) => refusal.retry = Retry::AsStated(stated),
+            None => refusal.why.extend(verdict.why.map(|why| format!(" ({why})"))),
+        }
         if verdict.is_by_rule && verdict.meaning == Meaning::Refused && advice.is_none() {
             refusal.retry = Retry::Never;
         }

@@ -33,7 +33,7 @@ pub const SKIPPED: &str = "(a.outcome = 'skipped'
 pub fn may_have_acted() -> String {
     format!(
         "({UNCLEAR} or h.kind = 'forward' and ({UNANSWERED} or (a.status in (409, 410) and a.called is not false) is true)
-          or h.kind = 'pull' and a.outcome = 'failed')"
+          or h.kind = 'pull' and a.outcome in ('failed', 'snoozed'))"
     )
 }
 

@@ -25,6 +25,24 @@ struct DecisionRow {
     data_key: Option<i32>,
 }
 
+impl DecisionRow {
+    async fn open(
+        self,
+        conn: &mut PgConnection,
+        keys: &DataKeys,
+        job: JobKey,
+    ) -> sqlx::Result<Option<Decided<Vec<u8>>>> {
+        Ok(match (self.decision.as_deref(), self.result, self.data_key) {
+            (Some("approved"), ..) => Some(Decided::Repeat),
+            (Some("confirmed"), Some(result), None) => Some(Decided::Happened(result)),
+            (Some("confirmed"), Some(sealed), Some(number)) => Some(Decided::Happened(
+                data_keys::cipher(conn, keys, number).await?.open_result(job.delivery, &sealed)?,
+            )),
+            _ => None,
+        })
+    }
+}
+
 /// Returns the decision on the newest hold that showed this step's call. A hold from before the call began was about an
 /// earlier call, and does not count.
 pub async fn about_step(
@@ -45,20 +63,41 @@ pub async fn about_step(
         // A hold of an earlier release has the step's key only in the text that the person was shown.
         if row.step.is_none() {
             data_keys::open_text(&mut *conn, keys, job.delivery, &mut row.why).await;
-            if !row.why.is_some_and(|why| why.contains(&step.to_string())) {
+            if !row.why.as_ref().is_some_and(|why| why.contains(&step.to_string())) {
                 continue;
             }
         }
-        return Ok(match (row.decision.as_deref(), row.result, row.data_key) {
-            (Some("approved"), ..) => Some(Decided::Repeat),
-            (Some("confirmed"), Some(result), None) => Some(Decided::Happened(result)),
-            (Some("confirmed"), Some(sealed), Some(number)) => Some(Decided::Happened(
-                data_keys::cipher(conn, keys, number).await?.open_result(job.delivery, &sealed)?,
-            )),
-            _ => None,
-        });
+        return row.open(conn, keys, job).await;
     }
     Ok(None)
+}
+
+/// How many of a job's answered questions its handler is told.
+const TOLD: i64 = 8;
+
+/// The JSON of the header `hookgate-decisions`. Only the newest decision can have a result, so that the header stays
+/// small: a handler stores a result before it asks again.
+pub async fn about_questions(conn: &mut PgConnection, keys: &DataKeys, job: JobKey) -> sqlx::Result<Option<String>> {
+    let query = format!(
+        "select case when not {OUTLIVED} then decision end as decision, step, null::text as why, result, data_key
+           from (select distinct on (step) * from hookgate.holds
+                  where (delivery, event, subscription, run) = ($1, $2, $3, $4) and step is not null order by step, id desc) h
+          order by id desc limit $5"
+    );
+    let rows: Vec<DecisionRow> = sql!(AssertSqlSafe(query), job, TOLD).all(conn).await?;
+    let mut members = Vec::new();
+    for (age, row) in rows.into_iter().enumerate() {
+        let question = row.step.unwrap_or_default();
+        match row.open(conn, keys, job).await? {
+            Some(Decided::Repeat) => members.push(format!(r#""{question}":{{"happened":false}}"#)),
+            Some(Decided::Happened(result)) if age == 0 => {
+                members
+                    .push(format!(r#""{question}":{{"happened":true,"result":{}}}"#, String::from_utf8_lossy(&result)));
+            }
+            _ => {}
+        }
+    }
+    Ok((!members.is_empty()).then(|| format!("{{{}}}", members.join(","))))
 }
 
 /// Stores the result that a person gave for a step's call. The step takes it when its job runs again.

@@ -36,6 +36,15 @@ pub fn of_job(delivery: Uuid, event: i32, handler: &str, intent: u32) -> Uuid {
     as_uuid(first_16(&digest.into()))
 }
 
+/// The key of a job's step. The packages for TypeScript and Python derive the same: `packages/vectors.json`.
+pub fn of_step(downstream: Uuid, name: &str) -> Uuid {
+    derived("hookgate step 1", &[downstream.as_bytes(), name.as_bytes()])
+}
+
+pub fn of_once(scope: &str, business_key: &str) -> Uuid {
+    derived("hookgate once 1", &[scope.as_bytes(), business_key.as_bytes()])
+}
+
 /// Hashes an event's deduplication key into the fixed-size key under which its receipt is stored.
 pub fn receipt_key(dedup_key: &str) -> [u8; 16] {
     short_hash(&[b"id", dedup_key.as_bytes()])

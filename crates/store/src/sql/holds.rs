@@ -64,6 +64,8 @@ pub struct Hold {
     pub key: JobKey,
     pub handler: String,
     pub is_forward: bool,
+    /// Whether a forward's destination or a pull worker has asked about a part of the job.
+    pub is_question: bool,
     /// Whether the job is held because of a call that may have taken effect.
     pub is_about_call: bool,
     /// The job's lane, if the job is unfinished and has a lane.
@@ -75,6 +77,7 @@ pub struct Hold {
 pub async fn find(conn: &mut PgConnection, id: i64) -> sqlx::Result<Option<Hold>> {
     let query = format!(
         "select o.id, o.delivery, o.event, o.subscription, o.run, h.name as handler, j.lane, o.decision, o.decided_by,
+                h.kind in ('forward', 'pull') and o.step is not null as is_question,
                 h.kind = 'forward' as is_forward, o.why is not null
                 or h.kind = 'forward' and ({MAY_HAVE_RUN} or o.database_run <> hookgate.database_run()) is true as is_about_call
            from hookgate.holds o

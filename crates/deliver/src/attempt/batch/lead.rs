@@ -199,7 +199,9 @@ pub(super) fn for_all(kind: HandlerKind, ran: Ran, count: usize) -> Ran {
         _ => "the handler failed".to_owned(),
     };
     let outcome = match ran.outcome {
-        Outcome::Permanent | Outcome::Undecodable | Outcome::Snoozed { .. } => Outcome::Failed { retry_after: None },
+        Outcome::Permanent | Outcome::Undecodable | Outcome::Snoozed { .. } | Outcome::Held { .. } => {
+            Outcome::Failed { retry_after: None }
+        }
         outcome => outcome,
     };
     Ran { outcome, error: Some(format!("in a batch of {count}: {why}")), ..ran }

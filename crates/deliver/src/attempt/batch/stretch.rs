@@ -26,6 +26,7 @@ use crate::event;
 use crate::handler::{Batch, Batching, Call, Part};
 use crate::own_claims::InUse;
 use crate::payload::{Reserved, SMALL, keep_first_key};
+use crate::remote;
 use crate::unclaim::UnclaimReason;
 
 /// The jobs of a stretch that have not ended, in order, and their parts.
@@ -122,7 +123,12 @@ impl<'w> Attempt<'w> {
             if (job.run, job.attempt) != (0, 1) && keep_first_key(worker, &job, &mut stored).await.is_err() {
                 break;
             }
-            let delivery = claim.active.under_hold_in_force(event::delivery(stored, &job, handler));
+            let mut delivery = claim.active.under_hold_in_force(event::delivery(stored, &job, handler));
+            if remote::may_have_asked(&job, handler)
+                && remote::add_decisions(worker, &job, &mut delivery).await.is_err()
+            {
+                break;
+            }
             let attempt = Attempt { worker, claim, job: &job, started_at };
             if attempt.runs_alone(&delivery) || began.elapsed() > handler.timeout {
                 break;

@@ -90,7 +90,7 @@ impl Context {
     /// processed. If another run has marked the same key, this method waits for that run's transaction to finish. Like
     /// [`Context::tx`], this method opens the transaction, so call external systems first.
     pub async fn once(&mut self, scope: &str, business_key: &str) -> Result<bool, HandlerError> {
-        let key = keys::derived("hookgate once 1", &[scope.as_bytes(), business_key.as_bytes()]);
+        let key = keys::of_once(scope, business_key);
         let delivery = self.parts.delivery.facts.id;
         if let Journal::Rehearsed(rehearsal) = &self.parts.journal {
             let rehearsal = Arc::clone(rehearsal);

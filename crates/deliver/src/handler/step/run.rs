@@ -119,7 +119,7 @@ impl<T: Serialize + DeserializeOwned + Send> Step<'_, T> {
 /// The idempotency key of the step's call, unless that call was undone: see [`next_key`].
 fn first_key(cx: &Context, name: &str, intent: Option<&(String, String)>) -> Uuid {
     match intent {
-        None => keys::derived("hookgate step 1", &[cx.downstream_key.as_bytes(), name.as_bytes()]),
+        None => keys::of_step(cx.downstream_key, name),
         Some((scope, business_key)) => {
             let number = cx.parts.intent.to_be_bytes();
             keys::derived("hookgate intent 1", &[scope.as_bytes(), business_key.as_bytes(), name.as_bytes(), &number])

@@ -12,8 +12,10 @@ mod routes;
 pub(crate) mod sql;
 
 use hookgate_base::answers::Answer;
+use hookgate_base::handler_protocol::LONGEST_RESULT;
 use hookgate_base::sealing::DataKeys;
 use hookgate_store::database::{begin, single};
+use hookgate_store::envelope::in_ascii;
 use hookgate_store::sql::audit::audit;
 use hookgate_store::sql::cancel::{self, CancelNote};
 use hookgate_store::sql::holds::{self as store, Hold};
@@ -71,6 +73,8 @@ pub enum HeldError {
     Gone,
     #[error("this job waits for approval to start, so it has no call to confirm: approve or reject it")]
     NoCall,
+    #[error("this result travels in a header, so it may have {LONGEST_RESULT} bytes: give only what the handler uses")]
+    LongResult,
     #[error("the request was already {decision} by {by}")]
     RequestDecided { decision: String, by: String },
     #[error(
@@ -116,7 +120,8 @@ pub async fn decide(
 pub(crate) const CONFIRMED: &str = "confirmed";
 
 /// Records that the call which a job is held for did happen, so that the call is not repeated. A forward's job is then
-/// finished, with `result` as its answer. A Rust handler runs again, and its step returns `result`, by default `null`.
+/// finished, with `result` as its answer. If the call was a step, its handler runs again, and the step
+/// returns `result`, by default `null`.
 ///
 /// Transaction: the decision, the result, the job's next state and the audit record commit together. The audit record
 /// leaves out the result, because audit records are neither sealed nor erased.
@@ -133,7 +138,7 @@ pub(crate) async fn confirm(
     if !hold.is_about_call {
         return Err(HeldError::NoCall);
     }
-    if hold.is_forward {
+    if hold.is_forward && !hold.is_question {
         end(&mut tx, &hold, CONFIRMED).await?;
         decisions::finish_cancelled(&mut tx, &hold).await?;
         if let Some(answer) = result {
@@ -141,6 +146,9 @@ pub(crate) async fn confirm(
         }
     } else {
         let result = result.map_or(b"null".as_slice(), |answer| &answer.body[..]);
+        if hold.is_question && in_ascii(&String::from_utf8_lossy(result)).len() > LONGEST_RESULT {
+            return Err(HeldError::LongResult);
+        }
         decisions::keep_result(&mut tx, keys, &hold, result).await?;
         store::release(&mut tx, hold.key).await?;
     }

@@ -9,10 +9,11 @@ use std::time::Duration;
 use axum::extract::FromRequestParts;
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use hookgate_base::handler_protocol::Stated;
 use hookgate_config::parse_duration;
 use hookgate_deliver::handler::{Draft, Pulled, pull};
 use hookgate_deliver::internal::*;
-use hookgate_deliver::{AttemptResult, PullError, Ticket, Worker};
+use hookgate_deliver::{AttemptResult, PullError, Ticket, Worker, remote};
 use hookgate_idempotency::contract::preferred_wait;
 use hookgate_receive::serve::Line;
 use hookgate_store::envelope::Envelope;
@@ -109,6 +110,8 @@ struct ClaimedJob {
     envelope: Envelope,
     /// The sender's headers, without credentials and signatures. The values of a repeated header are joined by `, `.
     headers: BTreeMap<String, String>,
+    /// The `hookgate-*` headers about the job that a forward would send.
+    hookgate_headers: BTreeMap<&'static str, String>,
     content_type: Option<String>,
     /// The event's bytes as text, or in base64.
     body: String,
@@ -118,6 +121,8 @@ struct ClaimedJob {
 
 impl ClaimedJob {
     fn of(operator: &Operator, ticket: Ticket, Pulled { delivery, idempotency_key, body }: Pulled) -> Self {
+        let about_job = remote::job_headers(&delivery).chain(remote::guard_headers(&delivery));
+        let hookgate_headers = about_job.chain(delivery.facts().envelope.headers()).collect();
         let delivery = delivery.into_facts();
         let provider = operator.settings().configured.provider(&delivery.source, delivery.provider.name);
         let (encoding, body) = match std::str::from_utf8(&body) {
@@ -137,6 +142,7 @@ impl ClaimedJob {
             replay: delivery.replay,
             envelope: delivery.envelope,
             headers: masking::for_workers(&delivery.headers, provider.as_ref()),
+            hookgate_headers,
             content_type: delivery.content_type,
             body,
             encoding,
@@ -234,6 +240,10 @@ pub(crate) struct JobFailed {
     /// Whether the failure is permanent, so that the job must not be retried.
     #[serde(default)]
     permanent: bool,
+    /// Runs the job again after this time. For ten minutes in all, that counts as no failure.
+    later: Option<String>,
+    /// Holds the job until a person has answered `reason`. The job then has the answer under this id of yours.
+    question: Option<Uuid>,
 }
 
 impl RequestBody for JobFailed {
@@ -248,15 +258,23 @@ pub(crate) struct JobReported {}
 async fn nack(
     operator: OperatorState,
     Path(name): Path<String>,
-    Body(JobFailed { claim, job, delay, reason: why, permanent }): Body<JobFailed>,
+    Body(JobFailed { claim, job, delay, reason: why, permanent, later, question }): Body<JobFailed>,
 ) -> JsonResult<JobReported> {
     let retry_after = delay.as_deref().map(|text| length("delay", text)).transpose()?;
     if permanent && retry_after.is_some() {
         return Err(ApiError::invalid("a permanent failure is not retried: set either delay or permanent, not both"));
     }
-    let outcome = if permanent { Outcome::Permanent } else { Outcome::Failed { retry_after } };
+    let stated = match (permanent, retry_after, later, question) {
+        (_, _, None, None) => permanent.then_some(Stated::Permanent),
+        (false, None, Some(wait), None) => Some(Stated::Later(length("later", &wait)?)),
+        (false, None, None, question) => Some(Stated::Uncertain(question)),
+        _ => return Err(ApiError::invalid("set only one of delay, permanent, later and question")),
+    };
     let reason = why.and_then(ReportedText::into_text).unwrap_or_else(|| "its worker gave no reason".to_owned());
-    let result = AttemptResult::new(outcome, Some(reason));
+    let result = match stated {
+        Some(stated) => remote::ending(stated, reason).into(),
+        None => AttemptResult::new(Outcome::Failed { retry_after }, Some(reason)),
+    };
     worker(&operator)?.report(&name, &claim, read(&job)?, result, Vec::new()).await?;
     Ok(Json(JobReported {}))
 }

@@ -1,0 +1,98 @@
+//! What a handler in another process is told about its job, and what it can say back. Forwards and pull workers share this.
+
+use hookgate_base::handler_protocol::Stated;
+use hookgate_base::percent::{IN_HEADER, percent_encoded};
+use hookgate_config::Order;
+use hookgate_store::database::{single, with_timeout};
+use hookgate_store::envelope::in_ascii;
+use hookgate_store::job::{Outcome, Policy};
+use hookgate_store::sql::decisions;
+use hookgate_store::sql::derived_keys::derived;
+use hookgate_store::sql::jobs::Job;
+use uuid::Uuid;
+
+use crate::Worker;
+use crate::handler::{CHOICES, Delivery, Handler, HandlerError, HandlerKind};
+
+/// What an application needs to keep a job's writes from happening twice, or behind newer ones.
+#[derive(Clone, Default)]
+pub struct Guarding {
+    run: i32,
+    /// An id under which versions and sequences are comparable, and the handler's order.
+    lane: Option<(Uuid, &'static str)>,
+    decisions: Option<String>,
+}
+
+impl Guarding {
+    pub(crate) fn of(delivery: &Delivery, job: &Job, handler: &Handler) -> Self {
+        let lane = job.seq.filter(|_| is_remote(handler)).map(|_| {
+            let order = if handler.order == Order::Latest { "latest" } else { "lane" };
+            let (tenant, key) = (delivery.tenant().unwrap_or_default(), delivery.ordering_key().unwrap_or_default());
+            let versions = handler.options.version.as_deref().unwrap_or_default().join("\n");
+            let parts = [delivery.source(), &handler.name, tenant, key, order, &versions];
+            (derived("hookgate lane 1", &parts.map(str::as_bytes)), order)
+        });
+        Self { run: job.run, lane, decisions: None }
+    }
+}
+
+fn is_remote(handler: &Handler) -> bool {
+    matches!(handler.kind, HandlerKind::Forward | HandlerKind::Pull)
+}
+
+/// Whether an earlier attempt ended without a failure, as one that asks a person does.
+pub(crate) fn may_have_asked(job: &Job, handler: &Handler) -> bool {
+    is_remote(handler) && job.attempt > job.failures + 1
+}
+
+/// Adds what people have answered to the handler's questions.
+pub(crate) async fn add_decisions(worker: &Worker, job: &Job, delivery: &mut Delivery) -> sqlx::Result<()> {
+    let reading =
+        async { decisions::about_questions(&mut *single(&worker.pool).await?, &worker.data_keys, job.key()).await };
+    delivery.facts.guarding.decisions = with_timeout(worker.timeout(), reading).await?.map(|json| in_ascii(&json));
+    Ok(())
+}
+
+/// The headers that say which job this is, for every kind of destination.
+pub fn job_headers(delivery: &Delivery) -> impl Iterator<Item = (&'static str, String)> {
+    let encoded = |text: &str| percent_encoded(text, IN_HEADER);
+    let run = delivery.facts.guarding.run;
+    present([
+        ("hookgate-source", Some(encoded(delivery.source()))),
+        ("hookgate-event", delivery.event_type().map(encoded)),
+        ("hookgate-delivery-id", Some(delivery.id().to_string())),
+        ("hookgate-run", (run > 0).then(|| run.to_string())),
+        ("hookgate-sequence", delivery.sequence().map(|it| it.to_string())),
+        ("hookgate-lane", delivery.sequence().and(delivery.ordering_key()).map(encoded)),
+    ])
+}
+
+/// The further headers for an application, which a queue has no room for.
+pub fn guard_headers(delivery: &Delivery) -> impl Iterator<Item = (&'static str, String)> {
+    let Guarding { lane, decisions, .. } = &delivery.facts.guarding;
+    present([
+        ("hookgate-received-at", Some(delivery.received_at().timestamp().to_string())),
+        ("hookgate-lane-id", lane.map(|(id, _)| id.to_string())),
+        ("hookgate-order", lane.map(|(_, order)| order.to_owned())),
+        ("hookgate-version", lane.and(delivery.version()).map(|it| it.to_string())),
+        ("hookgate-decisions", decisions.clone()),
+    ])
+}
+
+fn present<const N: usize>(all: [(&'static str, Option<String>); N]) -> impl Iterator<Item = (&'static str, String)> {
+    all.into_iter().filter_map(|(name, value)| Some((name, value?)))
+}
+
+/// Ends an attempt as the application says.
+pub fn ending(stated: Stated, why: String) -> HandlerError {
+    match stated {
+        Stated::Permanent => HandlerError::new(Outcome::Permanent, why),
+        // Such a snooze would be a failure too, but without its wait.
+        Stated::Later(wait) if wait > Policy::default().snooze_limit => HandlerError::because(why).retry_after(wait),
+        Stated::Later(wait) => HandlerError::new(Outcome::Snoozed { wait }, why),
+        Stated::Uncertain(step) => HandlerError::new(
+            Outcome::Held { tried: true, unanswered: false, step },
+            format!("it may have had its effect: {why}. {CHOICES}"),
+        ),
+    }
+}
