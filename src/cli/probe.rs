@@ -1,4 +1,4 @@
-//! `probe`: tests a service or a client, to check that a repeated request takes effect only once.
+//! `probe`: tests a service, a client or a handler, to check that a repeated request takes effect only once.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -7,11 +7,12 @@ use std::path::{Path, PathBuf};
 use hookgate_config::{from_other_toml, read_utf8};
 use hookgate_operations::terminal::{Exit, Failure, Invocation, Table, print_stderr};
 use hookgate_probe::{Finding, Outcome, Refused, Scenario, Surroundings};
+use tokio::signal::unix::{SignalKind, signal};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Exits with 0 if every check passed, 1 if one failed, and 2 if the scenario can't be run.")]
 pub(super) struct Args {
-    /// A TOML file that describes the request to send, and how to count the records that it creates
+    /// A TOML file that describes the request or webhook to send, and how to count the records that it creates
     scenario: PathBuf,
     /// The service's base URL, instead of the scenario's
     #[arg(long, value_name = "URL")]
@@ -40,7 +41,11 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
         Some(path) => Some((path, File::create(path).map_err(|error| unwritable(path, error))?)),
         None => None,
     };
-    let result = scenario.run().await;
+    // An application that the probe has started gets no signal from the terminal, and ends when the run is dropped.
+    let result = tokio::select! {
+        result = scenario.run() => result,
+        Ok(()) = interrupted() => return Err(Failure::usage("the probe was interrupted")),
+    };
     if let Some((path, output)) = &mut junit {
         let suite = file.display().to_string();
         let xml = match &result {
@@ -72,6 +77,14 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
         print_stderr(format!("error: {failed} of {} checks failed", report.findings.len()));
     }
     Ok(Exit::No)
+}
+
+async fn interrupted() -> std::io::Result<()> {
+    let mut terminate = signal(SignalKind::terminate())?;
+    tokio::select! {
+        interrupt = tokio::signal::ctrl_c() => interrupt,
+        _ = terminate.recv() => Ok(()),
+    }
 }
 
 /// Reads the input file of `hookgate probe` (a scenario) or `hookgate mock` (routes).

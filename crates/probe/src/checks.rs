@@ -39,7 +39,7 @@ impl Plan {
             }
             let begun = Instant::now();
             let held = match check {
-                Check::Once => continue,
+                Check::Once | Check::LateAttempt | Check::ForcedReplay | Check::Swapped | Check::Kill => continue,
                 Check::Repeat => self.repeat(&first).await,
                 Check::OtherBody => self.other_body(&first).await,
                 Check::Race => self.race().await,
@@ -178,7 +178,7 @@ impl Plan {
     }
 }
 
-fn finding(check: Check, held: Result<String, Trouble>, took: Duration) -> Finding {
+pub(crate) fn finding(check: Check, held: Result<String, Trouble>, took: Duration) -> Finding {
     let (outcome, detail) = match held {
         Ok(detail) => (Outcome::Passed, detail),
         Err(trouble) => (Outcome::Failed, trouble.0),

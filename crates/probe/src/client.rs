@@ -44,12 +44,7 @@ impl Client {
         if !command.iter().any(|word| word.has("url")) {
             return Err(refused("`client.command` needs {url} where the client expects the service's URL".to_owned()));
         }
-        let path = surroundings.folder.join(&settings.mock);
-        let text = std::fs::read_to_string(&path).map_err(|error| {
-            refused(format!("`client.mock` names the file {}, which can't be read: {error}", path.display()))
-        })?;
-        let routes = Routes::read(&text)
-            .map_err(|error| refused(format!("`client.mock` names the file {}: {error}", path.display())))?;
+        let routes = Routes::of_file("client.mock", &surroundings.folder.join(&settings.mock))?;
         Ok(Self { command, routes: routes.losing_first_answers(), timeout })
     }
 

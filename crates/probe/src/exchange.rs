@@ -19,7 +19,7 @@ use crate::template::Template;
 
 const USER_AGENT: HeaderValue = HeaderValue::from_static(concat!("hookgate-probe/", env!("CARGO_PKG_VERSION")));
 /// The delay before a retry if the first attempt is still running.
-const PAUSE: Duration = Duration::from_millis(100);
+pub(crate) const PAUSE: Duration = Duration::from_millis(100);
 
 /// An HTTP request that is ready to send.
 pub(crate) type Outgoing = Request<Full<Bytes>>;

@@ -29,6 +29,20 @@ impl Intent {
         Self { key: self.key.clone(), random: text() }
     }
 
+    /// Returns a copy with the same `{random}` but a new `{key}`.
+    pub(crate) fn with_new_key(&self) -> Self {
+        Self { key: text(), random: self.random.clone() }
+    }
+
+    pub(crate) fn random(&self) -> &str {
+        &self.random
+    }
+
+    /// Replaces these values with placeholders, of which that of the key reads `key`.
+    pub(crate) fn unfill(&self, text: &str, key: &str) -> String {
+        text.replace(&self.key, key).replace(&self.random, "{random}")
+    }
+
     pub(crate) fn fill(&self, template: &Template) -> String {
         template.fill(|place| if place == KEY { self.key.clone() } else { self.random.clone() })
     }

@@ -19,6 +19,7 @@ mod client;
 mod connection;
 mod duration;
 mod exchange;
+mod handler;
 mod headers;
 mod intent;
 mod junit;

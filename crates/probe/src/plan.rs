@@ -29,6 +29,13 @@ pub(crate) struct RequestSettings {
     other_body: Option<String>,
 }
 
+impl RequestSettings {
+    /// A request whose body and signature are added later.
+    pub(crate) fn webhook(path: String) -> Self {
+        Self { method: post(), path, headers: BTreeMap::new(), body: "{key}".to_owned(), other_body: None }
+    }
+}
+
 fn post() -> String {
     Method::POST.to_string()
 }
@@ -59,7 +66,7 @@ impl Default for Expect {
 }
 
 /// The validated settings for checking a service.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Plan {
     pub(crate) target: Target,
     pub(crate) method: Method,
@@ -119,6 +126,9 @@ impl Plan {
             // request, such as a PUT that replaces the record.
             all.into_iter().filter(|check| keyed || *check != Check::OtherBody).collect()
         });
+        let of_handlers = [Check::LateAttempt, Check::ForcedReplay, Check::Swapped, Check::Kill];
+        let misplaced = checks.iter().filter(|check| of_handlers.contains(check));
+        complaints.extend(misplaced.map(|check| format!("the check {} needs a [handler]", check.name())));
         if checks.contains(&Check::OtherBody) {
             if !keyed {
                 complaints

@@ -22,6 +22,14 @@ pub enum Check {
     Race,
     /// Checks that retrying a request after a lost response creates only one record in total.
     LostAnswer,
+    /// A handler's attempt that a newer event has overtaken does not overwrite that event's state.
+    LateAttempt,
+    /// The retry of a forced replay does not repeat its work.
+    ForcedReplay,
+    /// An older event that comes after a newer one does not overwrite its state.
+    Swapped,
+    /// A handler that is killed at any outside call neither loses nor repeats an effect.
+    Kill,
 }
 
 impl Check {
@@ -33,6 +41,10 @@ impl Check {
             Self::OtherBody => "other_body",
             Self::Race => "race",
             Self::LostAnswer => "lost_answer",
+            Self::LateAttempt => "late_attempt",
+            Self::ForcedReplay => "forced_replay",
+            Self::Swapped => "swapped",
+            Self::Kill => "kill",
         }
     }
 }

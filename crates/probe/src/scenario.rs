@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde::Deserialize;
 
 use crate::client::{Client, ClientSettings};
+use crate::handler::{Handler, HandlerSettings};
 use crate::plan::{Expect, Plan, RequestSettings};
 use crate::refused::{Refused, parse};
 use crate::report::{Check, Report};
@@ -44,6 +45,7 @@ pub(crate) struct Settings {
     #[serde(default)]
     pub(crate) expect: Expect,
     client: Option<ClientSettings>,
+    handler: Option<HandlerSettings>,
 }
 
 fn ten_seconds() -> Duration {
@@ -58,6 +60,7 @@ pub struct Scenario(Subject);
 enum Subject {
     Service(Box<Plan>),
     Client(Client),
+    Handler(Box<Handler>),
 }
 
 impl Scenario {
@@ -69,6 +72,13 @@ impl Scenario {
     pub fn read(text: &str, surroundings: &Surroundings) -> Result<Self, Refused> {
         let mut settings: Settings = parse(text)?;
         settings.url = surroundings.url.clone().or(settings.url);
+        if let Some(handler) = settings.handler.take() {
+            if settings.client.is_some() || settings.request.is_some() {
+                let sentence = "a scenario with [handler] has no [request] or [client]: write two scenarios";
+                return Err(Refused::Settings(vec![sentence.to_owned()]));
+            }
+            return Ok(Self(Subject::Handler(Box::new(Handler::new(handler, settings, surroundings)?))));
+        }
         let subject = match settings.client.take() {
             None => Subject::Service(Box::new(Plan::new(settings, surroundings)?)),
             Some(client) if settings.request.is_none() && settings.state.is_empty() && settings.url.is_none() => {
@@ -92,6 +102,7 @@ impl Scenario {
         match &self.0 {
             Subject::Service(plan) => plan.run().await,
             Subject::Client(client) => client.run().await,
+            Subject::Handler(handler) => Box::pin(handler.run()).await,
         }
     }
 }

@@ -27,13 +27,14 @@ pub(crate) enum Kind {
     /// The value is a number or the length of a list. Each new request should increase it by one.
     #[default]
     Count,
-    /// The value is the id of the newest record. Each new request should change it.
+    /// The value is the id of the newest record. Each new request should change it. For a handler, it is any value.
+    #[serde(alias = "value")]
     Id,
 }
 
 /// A `[[state]]` entry of a scenario: a value, such as a record count, that the probe reads to see whether a request
 /// took effect.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct State {
     pub(crate) place: Place,
     pointer: String,
@@ -41,7 +42,7 @@ pub(crate) struct State {
 }
 
 /// Selects how the probe reads a value of the service's state.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) enum Place {
     /// Sends a GET request to this path on the service.
     Get(Template),

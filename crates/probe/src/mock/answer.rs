@@ -43,6 +43,7 @@ async fn logged(shared: Arc<Shared>, parts: Parts, body: Result<Bytes, axum::Err
     let call = Call { status: response.status().as_u16(), ..call };
     shared.memory.record(call.clone());
     (shared.watch)(&call);
+    shared.pass_trap().await;
     if call.lost { Err(Lost) } else { Ok(response) }
 }
 

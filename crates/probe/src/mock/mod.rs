@@ -7,13 +7,15 @@ mod routes;
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use hookgate_base::locked;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpListener;
+use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, JoinSet};
 
 pub use memory::Call;
@@ -33,6 +35,25 @@ struct Shared {
     routes: Routes,
     memory: Memory,
     watch: Box<dyn Fn(&Call) + Send + Sync>,
+    /// How many calls pass before one is held, and who waits for that one.
+    trap: Mutex<Option<(usize, oneshot::Sender<Held>)>>,
+}
+
+/// Keeps a call's answer back until it is dropped.
+pub(crate) type Held = oneshot::Sender<()>;
+
+impl Shared {
+    async fn pass_trap(&self) {
+        let (held, released) = oneshot::channel();
+        {
+            let mut trap = locked(&self.trap);
+            match trap.take() {
+                Some((0, waiting)) => drop(waiting.send(held)),
+                other => return *trap = other.map(|(left, waiting)| (left - 1, waiting)),
+            }
+        }
+        let _dropped = released.await;
+    }
 }
 
 impl std::fmt::Debug for Shared {
@@ -54,7 +75,8 @@ impl Mock {
     ) -> io::Result<Self> {
         let listener = TcpListener::bind(address).await?;
         let address = listener.local_addr()?;
-        let shared = Arc::new(Shared { memory: Memory::new(&routes), routes, watch: Box::new(watch) });
+        let shared =
+            Arc::new(Shared { memory: Memory::new(&routes), routes, watch: Box::new(watch), trap: Mutex::default() });
         let server = tokio::spawn(serve(listener, Arc::clone(&shared)));
         Ok(Self { address, shared, server })
     }
@@ -62,6 +84,13 @@ impl Mock {
     /// The base URL of the mock.
     pub fn url(&self) -> String {
         format!("http://{}", self.address)
+    }
+
+    /// Holds the answer of the call that follows the next `passing` ones.
+    pub(crate) fn hold(&self, passing: usize) -> oneshot::Receiver<Held> {
+        let (waiting, held) = oneshot::channel();
+        *locked(&self.shared.trap) = Some((passing, waiting));
+        held
     }
 
     /// All requests so far, in the order in which their answers were ready.

@@ -76,6 +76,14 @@ pub(super) struct Route {
 }
 
 impl Routes {
+    /// Reads the file that a scenario's `setting` names.
+    pub(crate) fn of_file(setting: &str, path: &std::path::Path) -> Result<Self, Refused> {
+        let refused =
+            |why: String| Refused::Settings(vec![format!("`{setting}` names the file {}{why}", path.display())]);
+        let text = std::fs::read_to_string(path).map_err(|error| refused(format!(", which can't be read: {error}")))?;
+        Self::read(&text).map_err(|error| refused(format!(": {error}")))
+    }
+
     /// Reads the routes.
     ///
     /// # Errors

@@ -1,0 +1,233 @@
+//! Plays each fault with a new object, and compares what it leaves with a clean run.
+
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, timeout};
+
+use super::Handler;
+use super::application::Application;
+use super::webhook::Webhook;
+use crate::checks::finding;
+use crate::connection::Cut;
+use crate::exchange::{Outgoing, PAUSE};
+use crate::state::Reading;
+use crate::{Check, Mock, Report, Trouble};
+
+const RACES: usize = 5;
+/// That of `hookgate mock`, for an application that is running already.
+const MOCK_PORT: u16 = 4010;
+/// How long a newer event gets to overtake an attempt that hangs. A handler may rightly make it wait.
+const OVERTAKING: Duration = Duration::from_secs(2);
+
+/// A history of one object. `call` counts the calls to the mock, from 0.
+#[derive(Clone, Copy)]
+enum Play {
+    Clean,
+    InOrder,
+    OnlyNewer,
+    Replayed,
+    Repeated,
+    Raced,
+    Lost(Cut),
+    ReplayRetried,
+    Swapped,
+    Delayed,
+    Hanging { call: usize },
+    Killed { call: usize },
+}
+
+struct Stage<'a> {
+    handler: &'a Handler,
+    mock: Option<Mock>,
+    application: Option<Application>,
+    /// How long the last successful request took.
+    usual: std::sync::Mutex<Duration>,
+}
+
+impl Handler {
+    pub(crate) async fn run(&self) -> Result<Report, Trouble> {
+        let begun = Instant::now();
+        let mut stage = Stage { handler: self, mock: None, application: None, usual: Default::default() };
+        if let Some(routes) = &self.routes {
+            let here = (Ipv4Addr::LOCALHOST, if self.command.is_empty() { MOCK_PORT } else { 0 }).into();
+            let mock = Mock::start(routes.clone(), here, |_| {}).await;
+            stage.mock = Some(mock.map_err(|error| Trouble::new(format!("the mock can't listen at {here}: {error}")))?);
+        }
+        stage.restart().await?;
+        let first = stage.play(Play::Clean).await?;
+        let before = stage.calls().len();
+        let clean = stage.play(Play::Clean).await?;
+        let (calls, usual) = (stage.calls().len() - before, *hookgate_base::locked(&stage.usual));
+        if first != clean {
+            let (first, clean) = (first.join("; "), clean.join("; "));
+            return Err(Trouble::new(format!(
+                "two clean runs differ: first {first}, then {clean}. Put {{key}} and {{random}} into the event, and read no times or serial numbers"
+            )));
+        }
+        if calls == 0 && stage.mock.is_some() {
+            return Err(Trouble::new("the handler never called the mock: give it {url} in `handler.env`"));
+        }
+        let mut findings = vec![finding(Check::Once, Ok(clean.join("; ")), begun.elapsed())];
+        for check in &self.checks {
+            let begun = Instant::now();
+            findings.push(finding(*check, stage.check(*check, calls, usual).await, begun.elapsed()));
+        }
+        Ok(Report { subject: format!("POST {}{}", self.sender.target.url(), self.sender.path), findings })
+    }
+}
+
+impl Stage<'_> {
+    async fn check(&mut self, check: Check, calls: usize, usual: Duration) -> Result<String, Trouble> {
+        use Play::*;
+        // An older event may be skipped or take effect, as long as the newer one has the last word.
+        let (fault, plays, references): (_, Vec<Play>, &[Play]) = match check {
+            Check::Race => ("two attempts at once", vec![Raced; RACES], &[Clean]),
+            Check::LostAnswer => ("a lost answer", vec![Lost(Cut::After(usual / 2)), Lost(Cut::AtAnswer)], &[Clean]),
+            Check::ForcedReplay => ("a forced replay and its retry", vec![ReplayRetried], &[Replayed]),
+            Check::Swapped => ("two events in the wrong order", vec![Swapped], &[InOrder, OnlyNewer]),
+            Check::LateAttempt => {
+                let plays = (0..calls).map(|call| Hanging { call }).chain([Delayed]);
+                ("an attempt that a newer event overtook", plays.collect(), &[InOrder, OnlyNewer])
+            }
+            Check::Kill => ("a kill at an outside call", (0..calls).map(|call| Killed { call }).collect(), &[Clean]),
+            Check::Repeat | Check::Once | Check::OtherBody => ("a repeat", vec![Repeated], &[Clean]),
+        };
+        let mut right = Vec::new();
+        for reference in references {
+            right.push(self.play(*reference).await?);
+        }
+        for play in plays {
+            for (n, found) in self.play(play).await?.iter().enumerate() {
+                if right.iter().all(|right| right[n] != *found) {
+                    return Err(Trouble::new(format!("after {fault}, {found}; in a clean run, {}", right[0][n])));
+                }
+            }
+        }
+        Ok(format!("{fault} ended as a clean run does"))
+    }
+
+    /// Returns a sentence for each state and for the mock, without what differs between objects.
+    async fn play(&mut self, play: Play) -> Result<Vec<String>, Trouble> {
+        let (plan, event) = (&self.handler.plan, Webhook::new());
+        let (newer, calls) = (event.newer(), self.calls().len());
+        let before = plan.read(&event.intent).await?;
+        self.perform(play, &event, &newer).await?;
+        let changes = plan.changes(&event.intent, before).await?;
+        let effects = self.calls()[calls..].iter().filter(|call| call.effect).count();
+        if matches!(play, Play::Clean) && changes.iter().all(|change| change.made() == 0) {
+            return Err(Trouble::new(
+                "an event changed no [[state]]: check its type, put {key} and {random} into it, or set `wait`",
+            ));
+        }
+        let states = changes.iter().map(|change| match &change.after {
+            Reading::Count(_) => format!("{} grew by {}", change.label, change.made()),
+            value => format!("{} was {value}", change.label),
+        });
+        let states = states.map(|text| newer.intent.unfill(&event.intent.unfill(&text, "{key}"), "{newer key}"));
+        Ok(states.chain(self.mock.iter().map(|_| format!("the mock's effects grew by {effects}"))).collect())
+    }
+
+    async fn perform(&mut self, play: Play, event: &Webhook, newer: &Webhook) -> Result<(), Trouble> {
+        let handler = self.handler;
+        let first = handler.request(event)?;
+        match play {
+            Play::Clean => self.deliver(&[event]).await,
+            Play::InOrder => self.deliver(&[event, newer]).await,
+            Play::OnlyNewer => self.deliver(&[newer]).await,
+            Play::Repeated => self.deliver(&[event, event]).await,
+            Play::Replayed => self.deliver(&[event, &event.replayed()]).await,
+            Play::ReplayRetried => self.deliver(&[event, &event.replayed(), &event.replayed()]).await,
+            Play::Swapped => self.deliver(&[newer, &event.overtaken()]).await,
+            Play::Raced => {
+                let one = [event];
+                tokio::try_join!(self.deliver(&one), self.deliver(&one)).map(drop)
+            }
+            Play::Lost(cut) => {
+                handler.sender.send_and_cut(first, cut).await?;
+                // The first attempt gets the time to end, since rivals are another check's business.
+                sleep(PAUSE + if let Cut::After(half) = cut { half * 4 } else { Duration::ZERO }).await;
+                self.deliver(&[event]).await
+            }
+            Play::Delayed => {
+                self.deliver(&[newer]).await?;
+                give_up(handler, first).await;
+                Ok(())
+            }
+            Play::Hanging { call } => {
+                let held = self.hold(call);
+                let overtaking = async {
+                    let held = held.await?;
+                    let newer = [newer];
+                    let mut delivering = std::pin::pin!(self.deliver(&newer));
+                    let early = timeout(OVERTAKING, &mut delivering).await;
+                    drop(held);
+                    if let Ok(ended) = early { ended } else { delivering.await }
+                };
+                tokio::join!(give_up(handler, first), overtaking).1
+            }
+            Play::Killed { call } => {
+                let held = self.hold(call);
+                let killing = async {
+                    let _held = held.await?;
+                    self.restart().await
+                };
+                tokio::join!(give_up(handler, first), killing).1?;
+                self.deliver(&[event]).await
+            }
+        }
+    }
+
+    /// Sends each event until it gets a 2xx, as a gateway or a provider would.
+    async fn deliver(&self, events: &[&Webhook]) -> Result<(), Trouble> {
+        let sender = &self.handler.sender;
+        for event in events {
+            let until = Instant::now() + sender.timeout;
+            loop {
+                let begun = Instant::now();
+                let answer = sender.send(sender.open().await?, self.handler.request(event)?).await?;
+                let stated = answer.headers.get("hookgate-outcome");
+                if answer.status.is_success() && stated.is_none() {
+                    *hookgate_base::locked(&self.usual) = begun.elapsed();
+                    break;
+                }
+                let is_final = stated.is_some_and(|it| it != "later") || matches!(answer.status.as_u16(), 401 | 404);
+                if is_final || Instant::now() > until {
+                    return Err(Trouble::new(format!(
+                        "an event was not accepted, but answered {}",
+                        sender.summary(&answer)
+                    )));
+                }
+                sleep(PAUSE).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// The result comes once this call has had its effect, and keeps its answer back until it is dropped.
+    fn hold(&self, call: usize) -> impl Future<Output = Result<crate::mock::Held, Trouble>> + use<> {
+        let waiting = self.mock.as_ref().map(|mock| timeout(self.handler.plan.timeout, mock.hold(call)));
+        async move {
+            let missed = || Trouble::new(format!("the handler did not make its call number {} again", call + 1));
+            waiting.ok_or_else(missed)?.await.ok().and_then(Result::ok).ok_or_else(missed)
+        }
+    }
+
+    async fn restart(&mut self) -> Result<(), Trouble> {
+        self.application = None;
+        self.application =
+            Application::start(self.handler, &self.mock.as_ref().map(Mock::url).unwrap_or_default()).await?;
+        Ok(())
+    }
+
+    fn calls(&self) -> Vec<crate::Call> {
+        self.mock.as_ref().map(Mock::calls).unwrap_or_default()
+    }
+}
+
+/// Makes an attempt whose answer no longer matters to its sender.
+async fn give_up(Handler { sender, .. }: &Handler, request: Outgoing) {
+    if let Ok(connection) = sender.open().await {
+        let _ignored = sender.send(connection, request).await;
+    }
+}
