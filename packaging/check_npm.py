@@ -60,6 +60,7 @@ def readme(user: Newcomer) -> None:
     gateway_block, app_code, app_block, events_block = re.findall(r"^```\w+\n(.*?)^```$", section, re.S | re.M)
 
     user.run("npm", "install", "--offline", "--global", user.package(BOTH))
+    user.run("cp", user.package("hookgate-handler-*.tgz"), ".")
     (user.folder / "app.mjs").write_text(app_code)
     *send, replay = events_block.splitlines()
     # With a trap, the shell ends only after its command has.

@@ -68,11 +68,12 @@ jobs:
       - uses: actions/upload-artifact@v4
         with:
           name: packages-${{ matrix.runner }}
-          # Each machine builds the npm launcher, but only one may hand it on.
+          # Each machine builds the npm launcher and the packages for handlers, but only one may hand them on.
           path: |
             dist/hookgate*
             dist/npm
             ${{ matrix.runner != 'ubuntu-24.04' && '!dist/npm/hookgate-[0-9]*' || '' }}
+            ${{ matrix.runner != 'ubuntu-24.04' && '!dist/hookgate?handler-*' || '' }}
 
   # The registries come after this, each in a job of its own, so that one that failed can be run again alone.
   github:
@@ -161,7 +162,7 @@ jobs:
           TAG: ${{ contains(github.ref_name, '-') && 'next' || 'latest' }}
         run: |
           version="${GITHUB_REF_NAME#v}"
-          for package in ./dist/npm/hookgate-{linux,darwin}-*.tgz "./dist/npm/hookgate-$version.tgz"; do
+          for package in ./dist/npm/hookgate-{linux,darwin}-*.tgz "./dist/npm/hookgate-$version.tgz" ./dist/hookgate-handler-*.tgz; do
             name="$(tar -xzOf "$package" package/package.json | jq --raw-output .name)"
             [[ -z "$(npm view "$name@$version" version 2>/dev/null)" ]] || continue
             npm publish "$package" --access public --provenance --tag "$TAG"

@@ -1,6 +1,10 @@
 -- The tables of the consumers in this folder.
 
--- This table has a row for each message that a consumer has processed. Delete a row only when its message can no longer
+-- For the packages in TypeScript and Python.
+create table hookgate_guards (id varchar(36) primary key, value text not null, expires_at bigint not null);
+create index hookgate_guards_expiry on hookgate_guards (expires_at);
+
+-- This table has a row for each message that with_axum.rs has processed. Delete a row only when its message can no longer
 -- be redelivered. An operator can replay a message for as long as hookgate's `retention` keeps its payload.
 create table inbox (
   subscriber  text not null,

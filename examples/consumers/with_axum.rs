@@ -49,8 +49,10 @@ impl Shipping {
 
     async fn ship(&self, headers: &HeaderMap, body: &[u8]) -> Result<(), Box<dyn Error + Send + Sync>> {
         let message = headers.get("webhook-id").ok_or("no id")?.to_str()?;
+        // Each forced replay does the work once more.
+        let run = headers.get("hookgate-run").map_or(Ok(""), |run| run.to_str())?;
         let mut tx = self.pool.begin().await?;
-        if inbox::claim(&mut tx, "shipping", message).await? {
+        if inbox::claim(&mut tx, "shipping", &format!("{message}{run}")).await? {
             let Paid { order } = serde_json::from_slice(body)?;
             sqlx::query("insert into shipment (order_id) values ($1)").bind(order).execute(&mut *tx).await?;
         }

@@ -7,28 +7,27 @@ Run it with `uvicorn with_fastapi:app`.
 
 import os
 
-import psycopg
-from fastapi import FastAPI, Request, Response
-from standardwebhooks import Webhook, WebhookVerificationError
+from fastapi import FastAPI
+from hookgate_handler import AsyncContext, AsyncReceiver
+from hookgate_handler.fastapi import router
+from hookgate_handler.psycopg import AsyncPsycopgStore
+from psycopg import AsyncConnection
+from psycopg_pool import AsyncConnectionPool
+from pydantic import BaseModel
 
-webhook = Webhook(os.environ["WEBHOOK_SECRET"])
+pool = AsyncConnectionPool(os.environ["DATABASE_URL"], open=False)
+hooks = AsyncReceiver(secret=os.environ["WEBHOOK_SECRET"], store=AsyncPsycopgStore(pool))
+
+
+class OrderPaid(BaseModel):
+    order: str
+
+
+@hooks.on("order.paid")
+async def ship(message: OrderPaid, cx: AsyncContext[AsyncConnection]) -> None:
+    async with cx.tx() as tx:
+        await tx.execute("insert into shipment (order_id) values (%s)", [message.order])
+
+
 app = FastAPI()
-
-
-@app.post("/messages")
-async def receive(request: Request) -> Response:
-    # The signature covers the raw bytes, so read the body without parsing it.
-    body = await request.body()
-    try:
-        message = webhook.verify(body, dict(request.headers))
-    except WebhookVerificationError:
-        return Response(status_code=401)
-    # The transaction commits at the end of this block. An error rolls it back and gives a 500, so hookgate retries.
-    async with await psycopg.AsyncConnection.connect(os.environ["DATABASE_URL"]) as connection:
-        claimed = await connection.execute(
-            "insert into inbox (subscriber, message) values (%s, %s) on conflict do nothing",
-            ("shipping", request.headers["webhook-id"]),
-        )
-        if claimed.rowcount == 1:
-            await connection.execute("insert into shipment (order_id) values (%s)", (message["order"],))
-    return Response(status_code=204)
+app.include_router(router(hooks, "/messages"))

@@ -2,7 +2,7 @@
 
 - A block whose first line is a comment with a file's name is appended to that file.
 - An `sh` block is run. If its last command is a server, that command keeps running, as in a terminal of its own.
-- `npm install` downloads nothing: the packages of tests/interop stand in.
+- `npm install` and `pip install` download nothing: the packages of tests/handlers or tests/interop stand in.
 - The lines of a `text` block must have been printed since the previous such block. `…` stands for any text.
 """
 
@@ -22,10 +22,10 @@ APP = "127.0.0.1:3000"
 PROXY = "127.0.0.1:8090"
 
 
-def installed_packages() -> Path:
-    packages = ROOT / "tests/interop/node_modules"
+def installed_packages(suite: str = "interop") -> Path:
+    packages = ROOT / "tests" / suite / "node_modules"
     if not packages.exists():
-        raise Failure("run `tests/interop/run install` first")
+        raise Failure(f"run `tests/{suite}/run install` first")
     return packages
 
 
@@ -65,9 +65,12 @@ class Reader:
         if " dev " in f"{line} ":
             self.start(line, OPERATOR)
             self.gateway_runs = True
+        elif re.search("install .*hookgate.handler", line):
+            name = "node_modules" if "npm" in line else ".venv"
+            (self.folder / name).symlink_to(installed_packages("handlers").with_name(name))
         elif "npm install" in line:
             (self.folder / "node_modules").symlink_to(installed_packages())
-        elif line.startswith(("node ", "python3 ")) and not line.startswith("node pay.mjs"):
+        elif line.startswith(("node ", ".venv/bin/")) and not line.startswith("node pay.mjs"):
             self.start(line, APP)
         else:
             printed = run(["bash", "-ec", f"{line}\nenv -0 > terminal.env"], self.folder, self.terminal)

@@ -20,16 +20,16 @@ import { Gateway } from './gateway.mjs';
 const [, , hookgate, axum] = process.argv;
 const path = (relative) => fileURLToPath(new URL(relative, import.meta.url));
 const examples = path('../../examples/consumers');
-// The Express example is copied into this folder, so that it finds the npm packages that are installed here. Node looks
+// The Express example is copied to tests/handlers, so that it finds the packages that are installed there. Node looks
 // for packages relative to the file that imports them.
-const express = path('with_express.mjs');
+const express = path('../handlers/with_express.mjs');
 const SOCKET = '.s.PGSQL.5432';
 const TIME_LIMIT_MS = 30_000;
 
 const consumers = {
   axum: () => [axum],
   Express: () => [process.execPath, express],
-  FastAPI: (port) => [path('.venv/bin/python'), '-m', 'uvicorn', 'with_fastapi:app', '--app-dir', examples, '--port', port],
+  FastAPI: (port) => [path('../handlers/.venv/bin/python'), '-m', 'uvicorn', 'with_fastapi:app', '--app-dir', examples, '--port', port],
 };
 
 const client = clients.find(({ name }) => name === 'npm standardwebhooks');

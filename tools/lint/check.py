@@ -35,7 +35,8 @@ def scripts(exempt: set[Path]) -> dict[str, list[Path]]:
 
 
 def without_tests(paths: Iterable[Path]) -> list[Path]:
-    return [path for path in paths if "tests" not in path.parts]
+    """Also leaves out packages/, whose types tests/handlers/run checks, with the libraries that they import."""
+    return [path for path in paths if "tests" not in path.parts and path.parts[0] != "packages"]
 
 
 def passes(command: str, paths: list[Path]) -> bool:

@@ -36,6 +36,11 @@ impl Existing {
         self.file.get("source").and_then(|sources| sources.get(name)).is_some()
     }
 
+    pub(super) fn has_handler(&self, name: &str) -> bool {
+        let handlers = ["forward", "pull"].into_iter().filter_map(|kind| self.file.get(kind)?.as_array());
+        handlers.flatten().any(|handler| handler.get("name").and_then(toml::Value::as_str) == Some(name))
+    }
+
     pub(super) fn sources_of(&self, provider: &str) -> Vec<&str> {
         let sources = self.file.get("source").and_then(toml::Value::as_table).into_iter().flat_map(toml::Table::keys);
         sources.map(String::as_str).filter(|name| self.option(name, "provider") == Some(provider)).collect()

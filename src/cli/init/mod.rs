@@ -6,6 +6,7 @@
 mod block;
 mod files;
 mod guide;
+mod handler;
 mod notes;
 mod register;
 
@@ -15,7 +16,7 @@ use clap::ArgMatches;
 use hookgate_base::git_ignore;
 use hookgate_config::Name;
 use hookgate_operations::terminal::{Exit, Failure, Invocation, local_url};
-use hookgate_providers::find;
+use hookgate_providers::{Events, find};
 use serde_json::json;
 
 use super::{providers, send};
@@ -35,6 +36,9 @@ pub(super) struct Args {
     /// The source's name, also in its URL [default: the provider's name]
     #[arg(long)]
     name: Option<Name>,
+    /// Also write a handler for the Node or Python project in this folder, and a forward to it
+    #[arg(long, conflicts_with = "register")]
+    handler: bool,
     #[command(flatten)]
     flags: register::Flags,
 }
@@ -62,6 +66,16 @@ pub(super) async fn run(
 
     let file = config_file(invocation)?;
     let existing = files::read_config(&file, &invocation.options.env)?;
+    let draft = args.handler.then(|| handler::Draft::new(name, &existing)).transpose()?;
+    let has_batches = provider.is_some_and(|provider| provider.events != Events::Whole);
+    let write_handler = || draft.map(|it| it.write(invocation.screen, &file, env_file, has_batches)).transpose();
+    if existing.has_source(name) && args.handler {
+        invocation.screen.line(format!("kept     [source.{name}] as it is"));
+        let (handler, git) = (write_handler()?, git_ignore::secrets(env_file));
+        git.iter().for_each(|git| invocation.screen.line(format!("  git      {git}")));
+        invocation.screen.value(&json!({"source": name, "secret": "kept", "handler": handler, "git": git}));
+        return Ok(Exit::Done);
+    }
     if existing.has_source(name) && existing.public_url_of(name).is_some() {
         return print_existing_source(invocation, &existing, name, &guide);
     }
@@ -100,6 +114,7 @@ pub(super) async fn run(
     for note in &notes {
         screen.line(format!("  note     {note}"));
     }
+    let handler = write_handler()?;
     print_next_steps(invocation, &existing, name, &args.provider, env_file);
     screen.value(&json!({
         "source": name,
@@ -116,6 +131,7 @@ pub(super) async fn run(
         "docs": docs,
         "notes": notes,
         "git": git,
+        "handler": handler,
         "tunnels": tunnels(existing.ingest().port()).map(|(_, command)| command),
     }));
     Ok(Exit::Done)

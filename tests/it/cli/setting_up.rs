@@ -91,12 +91,11 @@ fn the_forward_in_the_readme_takes_the_event_that_it_sends() {
     assert_eq!(code(&run(folder.path(), "init stripe")), 0);
     let file = folder.path().join("hookgate.toml");
     let text = std::fs::read_to_string(&file).expect("written") + block.expect("a block");
-    let env = [("STRIPE_SECRET".to_owned(), "whsec_of_the_shop".to_owned())].into();
+    let env =
+        ["STRIPE_SECRET", "APP_SECRET"].map(|name| (name.to_owned(), format!("whsec_{}", "a1".repeat(24)))).into();
     let config = hookgate::config::Config::from_toml(&text, &env, hookgate::config::Mode::Serve).expect("accepted");
     let forward = &config.forwards[0];
-    // Stripe's library refuses a signature that is older than five minutes, so each attempt needs a new one.
-    let hookgate::config::Signing::Provider { secret, .. } = &forward.signing else { panic!("not signed as Stripe") };
-    assert_eq!(secret.expose(), "whsec_of_the_shop");
+    assert!(matches!(forward.signing, hookgate::config::Signing::StandardWebhooks { .. }), "as the package needs");
     let sent = readme.lines().find_map(|line| line.strip_prefix("hookgate send stripe ")).expect("an event");
     let event = sent.split(' ').next().expect("its type");
     assert!(forward.from.matches("stripe") && forward.events.iter().any(|pattern| pattern.matches(event)), "{event}");

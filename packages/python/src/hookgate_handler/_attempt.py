@@ -1,0 +1,144 @@
+"""The rules that keep one attempt's effects from happening twice. This module does no I/O."""
+
+import json
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any, Literal
+from uuid import uuid4
+
+from ._crypto import derived, step_key
+from ._guards import ROLLED_BACK, Guards, Rule
+from ._job import Job
+from ._outcome import Permanent, Settled, Uncertain
+
+
+class Attempt:
+    def __init__(self, job: Job, guards: Guards) -> None:
+        self.job, self.guards = job, guards
+        self.run = int(job.text("run") or 0)
+        self.out_of_order = job.text("out-of-order") == "true"
+        self.note = ""
+        self._completion = derived("hookgate run 1", job.key, str(self.run)) if self.run else job.key
+        self._names: set[str] = set()
+        self._failure: Exception | None = None
+        self._transaction: Literal["none", "open", "done"] = "none"
+        self._unfinished = 0
+
+    @contextmanager
+    def handling(self) -> Iterator[None]:
+        """A step or transaction that fails has an unknown effect, so its job fails even if the handler goes on."""
+        try:
+            yield
+            self._check()
+            if self._unfinished:
+                raise RuntimeError("the handler ended before its step or transaction: `await` or `with` is missing")
+        except Exception as error:
+            if isinstance(self._failure, Uncertain):
+                raise self._failure from None
+            if isinstance(self._failure, Settled):
+                self.note = str(self._failure)
+            elif self._transaction == "done":
+                # A retry would end at the transaction, and call the job done.
+                raise Permanent(f"the writes have committed, but the code after cx.tx() failed: {error!r}") from error
+            else:
+                raise
+
+    def announce(self) -> None:
+        """Notes a step or transaction that has to be `watched` before the handler ends."""
+        self._unfinished += 1
+
+    @contextmanager
+    def watched(self, step: str | None = None) -> Iterator[None]:
+        try:
+            self._check()
+            if self._transaction != "none":
+                raise Permanent("a handler has one cx.tx(), and its steps come before that")
+            if step is None:
+                self._transaction = "open"
+            elif step in self._names:
+                raise Permanent(f'two steps are named "{step}": number those in a loop')
+            else:
+                self._names.add(step)
+            if time.time() - float(self.job.text("received-at") or "inf") >= self.guards.keep:
+                why = "this event is older than `keep_days`, so its guards may be gone. Check whether it took effect"
+                self._ask_to_run("age", why)
+            yield
+        except Exception as error:
+            self._failure = self._failure or error
+            raise
+        self._unfinished -= 1
+        if step is None:
+            self._transaction = "done"
+
+    def begin_step(self, name: str, key_ttl: float) -> Rule[tuple[str, dict[str, Any]]]:
+        """Returns the step's key and row. The call is to be made if that has an `attempt`."""
+        key, own = step_key(self.job.key, name), {"attempt": str(uuid4()), "startedAt": int(time.time())}
+        found = yield from self.guards.take(key, own)
+        if "attempt" not in found or found == own or abs(time.time() - found["startedAt"]) < key_ttl:
+            return key, found
+        decision = self._ask(
+            found["attempt"],
+            f'the step "{name}" made its call with the idempotency key {key}, and has no result. '
+            "The other system may have forgotten that key, so check there whether the call took effect",
+        )
+        step = {"result": decision["result"]} if decision["happened"] else own
+        return key, (yield from self.guards.put(key, step))
+
+    def end_step(self, name: str, key: str, result: object) -> Rule[Any]:
+        try:
+            found = yield from self.guards.take(key, {"result": result})
+        except TypeError as error:
+            raise Permanent(f'the step "{name}" must return what JSON can hold, such as an id: {error}') from error
+        return (yield from self.guards.put(key, {"result": result})) if "attempt" in found else found
+
+    def begin_tx(self) -> Rule[None]:
+        if not (yield from self.guards.is_first(self._completion)):
+            raise Settled("skipped: its writes have committed before")
+        lane, sequence = self.job.text("lane-id"), self.job.text("sequence")
+        if not lane or not sequence:
+            return
+        is_latest = self.job.text("order") == "latest"
+        version = self.job.text("version") or None if is_latest else None
+        own = {"version": version, "sequence": sequence, "sentAt": self.job.sent_at}
+        last = yield from self.guards.take(lane, own)
+        if (version, sequence) == (last["version"], last["sequence"]):
+            return
+        by_version = int(version) - int(last["version"]) if version and last["version"] else 0
+        if (by_version or int(sequence) - int(last["sequence"])) < 0:
+            is_expected = self.out_of_order or self.run > 0
+            # The gateway has probably given this attempt up. If it has not, its retry passes.
+            if not is_expected and self.job.sent_at <= last["sentAt"]:
+                raise RuntimeError("a newer event of the key has overtaken this attempt")
+            self.out_of_order = True
+            if not is_latest:
+                return
+            if is_expected:
+                raise Settled("skipped: a newer event of the key has been written")
+            self._ask_to_run(
+                last["sequence"],
+                "the gateway takes this event for the newest of its key, but the application has written one with a "
+                "higher version or sequence. Check whether the newest state took effect",
+            )
+        yield from self.guards.put(lane, own)
+
+    def end_tx(self, store_checks_commit: bool) -> Rule[None]:
+        self._check()
+        if self._unfinished > 1:
+            raise RuntimeError("a step has not ended before cx.tx(): await it, and set time limits within its call")
+        if not store_checks_commit and not (yield from self.guards.has(self._completion)):
+            raise RuntimeError(ROLLED_BACK)
+
+    def _check(self) -> None:
+        if self._failure:
+            raise self._failure
+
+    def _ask(self, question: str, message: str) -> Any:
+        """Returns a person's answer, or holds the job until there is one."""
+        if decision := json.loads(self.job.headers.get("hookgate-decisions", "{}")).get(question):
+            return decision
+        raise Uncertain(question, message)
+
+    def _ask_to_run(self, about: str, message: str) -> None:
+        if self._ask(derived("hookgate question 1", self.job.key, str(self.run), about), message)["happened"]:
+            raise Settled("skipped: a person has confirmed it")

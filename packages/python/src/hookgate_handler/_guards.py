@@ -1,0 +1,117 @@
+"""The statements for the table `hookgate_guards`.
+
+A rule is a generator that yields statements and is sent their rows, so it is written once for both kinds of store.
+"""
+
+import json
+import time
+from collections.abc import Generator, Sequence
+from contextlib import AbstractAsyncContextManager, AbstractContextManager
+from typing import Any, Protocol, TypeAlias, TypeVar
+from uuid import uuid4
+
+T = TypeVar("T")
+Tx = TypeVar("Tx")
+Rows: TypeAlias = Sequence[Sequence[Any]]
+Rule: TypeAlias = Generator[tuple[str, list[str]], Rows, T]
+
+FOREVER = 253_402_300_799
+NO_TRANSACTION = "call once() in a transaction, so that it commits together with your writes"
+ROLLED_BACK = "the transaction has failed or ended within cx.tx(): catch errors only around a savepoint"
+SWEPT = 1000
+
+
+class Store(Protocol[Tx]):
+    """What connects a receiver to your database."""
+
+    dialect: str
+    """`postgresql`, `sqlite`, or for MariaDB `mariadb` or `mysql`."""
+    checks_commit: bool
+    """Whether `transaction` fails if the database has rolled back instead of committing. That saves a statement."""
+
+    def transaction(self) -> AbstractContextManager[Tx]: ...
+
+    def query(self, tx: Tx, statement: str, values: list[str], /) -> Rows:
+        """Runs a statement, which has `%s` for each value."""
+        ...
+
+
+class AsyncStore(Protocol[Tx]):
+    """Like `Store`, for an `AsyncReceiver`."""
+
+    dialect: str
+    checks_commit: bool
+
+    def transaction(self) -> AbstractAsyncContextManager[Tx]: ...
+
+    async def query(self, tx: Tx, statement: str, values: list[str], /) -> Rows: ...
+
+
+def needed(store: T | None) -> T:
+    if store is None:
+        raise RuntimeError("tx, step and once need a database: give the receiver a `store`")
+    return store
+
+
+def apply(store: Store[Tx], tx: Tx, rule: Rule[T]) -> T:
+    try:
+        statement = next(rule)
+        while True:
+            statement = rule.send(store.query(tx, *statement))
+    except StopIteration as end:
+        result: T = end.value
+        return result
+
+
+async def apply_async(store: AsyncStore[Tx], tx: Tx, rule: Rule[T]) -> T:
+    try:
+        statement = next(rule)
+        while True:
+            statement = rule.send(await store.query(tx, *statement))
+    except StopIteration as end:
+        result: T = end.value
+        return result
+
+
+class Guards:
+    def __init__(self, dialect: str, keep: int) -> None:
+        self.keep = keep
+        self._is_mariadb = dialect in ("mariadb", "mysql")
+        self._next_sweep = 0.0
+
+    def take(self, key: str, value: object, expires_at: int | None = None) -> Rule[Any]:
+        """Locks the row and returns its value. If there is none, it gets `value`."""
+        return self._upsert("expires_at", key, value, expires_at)
+
+    def put(self, key: str, value: object) -> Rule[Any]:
+        """Changes a row that was taken."""
+        return self._upsert("value", key, value, None)
+
+    def is_first(self, key: str, expires_at: int | None = None) -> Rule[bool]:
+        """Whether this call made the row. A rival waits until the first transaction has ended."""
+        own = str(uuid4())
+        return bool((yield from self.take(key, own, expires_at)) == own)
+
+    def has(self, key: str) -> Rule[bool]:
+        return bool((yield "select id from hookgate_guards where id = %s", [key]))
+
+    def is_sweep_due(self) -> bool:
+        if is_due := time.time() >= self._next_sweep:
+            self._next_sweep = time.time() + 60
+        return is_due
+
+    def sweep(self) -> Rule[None]:
+        """Deletes some expired rows. It runs within jobs, because a serverless function has no time between them."""
+        expired = f"from hookgate_guards where expires_at < {int(time.time())}"
+        some = f"limit {SWEPT}" if self._is_mariadb else f"and id in (select id {expired} limit {SWEPT})"
+        if len((yield f"delete {expired} {some} returning id", [])) == SWEPT:
+            self._next_sweep = 0
+
+    def _upsert(self, column: str, key: str, value: object, expires_at: int | None) -> Rule[Any]:
+        if self._is_mariadb:
+            otherwise = f"on duplicate key update {column} = values({column})"
+        else:
+            otherwise = f"on conflict (id) do update set {column} = excluded.{column}"
+        row = f"(id, value, expires_at) values (%s, %s, {expires_at or int(time.time()) + self.keep})"
+        rows = yield f"insert into hookgate_guards {row} {otherwise} returning value", [key, json.dumps(value)]
+        return json.loads(rows[0][0])

@@ -1,0 +1,62 @@
+"""Reads the jobs of a verified request."""
+
+import base64
+import gzip
+import json
+import re
+import zlib
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+from urllib.parse import parse_qs, unquote
+
+from ._outcome import Permanent, Refused
+
+
+@dataclass(frozen=True, repr=False)
+class Job:
+    key: str
+    headers: Mapping[str, str]
+    body: bytes
+    sent_at: int
+
+    def text(self, name: str) -> str:
+        return unquote(self.headers.get(f"hookgate-{name}", ""))
+
+    def payload(self) -> Any:
+        """JSON, the fields of a form, or else the bytes."""
+        kind = self.headers.get("content-type", "").lower()
+        is_form = "x-www-form-urlencoded" in kind
+        charset = named[1] if (named := re.search(r'charset="?([\w-]+)', kind)) else "utf-8"
+        try:
+            content = self.body.decode(charset).removeprefix("\ufeff")
+            if not is_form or re.match(r"\s*[{\[]", content):
+                return json.loads(content)
+            fields = parse_qs(content, keep_blank_values=True, encoding=charset, errors="strict")
+            match list(fields.items()):
+                # GitHub and Slack wrap JSON in a form.
+                case [("payload", [wrapped])] if wrapped.startswith("{"):
+                    return json.loads(wrapped)
+            return {name: values if len(values) > 1 else values[0] for name, values in fields.items()}
+        except (ValueError, LookupError) as error:
+            if is_form or "json" in kind:
+                raise Permanent(f"the body is not the {kind} that it claims to be: {error}") from error
+            return self.body
+
+
+def jobs_of(headers: Mapping[str, str], body: bytes) -> list[Job]:
+    sent_at = int(headers["webhook-timestamp"])
+    if "hookgate-events" in headers:
+        raise Refused(400, "this provider puts several events into a request: give the forward `batch = {}`")
+    if "hookgate-batch" not in headers:
+        if "content-encoding" in headers and body.startswith((b"\x1f", b"\x78")):
+            body = gzip.decompress(body) if body[0] == 0x1F else zlib.decompress(body)
+        return [Job(headers["webhook-id"], headers, body, sent_at)]
+    if "hookgate-envelope" not in headers:
+        raise Refused(400, "the events of this batch have no keys: remove `batch.envelope = false`")
+
+    def body_of(item: dict[str, Any]) -> bytes:
+        return json.dumps(item["body"]).encode() if "body" in item else base64.b64decode(item["body_base64"])
+
+    items = json.loads(body) if body.startswith(b"[") else map(json.loads, body.splitlines())
+    return [Job(item["key"], item["headers"], body_of(item), sent_at) for item in items]

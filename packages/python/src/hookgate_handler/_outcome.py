@@ -1,0 +1,69 @@
+"""How a job can end, other than by success or an ordinary failure."""
+
+import logging
+import math
+from datetime import timedelta
+from typing import NamedTuple
+
+log = logging.getLogger("hookgate")
+
+
+class Permanent(Exception):
+    """Raise this to end the job without retries. It is kept as dead, and can be replayed."""
+
+
+class Later(Exception):
+    """Raise this to run the job again after `wait` seconds. For ten minutes in all, that counts as no failure."""
+
+    def __init__(self, wait: float | timedelta, message: str = "the handler asked to run later") -> None:
+        super().__init__(message)
+        self.seconds = math.ceil(min(max(seconds(wait), 1), 86_400))
+
+
+class Uncertain(Exception):
+    """The gateway holds the job until a person answers the question with this id."""
+
+    def __init__(self, question: str, message: str) -> None:
+        super().__init__(message)
+        self.question = question
+
+
+class Settled(Exception):
+    """Ends a handler early, and its job as done."""
+
+
+class Refused(Exception):
+    """The request reached no handler."""
+
+    def __init__(self, status: int, message: str) -> None:
+        super().__init__(message)
+        self.status = status
+
+
+class Answer(NamedTuple):
+    body: bytes
+    status: int
+    headers: dict[str, str]
+
+
+def seconds(length: float | timedelta) -> float:
+    return length.total_seconds() if isinstance(length, timedelta) else length
+
+
+def answer(status: int, text: object, headers: dict[str, str] | None = None) -> Answer:
+    body = str(text)[:10_000].encode(errors="replace")
+    return Answer(body, status, {"content-type": "text/plain; charset=utf-8", **(headers or {})})
+
+
+def answer_to(error: Exception) -> Answer:
+    match error:
+        case Refused():
+            return answer(error.status, error)
+        case Permanent():
+            return answer(422, error, {"hookgate-outcome": "permanent"})
+        case Later():
+            return answer(422, error, {"hookgate-outcome": "later", "retry-after": str(error.seconds)})
+        case Uncertain():
+            return answer(422, error, {"hookgate-outcome": "uncertain", "hookgate-question": error.question})
+    log.error("a handler failed", exc_info=error)
+    return answer(500, f"{type(error).__name__}: {error}")

@@ -1,0 +1,6 @@
+from django.apps import AppConfig
+
+
+class HookgateConfig(AppConfig):
+    name = "hookgate_handler.django"
+    label = "hookgate"

@@ -1,0 +1,164 @@
+// What a handler knows about its job, and the rules that keep its effects from happening twice.
+import { derived, stepKey } from './crypto.js';
+import { type Guards, now } from './guards.js';
+import { type Job, text } from './job.js';
+import { Permanent, Settled, Uncertain } from './outcome.js';
+
+export interface StepOptions {
+  /** For how many seconds the other system remembers a key. The default is a day. Write 0 if it ignores keys. */
+  keyTtl?: number;
+}
+
+/** A call that has begun, or its result. */
+type Step = { attempt: string; startedAt: number } | { result?: unknown };
+/** The newest event that a lane has written. */
+type Place = { version: string | null; sequence: string; sentAt: number };
+type Decision = { happened: boolean; result?: unknown };
+
+export class Context<Tx = never> {
+  /** The downstream key, which is the same in all retries and replays. */
+  readonly key: string;
+  readonly type: string;
+  readonly source: string;
+  readonly tenant: string | undefined;
+  /** The ordering key, if the handler has an `order`. */
+  readonly lane: string | undefined;
+  /** The number of a forced replay, and otherwise 0. */
+  readonly run: number;
+  /** Another event of the key has the same version, so fetch the object. */
+  readonly ambiguous: boolean;
+  /** A newer event of the key may have run already. Within `tx`, this also reflects what your database has seen. */
+  outOfOrder: boolean;
+  /** Names are in lower case. Only those that begin with `hookgate-` are signed. */
+  readonly headers: Readonly<Record<string, string | undefined>>;
+
+  readonly #job: Job;
+  readonly #guards: () => Guards<Tx>;
+  readonly #names = new Set<string>();
+  readonly #running: Promise<unknown>[] = [];
+  readonly #failures: unknown[] = [];
+  #transaction: 'none' | 'open' | 'done' = 'none';
+
+  /** @internal */
+  constructor(job: Job, guards: () => Guards<Tx>) {
+    [this.#job, this.#guards, this.key, this.headers] = [job, guards, job.key, job.headers];
+    this.type = text(job, 'event') ?? '';
+    this.source = text(job, 'source') ?? '';
+    this.tenant = text(job, 'tenant');
+    this.lane = text(job, 'lane');
+    this.run = Number(text(job, 'run') ?? 0);
+    this.ambiguous = text(job, 'ambiguous') === 'true';
+    this.outOfOrder = text(job, 'out-of-order') === 'true';
+  }
+
+  /**
+   * Calls another system, which must get `key` as its idempotency key. The result is kept as JSON, and retries and
+   * replays get it without a call. A call that has no result after `keyTtl` waits for a person.
+   */
+  readonly step = <T>(name: string, call: (key: string) => T | PromiseLike<T>, options: StepOptions = {}): Promise<T> =>
+    this.#watched(async (guards) => {
+      if (this.#transaction === 'open') throw new Permanent(`call the step "${name}" before cx.tx(), not within it`);
+      if (this.#names.has(name)) throw new Permanent(`two steps are named "${name}": number those in a loop`);
+      this.#names.add(name);
+      await this.#checkAge(guards);
+      const key = await stepKey(this.key, name);
+      const own = { attempt: crypto.randomUUID(), startedAt: now() };
+      let step = await guards.transaction(async (tx) => {
+        const found = await guards.take<Step>(tx, key, own);
+        if (!('attempt' in found) || found.attempt === own.attempt) return found;
+        if (Math.abs(now() - found.startedAt) < (options.keyTtl ?? 86_400)) return found;
+        const { happened, result } = this.#ask(found.attempt, `the step "${name}" made its call with the idempotency key ${key}, and has ` +
+          'no result. The other system may have forgotten that key, so check there whether the call took effect');
+        return guards.put<Step>(tx, key, happened ? { result } : own);
+      });
+      if ('attempt' in step) {
+        const made = { result: await call(key) };
+        step = await guards.transaction(async (tx) => {
+          const found = await guards.take<Step>(tx, key, made);
+          return 'attempt' in found ? guards.put<Step>(tx, key, made) : found;
+        });
+      }
+      return (step as { result: T }).result;
+    });
+
+  /**
+   * Runs `work` in a transaction, unless it has committed for this event already. Under `order = "latest"`, an event
+   * that is older than the last one written ends here.
+   */
+  readonly tx = (work: (tx: Tx) => unknown): Promise<void> =>
+    this.#watched(async (guards) => {
+      if (this.#transaction !== 'none') throw new Permanent('a handler has one cx.tx(): put all writes into it');
+      this.#transaction = 'open';
+      await this.#checkAge(guards);
+      const id = this.run ? await derived('hookgate run 1', this.key, `${this.run}`) : this.key;
+      await guards.transaction(async (tx) => {
+        if (!(await guards.isFirst(tx, id))) return;
+        await this.#checkOrder(guards, tx);
+        await work(tx);
+        if (this.#failures.length > 0) throw this.#failures[0];
+        if (!guards.store.checksCommit && !(await guards.has(tx, id))) throw new Error('the transaction was rolled back within cx.tx()');
+      });
+      this.#transaction = 'done';
+    });
+
+  /** @internal Runs the handler, and waits for what it forgot to await. */
+  async perform(handler: () => unknown): Promise<void> {
+    try {
+      await handler();
+    } catch (error) {
+      throw this.#failures.find((it) => it instanceof Uncertain || it instanceof Settled) ?? error;
+    } finally {
+      for (const running of this.#running) await running;
+    }
+    if (this.#failures.length > 0) throw this.#failures[0];
+  }
+
+  /** A step or transaction that fails has an unknown effect, so its job fails even if the handler goes on. */
+  #watched<T>(work: (guards: Guards<Tx>) => Promise<T>): Promise<T> {
+    const result = (async () => {
+      if (this.#failures.length > 0) throw this.#failures[0];
+      return work(this.#guards());
+    })();
+    this.#running.push(result.catch((error: unknown) => this.#failures.push(error)));
+    return result;
+  }
+
+  /** Returns a person's answer, or holds the job until there is one. */
+  #ask(question: string, message: string): Decision {
+    const decisions = JSON.parse(this.headers['hookgate-decisions'] || '{}') as Record<string, Decision>;
+    const decision = decisions[question];
+    if (!decision) throw new Uncertain(question, message);
+    return decision;
+  }
+
+  async #askToRun(about: string, message: string): Promise<void> {
+    const question = await derived('hookgate question 1', this.key, `${this.run}`, about);
+    if (this.#ask(question, message).happened) throw new Settled('skipped: a person has confirmed it');
+  }
+
+  async #checkAge({ keepSeconds }: Guards<Tx>): Promise<void> {
+    if (!(now() - Number(text(this.#job, 'received-at')) >= keepSeconds)) return;
+    await this.#askToRun('age', 'this event is older than `keepDays`, so its guards may be gone. Check whether it took effect');
+  }
+
+  async #checkOrder(guards: Guards<Tx>, tx: Tx): Promise<void> {
+    const [lane, sequence] = [text(this.#job, 'lane-id'), text(this.#job, 'sequence')];
+    if (!lane || !sequence) return;
+    const isLatest = text(this.#job, 'order') === 'latest';
+    const own: Place = { version: (isLatest && text(this.#job, 'version')) || null, sequence, sentAt: this.#job.sentAt };
+    const last = await guards.take(tx, lane, own);
+    if (own.version === last.version && own.sequence === last.sequence) return;
+    const byVersion = own.version && last.version && BigInt(own.version) - BigInt(last.version);
+    if ((byVersion || BigInt(own.sequence) - BigInt(last.sequence)) < 0n) {
+      const isExpected = this.outOfOrder || this.run > 0;
+      // The gateway has probably given this attempt up. If it has not, its retry passes.
+      if (!isExpected && own.sentAt <= last.sentAt) throw new Error('a newer event of the key has overtaken this attempt');
+      this.outOfOrder = true;
+      if (!isLatest) return;
+      if (isExpected) throw new Settled('skipped: a newer event of the key has been written');
+      await this.#askToRun(last.sequence, 'the gateway takes this event for the newest of its key, but the application has written ' +
+        'one with a higher version or sequence. Check whether the newest state took effect');
+    }
+    await guards.put(tx, lane, own);
+  }
+}

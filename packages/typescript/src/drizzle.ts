@@ -1,0 +1,29 @@
+import { type SQL, sql } from 'drizzle-orm';
+
+import { type Dialect, NO_TRANSACTION, type Store } from './guards.js';
+
+interface Database<Tx> {
+  transaction(work: (tx: Tx) => Promise<unknown>): unknown;
+  $client?: object;
+}
+
+type Runner = Record<'all' | 'execute', (query: SQL) => Promise<object[] | { rows: object[] }>>;
+
+/** A store for Drizzle, with a pool of `pg`, `postgres` or `mysql2`, or with libSQL. */
+export function store<Tx extends object>(db: Database<Tx>): Store<Tx> {
+  if ('resultKind' in db && db.resultKind === 'sync') throw new TypeError("this driver's transactions can't await: use drizzle-orm/libsql");
+  if (db.$client && ('connectionParameters' in db.$client || 'beginTransaction' in db.$client)) {
+    throw new TypeError('give Drizzle a pool, because each transaction needs its own connection');
+  }
+  const dialect: Dialect = 'all' in db ? 'sqlite' : 'selectDistinctOn' in db ? 'postgresql' : 'mariadb';
+  return {
+    dialect,
+    transaction: <T>(work: (tx: Tx) => Promise<T>) => db.transaction(work) as Promise<T>,
+    async query(tx, statement, values) {
+      if (!('rollback' in tx)) throw new TypeError(NO_TRANSACTION);
+      const query = sql.join(statement.split('?').map((part, n) => (n === 0 ? sql.raw(part) : sql`${values[n - 1]}${sql.raw(part)}`)));
+      const result = await (tx as unknown as Runner)[dialect === 'sqlite' ? 'all' : 'execute'](query);
+      return 'rows' in result ? result.rows : dialect === 'mariadb' ? (result[0] as object[]) : result;
+    },
+  };
+}

@@ -1,0 +1,6 @@
+export type { Context, StepOptions } from './context.js';
+export type { GitHubEvents, SlackEvents } from './events.js';
+export type { Dialect, Store } from './guards.js';
+export { Later, Permanent } from './outcome.js';
+export type { PullOptions } from './pull.js';
+export { type Handler, type Options, type Receiver, receiver } from './receiver.js';

@@ -1,0 +1,63 @@
+// Reads the jobs of a verified request.
+import { type Bytes, type Fields, fromBase64, utf8 } from './crypto.js';
+import { Permanent, Refused } from './outcome.js';
+
+export interface Job {
+  key: string;
+  headers: Fields;
+  body: Bytes;
+  /** When this attempt began, in Unix seconds. */
+  sentAt: number;
+}
+
+export function text(job: Job, name: string): string | undefined {
+  const value = job.headers[`hookgate-${name}`];
+  return value ? decodeURIComponent(value) : undefined;
+}
+
+export async function jobsOf(headers: Fields, sent: Bytes): Promise<Job[]> {
+  const sentAt = Number(headers['webhook-timestamp']);
+  if (headers['hookgate-events']) throw new Refused(400, 'this provider puts several events into a request: give the forward `batch = {}`');
+  if (!headers['hookgate-batch']) return [{ key: headers['webhook-id'] ?? '', headers, body: await unpacked(headers, sent), sentAt }];
+  if (!headers['hookgate-envelope']) throw new Refused(400, 'the events of this batch have no keys: remove `batch.envelope = false`');
+  const all = new TextDecoder().decode(sent).trim();
+  const items = parseJson(all.startsWith('[') ? all : `[${all.replaceAll('\n', ',')}]`) as
+    { key: string; headers: Fields; body?: unknown; body_base64?: string }[];
+  return items.map(({ key, headers, body, body_base64: encoded }) =>
+    ({ key, headers, sentAt, body: encoded === undefined ? utf8(JSON.stringify(body)) : fromBase64(encoded) }));
+}
+
+async function unpacked(headers: Fields, body: Bytes): Promise<Bytes> {
+  const format = headers['content-encoding'] && (body[0] === 0x1f ? 'gzip' : body[0] === 0x78 && 'deflate');
+  if (!format) return body;
+  return new Uint8Array(await new Response(new Blob([body]).stream().pipeThrough(new DecompressionStream(format))).arrayBuffer());
+}
+
+/** An integer that a `number` would round, such as an id of 19 digits, becomes a string. */
+function parseJson(json: string): unknown {
+  const exact = (token: string): string => (/^-?\d+$/.test(token) && !Number.isSafeInteger(Number(token)) ? `"${token}"` : token);
+  return JSON.parse(/[:,[]\s*-?\d{16}/.test(json) ? json.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g, exact) : json);
+}
+
+/** JSON, the fields of a form, or else the bytes. */
+export function payload({ headers, body }: Job): unknown {
+  const type = headers['content-type']?.toLowerCase() ?? '';
+  try {
+    const decoder = new TextDecoder(type.match(/charset="?([\w-]+)/)?.[1], { fatal: true });
+    const content = decoder.decode(body);
+    if (!type.includes('x-www-form-urlencoded') || /^\s*[{[]/.test(content)) return parseJson(content);
+    const unescaped = (part: string): string => part.replaceAll('+', ' ').replace(/(%[\da-f]{2})+/gi, (run) =>
+      decoder.decode(Uint8Array.from(run.slice(1).split('%'), (pair) => parseInt(pair, 16))));
+    const fields = new Map<string, string | string[]>();
+    for (const [, written = '', value = ''] of content.matchAll(/([^&=]+)=?([^&]*)/g)) {
+      const before = fields.get(unescaped(written));
+      fields.set(unescaped(written), before === undefined ? unescaped(value) : [before, unescaped(value)].flat());
+    }
+    // GitHub and Slack wrap JSON in a form.
+    const wrapped = fields.size === 1 && fields.get('payload');
+    return typeof wrapped === 'string' && wrapped.startsWith('{') ? parseJson(wrapped) : Object.fromEntries(fields);
+  } catch (error) {
+    if (/json|x-www-form-urlencoded/.test(type)) throw new Permanent(`the body is not the ${type} that it claims to be: ${String(error)}`);
+    return body;
+  }
+}

@@ -1,0 +1,38 @@
+import type { ClientBase, Pool } from 'pg';
+
+import { NO_TRANSACTION, type Store, numbered } from './guards.js';
+
+/** A store for a pool of `pg`. */
+export function store(pool: Pool): Store<ClientBase> {
+  if (!('totalCount' in pool)) throw new TypeError('the store needs a pg.Pool, because each transaction needs its own connection');
+  return {
+    dialect: 'postgresql',
+    checksCommit: true,
+    async transaction(work) {
+      const client = await pool.connect();
+      let [isBroken, hasEnded] = [false, false];
+      // Without a listener, a lost connection would end the process.
+      const onError = (): void => void (isBroken = true);
+      // A commit outside a transaction only warns: https://www.postgresql.org/docs/current/sql-commit.html
+      const onNotice = ({ code }: { code: string | undefined }): void => void (hasEnded ||= code === '25P01');
+      client.on('error', onError).on('notice', onNotice);
+      try {
+        await client.query('begin');
+        const result = await work(client);
+        const { command } = await client.query('commit');
+        if (hasEnded) throw new Error('the handler has ended the transaction itself: run no commit or rollback in it');
+        if (command !== 'COMMIT') throw new Error('a statement failed, so the transaction was rolled back: catch errors only around a savepoint');
+        return result;
+      } catch (error) {
+        await client.query('rollback').catch(onError);
+        throw error;
+      } finally {
+        client.off('error', onError).off('notice', onNotice).release(isBroken);
+      }
+    },
+    async query(tx, statement, values) {
+      if ('totalCount' in tx) throw new TypeError(NO_TRANSACTION);
+      return (await tx.query<object>(numbered(statement), values)).rows;
+    },
+  };
+}

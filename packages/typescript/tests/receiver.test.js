@@ -1,0 +1,50 @@
+// What needs no database. tests/handlers has the rest, for both languages.
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { test } from 'node:test';
+
+import { derived, stepKey, utf8 } from '../dist/crypto.js';
+import { Permanent, receiver } from '../dist/index.js';
+import { payload } from '../dist/job.js';
+
+const vectors = JSON.parse(readFileSync(new URL('../../vectors.json', import.meta.url)));
+
+test('keys are those of Rust', async () => {
+  for (const { job, name, key } of vectors.steps) assert.equal(await stepKey(job, name), key);
+  for (const { scope, id, key } of vectors.once) assert.equal(await derived('hookgate once 1', scope, id), key);
+});
+
+test('a request passes only as it was signed', async ({ mock }) => {
+  const hooks = receiver({ secret: [`whsec_${'A'.repeat(32)}`, undefined, vectors.secret] }).on('*', () => {});
+  const status = async (headers, body) => (await hooks.fetch(new Request('http://app', { method: 'POST', headers, body }))).status;
+  for (const { headers, body } of vectors.requests) {
+    mock.method(Date, 'now', () => headers['webhook-timestamp'] * 1000);
+    assert.equal(await status(headers, body), 200);
+    assert.equal(await status(headers, `${body} `), 401);
+    for (const name of [...Object.keys(headers), 'hookgate-ambiguous']) {
+      assert.equal(await status({ ...headers, [name]: '1790000001' }, body), 401, name);
+      if (headers[name]) assert.equal(await status({ ...headers, [name]: '' }, body), 401, name);
+    }
+    mock.method(Date, 'now', () => headers['webhook-timestamp'] * 1000 + 301_000);
+    assert.equal(await status(headers, body), 401);
+  }
+});
+
+test('an event goes to its closest handler', async () => {
+  const [hooks, got] = [receiver(), []];
+  for (const pattern of ['*', 'a.b', 'a.*']) hooks.on(pattern, () => got.push(pattern));
+  for (const type of ['a.b', 'a.c', 'ab']) await hooks.test(type, {});
+  assert.deepEqual(got, ['a.b', 'a.*', '*']);
+  assert.throws(() => hooks.on('a.b', () => {}), /already/);
+});
+
+test('a body keeps its values', () => {
+  const read = (type, body) => payload({ headers: { 'content-type': type }, body: utf8(body) });
+  const form = 'application/x-www-form-urlencoded';
+  assert.deepEqual(read('application/json', '\ufeff[9007199254740993, 1234567890123456, "\\":9007199254740993"]'),
+    ['9007199254740993', 1234567890123456, '":9007199254740993']);
+  assert.deepEqual(read(`${form}; charset=ISO-8859-1`, 'a=M%FCller&b=1+2&b='), { a: 'Müller', b: ['1 2', ''] });
+  assert.deepEqual(read(form, 'payload=%7B%22a%22:1%7D'), { a: 1 });
+  assert.deepEqual(read('text/xml', '<a/>'), utf8('<a/>'));
+  assert.throws(() => read('application/json', '{'), Permanent);
+});

@@ -1,0 +1,172 @@
+//! `init --handler`: writes a handler for the project in the current folder, and the forward that calls it.
+
+use std::path::Path;
+
+use hookgate_operations::terminal::{Failure, Screen};
+use serde_json::{Value, json};
+
+use super::block;
+use super::files::{self, Existing};
+use super::guide::Form;
+
+const GUIDE: &str = concat!(env!("CARGO_PKG_REPOSITORY"), "/blob/main/docs/how-to/write-handlers.md");
+const PYTHON_FILES: [&str; 5] = ["manage.py", "pyproject.toml", "requirements.txt", "Pipfile", "setup.py"];
+
+/// A handler that is not written yet.
+pub(super) struct Draft {
+    source: String,
+    /// The forward's name, and the variable with its secret.
+    forward: String,
+    variable: String,
+    file: String,
+    code: String,
+    port: u16,
+    install: &'static str,
+    /// What the user adds to the application, or how to start it.
+    mount: String,
+}
+
+impl Draft {
+    /// Changes nothing, and fails if writing would replace anything.
+    pub(super) fn new(source: &str, existing: &Existing) -> Result<Self, Failure> {
+        let forward = format!("{source}-app");
+        let variable = block::variable_for(&forward);
+        let read = |file: &str| {
+            // Without its zeros, the UTF-16 that PowerShell's `pip freeze >` writes can be searched too.
+            std::fs::read(file).ok().map(|bytes| String::from_utf8_lossy(&bytes).replace('\0', "").to_lowercase())
+        };
+        let (npm, pip) = (read("package.json"), PYTHON_FILES.into_iter().filter_map(read).collect::<String>());
+        let has = |package: &&str| npm.as_ref().is_some_and(|it| it.contains(&format!("\"{package}\":")));
+        let in_node = ["next", "express", "hono"].into_iter().find(has);
+        let in_python = ["django", "fastapi", "flask"].into_iter().find(|name| pip.contains(name));
+        let (install, (file, code, port, mount)) = match (in_node, in_python) {
+            (None, Some(framework)) => ("hookgate-handler", python(framework, source, &variable)),
+            _ if npm.is_some() => ("@hookgate/handler", node(in_node, source, &variable)),
+            _ => {
+                return Err(Failure::no(
+                    "this folder has no package.json, and no project with Django, FastAPI or Flask",
+                )
+                .advise("run this in your application's folder, or leave out --handler"));
+            }
+        };
+        if Path::new(&file).exists() {
+            return Err(Failure::no(format!("{file} exists already, so nothing is written")));
+        }
+        if existing.has_handler(&forward) {
+            return Err(Failure::no(format!("there is a handler named {forward} already, so nothing is written")));
+        }
+        Ok(Self { source: source.to_owned(), forward, variable, file, code, port, install, mount })
+    }
+
+    /// Writes the files, and says what is left to do.
+    pub(super) fn write(
+        self,
+        screen: Screen,
+        config: &Path,
+        env_file: &Path,
+        has_batches: bool,
+    ) -> Result<Value, Failure> {
+        let Self { source, forward, variable, file, code, port, install, mount } = self;
+        let secret = || format!("{variable}={}\n", block::secret(Form::Whsec, rand::random()));
+        files::append_variable(env_file, &variable, secret)?;
+        let folder = Path::new(&file).parent().unwrap_or(Path::new(""));
+        std::fs::create_dir_all(folder).map_err(|error| files::cannot("create", folder, &error))?;
+        files::append(Path::new(&file), &code)?;
+        let to = format!("http://127.0.0.1:{port}/hooks/{source}");
+        let batch = if has_batches { "batch = {}    # this provider puts several events into a request\n" } else { "" };
+        let block = format!(
+            "[[forward]]\nname = \"{forward}\"\nfrom = \"{source}\"\nto = \"{to}\"\nsecret = {{ env = \"{variable}\" }}\n{batch}"
+        );
+        files::append(config, &block)?;
+        screen.line(format!(
+            "\nIn your application\n  wrote    {file}, and the forward {forward} to {to}\n  install  {install}, as {GUIDE} says"
+        ));
+        screen.line(format!("  secret   start it with {variable} from {}", env_file.display()));
+        screen.line(format!("  mount    {}", mount.replace('\n', "\n           ")));
+        Ok(
+            json!({"file": file, "forward": forward, "variable": variable, "to": to, "install": install, "mount": mount}),
+        )
+    }
+}
+
+/// The file, its code, the framework's usual port, and how to mount it.
+type Written = (String, String, u16, String);
+
+fn node(framework: Option<&str>, source: &str, variable: &str) -> Written {
+    let code = format!(
+        "import {{ receiver }} from '@hookgate/handler';
+
+// With a `store`, the writes of cx.tx() happen once: {GUIDE}
+const hooks = receiver({{ secret: process.env.{variable} }});
+
+hooks.on('*', (event, cx) => {{
+  console.log('handled', cx.type, event);
+}});
+
+"
+    );
+    let has = |path: &str| Path::new(path).exists();
+    let is_typed = has("tsconfig.json");
+    let (file, end, mount) = match framework {
+        Some("next") => {
+            let app = if has("src/app") || has("src/pages") { "src/app" } else { "app" };
+            let file = format!("{app}/hooks/{source}/route.{}", if is_typed { "ts" } else { "js" });
+            (file, "export const POST = hooks.fetch;", "Next.js finds the route by itself".to_owned())
+        }
+        Some(framework) => {
+            let (written, imported) = if is_typed { ("ts", "js") } else { ("mjs", "mjs") };
+            let route = if framework == "hono" {
+                "(c) => hooks.fetch(c.req.raw));"
+            } else {
+                "hooks.express); // before express.json()"
+            };
+            let mount =
+                format!("import hooks from './{source}-hooks.{imported}';\napp.post('/hooks/{source}', {route}");
+            (
+                format!("{}{source}-hooks.{written}", if has("src") { "src/" } else { "" }),
+                "export default hooks;",
+                mount,
+            )
+        }
+        None => {
+            let code = format!(
+                "import {{ createServer }} from 'node:http';\n{code}createServer(hooks.express).listen(3000, '127.0.0.1');\n"
+            );
+            return (
+                format!("{source}-hooks.mjs"),
+                code,
+                3000,
+                "it is a server of its own: run it with node".to_owned(),
+            );
+        }
+    };
+    (file, format!("{code}{end}\n"), 3000, mount)
+}
+
+fn python(framework: &str, source: &str, variable: &str) -> Written {
+    let module = format!("hooks_{}", source.replace('-', "_"));
+    let path = format!(", \"/hooks/{source}\"");
+    let (maker, path, port, mount) = match framework {
+        "django" => ("view", "", 8000, format!("urlpatterns.append(path(\"hooks/{source}\", {module}.endpoint))")),
+        "fastapi" => ("router", &*path, 8000, format!("app.include_router({module}.endpoint)")),
+        _ => ("blueprint", &*path, 5000, format!("app.register_blueprint({module}.endpoint)")),
+    };
+    let code = format!(
+        r#"import os
+from typing import Any
+
+from hookgate_handler import Context, Receiver
+from hookgate_handler.{framework} import {maker}
+
+# With a `store`, the writes of cx.tx() happen once: {GUIDE}
+hooks: Receiver[Any] = Receiver(secret=os.environ.get("{variable}"))
+endpoint = {maker}(hooks{path})
+
+
+@hooks.on("*")
+def handle(event: Any, cx: Context[Any]) -> None:
+    print("handled", cx.type, event, flush=True)
+"#
+    );
+    (format!("{module}.py"), code, port, format!("import {module}\n{mount}"))
+}

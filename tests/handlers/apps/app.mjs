@@ -1,0 +1,40 @@
+// Charges for each event and writes a row. The event's member `do` asks for something else. app.py does the same.
+import { Later, Permanent, receiver } from '@hookgate/handler';
+
+import { execute, store } from './stores.mjs';
+
+const { APP_SECRET, BANK, MOUNT, PORT, OPERATOR } = process.env;
+const hooks = receiver({ secret: APP_SECRET, store });
+const insert = (tx, event, charge) =>
+  execute(tx, `insert into credits (object, event, charge) values ('${event.data.object.id}', '${event.id}', '${charge}')`);
+
+async function charge(event, key) {
+  const response = await fetch(`${BANK}/charges`, { method: 'POST', headers: { 'idempotency-key': key }, body: event.id });
+  if (response.status === 402) throw new Permanent('declined');
+  if (response.status === 429) throw new Later(1);
+  if (!response.ok) throw new Error(`the bank answered ${response.status}`);
+  return (await response.json()).id;
+}
+
+hooks.on('invoice.*', async (event, cx) => {
+  const charging = cx.step('charge', (key) => charge(event, key), event.do === 'keyless' ? { keyTtl: 0 } : {});
+  const id = await (event.do === 'swallow' ? charging.catch(() => 'none') : charging);
+  await cx.tx(async (tx) => {
+    if (event.do === 'once' && !(await hooks.once(tx, 'order', event.data.object.id))) return;
+    await insert(tx, event, id);
+    if (event.do === 'throw') throw new Error('after the write');
+    if (event.do === 'catch') await execute(tx, 'insert into nowhere values (1)').catch(() => {});
+    if (event.do === 'rollback') await execute(tx, 'rollback');
+  });
+});
+hooks.on('guarded', (event, cx) => cx.tx((tx) => insert(tx, event, '')));
+hooks.on('unguarded', (event) => store.transaction((tx) => insert(tx, event, '')));
+
+if (MOUNT === 'pull') {
+  const stop = new AbortController();
+  process.once('SIGTERM', () => stop.abort());
+  await hooks.pull({ url: OPERATOR, name: 'app', signal: stop.signal });
+  process.exit();
+}
+const { default: express } = await import('express');
+express().post('/hooks', hooks.express).listen(Number(PORT), '127.0.0.1');

@@ -1,0 +1,99 @@
+"""Does what app.mjs does."""
+
+import asyncio
+import json
+import os
+import signal
+from contextlib import suppress
+from urllib.error import HTTPError
+from urllib.request import Request, urlopen
+
+from hookgate_handler import AsyncReceiver, Later, Permanent, Receiver
+from stores import IS_ASYNC, execute, store
+
+hooks = (AsyncReceiver if IS_ASYNC else Receiver)(secret=os.environ["APP_SECRET"], store=store)
+MISCHIEF = {"catch": "insert into nowhere values (1)", "rollback": "rollback"}
+
+
+def insert(tx, event, charge):
+    values = (event["data"]["object"]["id"], event["id"], charge)
+    return execute(tx, f"insert into credits (object, event, charge) values {values}")
+
+
+def charge(event, key):
+    try:
+        with urlopen(Request(f"{os.environ['BANK']}/charges", event["id"].encode(), {"idempotency-key": key})) as reply:
+            return json.load(reply)["id"]
+    except HTTPError as error:
+        raise {402: Permanent("declined"), 429: Later(1)}.get(error.code, error) from None
+
+
+def credit(event, cx):
+    do, made = event.get("do"), "none"
+    with suppress(Exception) if do == "swallow" else suppress(()):
+        made = cx.step("charge", lambda key: charge(event, key), key_ttl=0 if do == "keyless" else 3600)
+    with cx.tx() as tx:
+        if do == "once" and not hooks.once(tx, "order", event["data"]["object"]["id"]):
+            return
+        insert(tx, event, made)
+        assert do != "throw", "after the write"
+        with suppress(Exception):
+            execute(tx, MISCHIEF[do])
+
+
+async def credit_async(event, cx):
+    do, made = event.get("do"), "none"
+    with suppress(Exception) if do == "swallow" else suppress(()):
+        key_ttl = 0 if do == "keyless" else 3600
+        made = await cx.step("charge", lambda key: asyncio.to_thread(charge, event, key), key_ttl=key_ttl)
+    async with cx.tx() as tx:
+        if do == "once" and not await hooks.once(tx, "order", event["data"]["object"]["id"]):
+            return
+        await insert(tx, event, made)
+        assert do != "throw", "after the write"
+        with suppress(Exception):
+            await execute(tx, MISCHIEF[do])
+
+
+async def measured(event, cx):
+    async with cx.tx() if cx.type == "guarded" else store.transaction() as tx:
+        await insert(tx, event, "")
+
+
+async def pull():
+    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, asyncio.current_task().cancel)
+    with suppress(asyncio.CancelledError):
+        await hooks.pull(os.environ["OPERATOR"], "app")
+
+
+hooks.on("invoice.*")(credit_async if IS_ASYNC else credit)
+if IS_ASYNC:
+    hooks.on("guarded", "unguarded")(measured)
+
+port = int(os.environ["PORT"])
+match os.environ["MOUNT"]:
+    case "pull":
+        asyncio.run(pull()) if IS_ASYNC else hooks.pull(os.environ["OPERATOR"], "app")
+    case "fastapi":
+        import uvicorn
+        from fastapi import FastAPI
+        from hookgate_handler.fastapi import router
+
+        app = FastAPI()
+        app.include_router(router(hooks, "/hooks"))
+        uvicorn.run(app, port=port, log_level="warning")
+    case "flask":
+        from flask import Flask
+        from hookgate_handler.flask import blueprint
+
+        app = Flask(__name__)
+        app.register_blueprint(blueprint(hooks, "/hooks"))
+        app.run(port=port)
+    case "django":
+        from django.core.servers.basehttp import run
+        from django.core.wsgi import get_wsgi_application
+        from django.urls import path
+        from hookgate_handler.django import view
+
+        urlpatterns = [path("hooks", view(hooks))]
+        run("127.0.0.1", port, get_wsgi_application(), threading=True)

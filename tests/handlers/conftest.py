@@ -1,0 +1,62 @@
+import getpass
+import shutil
+
+import pytest
+from scene import HOOKGATE, Scene
+
+# isort: split
+from gateway import postgres
+from programs import environment, free_address, run, running, wait_until_listening
+
+DIALECTS = ["postgresql", "sqlite", "mariadb"]
+ORMS = {"drizzle": "express", "prisma": "express", "django": "django"}
+ORMS |= {"sqlalchemy": "flask", "async_sqlalchemy": "fastapi"}
+# Each names a store, a database and a framework.
+FIRST = ["pg-postgresql-express", "psycopg-postgresql-fastapi"]
+WAYS = [*FIRST, "async_psycopg-postgresql-fastapi", "django-postgresql-django"]
+STORES = {*WAYS, "postgresjs-postgresql-express"}
+STORES |= {f"{orm}-{dialect}-{mount}" for orm, mount in ORMS.items() for dialect in DIALECTS}
+
+
+def pytest_addoption(parser):
+    parser.addoption("--all", action="store_true", help="test every store and framework")
+
+
+def pytest_configure(config):
+    config.addinivalue_line("markers", "each_store: with --all, runs with every store")
+    config.addinivalue_line("markers", "long: runs only with --all")
+
+
+def pytest_collection_modifyitems(config, items):
+    items[:] = [item for item in items if config.getoption("--all") or not item.get_closest_marker("long")]
+
+
+def pytest_generate_tests(metafunc):
+    if "variant" in metafunc.fixturenames:
+        more = sorted(STORES) if metafunc.definition.get_closest_marker("each_store") else WAYS
+        metafunc.parametrize("variant", more if metafunc.config.getoption("--all") else FIRST)
+
+
+@pytest.fixture(scope="session")
+def server():
+    with postgres(HOOKGATE) as folder:
+        yield folder
+
+
+@pytest.fixture(scope="session")
+def mariadb(tmp_path_factory):
+    folder, address = tmp_path_factory.mktemp("mariadb"), free_address()
+    options = ["--no-defaults", f"--datadir={folder}/data", f"--user={getpass.getuser()}"]
+    run(["mariadb-install-db", *options, "--auth-root-authentication-method=normal"], folder, environment())
+    options += ["--bind-address=127.0.0.1", f"--port={address.split(':')[1]}", f"--socket={folder}/socket"]
+    program = shutil.which("mariadbd") or "/usr/sbin/mariadbd"
+    with running([program, *options], folder, environment(), folder / "log") as process:
+        wait_until_listening(address, process, folder / "log")
+        yield f"mysql+pymysql://root@{address}/{{}}"
+
+
+@pytest.fixture
+def scene(server, variant, request):
+    with Scene(server, variant, request.getfixturevalue("mariadb") if "mariadb" in variant else None) as scene:
+        yield scene
+        print(scene.log.read_text()[-3000:] if scene.log.exists() else "")

@@ -1,0 +1,70 @@
+"""`hookgate probe` finds each classic fault, and none in the packages."""
+
+import json
+
+import pytest
+from programs import environment, free_address, run
+from scene import HERE, HOOKGATE, SECRET
+
+CHECKS = ["repeat", "race", "lost_answer", "late_attempt", "forced_replay", "swapped", "kill"]
+IN_FILE = '[[state]]\nget = "/credits"\n[[state]]\nget = "/{random}"\npointer = "/created"\nkind = "value"'
+
+
+def probe(folder, env, command, states, top="", more=""):
+    """Returns the outcome of each check."""
+
+    def event(created):
+        body = {"id": "evt_{key}", "type": "invoice.paid", "created": created, "data": {"object": {"id": "{random}"}}}
+        return f"{{ type = 'invoice.paid', body = '{json.dumps(body)}' }}"
+
+    (folder / "bank.toml").write_text("[[route]]\npath = '/charges'\nbody = '{\"id\": \"ch_{id}\"}'\ndelay = '100ms'")
+    (folder / "probe.toml").write_text(f"""
+        url = "http://127.0.0.1:{env["PORT"]}"
+        timeout = "30s"
+        {top}
+        [handler]
+        {more or 'path = "/hooks"'}
+        secret = "${{APP_SECRET}}"
+        command = {json.dumps(command)}
+        env = {{ BANK = "{{url}}" }}
+        mock = "bank.toml"
+        event = {event(1)}
+        newer = {event(2)}
+        {states}
+    """)
+    report = json.loads(run([HOOKGATE, "probe", "probe.toml", "--json"], folder, env, codes=[0, 1]))
+    print(report)
+    return {check["check"]: check["outcome"] for check in report["checks"][1:]}
+
+
+def in_database(scene):
+    psql = f"command = ['psql', '{scene.env['DATABASE_URL']}', '-XtAc',"
+    return f"""
+        [[state]]
+        {psql} "select count(*) from credits"]
+        [[state]]
+        {psql} "select event from credits where object = '{{random}}' order by n desc limit 1"]
+        kind = "value"
+    """
+
+
+@pytest.mark.parametrize("fault", ["none", *CHECKS])
+def test_a_classic_fault_fails_its_own_check(tmp_path, fault):
+    env = environment(FAULT=fault, APP_SECRET=SECRET, PORT=free_address().split(":")[1])
+    outcomes = probe(tmp_path, env, ["node", str(HERE / "apps/faulty.mjs")], IN_FILE)
+    # A handler without any guard fails wherever an event comes twice.
+    failing = ["repeat", "race", "lost_answer", "forced_replay"] if fault == "repeat" else [fault]
+    assert outcomes == {check: "failed" if check in failing else "passed" for check in CHECKS}
+
+
+def test_the_packages_pass(scene):
+    assert probe(scene.folder, scene.env, scene.command, in_database(scene)) == dict.fromkeys(CHECKS, "passed")
+
+
+@pytest.mark.long
+def test_it_signs_as_a_provider_for_a_gateway(scene):
+    scene.start('order = "latest"')
+    scene.app.kill()
+    more = f'path = "/in/stripe"\ngateway = "http://{scene.gateway.ingest}"\nprovider = "stripe"'
+    top = 'wait = "3s"\nchecks = ["kill"]'
+    assert probe(scene.folder, scene.env, scene.command, in_database(scene), top, more) == {"kill": "passed"}

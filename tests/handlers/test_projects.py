@@ -1,0 +1,106 @@
+"""The packages in a new project: with what `hookgate init` writes, in other runtimes, and under type checkers."""
+
+import json
+import re
+import shutil
+import sys
+
+import pytest
+from gateway import Gateway
+from programs import environment, eventually, free_address, run, running, wait_until_listening
+from scene import HERE, HOOKGATE, documented, generate_prisma
+
+MODULES = HERE / "node_modules"
+TSC = [MODULES / ".bin/tsc", "--strict", "--noEmit", "--skipLibCheck", "--module", "nodenext", "--types", "node"]
+HONO = "import { Hono } from 'hono';\nconst app = new Hono();\nMOUNT\n"
+DJANGO = """from django.conf import settings
+from django.core.wsgi import get_wsgi_application
+from django.urls import path
+from wsgiref.simple_server import make_server
+settings.configure(ROOT_URLCONF="__main__")
+urlpatterns = []
+MOUNT
+make_server("127.0.0.1", PORT, get_wsgi_application()).serve_forever()
+"""
+WORKER = """using Workerd = import "/workerd/workerd.capnp";
+const config :Workerd.Config = (
+  services = [(name = "app", worker = (
+    modules = [(name = "app", esModule = embed "bundle.js")],
+    compatibilityDate = "2025-06-01", compatibilityFlags = ["nodejs_compat"],
+    bindings = [(name = "STRIPE_APP_SECRET", fromEnvironment = "STRIPE_APP_SECRET")]))],
+  sockets = [(name = "http", address = "127.0.0.1:PORT", http = (), service = "app")]);
+"""
+BUN, DENO = "$(ls node_modules/@oven/*/bin/bun | grep -v musl | head -1)", "node_modules/@deno/*/deno"
+# The project's dependency, its own code, and the command that starts it.
+PROJECTS = {
+    "node": ("pg", "", "exec node stripe-hooks.mjs"),
+    "express": ("express", "import e from 'express';\nconst app = e();\nMOUNT\napp.listen(PORT, '127.0.0.1');", None),
+    "fastapi": ("FastAPI", "import fastapi, uvicorn\napp = fastapi.FastAPI()\nMOUNT\nuvicorn.run(app, port=PORT)", None),
+    "flask": ("Flask", "import flask\napp = flask.Flask(__name__)\nMOUNT\napp.run(port=PORT)", None),
+    "django": ("Django", DJANGO, None),
+}
+LONG = {
+    "next": ("next", "", "exec node_modules/.bin/next dev --webpack --hostname 127.0.0.1 --port PORT"),
+    "bun": ("hono", HONO + "Bun.serve({ hostname: '127.0.0.1', port: PORT, fetch: app.fetch });", f"exec {BUN} main.mjs"),
+    "deno": ("hono", HONO + "Deno.serve({ hostname: '127.0.0.1', port: PORT }, app.fetch);", f"exec {DENO} -A main.mjs"),
+    "workers": (
+        "hono",
+        HONO + "export default app;",
+        f"{BUN} build main.mjs --outfile bundle.js && exec node_modules/@cloudflare/*/bin/workerd serve worker.capnp",
+    ),
+}
+
+
+@pytest.mark.parametrize("name", [*PROJECTS, *(pytest.param(name, marks=pytest.mark.long) for name in LONG)])
+def test_init_writes_a_handler_that_works(server, name):
+    dependency, code, command = (PROJECTS | LONG)[name]
+    with Gateway(HOOKGATE, server) as gateway:
+        folder, address = gateway.folder, free_address()
+        port, log = address.split(":")[1], folder / "app.log"
+        if dependency.islower():
+            main, program = "main.mjs", "node"
+            (folder / "package.json").write_text(json.dumps({"dependencies": {dependency: "*"}}))
+            (folder / "node_modules").symlink_to(MODULES)
+            (folder / "worker.capnp").write_text(WORKER.replace("PORT", port))
+        else:
+            main, program = "main.py", sys.executable
+            (folder / "requirements.txt").write_text(dependency, "utf-16")
+        handler = json.loads(gateway.run("init", "stripe", "--handler", "--json"))["handler"]
+        gateway.run("init", "stripe", "--handler", codes=[1])
+        (folder / main).write_text(code.replace("MOUNT", handler["mount"]).replace("PORT", port))
+        for file in (folder / handler["file"], folder / "hookgate.toml"):
+            file.write_text(re.sub(r"\b[358]000\b", port, file.read_text()))
+        secret = dict(re.findall("(STRIPE_APP_SECRET)=(.*)", (folder / ".env").read_text()))
+        gateway.configure((folder / "hookgate.toml").read_text(), STRIPE_SECRET="whsec_example", **secret)
+        gateway.start()
+        shell = ["bash", "-c", (command or f"exec {program} {main}").replace("PORT", port)]
+        env = environment(**secret, NEXT_TELEMETRY_DISABLED="1", DENO_NO_UPDATE_CHECK="1")
+        with running(shell, folder, env, log) as app:
+            wait_until_listening(address, app, log)
+            gateway.run("send", "stripe", "invoice.paid")
+            gateway.drain()
+            eventually("the handler's line", lambda: "handled invoice.paid" in log.read_text())
+
+
+@pytest.fixture
+def project(tmp_path):
+    (tmp_path / "node_modules").symlink_to(MODULES)
+    return shutil.copytree(HERE / "typed", tmp_path, dirs_exist_ok=True)
+
+
+def test_the_manuals_code_passes_strict_checkers(project):
+    pages = ["tutorials/first-webhook.md", "how-to/write-handlers.md", "reference/handler-packages.md"]
+    files = {"mts": ["events.mts"], "py": []}
+    for language, extension in [("js", "mts"), ("ts", "mts"), ("python", "py")]:
+        for n, page in enumerate(pages):
+            files[extension].append(f"{language}{n}.{extension}")
+            (project / files[extension][-1]).write_text("\n".join(documented(page, language)))
+    run([*TSC, *files["mts"]], project, environment())
+    mypy = [sys.executable, "-m", "mypy", "--strict", f"--cache-dir={HERE}/.venv/mypy-cache"]
+    run([*mypy, *files["py"]], project, environment())
+
+
+@pytest.mark.long
+def test_prismas_transaction_keeps_its_type(project):
+    generate_prisma(project, "postgresql")
+    run([*TSC, "prisma.mts"], project, environment())

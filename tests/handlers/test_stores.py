@@ -1,0 +1,51 @@
+"""What each store must hold."""
+
+import time
+from collections import Counter
+
+import pytest
+from programs import eventually
+
+pytestmark = pytest.mark.each_store
+QUICK_RESCUE = '[worker]\nheartbeat = "500ms"\nlease = "3s"'
+
+
+def test_500_events_under_twelve_kills(scene):
+    events = [f"evt_{n}" for n in range(500)]
+    scene.start(f"attempts = 1000\n{QUICK_RESCUE}")
+    for turn in range(12):
+        some = events[turn::12]
+        victim = scene.gateway.process if turn in (3, 8) else scene.app
+        # The bank kills in the middle of one call, while other jobs are anywhere.
+        scene.script[some[20]].append(victim.kill)
+        scene.gateway.api("pause", {"all": True})
+        for event in some:
+            scene.send(event)
+        scene.gateway.api("resume", {"all": True})
+        victim.wait(60)
+        scene.start_app() if victim is scene.app else scene.gateway.start()
+    assert Counter(scene.written()) == Counter(events)
+    calls = [key for keys in scene.calls.values() for key in keys]
+    assert len(calls) >= 510
+    assert sorted(set(calls)) == sorted(scene.sql("select charge from credits"))
+
+
+def test_a_job_is_done_only_if_its_writes_are(scene):
+    scene.start("attempts = 2")
+    scene.sql(f"insert into hookgate_guards values ('old', '1', 5), ('young', '1', {int(time.time()) + 999})")
+    scene.script["evt_swallow"] += [500, 500]
+    # Only in Postgres does a failed statement end the transaction.
+    faults = ["throw", "swallow", *(["catch", "rollback"] if scene.dialect == "postgresql" else [])]
+    for fault in faults:
+        scene.send(f"evt_{fault}", do=fault)
+    assert scene.written() == []
+    assert len(scene.gateway.items("dead")) == len(faults)
+
+    scene.gateway.api("pause", {"all": True})
+    for n in range(4):
+        scene.send(f"evt_{n}", "one order", do="once")
+    scene.gateway.api("resume", {"all": True})
+    assert len(scene.written()) == 1
+    assert len(scene.gateway.items("dead")) == len(faults)
+    left = "select id from hookgate_guards where id in ('old', 'young')"
+    eventually("old rows to go", lambda: scene.sql(left) == ["young"])

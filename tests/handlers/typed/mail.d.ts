@@ -1,0 +1,1 @@
+export declare function sendReceipt(invoice: string, idempotencyKey: string): Promise<{ id: string }>;
