@@ -1,38 +1,65 @@
-"""Measures how fast a backlog drains through `cx.tx`, beside the same insert in a plain transaction.
+"""Measures how many requests an application handles with `cx.tx`, beside the same insert in a plain transaction.
 
-No speed fails it. After `run install`: HOOKGATE_BINARY=FILE .venv/bin/python bench.py
+They are signed beforehand and sent without a gateway, whose work would hide the difference. No speed fails it.
+After `run install`: HOOKGATE_BINARY=FILE .venv/bin/python bench.py
 """
 
+import asyncio
+import base64
+import hmac
+import json
 import statistics
 import time
-from concurrent.futures import ThreadPoolExecutor
+import uuid
 
-from scene import HOOKGATE, Scene
+from scene import HOOKGATE, SECRET, Scene
 
 # isort: split
 from gateway import postgres
 
-EVENTS, ROUNDS = 2000, 5
+EVENTS, ROUNDS, AT_ONCE = 1500, 5, 10
 
 
-def rate(scene, kind, turn):
-    scene.gateway.api("pause", {"all": True})
+def signed(kind):
+    def sign(text):
+        return "v1," + base64.b64encode(hmac.digest(base64.b64decode(SECRET[6:]), text.encode(), "sha256")).decode()
+
+    key, now = str(uuid.uuid4()), int(time.time())
+    body = json.dumps({"id": key, "data": {"object": {"id": key, "description": "x" * 2000}}})
+    lines = f"hookgate-event:{kind}\nwebhook-signature:{sign(f'{key}.{now}.{body}')}\n"
+    lines += f"hookgate-signature:{sign(f'hookgate.{now}.{lines}')}\nwebhook-id:{key}\nwebhook-timestamp:{now}\n"
+    return f"POST /hooks HTTP/1.1\nhost:app\ncontent-length:{len(body)}\n{lines}\n{body}".replace("\n", "\r\n").encode()
+
+
+def rate(scene, kind):
+    requests = [signed(kind) for _ in range(EVENTS)]
+
+    async def send():
+        reader, writer = await asyncio.open_connection(*scene.address.split(":"))
+        while requests:
+            writer.write(requests.pop())
+            head = await reader.readuntil(b"\r\n\r\n")
+            assert head.startswith(b"HTTP/1.1 200"), head
+            if b"chunked" in head:
+                await reader.readuntil(b"\r\n\r\n")
+        writer.close()
+
+    async def send_all():
+        await asyncio.gather(*(send() for _ in range(AT_ONCE)))
+
     scene.sql("truncate credits")
-    with ThreadPoolExecutor(16) as senders:
-        list(senders.map(lambda n: scene.send(f"evt_{kind}_{turn}_{n}", type=kind), range(EVENTS)))
     began = time.monotonic()
-    scene.gateway.api("resume", {"all": True})
-    while scene.sql("select count(*) from credits")[0] < EVENTS:
-        assert time.monotonic() < began + 300, scene.log.read_text()
-        time.sleep(0.03)
-    return EVENTS / (time.monotonic() - began)
+    asyncio.run(send_all())
+    took = time.monotonic() - began
+    assert scene.sql("select count(*) from credits") == [EVENTS]
+    return EVENTS / took
 
 
 with postgres(HOOKGATE) as server:
     for variant in ["pg-postgresql-express", "async_psycopg-postgresql-fastapi"]:
         with Scene(server, variant) as scene:
-            scene.start()
+            scene.start_app()
             # The first round warms up.
-            rounds = [[rate(scene, kind, turn) for kind in ("guarded", "unguarded")] for turn in range(ROUNDS + 1)][1:]
+            rounds = [[rate(scene, kind) for kind in ("guarded", "unguarded")] for _ in range(ROUNDS + 1)][1:]
         guarded, unguarded = map(statistics.median, zip(*rounds, strict=True))
         print(f"{variant}: {guarded:.0f}/s beside {unguarded:.0f}/s, a ratio of {guarded / unguarded:.2f}")

@@ -48,13 +48,13 @@ def in_database(scene):
     """
 
 
-@pytest.mark.parametrize("fault", ["none", *CHECKS])
+@pytest.mark.parametrize("fault", ["none", "memory", "swallow", *CHECKS])
 def test_a_classic_fault_fails_its_own_check(tmp_path, fault):
     env = environment(FAULT=fault, APP_SECRET=SECRET, PORT=free_address().split(":")[1])
     outcomes = probe(tmp_path, env, ["node", str(HERE / "apps/faulty.mjs")], IN_FILE)
     # A handler without any guard fails wherever an event comes twice.
-    failing = ["repeat", "race", "lost_answer", "forced_replay"] if fault == "repeat" else [fault]
-    assert outcomes == {check: "failed" if check in failing else "passed" for check in CHECKS}
+    failing = {"repeat": set(CHECKS) - {"late_attempt", "swapped"}, "memory": ["kill"], "swallow": ["kill"]}
+    assert outcomes == {check: "failed" if check in failing.get(fault, [fault]) else "passed" for check in CHECKS}
 
 
 def test_the_packages_pass(scene):
@@ -66,5 +66,5 @@ def test_it_signs_as_a_provider_for_a_gateway(scene):
     scene.start('order = "latest"')
     scene.app.kill()
     more = f'path = "/in/stripe"\ngateway = "http://{scene.gateway.ingest}"\nprovider = "stripe"'
-    top = 'wait = "3s"\nchecks = ["kill"]'
-    assert probe(scene.folder, scene.env, scene.command, in_database(scene), top, more) == {"kill": "passed"}
+    top = 'wait = "2s"\nchecks = ["swapped"]'
+    assert probe(scene.folder, scene.env, scene.command, in_database(scene), top, more) == {"swapped": "passed"}

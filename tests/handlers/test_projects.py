@@ -27,7 +27,7 @@ const config :Workerd.Config = (
   services = [(name = "app", worker = (
     modules = [(name = "app", esModule = embed "bundle.js")],
     compatibilityDate = "2025-06-01", compatibilityFlags = ["nodejs_compat"],
-    bindings = [(name = "STRIPE_APP_SECRET", fromEnvironment = "STRIPE_APP_SECRET")]))],
+    bindings = [(name = "STRIPE_HANDLER_SECRET", fromEnvironment = "STRIPE_HANDLER_SECRET")]))],
   sockets = [(name = "http", address = "127.0.0.1:PORT", http = (), service = "app")]);
 """
 BUN, DENO = "$(ls node_modules/@oven/*/bin/bun | grep -v musl | head -1)", "node_modules/@deno/*/deno"
@@ -35,14 +35,26 @@ BUN, DENO = "$(ls node_modules/@oven/*/bin/bun | grep -v musl | head -1)", "node
 PROJECTS = {
     "node": ("pg", "", "exec node stripe-hooks.mjs"),
     "express": ("express", "import e from 'express';\nconst app = e();\nMOUNT\napp.listen(PORT, '127.0.0.1');", None),
-    "fastapi": ("FastAPI", "import fastapi, uvicorn\napp = fastapi.FastAPI()\nMOUNT\nuvicorn.run(app, port=PORT)", None),
+    "fastapi": (
+        "FastAPI",
+        "import fastapi, uvicorn\napp = fastapi.FastAPI()\nMOUNT\nuvicorn.run(app, port=PORT)",
+        None,
+    ),
     "flask": ("Flask", "import flask\napp = flask.Flask(__name__)\nMOUNT\napp.run(port=PORT)", None),
     "django": ("Django", DJANGO, None),
 }
 LONG = {
     "next": ("next", "", "exec node_modules/.bin/next dev --webpack --hostname 127.0.0.1 --port PORT"),
-    "bun": ("hono", HONO + "Bun.serve({ hostname: '127.0.0.1', port: PORT, fetch: app.fetch });", f"exec {BUN} main.mjs"),
-    "deno": ("hono", HONO + "Deno.serve({ hostname: '127.0.0.1', port: PORT }, app.fetch);", f"exec {DENO} -A main.mjs"),
+    "bun": (
+        "hono",
+        HONO + "Bun.serve({ hostname: '127.0.0.1', port: PORT, fetch: app.fetch });",
+        f"exec {BUN} main.mjs",
+    ),
+    "deno": (
+        "hono",
+        HONO + "Deno.serve({ hostname: '127.0.0.1', port: PORT }, app.fetch);",
+        f"exec {DENO} -A main.mjs",
+    ),
     "workers": (
         "hono",
         HONO + "export default app;",
@@ -70,7 +82,7 @@ def test_init_writes_a_handler_that_works(server, name):
         (folder / main).write_text(code.replace("MOUNT", handler["mount"]).replace("PORT", port))
         for file in (folder / handler["file"], folder / "hookgate.toml"):
             file.write_text(re.sub(r"\b[358]000\b", port, file.read_text()))
-        secret = dict(re.findall("(STRIPE_APP_SECRET)=(.*)", (folder / ".env").read_text()))
+        secret = dict(re.findall("(STRIPE_HANDLER_SECRET)=(.*)", (folder / ".env").read_text()))
         gateway.configure((folder / "hookgate.toml").read_text(), STRIPE_SECRET="whsec_example", **secret)
         gateway.start()
         shell = ["bash", "-c", (command or f"exec {program} {main}").replace("PORT", port)]

@@ -6,8 +6,14 @@ import time
 import pytest
 from programs import Failure, eventually
 
+AS_AN_EARLIER_RELEASE = """
+update hookgate.holds set decision = 'confirmed', decided_by = 'a', decided_at = now() where decision is null
+"""
 
-@pytest.mark.parametrize(("way", "order"), [("forward", "none"), ("pull", "none"), ("json", "lane"), ("ndjson", "none")])
+
+@pytest.mark.parametrize(
+    ("way", "order"), [("forward", "none"), ("pull", "none"), ("json", "lane"), ("ndjson", "none")]
+)
 def test_each_job_ends_as_its_handler_says(scene, way, order):
     scene.start(f'order = "{order}"', way)
     # More often than a search for the event in its batch would ask.
@@ -22,6 +28,8 @@ def test_each_job_ends_as_its_handler_says(scene, way, order):
     assert "snoozed" in scene.in_gateway("select outcome from hookgate.attempts")
 
     for times in (2, 3):
+        # As after a restore of the gateway's database.
+        scene.in_gateway("truncate hookgate.replays restart identity; delete from hookgate.attempts where run > 0")
         scene.gateway.run("replay", "evt_1", "--force")
         assert (scene.written().count("evt_1"), len(scene.calls["evt_1"])) == (times, 1)
 
@@ -55,7 +63,16 @@ def test_nothing_is_written_behind_the_newest(scene):
     scene.in_gateway("delete from hookgate.lanes")
     scene.send("evt_0", "a", created=1)
     scene.decide("confirm", "higher version")
-    assert scene.written() == ["evt_2", "evt_2"]
+    assert (scene.written(), scene.calls["evt_0"]) == (["evt_2", "evt_2"], [])
+
+    scene.script["evt_3"].append(500)
+    scene.send("evt_3", "a", created=3, do="keyless")
+    eventually("the question", lambda: scene.gateway.items("held"))
+    with pytest.raises(Failure, match="only a newer release"):
+        scene.in_gateway(AS_AN_EARLIER_RELEASE)
+    scene.send("evt_4", "a", created=4)
+    assert scene.written()[2:] == ["evt_4"]
+    eventually("the finding", lambda: "lane.undecided" in str(scene.gateway.api("attention")))
 
 
 def test_an_event_that_has_outlived_its_guards_waits(scene):
@@ -81,3 +98,27 @@ def test_a_worker_extends_its_claim_and_finishes_before_it_stops(scene):
     release.set()
     assert scene.app.wait(60) == 0
     assert scene.in_gateway("select outcome from hookgate.attempts") == ["ok"]
+
+
+def test_no_replay_brings_an_older_state_back(scene):
+    scene.start('order = "latest"\nwhen = { json = "/do", exists = false }')
+    scene.send("evt_filtered", "a", created=None, do="")
+    scene.send("evt_newer", "a", created=None)
+    scene.gateway.drain()
+    scene.gateway.run("replay", "evt_filtered", "--handler", "app")
+    for kind in ("deleted", "updated"):
+        scene.send(f"evt_{kind}", "b", type=f"invoice.{kind}")
+        scene.gateway.drain()
+    scene.gateway.run("replay", "evt_updated", "--force")
+    scene.decide("confirm", "same version")
+    assert scene.written() == ["evt_newer", "evt_deleted"]
+
+
+def test_a_confirmed_step_goes_on_after_the_forwards_key_ttl(scene):
+    scene.start('idempotent = true\nkey_ttl = "1h"')
+    scene.script["evt_1"].append(500)
+    scene.send("evt_1", do="keyless")
+    eventually("the question", lambda: scene.gateway.items("held"))
+    scene.in_gateway("update hookgate.attempts set started_at = now() - interval '2 hours'")
+    scene.decide("confirm", "charge", "--result", "5")
+    assert scene.written() == ["evt_1"]

@@ -35,7 +35,7 @@ def test_a_job_is_done_only_if_its_writes_are(scene):
     scene.sql(f"insert into hookgate_guards values ('old', '1', 5), ('young', '1', {int(time.time()) + 999})")
     scene.script["evt_swallow"] += [500, 500]
     # Only in Postgres does a failed statement end the transaction.
-    faults = ["throw", "swallow", *(["catch", "rollback"] if scene.dialect == "postgresql" else [])]
+    faults = ["throw", "swallow", "branch", "unawaited"] + ["catch", "rollback"] * (scene.dialect == "postgresql")
     for fault in faults:
         scene.send(f"evt_{fault}", do=fault)
     assert scene.written() == []
@@ -49,3 +49,9 @@ def test_a_job_is_done_only_if_its_writes_are(scene):
     assert len(scene.gateway.items("dead")) == len(faults)
     left = "select id from hookgate_guards where id in ('old', 'young')"
     eventually("old rows to go", lambda: scene.sql(left) == ["young"])
+
+    # The store for pg refuses a commit.
+    if scene.dialect == "postgresql" and scene.store != "pg":
+        scene.send("evt_commit", do="commit")
+        scene.decide("confirm", "committed or rolled back")
+        assert scene.written()[1:] == ["evt_commit"]

@@ -112,6 +112,12 @@ fn takes_effect(world: &mut World, call: &Call, handler: &'static str, event: us
     let (is_extra, about) = (work.effects > work.repeats, format!("{handler} got event {event}"));
     Rule::Uncertain.forbid(is_extra && work.is_uncertain, "an uncertain call is repeated without approval", &about)?;
     Rule::OneKey.forbid(is_extra, "finished work runs again unasked", &about)?;
+    let digits = |rest: &str| rest.split(|it: char| !it.is_ascii_digit()).find_map(|it| it.parse().ok());
+    let run = call.text.split_once("hookgate-run").and_then(|(_, rest)| digits(rest)).unwrap_or(0);
+    let is_dropped =
+        ["app", "books", "mirror", "feeds", "digest"].contains(&handler) && work.effects > 0 && run == work.run;
+    Rule::Reached.forbid(is_dropped, "an application would take a forced replay for a retry", &about)?;
+    work.run = run;
     let is_unapproved = handler == "refund" && world.events[event].is_large && work.effects >= work.approvals;
     Rule::Plan.forbid(is_unapproved, "work runs without its approval", &about)?;
     (work.effects, work.is_uncertain) = (work.effects + 1, call.fate == Fate::Lost);

@@ -139,6 +139,8 @@ pub(crate) struct Work {
     pub(crate) approvals: u32,
     pub(crate) is_uncertain: bool,
     pub(crate) is_forced: bool,
+    /// The `hookgate-run` of the last effect.
+    pub(crate) run: u64,
 }
 
 /// A request to the proxy. Its index in the ledger is its key.

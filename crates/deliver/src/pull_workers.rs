@@ -238,8 +238,8 @@ impl Worker {
             }
             match event {
                 Ok(mut event) if jobs.is_empty() || bytes + event.body.len() <= MOST_BYTES => {
-                    if remote::may_have_asked(job, handler) {
-                        remote::add_decisions(self, job, &mut event.delivery).await?;
+                    if remote::has_history(job, handler) {
+                        remote::add_history(self, job, &mut event.delivery).await?;
                     }
                     bytes += event.body.len();
                     jobs.push((Ticket { key: job.key(), attempt: job.attempt, n: leased.claim }, event));

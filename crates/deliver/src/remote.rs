@@ -6,9 +6,9 @@ use hookgate_config::Order;
 use hookgate_store::database::{single, with_timeout};
 use hookgate_store::envelope::in_ascii;
 use hookgate_store::job::{Outcome, Policy};
-use hookgate_store::sql::decisions;
 use hookgate_store::sql::derived_keys::derived;
 use hookgate_store::sql::jobs::Job;
+use hookgate_store::sql::{decisions, replays};
 use uuid::Uuid;
 
 use crate::Worker;
@@ -17,7 +17,8 @@ use crate::handler::{CHOICES, Delivery, Handler, HandlerError, HandlerKind};
 /// What an application needs to keep a job's writes from happening twice, or behind newer ones.
 #[derive(Clone, Default)]
 pub struct Guarding {
-    run: i32,
+    /// A forced replay goes by its time, because a restored database hands out the numbers of runs again.
+    run: i64,
     /// An id under which versions and sequences are comparable, and the handler's order.
     lane: Option<(Uuid, &'static str)>,
     decisions: Option<String>,
@@ -32,7 +33,7 @@ impl Guarding {
             let parts = [delivery.source(), &handler.name, tenant, key, order, &versions];
             (derived("hookgate lane 1", &parts.map(str::as_bytes)), order)
         });
-        Self { run: job.run, lane, decisions: None }
+        Self { run: job.run.into(), lane, decisions: None }
     }
 }
 
@@ -40,17 +41,28 @@ fn is_remote(handler: &Handler) -> bool {
     matches!(handler.kind, HandlerKind::Forward | HandlerKind::Pull)
 }
 
-/// Whether an earlier attempt ended without a failure, as one that asks a person does.
-pub(crate) fn may_have_asked(job: &Job, handler: &Handler) -> bool {
-    is_remote(handler) && job.attempt > job.failures + 1
+/// Whether [`add_history`] may find anything. An attempt that asks a person counts no failure.
+pub(crate) fn has_history(job: &Job, handler: &Handler) -> bool {
+    is_remote(handler) && (job.run > 0 || job.attempt > job.failures + 1)
 }
 
-/// Adds what people have answered to the handler's questions.
-pub(crate) async fn add_decisions(worker: &Worker, job: &Job, delivery: &mut Delivery) -> sqlx::Result<()> {
-    let reading =
-        async { decisions::about_questions(&mut *single(&worker.pool).await?, &worker.data_keys, job.key()).await };
-    delivery.facts.guarding.decisions = with_timeout(worker.timeout(), reading).await?.map(|json| in_ascii(&json));
-    Ok(())
+/// Adds the number of a forced replay, and what people have answered to the handler's questions.
+pub(crate) async fn add_history(worker: &Worker, job: &Job, delivery: &mut Delivery) -> sqlx::Result<()> {
+    let guarding = &mut delivery.facts.guarding;
+    let reading = async {
+        let mut conn = single(&worker.pool).await?;
+        if job.run > 0
+            && let Some(asked_at) = replays::asked_at(&mut conn, job.run).await?
+        {
+            guarding.run = asked_at.timestamp_micros();
+        }
+        if job.attempt > 1 {
+            let decisions = decisions::about_questions(&mut conn, &worker.data_keys, job.key()).await?;
+            guarding.decisions = decisions.map(|json| in_ascii(&json));
+        }
+        Ok(())
+    };
+    with_timeout(worker.timeout(), reading).await
 }
 
 /// The headers that say which job this is, for every kind of destination.

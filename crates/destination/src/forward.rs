@@ -23,6 +23,7 @@ use hookgate_deliver::handler::{
     Batch, Batching, Context, Handler, HandlerError, HandlerKind, Named, Part, Run, RunMany, on,
 };
 use hookgate_deliver::internal::*;
+use hookgate_deliver::remote;
 use hookgate_net::Dialer;
 use hookgate_net::{BoxError, Failure, Refusal, Retry};
 use hookgate_store::breaker::names;
@@ -111,6 +112,10 @@ impl Forwarder {
     async fn make(&self, cx: &mut Context, end: Option<Instant>) -> Result<Option<Outgoing>, HandlerError> {
         cx.notes_mut().transformed = self.script.clone().map(|script| Transformed { script, sent: None });
         let asking = async {
+            // An application that has asked about one of its steps keeps track of its effects itself.
+            if cx.attempt() > 1 && remote::guard_headers(cx.delivery()).any(|(name, _)| name == "hookgate-decisions") {
+                return self.wait_for_pause(cx).map(|()| false);
+            }
             self.wait_for_approval(cx).await?;
             self.wait_for_pause(cx)?;
             self.was_done(cx).await
@@ -257,7 +262,7 @@ impl Forwarder {
                     Retry::AsStated(stated) => {
                         // Its earlier steps, or the events before it in a batch, may have had their effects.
                         cx.notes_mut().sent = Some(true);
-                        hookgate_deliver::remote::ending(stated, why)
+                        remote::ending(stated, why)
                     }
                 }
             }

@@ -1,7 +1,7 @@
 // What a handler knows about its job, and the rules that keep its effects from happening twice.
 import { derived, stepKey } from './crypto.js';
 import { type Guards, now } from './guards.js';
-import { type Job, text } from './job.js';
+import { type Job, parseJson, text } from './job.js';
 import { Permanent, Settled, Uncertain } from './outcome.js';
 
 export interface StepOptions {
@@ -12,8 +12,27 @@ export interface StepOptions {
 /** A call that has begun, or its result. */
 type Step = { attempt: string; startedAt: number } | { result?: unknown };
 /** The newest event that a lane has written. */
-type Place = { version: string | null; sequence: string; sentAt: number };
+type Place = { version: string | null; sequence: string; run: number; sentAt: number };
 type Decision = { happened: boolean; result?: unknown };
+
+const ESCAPED = 'the transaction was committed or rolled back within cx.tx()';
+
+/** Also waits for the list that a `map` returns, whose lazy queries would never run, and throws an error that was returned. */
+async function completed(returned: unknown): Promise<unknown> {
+  const result: unknown = await returned;
+  if (result instanceof Error) throw result;
+  return Array.isArray(result) ? Promise.all(result) : result;
+}
+
+function storable<T>(step: string, result: T): T {
+  try {
+    if (result instanceof Response) throw new TypeError('it returned a Response, so check its status and read its body');
+    JSON.stringify(result);
+    return result;
+  } catch (error) {
+    throw new Permanent(`the step "${step}" must return what JSON can hold, such as an id: ${String(error)}`);
+  }
+}
 
 export class Context<Tx = never> {
   /** The downstream key, which is the same in all retries and replays. */
@@ -65,14 +84,15 @@ export class Context<Tx = never> {
       const own = { attempt: crypto.randomUUID(), startedAt: now() };
       let step = await guards.transaction(async (tx) => {
         const found = await guards.take<Step>(tx, key, own);
-        if (!('attempt' in found) || found.attempt === own.attempt) return found;
-        if (Math.abs(now() - found.startedAt) < (options.keyTtl ?? 86_400)) return found;
-        const { happened, result } = this.#ask(found.attempt, `the step "${name}" made its call with the idempotency key ${key}, and has ` +
-          'no result. The other system may have forgotten that key, so check there whether the call took effect');
+        if (!('attempt' in found)) return found;
+        await this.#checkOrder(guards, tx, false);
+        if (found.attempt === own.attempt || Math.abs(now() - found.startedAt) < (options.keyTtl ?? 86_400)) return found;
+        const { happened, result } = this.#ask(found.attempt, `the step "${name}" began its call at ${new Date(found.startedAt * 1000).toISOString()} ` +
+          `with the idempotency key ${key}, and has no result. It may still be running: once it can't be, check whether it took effect`);
         return guards.put<Step>(tx, key, happened ? { result } : own);
       });
       if ('attempt' in step) {
-        const made = { result: await call(key) };
+        const made = { result: storable(name, await completed(call(key))) };
         step = await guards.transaction(async (tx) => {
           const found = await guards.take<Step>(tx, key, made);
           return 'attempt' in found ? guards.put<Step>(tx, key, made) : found;
@@ -92,11 +112,19 @@ export class Context<Tx = never> {
       await this.#checkAge(guards);
       const id = this.run ? await derived('hookgate run 1', this.key, `${this.run}`) : this.key;
       await guards.transaction(async (tx) => {
-        if (!(await guards.isFirst(tx, id))) return;
-        await this.#checkOrder(guards, tx);
-        await work(tx);
+        // A row that is committed while it is open shows that the handler has ended the transaction itself.
+        const own = { attempt: crypto.randomUUID(), open: !guards.store.checksCommit };
+        const found = await guards.take<typeof own | true>(tx, id, own);
+        if (found === true) return;
+        if (found.attempt !== own.attempt) {
+          if (!found.open || this.#ask(found.attempt, `${ESCAPED}. Check whether all of its writes took effect`).happened) return;
+          await guards.put(tx, id, own);
+        }
+        await this.#checkOrder(guards, tx, true);
+        await completed(work(tx));
+        if (guards.unawaited.get(Object(tx) as object)) throw new Error('once() needs an `await`');
         if (this.#failures.length > 0) throw this.#failures[0];
-        if (!guards.store.checksCommit && !(await guards.has(tx, id))) throw new Error('the transaction was rolled back within cx.tx()');
+        if (own.open && !(await guards.close(tx, id, own))) throw new Permanent(ESCAPED);
       });
       this.#transaction = 'done';
     });
@@ -104,7 +132,8 @@ export class Context<Tx = never> {
   /** @internal Runs the handler, and waits for what it forgot to await. */
   async perform(handler: () => unknown): Promise<void> {
     try {
-      await handler();
+      const result = await completed(handler());
+      if (result instanceof Response && !result.ok) throw new Error(`the handler returned a response with the status ${result.status}`);
     } catch (error) {
       throw this.#failures.find((it) => it instanceof Uncertain || it instanceof Settled) ?? error;
     } finally {
@@ -125,7 +154,7 @@ export class Context<Tx = never> {
 
   /** Returns a person's answer, or holds the job until there is one. */
   #ask(question: string, message: string): Decision {
-    const decisions = JSON.parse(this.headers['hookgate-decisions'] || '{}') as Record<string, Decision>;
+    const decisions = parseJson(this.headers['hookgate-decisions'] || '{}') as Record<string, Decision>;
     const decision = decisions[question];
     if (!decision) throw new Uncertain(question, message);
     return decision;
@@ -141,13 +170,16 @@ export class Context<Tx = never> {
     await this.#askToRun('age', 'this event is older than `keepDays`, so its guards may be gone. Check whether it took effect');
   }
 
-  async #checkOrder(guards: Guards<Tx>, tx: Tx): Promise<void> {
+  async #checkOrder(guards: Guards<Tx>, tx: Tx, writes: boolean): Promise<void> {
     const [lane, sequence] = [text(this.#job, 'lane-id'), text(this.#job, 'sequence')];
     if (!lane || !sequence) return;
     const isLatest = text(this.#job, 'order') === 'latest';
-    const own: Place = { version: (isLatest && text(this.#job, 'version')) || null, sequence, sentAt: this.#job.sentAt };
-    const last = await guards.take(tx, lane, own);
-    if (own.version === last.version && own.sequence === last.sequence) return;
+    const own: Place = { version: (isLatest && text(this.#job, 'version')) || null, sequence, run: this.run, sentAt: this.#job.sentAt };
+    const last = await (writes ? guards.take(tx, lane, own) : guards.read<Place>(tx, lane));
+    if (isLatest && this.run > 0 && this.outOfOrder && (last ?? own).run === this.run) {
+      await this.#askToRun('first', 'the gateway has run a newer event of this key. Check whether the newest state took effect');
+    }
+    if (!last || (own.version === last.version && own.sequence === last.sequence)) return;
     const byVersion = own.version && last.version && BigInt(own.version) - BigInt(last.version);
     if ((byVersion || BigInt(own.sequence) - BigInt(last.sequence)) < 0n) {
       const isExpected = this.outOfOrder || this.run > 0;
@@ -157,8 +189,11 @@ export class Context<Tx = never> {
       if (!isLatest) return;
       if (isExpected) throw new Settled('skipped: a newer event of the key has been written');
       await this.#askToRun(last.sequence, 'the gateway takes this event for the newest of its key, but the application has written ' +
-        'one with a higher version or sequence. Check whether the newest state took effect');
+        'one with a higher version or sequence, as after a restore or a change of `version`. Check whether the newest state took effect');
+    } else if (this.run > 0 && byVersion === 0n) {
+      // The gateway may have skipped it as the older of the two, although it came later.
+      await this.#askToRun(last.sequence, 'this replay would overwrite another event of the same version. Check whether the newest state took effect');
     }
-    await guards.put(tx, lane, own);
+    if (writes) await guards.put(tx, lane, own);
   }
 }

@@ -1,6 +1,7 @@
 import { type SQL, sql } from 'drizzle-orm';
 
 import { type Dialect, NO_TRANSACTION, type Store } from './guards.js';
+import { type Lend, lending } from './lend.js';
 
 interface Database<Tx> {
   transaction(work: (tx: Tx) => Promise<unknown>): unknown;
@@ -8,6 +9,14 @@ interface Database<Tx> {
 }
 
 type Runner = Record<'all' | 'execute', (query: SQL) => Promise<object[] | { rows: object[] }>>;
+
+/** Builders keep their transaction's `session`: https://github.com/drizzle-team/drizzle-orm/blob/main/drizzle-orm/src/pg-core/db.ts */
+function lent<Tx extends object>(tx: Tx, lend: Lend): Tx {
+  const real = tx as Database<Tx> & Tx & { session: object };
+  const transaction = (work: (tx: Tx) => Promise<unknown>): unknown => real.transaction.call(own, (inner) => work(lent(inner, lend)));
+  const own = Object.create(tx, { session: { value: lend(real.session) }, transaction: { value: transaction } }) as Tx;
+  return own;
+}
 
 /** A store for Drizzle, with a pool of `pg`, `postgres` or `mysql2`, or with libSQL. */
 export function store<Tx extends object>(db: Database<Tx>): Store<Tx> {
@@ -18,7 +27,7 @@ export function store<Tx extends object>(db: Database<Tx>): Store<Tx> {
   const dialect: Dialect = 'all' in db ? 'sqlite' : 'selectDistinctOn' in db ? 'postgresql' : 'mariadb';
   return {
     dialect,
-    transaction: <T>(work: (tx: Tx) => Promise<T>) => db.transaction(work) as Promise<T>,
+    transaction: <T>(work: (tx: Tx) => Promise<T>) => db.transaction((tx) => lending((lend) => work(lent(tx, lend)))) as Promise<T>,
     async query(tx, statement, values) {
       if (!('rollback' in tx)) throw new TypeError(NO_TRANSACTION);
       const query = sql.join(statement.split('?').map((part, n) => (n === 0 ? sql.raw(part) : sql`${values[n - 1]}${sql.raw(part)}`)));

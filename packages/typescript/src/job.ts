@@ -23,18 +23,21 @@ export async function jobsOf(headers: Fields, sent: Bytes): Promise<Job[]> {
   const all = new TextDecoder().decode(sent).trim();
   const items = parseJson(all.startsWith('[') ? all : `[${all.replaceAll('\n', ',')}]`) as
     { key: string; headers: Fields; body?: unknown; body_base64?: string }[];
-  return items.map(({ key, headers, body, body_base64: encoded }) =>
-    ({ key, headers, sentAt, body: encoded === undefined ? utf8(JSON.stringify(body)) : fromBase64(encoded) }));
+  return items.map(({ key, headers, body, body_base64: encoded }) => encoded === undefined
+    ? { key, sentAt, headers: { ...headers, 'content-type': 'application/json' }, body: utf8(JSON.stringify(body)) }
+    : { key, sentAt, headers, body: fromBase64(encoded) });
 }
 
 async function unpacked(headers: Fields, body: Bytes): Promise<Bytes> {
-  const format = headers['content-encoding'] && (body[0] === 0x1f ? 'gzip' : body[0] === 0x78 && 'deflate');
+  const [coding, first] = [headers['content-encoding']?.toLowerCase(), body[0] ?? 0];
+  // Some senders leave out zlib's header: https://www.rfc-editor.org/rfc/rfc9110#section-8.4.1.2
+  const format = coding && (first === 0x1f ? 'gzip' : coding === 'deflate' && (first % 16 === 8 ? 'deflate' : 'deflate-raw'));
   if (!format) return body;
   return new Uint8Array(await new Response(new Blob([body]).stream().pipeThrough(new DecompressionStream(format))).arrayBuffer());
 }
 
 /** An integer that a `number` would round, such as an id of 19 digits, becomes a string. */
-function parseJson(json: string): unknown {
+export function parseJson(json: string): unknown {
   const exact = (token: string): string => (/^-?\d+$/.test(token) && !Number.isSafeInteger(Number(token)) ? `"${token}"` : token);
   return JSON.parse(/[:,[]\s*-?\d{16}/.test(json) ? json.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g, exact) : json);
 }
@@ -43,7 +46,7 @@ function parseJson(json: string): unknown {
 export function payload({ headers, body }: Job): unknown {
   const type = headers['content-type']?.toLowerCase() ?? '';
   try {
-    const decoder = new TextDecoder(type.match(/charset="?([\w-]+)/)?.[1], { fatal: true });
+    const decoder = new TextDecoder(type.match(/charset="?(utf8|[\w-]+)/)?.[1], { fatal: true });
     const content = decoder.decode(body);
     if (!type.includes('x-www-form-urlencoded') || /^\s*[{[]/.test(content)) return parseJson(content);
     const unescaped = (part: string): string => part.replaceAll('+', ' ').replace(/(%[\da-f]{2})+/gi, (run) =>

@@ -1,6 +1,15 @@
 import type { ClientBase, Pool } from 'pg';
 
 import { NO_TRANSACTION, type Store, numbered } from './guards.js';
+import { lending } from './lend.js';
+import { Permanent } from './outcome.js';
+
+const ENDED = 'run no begin, commit or rollback within the transaction: throw, or use a savepoint';
+
+function refuseEnd(query: unknown): void {
+  const text = query && typeof query === 'object' && 'text' in query ? query.text : query;
+  if (typeof text === 'string' && /^\s*(begin|commit|end|abort|rollback(?!.*\bto\b))\b/is.test(text)) throw new Permanent(ENDED);
+}
 
 /** A store for a pool of `pg`. */
 export function store(pool: Pool): Store<ClientBase> {
@@ -18,9 +27,9 @@ export function store(pool: Pool): Store<ClientBase> {
       client.on('error', onError).on('notice', onNotice);
       try {
         await client.query('begin');
-        const result = await work(client);
+        const result = await lending((lend) => work(lend(client, refuseEnd)));
         const { command } = await client.query('commit');
-        if (hasEnded) throw new Error('the handler has ended the transaction itself: run no commit or rollback in it');
+        if (hasEnded) throw new Permanent(ENDED);
         if (command !== 'COMMIT') throw new Error('a statement failed, so the transaction was rolled back: catch errors only around a savepoint');
         return result;
       } catch (error) {

@@ -101,5 +101,5 @@ export async function pull(options: PullOptions, run: (job: Job) => Promise<Answ
 
 function failure({ text, headers }: Answer): object {
   const { 'hookgate-outcome': outcome, 'retry-after': seconds, 'hookgate-question': question } = headers;
-  return { reason: text, permanent: outcome === 'permanent', later: seconds && `${seconds}s`, question };
+  return { reason: text, permanent: outcome === 'permanent', later: seconds && `${seconds}s`, question, may_have_acted: true };
 }

@@ -60,9 +60,17 @@ export class Receiver<Events, Tx = never> {
   }
 
   /** Whether this transaction is the first ever to commit with this business key. It also works outside handlers. */
-  async once(tx: Tx, scope: string, key: string): Promise<boolean> {
+  once(tx: Tx, scope: string, key: string): PromiseLike<boolean> {
     if (!key || typeof key !== 'string') throw new TypeError(`the key of once("${scope}") must be a string that is not empty`);
-    return this.#needGuards().isFirst(tx, await derived('hookgate once 1', scope, key), FOREVER);
+    const [guards, owner] = [this.#needGuards(), Object(tx) as object];
+    const count = (more: number): unknown => guards.unawaited.set(owner, (guards.unawaited.get(owner) ?? 0) + more);
+    const claim = async (): Promise<boolean> => {
+      count(-1);
+      return guards.isFirst(tx, await derived('hookgate once 1', scope, key), FOREVER);
+    };
+    let result: Promise<boolean> | undefined;
+    count(1);
+    return { then: (fulfilled, rejected) => (result ??= claim()).then(fulfilled, rejected) };
   }
 
   /** For Next.js, Hono, Bun, Deno and Workers. */
@@ -111,6 +119,7 @@ export class Receiver<Events, Tx = never> {
   /** Returns a note for the job's history. */
   async #run(job: Job): Promise<string> {
     const cx = new Context(job, () => this.#needGuards());
+    if (this.#handlers.size === 0) throw new Error('the receiver has no handlers: import the module that defines them');
     const handler = this.#handlerOf(cx.type);
     if (!handler) return 'skipped: no handler takes this type';
     try {

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use hookgate_operations::terminal::{Failure, Screen};
+use hookgate_providers::{Events, Provider};
 use serde_json::{Value, json};
 
 use super::block;
@@ -29,7 +30,7 @@ pub(super) struct Draft {
 impl Draft {
     /// Changes nothing, and fails if writing would replace anything.
     pub(super) fn new(source: &str, existing: &Existing) -> Result<Self, Failure> {
-        let forward = format!("{source}-app");
+        let forward = format!("{source}-handler");
         let variable = block::variable_for(&forward);
         let read = |file: &str| {
             // Without its zeros, the UTF-16 that PowerShell's `pip freeze >` writes can be searched too.
@@ -49,7 +50,9 @@ impl Draft {
                 .advise("run this in your application's folder, or leave out --handler"));
             }
         };
-        if Path::new(&file).exists() {
+        let namesakes = ["js", "ts"].map(|ending| Path::new(&file).with_extension(ending));
+        if let Some(file) = namesakes.into_iter().chain([(&file).into()]).find(|it| it.exists()) {
+            let file = file.display();
             return Err(Failure::no(format!("{file} exists already, so nothing is written")));
         }
         if existing.has_handler(&forward) {
@@ -64,7 +67,7 @@ impl Draft {
         screen: Screen,
         config: &Path,
         env_file: &Path,
-        has_batches: bool,
+        provider: Option<&Provider>,
     ) -> Result<Value, Failure> {
         let Self { source, forward, variable, file, code, port, install, mount } = self;
         let secret = || format!("{variable}={}\n", block::secret(Form::Whsec, rand::random()));
@@ -73,9 +76,18 @@ impl Draft {
         std::fs::create_dir_all(folder).map_err(|error| files::cannot("create", folder, &error))?;
         files::append(Path::new(&file), &code)?;
         let to = format!("http://127.0.0.1:{port}/hooks/{source}");
-        let batch = if has_batches { "batch = {}    # this provider puts several events into a request\n" } else { "" };
+        let more = match provider {
+            Some(it) if it.takes_commands() => {
+                "hold = true    # with a `store`, write idempotent = true and key_ttl = \"100d\" instead\n"
+            }
+            Some(it) if it.events != Events::Whole => {
+                "batch = {}    # this provider puts several events into a request\n"
+            }
+            _ => "",
+        };
         let block = format!(
-            "[[forward]]\nname = \"{forward}\"\nfrom = \"{source}\"\nto = \"{to}\"\nsecret = {{ env = \"{variable}\" }}\n{batch}"
+            "[[forward]]\nname = \"{forward}\"\nfrom = \"{source}\"\nto = \"{to}\"\nsecret = {{ env = \"{variable}\" }}\n\
+             sign = \"standard-webhooks\"\n{more}"
         );
         files::append(config, &block)?;
         screen.line(format!(

@@ -16,7 +16,7 @@ use clap::ArgMatches;
 use hookgate_base::git_ignore;
 use hookgate_config::Name;
 use hookgate_operations::terminal::{Exit, Failure, Invocation, local_url};
-use hookgate_providers::{Events, find};
+use hookgate_providers::find;
 use serde_json::json;
 
 use super::{providers, send};
@@ -67,8 +67,7 @@ pub(super) async fn run(
     let file = config_file(invocation)?;
     let existing = files::read_config(&file, &invocation.options.env)?;
     let draft = args.handler.then(|| handler::Draft::new(name, &existing)).transpose()?;
-    let has_batches = provider.is_some_and(|provider| provider.events != Events::Whole);
-    let write_handler = || draft.map(|it| it.write(invocation.screen, &file, env_file, has_batches)).transpose();
+    let write_handler = || draft.map(|it| it.write(invocation.screen, &file, env_file, provider)).transpose();
     if existing.has_source(name) && args.handler {
         invocation.screen.line(format!("kept     [source.{name}] as it is"));
         let (handler, git) = (write_handler()?, git_ignore::secrets(env_file));

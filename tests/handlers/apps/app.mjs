@@ -1,4 +1,5 @@
 // Charges for each event and writes a row. The event's member `do` asks for something else. app.py does the same.
+import { setTimeout } from 'node:timers/promises';
 import { Later, Permanent, receiver } from '@hookgate/handler';
 
 import { execute, store } from './stores.mjs';
@@ -21,10 +22,14 @@ hooks.on('invoice.*', async (event, cx) => {
   const id = await (event.do === 'swallow' ? charging.catch(() => 'none') : charging);
   await cx.tx(async (tx) => {
     if (event.do === 'once' && !(await hooks.once(tx, 'order', event.data.object.id))) return;
+    if (event.do === 'unawaited' && !hooks.once(tx, 'order', event.id)) return;
+    if (event.do === 'once') return [id].map((id) => insert(tx, event, id));
     await insert(tx, event, id);
     if (event.do === 'throw') throw new Error('after the write');
     if (event.do === 'catch') await execute(tx, 'insert into nowhere values (1)').catch(() => {});
-    if (event.do === 'rollback') await execute(tx, 'rollback');
+    if (event.do === 'rollback' || event.do === 'commit') await execute(tx, event.do);
+    if (event.do === 'commit') throw new Error('before the second write');
+    if (event.do === 'branch') await Promise.all([setTimeout(50).then(() => insert(tx, event, id)), Promise.reject(new Error('one branch'))]);
   });
 });
 hooks.on('guarded', (event, cx) => cx.tx((tx) => insert(tx, event, '')));

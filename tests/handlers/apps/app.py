@@ -12,7 +12,7 @@ from hookgate_handler import AsyncReceiver, Later, Permanent, Receiver
 from stores import IS_ASYNC, execute, store
 
 hooks = (AsyncReceiver if IS_ASYNC else Receiver)(secret=os.environ["APP_SECRET"], store=store)
-MISCHIEF = {"catch": "insert into nowhere values (1)", "rollback": "rollback"}
+MISCHIEF = {"catch": "insert into nowhere values (1)", "rollback": "rollback", "commit": "commit"}
 
 
 def insert(tx, event, charge):
@@ -36,9 +36,14 @@ def credit(event, cx):
         if do == "once" and not hooks.once(tx, "order", event["data"]["object"]["id"]):
             return
         insert(tx, event, made)
-        assert do != "throw", "after the write"
         with suppress(Exception):
             execute(tx, MISCHIEF[do])
+        assert do not in ("throw", "commit", "branch", "unawaited"), "after the write"
+
+
+async def straggle(tx, event):
+    await asyncio.sleep(0.05)
+    await insert(tx, event, "")
 
 
 async def credit_async(event, cx):
@@ -49,10 +54,14 @@ async def credit_async(event, cx):
     async with cx.tx() as tx:
         if do == "once" and not await hooks.once(tx, "order", event["data"]["object"]["id"]):
             return
+        if do == "unawaited" and not hooks.once(tx, "order", event["id"]):
+            return
         await insert(tx, event, made)
-        assert do != "throw", "after the write"
+        if do == "branch":
+            await asyncio.gather(straggle(tx, event), execute(tx, MISCHIEF["catch"]))
         with suppress(Exception):
             await execute(tx, MISCHIEF[do])
+        assert do not in ("throw", "commit", "branch"), "after the write"
 
 
 async def measured(event, cx):

@@ -5,6 +5,7 @@ import { json } from 'node:stream/consumers';
 
 const { FAULT, BANK, PORT } = process.env;
 const db = existsSync('db.json') ? JSON.parse(readFileSync('db.json')) : { done: {}, objects: {}, credits: 0 };
+if (FAULT === 'memory') db.done = {};
 const commit = () => writeFileSync('db.json', JSON.stringify(db));
 
 createServer(async (request, response) => {
@@ -18,7 +19,7 @@ createServer(async (request, response) => {
   // It marks the event before the work.
   if (FAULT === 'kill') commit((db.done[id] = true));
   const headers = { 'idempotency-key': key, prefer: 'wait=5' };
-  if (!(await fetch(`${BANK}/charges`, { method: 'POST', headers })).ok) return response.writeHead(500).end();
+  if (!(await fetch(`${BANK}/charges`, { method: 'POST', headers })).ok) return response.writeHead(FAULT === 'swallow' ? 200 : 500).end();
   // These look only before the call.
   if (isDone() && FAULT !== 'race' && FAULT !== 'kill') return response.end();
   if (isStale() && FAULT !== 'late_attempt') return response.end();

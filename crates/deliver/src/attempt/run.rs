@@ -131,9 +131,9 @@ impl<'a> Attempt<'a> {
             event::for_handler(payload, self.job, &active.handler)
         };
         let mut delivery = active.under_hold_in_force(delivery?);
-        if remote::may_have_asked(self.job, &active.handler) {
-            let unread = |error| HandlerError::unprepared(format!("not sent: its decisions can't be read: {error}"));
-            Box::pin(remote::add_decisions(self.worker, self.job, &mut delivery)).await.map_err(unread)?;
+        if remote::has_history(self.job, &active.handler) {
+            let unread = |error| HandlerError::unprepared(format!("not sent: its history can't be read: {error}"));
+            Box::pin(remote::add_history(self.worker, self.job, &mut delivery)).await.map_err(unread)?;
         }
         Ok(Arc::new(delivery))
     }

@@ -85,6 +85,14 @@ pub(super) async fn noticed(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding
                 );
                 Finding::new(notices::UNTOLD_TIE, &about, summary, advice).info().event_if(false)
             }
+            notices::UNDECIDED => {
+                let summary = format!(
+                    "A newer event has replaced a job of {about} whose call may have had its effect, last at {at}"
+                );
+                let advice =
+                    format!("Check that call at the other system: `hookgate deliveries show {detail}` has its key");
+                Finding::new(notices::UNDECIDED, &about, summary, advice).notice()
+            }
             notices::KEYLESS => {
                 let summary = format!(
                     "Handler {about} has skipped events without an ordering key for others, which may be about something else, \

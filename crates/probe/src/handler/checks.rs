@@ -1,6 +1,7 @@
 //! Plays each fault with a new object, and compares what it leaves with a clean run.
 
 use std::net::Ipv4Addr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
@@ -28,6 +29,7 @@ enum Play {
     OnlyNewer,
     Replayed,
     Repeated,
+    Restarted,
     Raced,
     Lost(Cut),
     ReplayRetried,
@@ -35,6 +37,7 @@ enum Play {
     Delayed,
     Hanging { call: usize },
     Killed { call: usize },
+    Failed { call: usize },
 }
 
 struct Stage<'a> {
@@ -43,15 +46,26 @@ struct Stage<'a> {
     application: Option<Application>,
     /// How long the last successful request took.
     usual: std::sync::Mutex<Duration>,
+    /// Whether the handler has asked for a person in the present play.
+    has_asked: AtomicBool,
+    /// The mock's effects in the last play.
+    effects: usize,
 }
 
 impl Handler {
     pub(crate) async fn run(&self) -> Result<Report, Trouble> {
         let begun = Instant::now();
-        let mut stage = Stage { handler: self, mock: None, application: None, usual: Default::default() };
+        let mut stage = Stage {
+            handler: self,
+            mock: None,
+            application: None,
+            usual: Default::default(),
+            has_asked: false.into(),
+            effects: 0,
+        };
         if let Some(routes) = &self.routes {
             let here = (Ipv4Addr::LOCALHOST, if self.command.is_empty() { MOCK_PORT } else { 0 }).into();
-            let mock = Mock::start(routes.clone(), here, |_| {}).await;
+            let mock = Mock::start(routes.clone().losing_nothing(), here, |_| {}).await;
             stage.mock = Some(mock.map_err(|error| Trouble::new(format!("the mock can't listen at {here}: {error}")))?);
         }
         stage.restart().await?;
@@ -62,7 +76,8 @@ impl Handler {
         if first != clean {
             let (first, clean) = (first.join("; "), clean.join("; "));
             return Err(Trouble::new(format!(
-                "two clean runs differ: first {first}, then {clean}. Put {{key}} and {{random}} into the event, and read no times or serial numbers"
+                "two clean runs differ: first {first}, then {clean}. Unless the handler takes two events for one, put {{key}} \
+                 and {{random}} into the event, and read no times or serial numbers"
             )));
         }
         if calls == 0 && stage.mock.is_some() {
@@ -73,7 +88,10 @@ impl Handler {
             let begun = Instant::now();
             findings.push(finding(*check, stage.check(*check, calls, usual).await, begun.elapsed()));
         }
-        Ok(Report { subject: format!("POST {}{}", self.sender.target.url(), self.sender.path), findings })
+        let is_direct = self.sender.target.url() == self.plan.target.url();
+        let caveat =
+            if is_direct { "" } else { " (the gateway absorbs repeats, but makes its own: also probe without it)" };
+        Ok(Report { subject: format!("POST {}{}{caveat}", self.sender.target.url(), self.sender.path), findings })
     }
 }
 
@@ -90,21 +108,40 @@ impl Stage<'_> {
                 let plays = (0..calls).map(|call| Hanging { call }).chain([Delayed]);
                 ("an attempt that a newer event overtook", plays.collect(), &[InOrder, OnlyNewer])
             }
-            Check::Kill => ("a kill at an outside call", (0..calls).map(|call| Killed { call }).collect(), &[Clean]),
+            Check::Kill => {
+                let plays = (0..calls).flat_map(|call| [Killed { call }, Failed { call }]).chain([Restarted]);
+                ("a kill or a failed call", plays.collect(), &[Clean])
+            }
             Check::Repeat | Check::Once | Check::OtherBody => ("a repeat", vec![Repeated], &[Clean]),
         };
         let mut right = Vec::new();
         for reference in references {
             right.push(self.play(*reference).await?);
         }
+        if let [in_order, only_newer] = &right[..] {
+            let only_older = self.play(Clean).await?;
+            if only_older == *only_newer {
+                return Err(Trouble::new("no [[state]] shows which event came last: add one with kind = \"value\""));
+            }
+            if only_older == *in_order {
+                return Err(Trouble::new("the newer event changed nothing, even in the right order"));
+            }
+        }
+        let (mut or_waits, most) = ("", self.effects);
         for play in plays {
-            for (n, found) in self.play(play).await?.iter().enumerate() {
+            let found = self.play(play).await?;
+            // That is the right end of a call to a system that ignores keys.
+            if matches!(play, Killed { .. } | Failed { .. }) && *self.has_asked.get_mut() && self.effects <= most {
+                or_waits = ", or waits for a person";
+                continue;
+            }
+            for (n, found) in found.iter().enumerate() {
                 if right.iter().all(|right| right[n] != *found) {
                     return Err(Trouble::new(format!("after {fault}, {found}; in a clean run, {}", right[0][n])));
                 }
             }
         }
-        Ok(format!("{fault} ended as a clean run does"))
+        Ok(format!("{fault} ended as a clean run does{or_waits}"))
     }
 
     /// Returns a sentence for each state and for the mock, without what differs between objects.
@@ -112,17 +149,19 @@ impl Stage<'_> {
         let (plan, event) = (&self.handler.plan, Webhook::new());
         let (newer, calls) = (event.newer(), self.calls().len());
         let before = plan.read(&event.intent).await?;
+        *self.has_asked.get_mut() = false;
         self.perform(play, &event, &newer).await?;
         let changes = plan.changes(&event.intent, before).await?;
         let effects = self.calls()[calls..].iter().filter(|call| call.effect).count();
+        self.effects = effects;
         if matches!(play, Play::Clean) && changes.iter().all(|change| change.made() == 0) {
             return Err(Trouble::new(
                 "an event changed no [[state]]: check its type, put {key} and {random} into it, or set `wait`",
             ));
         }
-        let states = changes.iter().map(|change| match &change.after {
-            Reading::Count(_) => format!("{} grew by {}", change.label, change.made()),
-            value => format!("{} was {value}", change.label),
+        let states = changes.iter().zip(1..).map(|(change, n)| match &change.after {
+            Reading::Count(_) => format!("state {n} ({}) grew by {}", change.label, change.made()),
+            value => format!("state {n} ({}) was {value}", change.label),
         });
         let states = states.map(|text| newer.intent.unfill(&event.intent.unfill(&text, "{key}"), "{newer key}"));
         Ok(states.chain(self.mock.iter().map(|_| format!("the mock's effects grew by {effects}"))).collect())
@@ -135,10 +174,26 @@ impl Stage<'_> {
             Play::Clean => self.deliver(&[event]).await,
             Play::InOrder => self.deliver(&[event, newer]).await,
             Play::OnlyNewer => self.deliver(&[newer]).await,
-            Play::Repeated => self.deliver(&[event, event]).await,
+            Play::Repeated => {
+                self.deliver(&[event]).await?;
+                // A retry has another time, and so another signature.
+                sleep(Duration::from_secs(1)).await;
+                self.deliver(&[event]).await
+            }
+            Play::Failed { call } => {
+                self.mock.iter().for_each(|mock| mock.fail(call));
+                self.deliver(&[event]).await
+            }
             Play::Replayed => self.deliver(&[event, &event.replayed()]).await,
             Play::ReplayRetried => self.deliver(&[event, &event.replayed(), &event.replayed()]).await,
             Play::Swapped => self.deliver(&[newer, &event.overtaken()]).await,
+            Play::Restarted => {
+                self.deliver(&[event]).await?;
+                // A gateway has answered before the application got the event.
+                sleep(handler.plan.wait).await;
+                self.restart().await?;
+                self.deliver(&[event]).await
+            }
             Play::Raced => {
                 let one = [event];
                 tokio::try_join!(self.deliver(&one), self.deliver(&one)).map(drop)
@@ -151,7 +206,7 @@ impl Stage<'_> {
             }
             Play::Delayed => {
                 self.deliver(&[newer]).await?;
-                give_up(handler, first).await;
+                attempt(handler, first).await;
                 Ok(())
             }
             Play::Hanging { call } => {
@@ -164,7 +219,7 @@ impl Stage<'_> {
                     drop(held);
                     if let Ok(ended) = early { ended } else { delivering.await }
                 };
-                tokio::join!(give_up(handler, first), overtaking).1
+                tokio::join!(attempt(handler, first), overtaking).1
             }
             Play::Killed { call } => {
                 let held = self.hold(call);
@@ -172,8 +227,10 @@ impl Stage<'_> {
                     let _held = held.await?;
                     self.restart().await
                 };
-                tokio::join!(give_up(handler, first), killing).1?;
-                self.deliver(&[event]).await
+                match tokio::join!(attempt(handler, first), killing) {
+                    (false, Ok(())) => self.deliver(&[event]).await,
+                    (_, ended) => ended,
+                }
             }
         }
     }
@@ -181,7 +238,9 @@ impl Stage<'_> {
     /// Sends each event until it gets a 2xx, as a gateway or a provider would.
     async fn deliver(&self, events: &[&Webhook]) -> Result<(), Trouble> {
         let sender = &self.handler.sender;
-        for event in events {
+        for (n, event) in events.iter().enumerate() {
+            // A gateway would let the next event replace one that has not run yet.
+            sleep(if n == 0 { Duration::ZERO } else { sender.wait }).await;
             let until = Instant::now() + sender.timeout;
             loop {
                 let begun = Instant::now();
@@ -189,6 +248,10 @@ impl Stage<'_> {
                 let stated = answer.headers.get("hookgate-outcome");
                 if answer.status.is_success() && stated.is_none() {
                     *hookgate_base::locked(&self.usual) = begun.elapsed();
+                    break;
+                }
+                if stated.is_some_and(|it| it == "uncertain") {
+                    self.has_asked.store(true, Ordering::Relaxed);
                     break;
                 }
                 let is_final = stated.is_some_and(|it| it != "later") || matches!(answer.status.as_u16(), 401 | 404);
@@ -225,9 +288,16 @@ impl Stage<'_> {
     }
 }
 
-/// Makes an attempt whose answer no longer matters to its sender.
-async fn give_up(Handler { sender, .. }: &Handler, request: Outgoing) {
-    if let Ok(connection) = sender.open().await {
-        let _ignored = sender.send(connection, request).await;
+/// Makes one attempt, unless the handler only puts it off. Returns whether it got a 2xx.
+async fn attempt(Handler { sender, .. }: &Handler, request: Outgoing) -> bool {
+    let until = Instant::now() + sender.timeout;
+    while let Ok(connection) = sender.open().await
+        && let Ok(answer) = sender.send(connection, request.clone()).await
+    {
+        if answer.headers.get("hookgate-outcome").is_none_or(|it| it != "later") || Instant::now() > until {
+            return answer.status.is_success();
+        }
+        sleep(PAUSE).await;
     }
+    false
 }

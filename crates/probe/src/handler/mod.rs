@@ -62,9 +62,7 @@ impl HandlerSettings {
             Check::OtherBody => Some("a [request] in place of [handler]"),
             Check::LateAttempt | Check::Swapped if self.newer.is_none() => Some("`handler.newer`"),
             Check::ForcedReplay if self.provider.is_some() => Some("a scenario without `handler.provider`"),
-            Check::Kill if self.command.is_empty() || self.mock.is_none() => {
-                Some("`handler.command` and `handler.mock`")
-            }
+            Check::Kill if self.command.is_empty() => Some("`handler.command`"),
             _ => None,
         }
     }

@@ -37,6 +37,7 @@ pub(super) async fn answer(shared: Arc<Shared>, request: Request<Incoming>) -> R
 
 async fn logged(shared: Arc<Shared>, parts: Parts, body: Result<Bytes, axum::Error>) -> Result<Response, Lost> {
     let (call, response) = match body {
+        _ if shared.is_to_fail() => (call(&parts), StatusCode::SERVICE_UNAVAILABLE.into_response()),
         Ok(body) => routed(&shared, &parts, &body).await,
         Err(_) => (call(&parts), Problem::BodyTooLarge(LONGEST).into_response()),
     };

@@ -37,12 +37,21 @@ struct Shared {
     watch: Box<dyn Fn(&Call) + Send + Sync>,
     /// How many calls pass before one is held, and who waits for that one.
     trap: Mutex<Option<(usize, oneshot::Sender<Held>)>>,
+    /// How many calls pass before one fails without an effect.
+    failure: Mutex<Option<usize>>,
 }
 
 /// Keeps a call's answer back until it is dropped.
 pub(crate) type Held = oneshot::Sender<()>;
 
 impl Shared {
+    fn is_to_fail(&self) -> bool {
+        let mut left = locked(&self.failure);
+        let is_now = *left == Some(0);
+        *left = left.and_then(|left| left.checked_sub(1));
+        is_now
+    }
+
     async fn pass_trap(&self) {
         let (held, released) = oneshot::channel();
         {
@@ -75,8 +84,13 @@ impl Mock {
     ) -> io::Result<Self> {
         let listener = TcpListener::bind(address).await?;
         let address = listener.local_addr()?;
-        let shared =
-            Arc::new(Shared { memory: Memory::new(&routes), routes, watch: Box::new(watch), trap: Mutex::default() });
+        let shared = Arc::new(Shared {
+            memory: Memory::new(&routes),
+            routes,
+            watch: Box::new(watch),
+            trap: Mutex::default(),
+            failure: Mutex::default(),
+        });
         let server = tokio::spawn(serve(listener, Arc::clone(&shared)));
         Ok(Self { address, shared, server })
     }
@@ -91,6 +105,11 @@ impl Mock {
         let (waiting, held) = oneshot::channel();
         *locked(&self.shared.trap) = Some((passing, waiting));
         held
+    }
+
+    /// Answers 503 to the call that follows the next `passing` ones.
+    pub(crate) fn fail(&self, passing: usize) {
+        *locked(&self.shared.failure) = Some(passing);
     }
 
     /// All requests so far, in the order in which their answers were ready.

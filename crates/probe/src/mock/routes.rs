@@ -76,6 +76,11 @@ pub(super) struct Route {
 }
 
 impl Routes {
+    pub(crate) fn losing_nothing(mut self) -> Self {
+        self.routes.iter_mut().for_each(|route| route.lose = Lose::default());
+        self
+    }
+
     /// Reads the file that a scenario's `setting` names.
     pub(crate) fn of_file(setting: &str, path: &std::path::Path) -> Result<Self, Refused> {
         let refused =

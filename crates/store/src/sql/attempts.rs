@@ -75,7 +75,7 @@ pub async fn earlier(conn: &mut PgConnection, key: JobKey) -> sqlx::Result<Earli
               where (delivery, event, subscription) = ($1, $2, $3) and decision = 'approved' and why is not null
                 and not {OUTLIVED}
          ), since as (
-             select a.run, a.started_at, a.ended_at, a.outcome = 'ok' as is_ok, {UNCLEAR} as is_unclear,
+             select a.run, a.started_at, a.ended_at, a.outcome = 'ok' as is_ok, {UNCLEAR} and a.outcome <> 'snoozed' as is_unclear,
                     {UNCLEAR} or {UNANSWERED} as is_doubtful,
                     a.ended_at > coalesce(max(a.ended_at) filter (where a.outcome = 'ok') over (), '-infinity') as is_open
                from hookgate.attempts a

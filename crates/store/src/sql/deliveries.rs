@@ -282,7 +282,7 @@ pub async fn erased_at(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<Option
 /// Locks the deliveries, oldest first, so that two replays of a delivery can't run at once. Skips purged deliveries.
 pub async fn lock(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<Vec<Locked>> {
     let query = format!(
-        "select id, source, retention, event_type, ordering_key, version, events, batch, own, filtered, erased_at,
+        "select id, source, retention, event_type, ordering_key, version, events, batch, own, filtered, erased_at, received_at,
                 {UNGUARDED} as is_unguarded
            from hookgate.deliveries d where id = any($1) order by id for no key update"
     );
@@ -293,6 +293,7 @@ pub async fn lock(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<Vec<Loc
 #[derive(Debug, Clone, FromRow)]
 pub struct Locked {
     pub id: Uuid,
+    pub received_at: DateTime<Utc>,
     pub source: i32,
     pub retention: String,
     pub event_type: Option<String>,

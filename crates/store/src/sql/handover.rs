@@ -89,6 +89,8 @@ pub struct Counted {
     pub running: i64,
     /// How many of the `movable` ones stay, because they are dead and uncertain.
     pub uncertain: i64,
+    /// How many of the other `movable` ones have been attempted.
+    pub attempted: i64,
 }
 
 /// Counts the jobs of those of these subscriptions that have any.
@@ -97,12 +99,16 @@ pub async fn count(conn: &mut PgConnection, subscriptions: &[i32]) -> sqlx::Resu
     let query = format!(
         "\
          select u.id as subscription, sum(movable)::bigint as movable, sum(running)::bigint as running,
-                sum(uncertain)::bigint as uncertain
+                sum(uncertain)::bigint as uncertain, sum(attempted)::bigint as attempted
            from (select subscription, count(*) filter (where state <> 'running') as movable,
-                        count(*) filter (where state = 'running') as running, 0 as uncertain
+                        count(*) filter (where state = 'running') as running, 0 as uncertain,
+                        count(*) filter (where state not in ('running', 'held') and attempt > 0) as attempted
                    from hookgate.jobs group by subscription
                   union all
-                 select subscription, count(*), 0, count(*) filter (where {is_uncertain}) from hookgate.dead x
+                 select subscription, count(*), 0, count(*) filter (where {is_uncertain}),
+                        -- Cancelling counts as an attempt.
+                        count(*) filter (where attempt > (reason = 'cancelled')::int and ({is_uncertain}) is not true)
+                   from hookgate.dead x
                   where redriven_to is null and not erased group by subscription) c
           cross join lateral (select coalesce(parent, id) as id from hookgate.subscriptions
                                where id = c.subscription offset 0) u

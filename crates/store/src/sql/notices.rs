@@ -22,6 +22,8 @@ pub const ASSUMED: &str = "repair.assumed";
 pub const UNTOLD_TIE: &str = "lane.untold_tie";
 /// An event without a key was skipped for another one without a key. The detail is its delivery.
 pub const KEYLESS: &str = "lane.keyless";
+/// A newer event has replaced a job that was held for a call with an unknown effect. The detail is its delivery.
+pub const UNDECIDED: &str = "lane.undecided";
 /// Migration 0074 has found keys of an earlier release.
 pub const UPGRADED: &str = "proxy.upgraded";
 

@@ -130,6 +130,10 @@ pub struct ReplayRow {
     pub forced: bool,
 }
 
+pub async fn asked_at(conn: &mut PgConnection, run: i32) -> sqlx::Result<Option<chrono::DateTime<chrono::Utc>>> {
+    sql!("select asked_at from hookgate.replays where run = $1", run).optional_value(conn).await
+}
+
 /// The first `limit` replays of a delivery.
 pub async fn of(conn: &mut PgConnection, delivery: Uuid, limit: i64) -> sqlx::Result<Vec<ReplayRow>> {
     let query = "\

@@ -4,13 +4,14 @@ import json
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from datetime import UTC, datetime
 from typing import Any, Literal
 from uuid import uuid4
 
 from ._crypto import derived, step_key
-from ._guards import ROLLED_BACK, Guards, Rule
+from ._guards import ESCAPED, Guards, Rule
 from ._job import Job
-from ._outcome import Permanent, Settled, Uncertain
+from ._outcome import Permanent, Settled, Uncertain, after_commit
 
 
 class Attempt:
@@ -21,7 +22,7 @@ class Attempt:
         self.note = ""
         self._completion = derived("hookgate run 1", job.key, str(self.run)) if self.run else job.key
         self._names: set[str] = set()
-        self._failure: Exception | None = None
+        self._failure: BaseException | None = None
         self._transaction: Literal["none", "open", "done"] = "none"
         self._unfinished = 0
 
@@ -33,14 +34,13 @@ class Attempt:
             self._check()
             if self._unfinished:
                 raise RuntimeError("the handler ended before its step or transaction: `await` or `with` is missing")
-        except Exception as error:
+        except (Exception, Settled, BaseExceptionGroup) as error:
             if isinstance(self._failure, Uncertain):
                 raise self._failure from None
             if isinstance(self._failure, Settled):
                 self.note = str(self._failure)
             elif self._transaction == "done":
-                # A retry would end at the transaction, and call the job done.
-                raise Permanent(f"the writes have committed, but the code after cx.tx() failed: {error!r}") from error
+                raise after_commit(error) from error
             else:
                 raise
 
@@ -64,7 +64,7 @@ class Attempt:
                 why = "this event is older than `keep_days`, so its guards may be gone. Check whether it took effect"
                 self._ask_to_run("age", why)
             yield
-        except Exception as error:
+        except (Exception, Settled) as error:
             self._failure = self._failure or error
             raise
         self._unfinished -= 1
@@ -75,12 +75,16 @@ class Attempt:
         """Returns the step's key and row. The call is to be made if that has an `attempt`."""
         key, own = step_key(self.job.key, name), {"attempt": str(uuid4()), "startedAt": int(time.time())}
         found = yield from self.guards.take(key, own)
-        if "attempt" not in found or found == own or abs(time.time() - found["startedAt"]) < key_ttl:
+        if "attempt" not in found:
+            return key, found
+        yield from self._check_order(writes=False)
+        if found == own or abs(time.time() - found["startedAt"]) < key_ttl:
             return key, found
         decision = self._ask(
             found["attempt"],
-            f'the step "{name}" made its call with the idempotency key {key}, and has no result. '
-            "The other system may have forgotten that key, so check there whether the call took effect",
+            f'the step "{name}" began its call at {datetime.fromtimestamp(found["startedAt"], UTC)} with the '
+            f"idempotency key {key}, and has no result. It may still be running: once it can't be, check whether it "
+            "took effect",
         )
         step = {"result": decision["result"]} if decision["happened"] else own
         return key, (yield from self.guards.put(key, step))
@@ -92,17 +96,36 @@ class Attempt:
             raise Permanent(f'the step "{name}" must return what JSON can hold, such as an id: {error}') from error
         return (yield from self.guards.put(key, {"result": result})) if "attempt" in found else found
 
-    def begin_tx(self) -> Rule[None]:
-        if not (yield from self.guards.is_first(self._completion)):
-            raise Settled("skipped: its writes have committed before")
+    def begin_tx(self) -> Rule[dict[str, object]]:
+        """Returns the row for `end_tx`. If it is committed while open, the handler has ended the transaction itself."""
+        own = {"attempt": str(uuid4()), "open": True}
+        if (found := (yield from self.guards.take(self._completion, own))) != own:
+            why = f"{ESCAPED}. Check whether all of its writes took effect"
+            if found is True or not found["open"] or self._ask(found["attempt"], why)["happened"]:
+                raise Settled("skipped: its writes have committed before")
+            yield from self.guards.put(self._completion, own)
+        yield from self._check_order(writes=True)
+        return own
+
+    def end_tx(self, row: dict[str, object]) -> Rule[None]:
+        self._check()
+        if self._unfinished > 1:
+            raise RuntimeError("a step has not ended before cx.tx(): await it, and set time limits within its call")
+        if not (yield from self.guards.close(self._completion, row)):
+            raise Permanent(ESCAPED)
+
+    def _check_order(self, *, writes: bool) -> Rule[None]:
         lane, sequence = self.job.text("lane-id"), self.job.text("sequence")
         if not lane or not sequence:
             return
         is_latest = self.job.text("order") == "latest"
         version = self.job.text("version") or None if is_latest else None
-        own = {"version": version, "sequence": sequence, "sentAt": self.job.sent_at}
-        last = yield from self.guards.take(lane, own)
-        if (version, sequence) == (last["version"], last["sequence"]):
+        own = {"version": version, "sequence": sequence, "run": self.run, "sentAt": self.job.sent_at}
+        last = yield from self.guards.take(lane, own) if writes else self.guards.read(lane)
+        if is_latest and self.run > 0 and self.out_of_order and (last or own)["run"] == self.run:
+            why = "the gateway has run a newer event of this key"
+            self._ask_to_run("first", f"{why}. Check whether the newest state took effect")
+        if not last or (version, sequence) == (last["version"], last["sequence"]):
             return
         by_version = int(version) - int(last["version"]) if version and last["version"] else 0
         if (by_version or int(sequence) - int(last["sequence"])) < 0:
@@ -118,16 +141,15 @@ class Attempt:
             self._ask_to_run(
                 last["sequence"],
                 "the gateway takes this event for the newest of its key, but the application has written one with a "
-                "higher version or sequence. Check whether the newest state took effect",
+                "higher version or sequence, as after a restore or a change of `version`. Check whether the "
+                "newest state took effect",
             )
-        yield from self.guards.put(lane, own)
-
-    def end_tx(self, store_checks_commit: bool) -> Rule[None]:
-        self._check()
-        if self._unfinished > 1:
-            raise RuntimeError("a step has not ended before cx.tx(): await it, and set time limits within its call")
-        if not store_checks_commit and not (yield from self.guards.has(self._completion)):
-            raise RuntimeError(ROLLED_BACK)
+        elif self.run > 0 and version and version == last["version"]:
+            # The gateway may have skipped it as the older of the two, although it came later.
+            why = "this replay would overwrite another event of the same version"
+            self._ask_to_run(last["sequence"], f"{why}. Check whether the newest state took effect")
+        if writes:
+            yield from self.guards.put(lane, own)
 
     def _check(self) -> None:
         if self._failure:

@@ -69,9 +69,9 @@ class Context(Facts, Generic[Tx]):
     @contextmanager
     def _tx(self, store: Store[Tx]) -> Iterator[Tx]:
         with self._attempt.watched(), store.transaction() as tx:
-            apply(store, tx, self._attempt.begin_tx())
+            row = apply(store, tx, self._attempt.begin_tx())
             yield tx
-            apply(store, tx, self._attempt.end_tx(store.checks_commit))
+            apply(store, tx, self._attempt.end_tx(row))
 
 
 class AsyncContext(Facts, Generic[Tx]):
@@ -105,6 +105,6 @@ class AsyncContext(Facts, Generic[Tx]):
     async def _tx(self, store: AsyncStore[Tx]) -> AsyncIterator[Tx]:
         with self._attempt.watched():
             async with store.transaction() as tx:
-                await apply_async(store, tx, self._attempt.begin_tx())
+                row = await apply_async(store, tx, self._attempt.begin_tx())
                 yield tx
-                await apply_async(store, tx, self._attempt.end_tx(store.checks_commit))
+                await apply_async(store, tx, self._attempt.end_tx(row))

@@ -17,7 +17,8 @@ Rule: TypeAlias = Generator[tuple[str, list[str]], Rows, T]
 
 FOREVER = 253_402_300_799
 NO_TRANSACTION = "call once() in a transaction, so that it commits together with your writes"
-ROLLED_BACK = "the transaction has failed or ended within cx.tx(): catch errors only around a savepoint"
+ROLLED_BACK = "the transaction was rolled back: catch errors only around a savepoint"
+ESCAPED = "the transaction was committed or rolled back within cx.tx()"
 SWEPT = 1000
 
 
@@ -26,8 +27,6 @@ class Store(Protocol[Tx]):
 
     dialect: str
     """`postgresql`, `sqlite`, or for MariaDB `mariadb` or `mysql`."""
-    checks_commit: bool
-    """Whether `transaction` fails if the database has rolled back instead of committing. That saves a statement."""
 
     def transaction(self) -> AbstractContextManager[Tx]: ...
 
@@ -40,7 +39,6 @@ class AsyncStore(Protocol[Tx]):
     """Like `Store`, for an `AsyncReceiver`."""
 
     dialect: str
-    checks_commit: bool
 
     def transaction(self) -> AbstractAsyncContextManager[Tx]: ...
 
@@ -81,19 +79,24 @@ class Guards:
 
     def take(self, key: str, value: object, expires_at: int | None = None) -> Rule[Any]:
         """Locks the row and returns its value. If there is none, it gets `value`."""
-        return self._upsert("expires_at", key, value, expires_at)
+        return self._upsert(self._from_new("expires_at"), key, value, expires_at)
 
     def put(self, key: str, value: object) -> Rule[Any]:
         """Changes a row that was taken."""
-        return self._upsert("value", key, value, None)
+        return self._upsert(self._from_new("value"), key, value, None)
 
     def is_first(self, key: str, expires_at: int | None = None) -> Rule[bool]:
         """Whether this call made the row. A rival waits until the first transaction has ended."""
         own = str(uuid4())
         return bool((yield from self.take(key, own, expires_at)) == own)
 
-    def has(self, key: str) -> Rule[bool]:
-        return bool((yield "select id from hookgate_guards where id = %s", [key]))
+    def close(self, key: str, otherwise: object) -> Rule[bool]:
+        """Sets the row to `true` and returns true. If a rollback has removed it, it gets `otherwise`."""
+        return (yield from self._upsert("value = 'true'", key, otherwise, None)) is True
+
+    def read(self, key: str) -> Rule[Any]:
+        rows = yield "select value from hookgate_guards where id = %s", [key]
+        return json.loads(rows[0][0]) if rows else None
 
     def is_sweep_due(self) -> bool:
         if is_due := time.time() >= self._next_sweep:
@@ -107,11 +110,11 @@ class Guards:
         if len((yield f"delete {expired} {some} returning id", [])) == SWEPT:
             self._next_sweep = 0
 
-    def _upsert(self, column: str, key: str, value: object, expires_at: int | None) -> Rule[Any]:
-        if self._is_mariadb:
-            otherwise = f"on duplicate key update {column} = values({column})"
-        else:
-            otherwise = f"on conflict (id) do update set {column} = excluded.{column}"
+    def _from_new(self, column: str) -> str:
+        return f"{column} = values({column})" if self._is_mariadb else f"{column} = excluded.{column}"
+
+    def _upsert(self, assignment: str, key: str, value: object, expires_at: int | None) -> Rule[Any]:
+        otherwise = ("on duplicate key update " if self._is_mariadb else "on conflict (id) do update set ") + assignment
         row = f"(id, value, expires_at) values (%s, %s, {expires_at or int(time.time()) + self.keep})"
         rows = yield f"insert into hookgate_guards {row} {otherwise} returning value", [key, json.dumps(value)]
         return json.loads(rows[0][0])

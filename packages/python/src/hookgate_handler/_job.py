@@ -27,7 +27,7 @@ class Job:
         """JSON, the fields of a form, or else the bytes."""
         kind = self.headers.get("content-type", "").lower()
         is_form = "x-www-form-urlencoded" in kind
-        charset = named[1] if (named := re.search(r'charset="?([\w-]+)', kind)) else "utf-8"
+        charset = named[1] if (named := re.search(r'charset="?(utf8|[\w-]+)', kind)) else "utf-8"
         try:
             content = self.body.decode(charset).removeprefix("\ufeff")
             if not is_form or re.match(r"\s*[{\[]", content):
@@ -49,8 +49,11 @@ def jobs_of(headers: Mapping[str, str], body: bytes) -> list[Job]:
     if "hookgate-events" in headers:
         raise Refused(400, "this provider puts several events into a request: give the forward `batch = {}`")
     if "hookgate-batch" not in headers:
-        if "content-encoding" in headers and body.startswith((b"\x1f", b"\x78")):
-            body = gzip.decompress(body) if body[0] == 0x1F else zlib.decompress(body)
+        if "content-encoding" in headers and body.startswith(b"\x1f"):
+            body = gzip.decompress(body)
+        elif body and headers.get("content-encoding", "").lower() == "deflate":
+            # Some senders leave out zlib's header: https://www.rfc-editor.org/rfc/rfc9110#section-8.4.1.2
+            body = zlib.decompress(body, 15 if body[0] % 16 == 8 else -15)
         return [Job(headers["webhook-id"], headers, body, sent_at)]
     if "hookgate-envelope" not in headers:
         raise Refused(400, "the events of this batch have no keys: remove `batch.envelope = false`")

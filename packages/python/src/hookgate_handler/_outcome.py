@@ -28,8 +28,8 @@ class Uncertain(Exception):
         self.question = question
 
 
-class Settled(Exception):
-    """Ends a handler early, and its job as done."""
+class Settled(BaseException):
+    """Ends a handler early, and its job as done. It is no `Exception`, so that no handler undoes its work for it."""
 
 
 class Refused(Exception):
@@ -44,6 +44,22 @@ class Answer(NamedTuple):
     body: bytes
     status: int
     headers: dict[str, str]
+
+
+def after_commit(error: BaseException) -> Permanent:
+    """A retry would end at the transaction, and call the job done. The log has it too, in case the answer is lost."""
+    message = "the writes have committed, but the code after cx.tx() failed, and no retry or plain replay runs that"
+    log.error(message, exc_info=error)
+    return Permanent(f"{message}: {error!r}")
+
+
+def check_returned(value: object) -> None:
+    """A handler that was a view may still return its failure."""
+    if isinstance(value, Exception):
+        raise value
+    status = value[1] if isinstance(value, tuple) and len(value) > 1 else getattr(value, "status_code", None)
+    if isinstance(status, int) and 400 <= status < 600:
+        raise RuntimeError(f"the handler returned a response with the status {status}")
 
 
 def seconds(length: float | timedelta) -> float:

@@ -75,6 +75,7 @@ class Worker:
                 "reason": text.decode(),
                 "permanent": headers.get("hookgate-outcome") == "permanent",
                 "later": (wait := headers.get("retry-after")) and f"{wait}s",
+                "may_have_acted": True,
                 "question": headers.get("hookgate-question"),
             }
         finally:

@@ -5,7 +5,7 @@ import inspect
 import json
 import threading
 import time
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Generator, Mapping, Sequence
 from typing import Any, Generic, TypeVar
 from urllib.parse import quote
 from uuid import uuid4
@@ -15,7 +15,7 @@ from ._context import AsyncContext, Context
 from ._crypto import Verifier, derived
 from ._guards import FOREVER, AsyncStore, Guards, Rule, Store, Tx, apply, apply_async, needed
 from ._job import Job, jobs_of
-from ._outcome import Answer, answer, answer_to, log
+from ._outcome import Answer, answer, answer_to, check_returned, log
 from ._pull import Worker
 from ._routes import Routes
 
@@ -26,6 +26,19 @@ Headers = Mapping[str, str]
 UNHANDLED = "skipped: no handler takes this type"
 UNSWEPT = "expired rows of hookgate_guards were not deleted"
 MISMATCH = "an AsyncReceiver takes asynchronous handlers and stores, and a Receiver takes the others"
+
+
+class Pending:
+    """A coroutine would be true in an `if` that lacks its `await`."""
+
+    def __init__(self, result: Awaitable[bool]) -> None:
+        self._result = result
+
+    def __await__(self) -> Generator[Any, None, bool]:
+        return self._result.__await__()
+
+    def __bool__(self) -> bool:
+        raise TypeError("once() needs an `await`")
 
 
 class Base:
@@ -105,7 +118,13 @@ class Receiver(Base, Generic[Tx]):
         stop: threading.Event | None = None,
     ) -> None:
         """Runs the jobs of a `[[pull]]`. At `stop`, or else at SIGTERM or Ctrl-C, it finishes those that it has."""
-        Worker(url, name, token, self._run, stop).work(concurrency)
+
+        def run(job: Job) -> str:
+            if between_jobs := getattr(self._store, "between_jobs", None):
+                between_jobs()
+            return self._run(job)
+
+        Worker(url, name, token, run, stop).work(concurrency)
 
     def test(self, kind: str, event: object, *, id: str | None = None, headers: Headers | None = None) -> None:
         """Runs a handler in your own test, and raises what it raises. Calls with one `id` are attempts of one event."""
@@ -117,8 +136,9 @@ class Receiver(Base, Generic[Tx]):
             return UNHANDLED
         attempt = Attempt(job, self._guards)
         with attempt.handling():
-            if inspect.isawaitable(route(job, Context(attempt, self._store))):
+            if inspect.isawaitable(returned := route(job, Context(attempt, self._store))):
                 raise TypeError(MISMATCH)
+            check_returned(returned)
         if self._store and self._guards.is_sweep_due():
             try:
                 with self._store.transaction() as tx:
@@ -135,8 +155,8 @@ class AsyncReceiver(Base, Generic[Tx]):
         super().__init__(secret, store, keep_days)
         self._store = store
 
-    async def once(self, tx: Tx, scope: str, key: str) -> bool:
-        return await apply_async(needed(self._store), tx, self._once(scope, key))
+    def once(self, tx: Tx, scope: str, key: str) -> Awaitable[bool]:
+        return Pending(apply_async(needed(self._store), tx, self._once(scope, key)))
 
     async def receive(self, headers: Headers, read: Callable[[], Awaitable[bytes]]) -> Answer:
         try:
@@ -168,7 +188,7 @@ class AsyncReceiver(Base, Generic[Tx]):
             return UNHANDLED
         attempt = Attempt(job, self._guards)
         with attempt.handling():
-            await route(job, AsyncContext(attempt, self._store))
+            check_returned(await route(job, AsyncContext(attempt, self._store)))
         if self._store and self._guards.is_sweep_due():
             try:
                 async with self._store.transaction() as tx:

@@ -4,7 +4,7 @@ import inspect
 import json
 from collections.abc import Callable
 from types import SimpleNamespace
-from typing import Any, get_type_hints
+from typing import Any, get_args, get_type_hints
 
 from ._job import Job
 from ._outcome import Permanent
@@ -12,17 +12,24 @@ from ._outcome import Permanent
 
 class Route:
     def __init__(self, handler: Callable[..., Any]) -> None:
+        if inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
+            raise TypeError("a handler with `yield` would never run")
         self._handler = handler
         first = next(iter(inspect.signature(handler).parameters.values()))
         # Only this annotation is resolved, because others may name what is imported for type checkers alone.
         event = SimpleNamespace(__annotations__={"event": first.annotation})
         self._model = get_type_hints(event, getattr(inspect.unwrap(handler), "__globals__", {}))["event"]
+        self._validate: Callable[[bytes | str], Any] | None = None
+        if any(hasattr(part, "model_validate") for part in (self._model, *get_args(self._model))):
+            from pydantic import TypeAdapter
+
+            self._validate = TypeAdapter(self._model).validate_json
 
     def __call__(self, job: Job, cx: object) -> Any:
         event = job.body if self._model is bytes else job.payload()
-        if hasattr(self._model, "model_validate_json"):
+        if self._validate:
             try:
-                event = self._model.model_validate_json(event if isinstance(event, bytes) else json.dumps(event))
+                event = self._validate(event if isinstance(event, bytes) else json.dumps(event))
             except ValueError as error:
                 raise Permanent(f"the event does not fit its model: {error}") from error
         return self._handler(event, cx)

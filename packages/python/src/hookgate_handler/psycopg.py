@@ -9,17 +9,17 @@ from psycopg.pq import TransactionStatus
 from psycopg.rows import tuple_row
 from psycopg_pool import AsyncConnectionPool, ConnectionPool
 
-from ._guards import NO_TRANSACTION, ROLLED_BACK, Rows
+from ._guards import ESCAPED, NO_TRANSACTION, ROLLED_BACK, Rows
+from ._outcome import Permanent
 
 
-def _check_open(connection: Connection[Any] | AsyncConnection[Any], otherwise: str) -> None:
-    if connection.info.transaction_status != TransactionStatus.INTRANS:
-        raise RuntimeError(otherwise)
+def _check_open(connection: Connection[Any] | AsyncConnection[Any], if_idle: str) -> None:
+    if (status := connection.info.transaction_status) != TransactionStatus.INTRANS:
+        raise Permanent(if_idle) if status == TransactionStatus.IDLE else RuntimeError(ROLLED_BACK)
 
 
 class PsycopgStore:
     dialect = "postgresql"
-    checks_commit = True
 
     def __init__(self, pool: ConnectionPool[Any]) -> None:
         self._pool = pool
@@ -28,7 +28,7 @@ class PsycopgStore:
     def transaction(self) -> Iterator[Connection[Any]]:
         with self._pool.connection() as connection, connection.transaction():
             yield connection
-            _check_open(connection, ROLLED_BACK)
+            _check_open(connection, ESCAPED)
             return
         # Only `psycopg.Rollback` leads here.
         raise RuntimeError(ROLLED_BACK)
@@ -41,7 +41,6 @@ class PsycopgStore:
 
 class AsyncPsycopgStore:
     dialect = "postgresql"
-    checks_commit = True
 
     def __init__(self, pool: AsyncConnectionPool[Any]) -> None:
         self._pool = pool
@@ -51,8 +50,14 @@ class AsyncPsycopgStore:
         if self._pool.closed:
             await self._pool.open()
         async with self._pool.connection() as connection, connection.transaction():
-            yield connection
-            _check_open(connection, ROLLED_BACK)
+            try:
+                yield connection
+            except Exception:
+                # The other branches of a `gather` go on, and would write outside this transaction.
+                async with connection.lock:
+                    await connection.close()
+                raise
+            _check_open(connection, ESCAPED)
             return
         raise RuntimeError(ROLLED_BACK)
 

@@ -41,8 +41,6 @@ def _check_transactional(connection: Connection) -> None:
 class SQLAlchemyStore:
     """The session joins the store's transaction, so its `commit()` only flushes."""
 
-    checks_commit = False
-
     def __init__(self, engine: Engine) -> None:
         self._engine, self.dialect = engine, engine.dialect.name
 
@@ -60,8 +58,6 @@ class SQLAlchemyStore:
 
 
 class AsyncSQLAlchemyStore:
-    checks_commit = False
-
     def __init__(self, engine: AsyncEngine) -> None:
         self._engine, self.dialect = engine, engine.dialect.name
 

@@ -124,9 +124,7 @@ impl<'w> Attempt<'w> {
                 break;
             }
             let mut delivery = claim.active.under_hold_in_force(event::delivery(stored, &job, handler));
-            if remote::may_have_asked(&job, handler)
-                && remote::add_decisions(worker, &job, &mut delivery).await.is_err()
-            {
+            if remote::has_history(&job, handler) && remote::add_history(worker, &job, &mut delivery).await.is_err() {
                 break;
             }
             let attempt = Attempt { worker, claim, job: &job, started_at };

@@ -155,6 +155,9 @@ pub(crate) struct Handover {
     /// includes them.
     #[serde(default)]
     pub(crate) uncertain: i64,
+    /// The number of other jobs that had been attempted. A moved one gets a new downstream key, so it may repeat an effect.
+    #[serde(default)]
+    pub(crate) attempted: i64,
     /// The number of the old handler's jobs that are running. These jobs are not moved.
     pub(crate) running: i64,
     /// Whether more jobs remain to be moved. If true, repeat the request.

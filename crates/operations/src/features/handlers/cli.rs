@@ -87,7 +87,12 @@ impl Run for Command {
                 // `left`, the number of jobs that can't be moved: every later response counts those jobs again.
                 while done.more {
                     let next = Handover::clone(&*client.post(&path, &request(None)).await?);
-                    done = Handover { moved: done.moved + next.moved, made: done.made + next.made, ..next };
+                    done = Handover {
+                        moved: done.moved + next.moved,
+                        made: done.made + next.made,
+                        attempted: done.attempted,
+                        ..next
+                    };
                 }
                 screen.line(moved(&done));
                 screen.value(&done);
@@ -119,7 +124,7 @@ async fn is_served(client: &Client, name: &Name) -> Result<bool, Failure> {
 fn moved(done: &Handover) -> String {
     let (from, to) = (text(&done.from), text(&done.to));
     let jobs = counted(done.moved, "job", "jobs");
-    let uncertain = match done.uncertain {
+    let mut uncertain = match done.uncertain {
         0 => String::new(),
         jobs => format!(
             " {} may have had an effect, and can't be handed over: `hookgate replay --state dead --handler {from} --plan` \
@@ -127,6 +132,11 @@ fn moved(done: &Handover) -> String {
             counted(jobs, "dead job", "dead jobs")
         ),
     };
+    if done.attempted > 0 && done.moved > 0 {
+        let attempted = counted(done.attempted, "job", "jobs");
+        uncertain +=
+            &format!(" {from} has attempted {attempted}: {to} has other keys, so it repeats whatever took effect.");
+    }
     if done.dry_run {
         return format!("{jobs} of {from} would be examined and handed over to {to}.{uncertain}");
     }

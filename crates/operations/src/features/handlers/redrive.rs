@@ -49,6 +49,7 @@ pub(crate) async fn redrive(
     let running: i64 = old.iter().map(|counted| counted.running).sum();
     let mut done = Handover { from: from.to_owned(), to: to.to_owned(), dry_run, running, ..Handover::default() };
     done.uncertain = old.iter().map(|counted| counted.uncertain).sum();
+    done.attempted = old.iter().map(|counted| counted.attempted).sum();
     if dry_run {
         done.moved = movable - done.uncertain;
         return Ok(done);

@@ -244,6 +244,9 @@ pub(crate) struct JobFailed {
     later: Option<String>,
     /// Holds the job until a person has answered `reason`. The job then has the answer under this id of yours.
     question: Option<Uuid>,
+    /// Whether a part of the work may have taken effect. Otherwise a permanent failure says that none has.
+    #[serde(default)]
+    may_have_acted: bool,
 }
 
 impl RequestBody for JobFailed {
@@ -258,7 +261,7 @@ pub(crate) struct JobReported {}
 async fn nack(
     operator: OperatorState,
     Path(name): Path<String>,
-    Body(JobFailed { claim, job, delay, reason: why, permanent, later, question }): Body<JobFailed>,
+    Body(JobFailed { claim, job, delay, reason: why, permanent, later, question, may_have_acted }): Body<JobFailed>,
 ) -> JsonResult<JobReported> {
     let retry_after = delay.as_deref().map(|text| length("delay", text)).transpose()?;
     if permanent && retry_after.is_some() {
@@ -272,7 +275,9 @@ async fn nack(
     };
     let reason = why.and_then(ReportedText::into_text).unwrap_or_else(|| "its worker gave no reason".to_owned());
     let result = match stated {
-        Some(stated) => remote::ending(stated, reason).into(),
+        Some(stated) => {
+            AttemptResult { called: may_have_acted.then_some(true), ..remote::ending(stated, reason).into() }
+        }
         None => AttemptResult::new(Outcome::Failed { retry_after }, Some(reason)),
     };
     worker(&operator)?.report(&name, &claim, read(&job)?, result, Vec::new()).await?;

@@ -148,7 +148,9 @@ pub(super) async fn apply(
                 done.redriven.push(handler);
             }
             Action::Begin => {
-                queued.push(Queued::first(job));
+                // Without a version, only its place keeps it from replacing a newer event.
+                let place = (job.eager && job.version.is_none()).then(|| missed::place(part.received_at));
+                queued.push(Queued { place, ..Queued::first(job) });
                 done.queued.push(handler);
             }
             Action::Repeat => {

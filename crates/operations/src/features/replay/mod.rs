@@ -82,6 +82,7 @@ struct Part<'a> {
     subscription: &'a SubscriptionRow,
     existing: Option<&'a ExistingJob>,
     job: NewJob,
+    received_at: DateTime<Utc>,
 }
 
 /// Replays a delivery. Transaction: jobs, the replay's record and the audit record commit together.
@@ -224,7 +225,7 @@ fn select_parts<'a>(
             }
             let elements = whole.then(|| vec![event]);
             let job = NewJob { event: named.unwrap_or(event), elements, ..job(stored, locked, event, subscription) };
-            parts.push(Part { subscription, existing, job });
+            parts.push(Part { subscription, existing, job, received_at: locked.received_at });
         }
     }
     parts

@@ -31,6 +31,7 @@ async fn queued_and_dead_jobs_become_one_job_each_of_the_new_name_in_received_or
             let gateway = start(&database, "", vec![new]).await;
             let dry = post(&gateway, "handlers/old/redrive", json!({"to": "new", "dry_run": true})).await;
             assert_eq!((&dry["moved"], &dry["made"]), (&json!(5), &json!(0)), "{dry}");
+            assert_eq!(dry["attempted"], 1);
             // Send three concurrent redrive requests.
             let click = || post(&gateway, "handlers/old/redrive", json!({"to": "new"}));
             let (a, b, c) = tokio::join!(click(), click(), click());

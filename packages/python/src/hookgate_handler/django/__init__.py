@@ -4,32 +4,36 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from django.db import DEFAULT_DB_ALIAS, Error, connections, transaction
+from django.db import DEFAULT_DB_ALIAS, close_old_connections, connections, transaction
 from django.http import HttpRequest, HttpResponse
 from django.views.decorators.csrf import csrf_exempt
 
 from .._guards import NO_TRANSACTION, Rows
+from .._outcome import after_commit
 from .._receiver import Receiver
 
 
 class DjangoStore:
     """Django's transactions are synchronous and have no object, so `tx` is None."""
 
-    checks_commit = False
-
     def __init__(self, using: str = DEFAULT_DB_ALIAS) -> None:
         self._using, self.dialect = using, connections[using].vendor
 
     @contextmanager
     def transaction(self) -> Iterator[None]:
+        committed: list[bool] = []
         try:
             with transaction.atomic(self._using, durable=True):
+                transaction.on_commit(lambda: committed.append(True), self._using)
                 yield
-        except Error:
-            # A pull worker has no requests, between which Django would replace a broken connection.
-            if not connections[self._using].in_atomic_block:
-                connections[self._using].close_if_unusable_or_obsolete()
+        except Exception as error:
+            if committed:
+                raise after_commit(error) from error
             raise
+
+    def between_jobs(self) -> None:
+        """A pull worker has no requests, between which Django would replace a broken connection."""
+        close_old_connections()
 
     def query(self, tx: None, statement: str, values: list[str]) -> Rows:
         if not connections[self._using].in_atomic_block:
