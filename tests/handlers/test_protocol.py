@@ -85,6 +85,12 @@ def test_an_event_that_has_outlived_its_guards_waits(scene):
     assert scene.written() == ["evt_1"]
 
 
+def test_a_step_after_the_transaction_fails_at_once(scene):
+    scene.start()
+    scene.send("evt_1", do="after")
+    assert (scene.written(), scene.in_gateway("select reason from hookgate.dead")) == (["evt_1"], ["permanent"])
+
+
 def test_a_worker_extends_its_claim_and_finishes_before_it_stops(scene):
     scene.start('timeout = "2s"', "pull")
     release = threading.Event()

@@ -26,8 +26,10 @@ async function completed(returned: unknown): Promise<unknown> {
 
 function storable<T>(step: string, result: T): T {
   try {
-    if (result instanceof Response) throw new TypeError('it returned a Response, so check its status and read its body');
-    JSON.stringify(result);
+    JSON.stringify(result, (_, value: unknown) => {
+      if (value instanceof Response) throw new TypeError('it returned a Response, so check its status and read its body');
+      return value;
+    });
     return result;
   } catch (error) {
     throw new Permanent(`the step "${step}" must return what JSON can hold, such as an id: ${String(error)}`);
@@ -56,7 +58,7 @@ export class Context<Tx = never> {
   readonly #names = new Set<string>();
   readonly #running: Promise<unknown>[] = [];
   readonly #failures: unknown[] = [];
-  #transaction: 'none' | 'open' | 'done' = 'none';
+  #hasTransaction = false;
 
   /** @internal */
   constructor(job: Job, guards: () => Guards<Tx>) {
@@ -76,7 +78,7 @@ export class Context<Tx = never> {
    */
   readonly step = <T>(name: string, call: (key: string) => T | PromiseLike<T>, options: StepOptions = {}): Promise<T> =>
     this.#watched(async (guards) => {
-      if (this.#transaction === 'open') throw new Permanent(`call the step "${name}" before cx.tx(), not within it`);
+      if (this.#hasTransaction) throw new Permanent(`call the step "${name}" before cx.tx(), which completes the event`);
       if (this.#names.has(name)) throw new Permanent(`two steps are named "${name}": number those in a loop`);
       this.#names.add(name);
       await this.#checkAge(guards);
@@ -107,8 +109,8 @@ export class Context<Tx = never> {
    */
   readonly tx = (work: (tx: Tx) => unknown): Promise<void> =>
     this.#watched(async (guards) => {
-      if (this.#transaction !== 'none') throw new Permanent('a handler has one cx.tx(): put all writes into it');
-      this.#transaction = 'open';
+      if (this.#hasTransaction) throw new Permanent('a handler has one cx.tx(): put all writes into it');
+      this.#hasTransaction = true;
       await this.#checkAge(guards);
       const id = this.run ? await derived('hookgate run 1', this.key, `${this.run}`) : this.key;
       await guards.transaction(async (tx) => {
@@ -122,11 +124,10 @@ export class Context<Tx = never> {
         }
         await this.#checkOrder(guards, tx, true);
         await completed(work(tx));
-        if (guards.unawaited.get(Object(tx) as object)) throw new Error('once() needs an `await`');
+        if ((guards.unawaited.get(Object(tx) as object) ?? 0) > 0) throw new Error('once() needs an `await`');
         if (this.#failures.length > 0) throw this.#failures[0];
         if (own.open && !(await guards.close(tx, id, own))) throw new Permanent(ESCAPED);
       });
-      this.#transaction = 'done';
     });
 
   /** @internal Runs the handler, and waits for what it forgot to await. */

@@ -12,6 +12,7 @@ export async function lending<T>(work: (lend: Lend) => Promise<T>): Promise<T> {
       const member: unknown = Reflect.get(target, name);
       return typeof member !== 'function' ? member : (...values: unknown[]): unknown => {
         if (isOver) throw new Error('the transaction is used after its end: await all of its statements');
+        if (name === 'release' || name === 'end') throw new Error(`don't ${name} the transaction's connection: the store does that`);
         check?.(values[0]);
         const result: unknown = Reflect.apply(member, target, values);
         if (result instanceof Promise) {

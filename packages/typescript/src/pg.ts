@@ -19,7 +19,7 @@ export function store(pool: Pool): Store<ClientBase> {
     checksCommit: true,
     async transaction(work) {
       const client = await pool.connect();
-      let [isBroken, hasEnded] = [false, false];
+      let [isBroken, hasEnded, hasWorked] = [false, false, false];
       // Without a listener, a lost connection would end the process.
       const onError = (): void => void (isBroken = true);
       // A commit outside a transaction only warns: https://www.postgresql.org/docs/current/sql-commit.html
@@ -28,13 +28,14 @@ export function store(pool: Pool): Store<ClientBase> {
       try {
         await client.query('begin');
         const result = await lending((lend) => work(lend(client, refuseEnd)));
+        hasWorked = true;
         const { command } = await client.query('commit');
         if (hasEnded) throw new Permanent(ENDED);
         if (command !== 'COMMIT') throw new Error('a statement failed, so the transaction was rolled back: catch errors only around a savepoint');
         return result;
       } catch (error) {
         await client.query('rollback').catch(onError);
-        throw error;
+        throw hasEnded && !hasWorked ? new Permanent(`${ENDED}. Some writes may have committed before: ${String(error)}`) : error;
       } finally {
         client.off('error', onError).off('notice', onNotice).release(isBroken);
       }

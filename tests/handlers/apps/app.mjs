@@ -25,12 +25,14 @@ hooks.on('invoice.*', async (event, cx) => {
     if (event.do === 'unawaited' && !hooks.once(tx, 'order', event.id)) return;
     if (event.do === 'once') return [id].map((id) => insert(tx, event, id));
     await insert(tx, event, id);
+    if (event.do === 'throw') tx.release?.();
     if (event.do === 'throw') throw new Error('after the write');
     if (event.do === 'catch') await execute(tx, 'insert into nowhere values (1)').catch(() => {});
     if (event.do === 'rollback' || event.do === 'commit') await execute(tx, event.do);
     if (event.do === 'commit') throw new Error('before the second write');
     if (event.do === 'branch') await Promise.all([setTimeout(50).then(() => insert(tx, event, id)), Promise.reject(new Error('one branch'))]);
   });
+  if (event.do === 'after') await cx.step('after', () => 1);
 });
 hooks.on('guarded', (event, cx) => cx.tx((tx) => insert(tx, event, '')));
 hooks.on('unguarded', (event) => store.transaction((tx) => insert(tx, event, '')));

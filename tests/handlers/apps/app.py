@@ -39,6 +39,8 @@ def credit(event, cx):
         with suppress(Exception):
             execute(tx, MISCHIEF[do])
         assert do not in ("throw", "commit", "branch", "unawaited"), "after the write"
+    if do == "after":
+        cx.step("after", str)
 
 
 async def straggle(tx, event):
@@ -62,6 +64,8 @@ async def credit_async(event, cx):
         with suppress(Exception):
             await execute(tx, MISCHIEF[do])
         assert do not in ("throw", "commit", "branch"), "after the write"
+    if do == "after":
+        await cx.step("after", str)
 
 
 async def measured(event, cx):
