@@ -70,6 +70,8 @@ export class Receiver<Events, Tx = never> {
     };
     let result: Promise<boolean> | undefined;
     count(1);
+    // Only the transaction of cx.tx() itself can be rolled back for this.
+    setTimeout(() => result === undefined && console.error(`once("${scope}") has guarded nothing, because it lacks an \`await\``));
     return { then: (fulfilled, rejected) => (result ??= claim()).then(fulfilled, rejected) };
   }
 
