@@ -31,12 +31,17 @@ const OF_A_REQUEST: [&str; 6] =
 
 /// The headers that differ between attempts. In an item they would change the body under one key, which a destination
 /// may refuse: <https://datatracker.ietf.org/doc/draft-ietf-httpapi-idempotency-key-header/>.
-const OF_AN_ATTEMPT: [&str; 3] = ["hookgate-attempt", "hookgate-replay", TRACEPARENT];
+const OF_AN_ATTEMPT: [&str; 4] = ["hookgate-attempt", "hookgate-replay", "hookgate-run", TRACEPARENT];
+
+/// The most bytes of `hookgate-runs`. That is enough for 200 events of different forced replays.
+const LONGEST_RUNS: usize = 4096;
 
 /// An event as it stands in a request.
 pub(super) struct Item {
     key: String,
     hops: u32,
+    /// Its `hookgate-run`, if it is a forced replay.
+    run: Option<String>,
     /// Jobs from before a `tenant_from` may differ in it.
     tenant: Option<String>,
     /// Which of [`MARKS`] it has. The request has those of all items, which may lack an envelope.
@@ -100,6 +105,7 @@ impl Packer {
             key: key.to_owned(),
             tenant: delivery.tenant().map(str::to_owned),
             hops: hops::so_far(lines()),
+            run: message.headers.get("hookgate-run").and_then(|run| run.to_str().ok()).map(str::to_owned),
             marks: [delivery.is_ambiguous(), delivery.is_out_of_order()],
             json,
         })
@@ -152,11 +158,21 @@ impl Packer {
                 headers.insert(name, value);
             }
         }
+        if self.settings.envelope && items.iter().any(|item| item.run.is_some()) {
+            headers.insert("hookgate-runs", runs(items).ok_or("it has too many forced replays for one request")?);
+        }
         headers.entry(header::CONTENT_TYPE).or_insert(HeaderValue::from_static(content_type));
         headers.entry(header::USER_AGENT).or_insert(USER_AGENT);
         self.signer.sign_headers(&mut headers, now);
         Ok(Outgoing { headers, body: body.into(), route })
     }
+}
+
+/// The items' runs in their order, as `COUNT*RUN` for each stretch of equal ones. Those of a bulk replay are mostly equal.
+fn runs(items: &[Arc<Item>]) -> Option<HeaderValue> {
+    let stretch = |same: &[Arc<Item>]| format!("{}*{}", same.len(), same[0].run.as_deref().unwrap_or("0"));
+    let text = items.chunk_by(|a, b| a.run == b.run).map(stretch).collect::<Vec<_>>().join(",");
+    HeaderValue::try_from(text).ok().filter(|value| value.len() <= LONGEST_RUNS)
 }
 
 /// The body as JSON on one line, if it is JSON. Numbers and strings keep their bytes, because a line break can only be

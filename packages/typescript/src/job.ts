@@ -23,6 +23,8 @@ export async function jobsOf(headers: Fields, sent: Bytes): Promise<Job[]> {
   const all = new TextDecoder().decode(sent).trim();
   const items = parseJson(all.startsWith('[') ? all : `[${all.replaceAll('\n', ',')}]`) as
     { key: string; headers: Fields; body?: unknown; body_base64?: string }[];
+  const runs = headers['hookgate-runs']?.split(',').flatMap((part) => Array<string | undefined>(parseInt(part)).fill(part.split('*')[1]));
+  if (runs) for (const [n, item] of items.entries()) item.headers['hookgate-run'] = runs[n];
   return items.map(({ key, headers, body, body_base64: encoded }) => encoded === undefined
     ? { key, sentAt, headers: { ...headers, 'content-type': 'application/json' }, body: utf8(JSON.stringify(body)) }
     : { key, sentAt, headers, body: fromBase64(encoded) });

@@ -61,5 +61,8 @@ def jobs_of(headers: Mapping[str, str], body: bytes) -> list[Job]:
     def body_of(item: dict[str, Any]) -> bytes:
         return json.dumps(item["body"]).encode() if "body" in item else base64.b64decode(item["body_base64"])
 
-    items = json.loads(body) if body.startswith(b"[") else map(json.loads, body.splitlines())
+    items = json.loads(body) if body.startswith(b"[") else list(map(json.loads, body.splitlines()))
+    stretches = re.findall(r"(\d+)\*(\d+)", headers.get("hookgate-runs", ""))
+    for n, run in enumerate(run for count, run in stretches for _ in range(int(count))):
+        items[n]["headers"]["hookgate-run"] = run
     return [Job(item["key"], item["headers"], body_of(item), sent_at) for item in items]
