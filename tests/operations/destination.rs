@@ -128,7 +128,7 @@ fn serve(stream: &TcpStream, state: &Mutex<State>) -> Option<()> {
 
     let mut state = state.lock().unwrap();
     if header("hookgate-batch").is_some() {
-        let fate = take_batch(&mut state, &handler, &body);
+        let fate = take_batch(&mut state, &handler, &body, header("hookgate-runs").unwrap_or_default());
         drop(state);
         return answer(stream, fate);
     }
@@ -143,8 +143,12 @@ fn serve(stream: &TcpStream, state: &Mutex<State>) -> Option<()> {
 }
 
 /// Records a call for each item. A bad event fails every request that has it, until it has come alone.
-fn take_batch(state: &mut State, handler: &str, body: &[u8]) -> Fate {
-    let items: Vec<serde_json::Value> = serde_json::from_slice(body).unwrap();
+fn take_batch(state: &mut State, handler: &str, body: &[u8], runs: &str) -> Fate {
+    let mut items: Vec<serde_json::Value> = serde_json::from_slice(body).unwrap();
+    let stretches = runs.split(',').filter_map(|stretch| stretch.split_once('*'));
+    for (n, run) in stretches.flat_map(|(count, run)| vec![run; count.parse().unwrap()]).enumerate() {
+        items[n]["headers"]["hookgate-run"] = run.into();
+    }
     let call = |item: &serde_json::Value| {
         let (key, text) = (item["key"].as_str().unwrap().to_owned(), item.to_string());
         Call { handler: handler.to_owned(), key, events: events_in(&text), text, fate: Fate::Ok }
