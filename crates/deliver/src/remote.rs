@@ -12,7 +12,7 @@ use hookgate_store::sql::{decisions, replays};
 use uuid::Uuid;
 
 use crate::Worker;
-use crate::handler::{CHOICES, Delivery, Handler, HandlerError, HandlerKind};
+use crate::handler::{CHOICES, Delivery, Handler, HandlerError, HandlerKind, from_delivery};
 
 /// What an application needs to keep a job's writes from happening twice, or behind newer ones.
 #[derive(Clone, Default)]
@@ -89,6 +89,11 @@ pub fn guard_headers(delivery: &Delivery) -> impl Iterator<Item = (&'static str,
         ("hookgate-version", lane.and(delivery.version()).map(|it| it.to_string())),
         ("hookgate-decisions", decisions.clone()),
     ])
+}
+
+/// What a provider wrote around its list of events. It can be long, so it is only for headers that travel as JSON.
+pub fn around_header(delivery: &Delivery) -> Option<(&'static str, String)> {
+    from_delivery::around(delivery).map(|json| ("hookgate-around", in_ascii(&json)))
 }
 
 fn present<const N: usize>(all: [(&'static str, Option<String>); N]) -> impl Iterator<Item = (&'static str, String)> {

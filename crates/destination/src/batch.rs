@@ -12,6 +12,7 @@ use hookgate_base::hops;
 use hookgate_config::{BatchFormat, BatchSettings, ForwardSettings};
 use hookgate_deliver::handler::Delivery;
 use hookgate_deliver::internal::*;
+use hookgate_deliver::remote;
 use hookgate_net::BoxError;
 use hookgate_net::http::caller::USER_AGENT;
 use hookgate_providers::{Headers, Request, decoded};
@@ -54,12 +55,19 @@ pub(super) struct Packer {
     settings: BatchSettings,
     signer: Signer,
     headers: HeaderMap,
+    /// A script decides what leaves the gateway.
+    has_script: bool,
 }
 
 impl Packer {
     pub(super) fn of(forward: &Arc<ForwardSettings>) -> Result<Option<Self>, BoxError> {
         let Some(settings) = forward.batch.clone() else { return Ok(None) };
-        Ok(Some(Self { settings, signer: Signer::of(forward)?, headers: headers::configured(forward, true) }))
+        Ok(Some(Self {
+            settings,
+            signer: Signer::of(forward)?,
+            headers: headers::configured(forward, true),
+            has_script: forward.transform.is_some(),
+        }))
     }
 
     /// Turns the message of the event with the downstream key `key` into an item. The error says why it can't be one.
@@ -89,6 +97,9 @@ impl Packer {
                         .entry(name)
                         .and_modify(|all| all.extend([", ", &*value]))
                         .or_insert_with(|| value.to_string());
+                }
+                if !self.has_script {
+                    headers.extend(remote::around_header(delivery));
                 }
                 let facts = serde_json::json!({
                     "key": key, "source": delivery.facts().source, "type": delivery.facts().event_type, "headers": headers,

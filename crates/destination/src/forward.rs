@@ -112,10 +112,6 @@ impl Forwarder {
     async fn make(&self, cx: &mut Context, end: Option<Instant>) -> Result<Option<Outgoing>, HandlerError> {
         cx.notes_mut().transformed = self.script.clone().map(|script| Transformed { script, sent: None });
         let asking = async {
-            // An application that has asked about one of its steps keeps track of its effects itself.
-            if cx.attempt() > 1 && remote::guard_headers(cx.delivery()).any(|(name, _)| name == "hookgate-decisions") {
-                return self.wait_for_pause(cx).map(|()| false);
-            }
             self.wait_for_approval(cx).await?;
             self.wait_for_pause(cx)?;
             self.was_done(cx).await

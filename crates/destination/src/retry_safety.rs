@@ -181,7 +181,8 @@ pub(super) fn is_unclear(failure: &Failure) -> bool {
 fn approval_message(why: &str, cx: &Context) -> String {
     format!(
         "it may have had its effect: {why}. Check at the destination whether the call with the idempotency key {} took \
-         effect. {CHOICES}",
+         effect, all of it: a confirmation ends the job, whereas a handler with cx.step and cx.tx finishes the rest after \
+         an approval. {CHOICES}",
         cx.idempotency_key()
     )
 }

@@ -69,6 +69,8 @@ pub fn judge(outcome: &Outcome, status: Option<u16>) -> HealthReport {
         }
         (Some(429), Outcome::Deferred { wait }) => HealthReport::Limited { pause: *wait },
         (Some(508), Outcome::Permanent) => HealthReport::Succeeded,
+        // The application has said this about one job.
+        (Some(_), Outcome::Snoozed { .. } | Outcome::Held { step: Some(_), .. }) => HealthReport::Succeeded,
         (Some(status), _) if status >= 500 => HealthReport::Failed { unavailable_for: None },
         (Some(_), _) => HealthReport::Succeeded,
         (None, Outcome::Failed { .. } | Outcome::Timeout | Outcome::Held { unanswered: true, .. }) => {

@@ -90,6 +90,17 @@ fn element<'d>(document: &'d [u8], pointer: &str) -> Result<&'d str, String> {
     hookgate_providers::element(document, pointer).ok_or_else(|| format!("there is nothing at {pointer}"))
 }
 
+/// The request's JSON with its list of events emptied, unless it is only that list.
+pub(crate) fn around(delivery: &Delivery) -> Option<String> {
+    let (pointer, _) = delivery.facts.element.as_ref()?.rsplit_once('/').filter(|(list, _)| !list.is_empty())?;
+    let headers = headers(delivery);
+    let document = document(delivery, &request(delivery, &headers));
+    let list = element(&document, pointer).ok()?;
+    let (before, rest) = document.split_at_checked(list.as_ptr().addr().checked_sub(document.as_ptr().addr())?)?;
+    let emptied = [before, b"[]", rest.get(list.len()..)?].concat();
+    Some(String::from_utf8_lossy(&emptied).trim_start_matches('\u{feff}').to_owned())
+}
+
 /// Returns the `Content-Encoding` and `Content-Type` headers, which are needed to decode the body.
 fn headers(delivery: &Delivery) -> Headers {
     let codings = delivery.facts.headers.get_all(header::CONTENT_ENCODING).iter();

@@ -15,7 +15,7 @@ pub(crate) mod definition;
 pub(crate) mod delivery;
 mod dependency;
 pub(crate) mod error;
-mod from_delivery;
+pub(crate) mod from_delivery;
 mod function;
 mod journal;
 mod message_ids;

@@ -93,6 +93,14 @@ pub(super) async fn noticed(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding
                     format!("Check that call at the other system: `hookgate deliveries show {detail}` has its key");
                 Finding::new(notices::UNDECIDED, &about, summary, advice).notice()
             }
+            notices::UNFINISHED => {
+                let summary = format!("A newer event has replaced a job of {about} between two attempts, last at {at}");
+                let advice = format!(
+                    "If an attempt reached the handler, it may have done a part of its work: see `hookgate deliveries show \
+                     {detail}`. If each event must finish, use the order \"lane\""
+                );
+                Finding::new(notices::UNFINISHED, &about, summary, advice).info().event_if(false)
+            }
             notices::KEYLESS => {
                 let summary = format!(
                     "Handler {about} has skipped events without an ordering key for others, which may be about something else, \

@@ -37,13 +37,13 @@ pub(super) struct Dead {
 }
 
 /// Counts dead jobs, except those that were cancelled, erased or moved. A compensation that was cancelled recently does
-/// count, because its step is never undone.
+/// count, because its step is never undone. So does a call with an unknown effect on which nobody decided in time.
 pub(super) async fn dead(conn: &mut PgConnection) -> sqlx::Result<Vec<Dead>> {
     let query = "\
          select handler, takes_alerts, undoes, sum(jobs)::bigint as jobs, sum(recent)::bigint as recent,
                 (array_agg(reason order by recent desc, jobs desc, reason))[1] as reason
            from (select handler, takes_alerts, undoes, reason, count(*) as jobs, count(*) filter (where is_recent) as recent
-                   from (select h.name as handler, h.sources = $1 as takes_alerts, d.reason,
+                   from (select h.name as handler, h.sources = $1 as takes_alerts, d.reason, d.delivery, d.event, d.subscription, d.run,
                                 d.died_at > now() - $3 as is_recent,
                                 case when h.sources = $2
                                      then coalesce((select m.event_type like 'compensate.%' from hookgate.deliveries m
@@ -54,6 +54,9 @@ pub(super) async fn dead(conn: &mut PgConnection) -> sqlx::Result<Vec<Dead>> {
                            join hookgate.handlers h on h.id = u.handler
                           where d.redriven_to is null and not d.erased) d
                   where reason <> 'cancelled' or undoes and is_recent
+                     or (select o.decision = 'expired' and o.why is not null from hookgate.holds o
+                          where (o.delivery, o.event, o.subscription, o.run) = (d.delivery, d.event, d.subscription, d.run)
+                          order by o.id desc limit 1)
                   group by handler, takes_alerts, undoes, reason) r
           group by handler, takes_alerts, undoes order by handler";
     sql!(query, SOURCE, OUTBOX, RECENT).all(conn).await

@@ -1,7 +1,5 @@
 //! Queries for the table `missed_jobs`: the events that missed a handler while another file was in force.
 
-use std::collections::HashMap;
-
 use chrono::{DateTime, Utc};
 use hookgate_store::sql::gaps::{Candidate, Gap};
 use hookgate_store::sql::place::Place;
@@ -128,10 +126,10 @@ pub(crate) fn place(received_at: DateTime<Utc>) -> Place {
     Place { received_at, answered_at: received_at, is_unsure: true }
 }
 
-/// Takes the events of these new jobs off the list, and gives those that were on it their [`place`].
-pub(crate) async fn settle(conn: &mut PgConnection, jobs: &mut [Queued<'_>]) -> sqlx::Result<()> {
+/// Takes the events of these new jobs off the list.
+pub(crate) async fn settle(conn: &mut PgConnection, jobs: &[Queued<'_>]) -> sqlx::Result<()> {
     let mut events: Vec<(Uuid, i32, i32)> = Vec::new();
-    for Queued { job, .. } in jobs.iter() {
+    for Queued { job, .. } in jobs {
         let all = job.elements.iter().flatten().chain([&job.event]);
         events.extend(all.map(|event| (job.delivery, *event, job.subscription)));
     }
@@ -142,19 +140,13 @@ pub(crate) async fn settle(conn: &mut PgConnection, jobs: &mut [Queued<'_>]) -> 
          update hookgate.missed_jobs m set closed_at = coalesce(m.closed_at, now())
            from unnest($1::uuid[], $2::int[], $3::int[]) as j(delivery, event, subscription)
           where (m.delivery, m.event) = (j.delivery, j.event)
-            and m.handler = (select handler from hookgate.subscriptions where id = j.subscription)
-         returning j.delivery, j.subscription, m.received_at";
-    let missed: Vec<(Uuid, i32, DateTime<Utc>)> = sql!(query)
+            and m.handler = (select handler from hookgate.subscriptions where id = j.subscription)";
+    sql!(query)
         .bind_column(&events, |event| event.0)
         .bind_column(&events, |event| event.1)
         .bind_column(&events, |event| event.2)
-        .all(conn)
-        .await?;
-    let missed: HashMap<_, _> = missed.into_iter().map(|(id, subscription, at)| ((id, subscription), at)).collect();
-    for queued in jobs.iter_mut().filter(|queued| queued.run == 0) {
-        queued.place = missed.get(&(queued.job.delivery, queued.job.subscription)).copied().map(place).or(queued.place);
-    }
-    Ok(())
+        .run(conn)
+        .await
 }
 
 /// Notes that a handler is not to get the events that it missed. Returns their number.

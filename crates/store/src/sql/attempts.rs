@@ -38,8 +38,8 @@ pub fn may_have_acted() -> String {
 }
 
 /// A summary of a forward's attempts at an event, including those of other runs. If a person was shown a call that may
-/// have taken effect and approved repeating it, only the attempts since then count. An approval to start the job leaves
-/// none out.
+/// have taken effect and approved repeating it, or answered the application's question, only the attempts since then
+/// count. An approval to start the job leaves none out.
 #[derive(Debug, Clone, Copy, Default, FromRow)]
 pub struct EarlierAttempts {
     /// Whether this run has such an approval.
@@ -72,8 +72,8 @@ pub async fn earlier(conn: &mut PgConnection, key: JobKey) -> sqlx::Result<Earli
     let query = format!(
         "with approval as (
              select max(decided_at) as at, bool_or(run = $4) is true as is_own from hookgate.holds
-              where (delivery, event, subscription) = ($1, $2, $3) and decision = 'approved' and why is not null
-                and not {OUTLIVED}
+              where (delivery, event, subscription) = ($1, $2, $3) and why is not null and not {OUTLIVED}
+                and (decision = 'approved' or decision = 'confirmed' and step is not null)
          ), since as (
              select a.run, a.started_at, a.ended_at, a.outcome = 'ok' as is_ok, {UNCLEAR} and a.outcome <> 'snoozed' as is_unclear,
                     {UNCLEAR} or {UNANSWERED} as is_doubtful,

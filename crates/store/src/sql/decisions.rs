@@ -74,9 +74,11 @@ pub async fn about_step(
 
 /// How many of a job's answered questions its handler is told.
 const TOLD: i64 = 8;
+/// The most bytes of an earlier decision's result.
+const SHORT: usize = 100;
 
-/// The JSON of the header `hookgate-decisions`. Only the newest decision can have a result, so that the header stays
-/// small: a handler stores a result before it asks again.
+/// The JSON of the header `hookgate-decisions`. Only the newest decision can have a long result, so that the header
+/// stays small: a handler stores a result before it asks again.
 pub async fn about_questions(conn: &mut PgConnection, keys: &DataKeys, job: JobKey) -> sqlx::Result<Option<String>> {
     let query = format!(
         "select case when not {OUTLIVED} then decision end as decision, step, null::text as why, result, data_key
@@ -90,7 +92,7 @@ pub async fn about_questions(conn: &mut PgConnection, keys: &DataKeys, job: JobK
         let question = row.step.unwrap_or_default();
         match row.open(conn, keys, job).await? {
             Some(Decided::Repeat) => members.push(format!(r#""{question}":{{"happened":false}}"#)),
-            Some(Decided::Happened(result)) if age == 0 => {
+            Some(Decided::Happened(result)) if age == 0 || result.len() <= SHORT => {
                 members
                     .push(format!(r#""{question}":{{"happened":true,"result":{}}}"#, String::from_utf8_lossy(&result)));
             }

@@ -190,6 +190,20 @@ pub async fn hand_over(conn: &mut PgConnection, jobs: &[JobKey], to: &str, text:
     sql!(query).bind_jobs(jobs).bind(to).bind(text).all(conn).await
 }
 
+/// Marks a new job `out_of_order` if the handler `from` has ended a newer event in the lane that the job has left.
+pub async fn mark_overtaken(conn: &mut PgConnection, key: JobKey, from: &str) -> sqlx::Result<()> {
+    let query = "\
+         update hookgate.jobs j set out_of_order = true
+          where (delivery, event, subscription, run) = ($1, $2, $3, $4)
+            and (select bool_or(case when l.version <> d.version then l.version > d.version else l.done_seq > d.seq end)
+                   from hookgate.dead d
+                  cross join lateral (select * from hookgate.lanes where lane = d.lane offset 0) l
+                  where d.delivery = $1 and (d.event = $2 or $2 = any(d.elements) or d.event = any(j.elements))
+                    and (select name from hookgate.handlers
+                          where id = (select handler from hookgate.subscriptions where id = d.subscription)) = $5)";
+    sql!(query, key, from).run(conn).await
+}
+
 /// Preserves a job's attempt count when the job is moved back to a handler that had it before. The count is taken from
 /// the job's old row in `dead`, if there is one.
 pub async fn take_back(conn: &mut PgConnection, key: JobKey) -> sqlx::Result<()> {

@@ -98,6 +98,8 @@ pub async fn head(conn: &mut PgConnection, lane: &LaneKey, latest: bool) -> sqlx
          select delivery, event, subscription, run, failing_since is not null from hookgate.jobs
           where lane = $1
           order by state <> 'running', coalesce(snoozed_until > clock_timestamp(), false),
+                   -- An event that was recorded late may stand before the job that has halted the lane.
+                   failing_since is null and (select state = 'halted' from hookgate.lanes where lane = $1),
                    case when $2 then version end desc nulls last, case when $2 then -seq else seq end, run
           limit 1";
     let found: Option<(uuid::Uuid, i32, i32, i32, bool)> = sql!(query, lane.as_slice(), latest).optional(conn).await?;

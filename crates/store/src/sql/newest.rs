@@ -12,7 +12,7 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
 use super::bursts::WAITS;
 use super::jobs::Job;
-use super::notices::{KEYLESS, UNDECIDED, UNTOLD_TIE};
+use super::notices::{KEYLESS, UNDECIDED, UNFINISHED, UNTOLD_TIE};
 use super::{LaneKey, sql};
 use crate::hashes::NO_KEY;
 
@@ -81,7 +81,7 @@ pub async fn take(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<Ve
              delete from hookgate.jobs j using ended e
               where (j.delivery, j.event, j.subscription, j.run) = (e.delivery, e.event, e.subscription, e.run)
              returning j.retention, j.delivery, j.event, j.subscription, j.run, j.attempt + 1 as attempt, j.seq, j.lane,
-                       j.out_of_order, j.elements, e.as_what, e.is_tied,
+                       j.out_of_order, j.elements, e.as_what, e.is_tied, j.attempt > 0 and j.state <> 'held' as is_begun,
                        j.state = 'held' and (select why is not null from hookgate.holds
                                               where (delivery, event, subscription, run) = (j.delivery, j.event, j.subscription, j.run)
                                                 and decision is null limit 1) as is_undecided
@@ -95,11 +95,12 @@ pub async fn take(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<Ve
                  on conflict do nothing
          ), untold as (
              insert into hookgate.notices (kind, about, detail)
-             select distinct on (1, 2) case when is_undecided then '{UNDECIDED}' when l.is_keyless then '{KEYLESS}' else '{UNTOLD_TIE}' end,
+             select distinct on (1, 2) case when is_undecided then '{UNDECIDED}' when l.is_keyless then '{KEYLESS}'
+                                            when is_begun then '{UNFINISHED}' else '{UNTOLD_TIE}' end,
                     (select name from hookgate.handlers
                       where id = (select handler from hookgate.subscriptions where id = g.subscription)), delivery
                from gone g, lateral (select label = '{NO_KEY}' as is_keyless from hookgate.lanes where lane = g.lane offset 0) l
-              where is_undecided or l.is_keyless or is_tied and as_what = 'stale' and attempt = 1
+              where is_undecided or l.is_keyless or is_begun or is_tied and as_what = 'stale' and attempt = 1
                  on conflict (kind, about) do update set detail = excluded.detail, seen_at = excluded.seen_at
          ), counted as (
              update hookgate.lanes l set pending = l.pending - g.jobs

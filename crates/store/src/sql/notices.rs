@@ -24,6 +24,8 @@ pub const UNTOLD_TIE: &str = "lane.untold_tie";
 pub const KEYLESS: &str = "lane.keyless";
 /// A newer event has replaced a job that was held for a call with an unknown effect. The detail is its delivery.
 pub const UNDECIDED: &str = "lane.undecided";
+/// A newer event has replaced a job that was to be tried again. The detail is its delivery.
+pub const UNFINISHED: &str = "lane.unfinished";
 /// Migration 0074 has found keys of an earlier release.
 pub const UPGRADED: &str = "proxy.upgraded";
 

@@ -214,7 +214,15 @@ fn queue_sql() -> String {
             due, waits_since, quiet_ms, ambiguous)
     select j.delivery, j.event, j.subscription, j.run, j.retention, 2, j.lane,
            coalesce(j.seq, case when j.lane is not null then {seq} end),
-           j.version, j.elements, j.tenant_key, coalesce(l.done_seq > j.seq, j.lane is not null and {out_of_order}),
+           j.version, j.elements, j.tenant_key,
+           coalesce(l.done_seq > j.seq, j.lane is not null and {out_of_order})
+           -- A lane that does not know the event's earlier run, as after a change of `order`, knows no newer one either.
+           or j.run > 0 and j.lane is not null
+              and (select bool_or(a.seq is null or j.eager and a.out_of_order
+                                  or j.eager and a.outcome in ('ok', 'superseded', 'stale') and a.seq > l.done_seq)
+                     from hookgate.attempts a
+                    where (a.delivery, a.retention, a.subscription) = (j.delivery, j.retention, j.subscription)
+                      and (a.event = j.event or j.event = any(a.elements))) is true,
            coalesce(w.due, now()), case when w.due is not null then j.came_at end, w.quiet_ms,
            j.lane is not null
            and (select bool_or(a.ambiguous) from hookgate.attempts a

@@ -25,6 +25,7 @@ use super::api::Handover;
 use crate::api::ApiError;
 use crate::features::replay::{facts, job, wants};
 use crate::features::{BATCHES, must_exist};
+use crate::sql::missed;
 
 /// Jobs per transaction. The batch is smaller than for other commands, because moving a job also locks its delivery and
 /// inserts a new job.
@@ -191,8 +192,13 @@ impl RedriveStep<'_> {
         let covered = store::already_covered(&mut *tx, &ids, &subscriptions).await?.into_iter().collect();
         let mut made = 0;
         for job in merged(moves.iter().filter(|m| ended.contains(&m.job.key())), &covered) {
-            made += replays::queue(&mut *tx, &[replays::Queued::first(&job)]).await? as i64;
+            let place = deliveries.get(&job.delivery).map(|delivery| missed::place(delivery.received_at));
+            made +=
+                replays::queue(&mut *tx, &[replays::Queued { place, ..replays::Queued::first(&job) }]).await? as i64;
             let key = JobKey { delivery: job.delivery, event: job.event, subscription: job.subscription, run: 0 };
+            if job.lane.is_some() {
+                store::mark_overtaken(&mut *tx, key, self.from).await?;
+            }
             store::take_back(&mut *tx, key).await?;
         }
         Ok((ended.len() as i64, made))

@@ -77,6 +77,9 @@ const FROM: &str = "
             (select f.* from hookgate.jobs f
               where u.ordering <> 'latest' and f.lane = l.lane
                 and (f.snoozed_until is null or f.snoozed_until <= clock_timestamp())
+                and f.seq >= coalesce((select seq from hookgate.jobs
+                                        where l.state = 'halted' and lane = l.lane and failing_since is not null
+                                          and snoozed_until is null order by seq limit 1), 0)
               order by f.seq, f.run limit 1)
              union all
             (select f.* from hookgate.jobs f

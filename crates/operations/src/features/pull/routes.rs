@@ -122,7 +122,8 @@ struct ClaimedJob {
 impl ClaimedJob {
     fn of(operator: &Operator, ticket: Ticket, Pulled { delivery, idempotency_key, body }: Pulled) -> Self {
         let about_job = remote::job_headers(&delivery).chain(remote::guard_headers(&delivery));
-        let hookgate_headers = about_job.chain(delivery.facts().envelope.headers()).collect();
+        let hookgate_headers =
+            about_job.chain(remote::around_header(&delivery)).chain(delivery.facts().envelope.headers()).collect();
         let delivery = delivery.into_facts();
         let provider = operator.settings().configured.provider(&delivery.source, delivery.provider.name);
         let (encoding, body) = match std::str::from_utf8(&body) {

@@ -137,6 +137,7 @@ pub(super) async fn apply(
             continue;
         }
         events.push((job.delivery, job.event));
+        let place = Some(missed::place(part.received_at));
         match action {
             Action::Leave if state == Some(WorkState::Skipped) => done.skip(&handler, SKIPPED),
             Action::Leave if state == Some(WorkState::Uncertain) => done.skip(&handler, UNCERTAIN),
@@ -148,8 +149,6 @@ pub(super) async fn apply(
                 done.redriven.push(handler);
             }
             Action::Begin => {
-                // Without a version, only its place keeps it from replacing a newer event.
-                let place = (job.eager && job.version.is_none()).then(|| missed::place(part.received_at));
                 queued.push(Queued { place, ..Queued::first(job) });
                 done.queued.push(handler);
             }
@@ -163,13 +162,14 @@ pub(super) async fn apply(
                     }
                 };
                 (numbered, done.run) = (Some((job.delivery, run)), Some(run));
-                queued.push(Queued { run, seq: part.existing.and_then(|existing| existing.seq), ..Queued::first(job) });
+                let seq = part.existing.and_then(|existing| existing.seq);
+                queued.push(Queued { job, run, seq, place: place.filter(|_| seq.is_none()) });
                 done.queued.push(handler);
             }
         }
     }
 
-    missed::settle(&mut *tx, &mut queued).await?;
+    missed::settle(&mut *tx, &queued).await?;
     let runs_uncertain = !request.leaves_uncertain;
     for (subscription, deliveries) in &dead {
         restored::revive(&mut *tx, deliveries, *subscription, runs_uncertain).await?;
