@@ -52,6 +52,9 @@ def check_toml(hookgate: Path, folder: Path) -> int:
             if "dependencies" in settings:
                 check_dependencies(settings["dependencies"])
                 continue
+            # A scenario of the probe is no configuration.
+            if "state" in settings:
+                continue
             text = re.sub(r'file = "([^"]+)"', stand_in, block.text).replace("sha256:…", "sha256:" + "ab" * 32)
             for program in re.findall(r'command = \["(\./[^"]+)"', text):
                 (folder / program).write_text("#!/bin/sh\n")

@@ -1,12 +1,18 @@
 import getpass
+import itertools
+import os
 import shutil
 
 import pytest
 from scene import HOOKGATE, Scene
 
 # isort: split
+import programs
 from gateway import postgres
 from programs import environment, free_address, run, running, wait_until_listening
+
+# A port is free while its program restarts, so each process of pytest has its own.
+programs.PORTS = itertools.count(12_000 + 1000 * int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:]))
 
 DIALECTS = ["postgresql", "sqlite", "mariadb"]
 ORMS = {"drizzle": "express", "prisma": "express", "django": "django"}

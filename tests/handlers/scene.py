@@ -25,7 +25,7 @@ HOOKGATE = Path(os.environ["HOOKGATE_BINARY"])
 SECRET = "whsec_" + base64.b64encode(bytes(range(32))).decode()
 CONFIGURATION = """
 [source.stripe]
-provider = "stripe"
+provider = "{provider}"
 secrets = [{{ env = "APP_SECRET" }}]
 
 {handler}
@@ -109,15 +109,23 @@ class Scene(contextlib.ExitStack):
             act()
         return Response({"id": key}, 200 if callable(act) else act)
 
-    def start(self, options="", way="forward"):
+    def start(self, options="", way="forward", provider="stripe"):
         handler = f'[[forward]]\nto = "http://{self.address}/hooks"\nsecret = {{ env = "APP_SECRET" }}'
         if way == "pull":
             handler, self.env["MOUNT"] = "[[pull]]", "pull"
         elif way != "forward":
             handler += f'\nbatch = {{ format = "{way}" }}'
-        self.gateway.configure(CONFIGURATION.format(handler=handler, options=options), APP_SECRET=SECRET)
+        self.file = CONFIGURATION.format(handler=handler, options=options, provider=provider)
+        self.gateway.configure(self.file, APP_SECRET=SECRET)
         self.gateway.start()
         self.start_app()
+
+    def change(self, old, new):
+        self.gateway.process.terminate()
+        self.gateway.process.wait(60)
+        self.file = self.file.replace(old, new)
+        self.gateway.configure(self.file, APP_SECRET=SECRET)
+        self.gateway.start()
 
     def start_app(self):
         self.app = self.enter_context(running(self.command, self.folder, self.env, self.log))

@@ -25,6 +25,7 @@ def test_each_job_ends_as_its_handler_says(scene, way, order):
     scene.gateway.api("resume", {"all": True})
     assert sorted(scene.written()) == ["evt_1", "evt_2", "evt_later"]
     assert scene.in_gateway("select reason from hookgate.dead") == ["permanent"]
+    assert "no handler takes this type" in scene.log.read_text()
     assert "snoozed" in scene.in_gateway("select outcome from hookgate.attempts")
 
     for times in (2, 3):
@@ -55,6 +56,7 @@ def test_nothing_is_written_behind_the_newest(scene):
     assert scene.written() == ["evt_2"]
     release.set()
     eventually("the late attempt to end", lambda: "overtaken" in scene.log.read_text())
+    eventually("the finding", lambda: "lane.unfinished" in str(scene.gateway.api("attention")))
     for event in ("evt_1", "evt_2"):
         scene.gateway.run("replay", event, "--force")
     assert scene.written() == ["evt_2", "evt_2"]
@@ -85,10 +87,25 @@ def test_an_event_that_has_outlived_its_guards_waits(scene):
     assert scene.written() == ["evt_1"]
 
 
-def test_a_step_after_the_transaction_fails_at_once(scene):
+def test_no_job_is_done_with_something_left_open(scene):
     scene.start()
     scene.send("evt_1", do="after")
     assert (scene.written(), scene.in_gateway("select reason from hookgate.dead")) == (["evt_1"], ["permanent"])
+    scene.gateway.run("replay", "evt_1")
+    scene.decide("approve", "and then the handler failed")
+    assert scene.written() == ["evt_1"]
+
+    scene.script["evt_2"].append(500)
+    scene.send("evt_2", do="detour")
+    scene.decide("confirm", "no longer gets there", "--result", "5")
+    assert (scene.written(), scene.gateway.items("held"), scene.gateway.items("dead")) == (["evt_1"], [], [])
+
+    scene.script["evt_3"].append(500)
+    scene.send("evt_3", do="keyless")
+    eventually("the question", lambda: scene.gateway.items("held"))
+    scene.in_gateway("update hookgate.holds set expires_at = now() where decision is null")
+    eventually("its end", lambda: scene.gateway.items("dead"))
+    eventually("the finding", lambda: "job.dead" in str(scene.gateway.api("attention")))
 
 
 def test_a_worker_extends_its_claim_and_finishes_before_it_stops(scene):
@@ -108,16 +125,70 @@ def test_a_worker_extends_its_claim_and_finishes_before_it_stops(scene):
 
 def test_no_replay_brings_an_older_state_back(scene):
     scene.start('order = "latest"\nwhen = { json = "/do", exists = false }')
-    scene.send("evt_filtered", "a", created=None, do="")
-    scene.send("evt_newer", "a", created=None)
-    scene.gateway.drain()
-    scene.gateway.run("replay", "evt_filtered", "--handler", "app")
+    for version in (None, 5):
+        scene.send(f"evt_filtered_{version}", str(version), created=version, do="")
+        scene.send(f"evt_{version}", str(version), created=version)
+        scene.gateway.drain()
+        scene.gateway.run("replay", f"evt_filtered_{version}", "--handler", "app")
     for kind in ("deleted", "updated"):
         scene.send(f"evt_{kind}", "b", type=f"invoice.{kind}")
         scene.gateway.drain()
     scene.gateway.run("replay", "evt_updated", "--force")
     scene.decide("confirm", "same version")
-    assert scene.written() == ["evt_newer", "evt_deleted"]
+    assert scene.written() == ["evt_None", "evt_5", "evt_deleted"]
+
+    # The new lane knows nothing of what has run.
+    scene.change("when =", 'ordering_key = "json:/object"\nwhen =')
+    for _ in range(2):
+        scene.gateway.run("replay", "evt_updated", "--force")
+        scene.decide("confirm", "may have run a newer event")
+        assert len(scene.written()) == 3
+
+
+def test_two_questions_are_asked_once_each(scene):
+    scene.start()
+    scene.script["evt_1"].append(402)
+    scene.send("evt_1")
+    scene.gateway.drain()
+    scene.in_gateway("update hookgate.deliveries set received_at = now() - interval '101 days'")
+    scene.gateway.run("replay", "evt_1")
+    scene.decide("confirm", "guards may be gone")
+    scene.decide("confirm", "no longer gets there")
+    assert (scene.written(), scene.gateway.items("held")) == ([], [])
+
+
+def test_no_rename_brings_an_older_state_back(scene):
+    scene.start('order = "latest"')
+    scene.script["evt_1"].append(402)
+    for n in (1, 2):
+        scene.send(f"evt_{n}", "a", created=n)
+        scene.gateway.drain()
+    scene.change('name = "app"', 'name = "new"')
+    scene.gateway.run("handlers", "redrive", "app", "--to", "new")
+    scene.decide("confirm", "may have run a newer event")
+    assert scene.written() == ["evt_2"]
+
+
+def test_a_replay_hides_no_job_that_has_halted_its_lane(scene):
+    scene.start('order = "lane"\non_failure = "halt"\nwhen = { json = "/do", exists = false }')
+    scene.script["evt_2"].append(500)
+    scene.send("evt_1", "a", do="")
+    scene.send("evt_2", "a")
+    scene.send("evt_3", "a")
+    eventually("the halt", lambda: scene.in_gateway("select 1 from hookgate.lanes where state = 'halted'"))
+    scene.gateway.run("replay", "evt_1", "--handler", "app")
+    [lane] = scene.gateway.items("lanes")
+    assert lane["head"]["failures"] == 1
+    scene.gateway.run("lanes", "skip", lane["id"])
+    assert scene.written() == ["evt_1", "evt_3"]
+
+
+@pytest.mark.parametrize("way", ["pull", "json"])
+def test_a_handler_sees_what_is_around_a_providers_list(scene, way):
+    scene.start(way=way, provider="line")
+    (scene.folder / "body").write_text('{"events": [{"type": "message"}],\n"destination": "100% Müller"}')
+    scene.gateway.run("send", "stripe", "message", "--data", "body")
+    eventually("the handler", lambda: "for 100% Müller 0" in scene.log.read_text())
 
 
 def test_a_confirmed_step_goes_on_after_the_forwards_key_ttl(scene):

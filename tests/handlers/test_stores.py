@@ -36,6 +36,7 @@ def test_a_job_is_done_only_if_its_writes_are(scene):
     scene.script["evt_swallow"] += [500, 500]
     # Only in Postgres does a failed statement end the transaction.
     faults = ["throw", "swallow", "branch", "unawaited"] + ["catch", "rollback"] * (scene.dialect == "postgresql")
+    faults += ["lazy"] * (scene.mount == "express" or "async" in scene.store)
     for fault in faults:
         scene.send(f"evt_{fault}", do=fault)
     assert scene.written() == []

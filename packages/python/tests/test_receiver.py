@@ -1,12 +1,16 @@
-"""What needs no database. tests/handlers has the rest, for both languages."""
+"""What needs no server. tests/handlers has the rest, for both languages."""
 
+import asyncio
 import json
 from pathlib import Path
 
 import pytest
-from hookgate_handler import Permanent, Receiver
+import sqlalchemy as sa
+from hookgate_handler import AsyncReceiver, Permanent, Receiver
 from hookgate_handler._crypto import derived, step_key
+from hookgate_handler.sqlalchemy import AsyncSQLAlchemyStore, guards_table
 from pydantic import BaseModel
+from sqlalchemy.ext.asyncio import create_async_engine
 
 VECTORS = json.loads((Path(__file__).parents[2] / "vectors.json").read_bytes())
 FORM = "application/x-www-form-urlencoded"
@@ -73,3 +77,25 @@ def test_a_body_keeps_its_values(kind, body, event):
     hooks.on("*")(lambda event, cx: got.append(event))
     hooks.test("a", body, headers={"content-type": kind})
     assert got == [event]
+
+
+def test_a_question_cancels_no_other_call(tmp_path):
+    guards_table(sa.MetaData()).create(sa.create_engine(f"sqlite:///{tmp_path}/db"))
+    engine = create_async_engine(f"sqlite+aiosqlite:///{tmp_path}/db", poolclass=sa.NullPool)
+    hooks, ended = AsyncReceiver(store=AsyncSQLAlchemyStore(engine)), []
+
+    async def call(name):
+        assert name != "open"
+        await asyncio.sleep(0.5)
+        ended.append(name)
+
+    @hooks.on("*")
+    async def handle(names, cx):
+        async with asyncio.TaskGroup() as group:
+            for name in names:
+                group.create_task(cx.step(name, lambda _, name=name: call(name), key_ttl=0))
+
+    for names, error in [(["open"], "TaskGroup"), (["other", "open"], "has no result")]:
+        with pytest.raises(Exception, match=error):
+            asyncio.run(hooks.test("a", names, id="1"))
+    assert ended == ["other"]

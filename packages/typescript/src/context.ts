@@ -13,9 +13,14 @@ export interface StepOptions {
 type Step = { attempt: string; startedAt: number } | { result?: unknown };
 /** The newest event that a lane has written. */
 type Place = { version: string | null; sequence: string; run: number; sentAt: number };
+/** That the writes have committed. It is `open` if the handler did that itself, and `failed` if it failed afterwards. */
+type Completion = true | { attempt: string; open: boolean; failed?: boolean };
 type Decision = { happened: boolean; result?: unknown };
 
 const ESCAPED = 'the transaction was committed or rolled back within cx.tx()';
+const FAILED = 'writes have committed, and then the handler failed. An approval runs the code after cx.tx() again, but without ' +
+  'any value that is set within it. Check whether all took effect';
+const CONFIRMED = 'skipped: a person has confirmed it';
 
 /** Also waits for the list that a `map` returns, whose lazy queries would never run, and throws an error that was returned. */
 async function completed(returned: unknown): Promise<unknown> {
@@ -52,6 +57,8 @@ export class Context<Tx = never> {
   outOfOrder: boolean;
   /** Names are in lower case. Only those that begin with `hookgate-` are signed. */
   readonly headers: Readonly<Record<string, string | undefined>>;
+  /** If the provider sent a list of events: that JSON with an empty list. */
+  readonly around: unknown;
 
   readonly #job: Job;
   readonly #guards: () => Guards<Tx>;
@@ -59,6 +66,9 @@ export class Context<Tx = never> {
   readonly #running: Promise<unknown>[] = [];
   readonly #failures: unknown[] = [];
   #hasTransaction = false;
+  #hasWritten = false;
+  /** Steps begin in turn, because they write one row, and would fail each other under snapshot isolation. */
+  #turn: Promise<Step> = Promise.resolve({});
 
   /** @internal */
   constructor(job: Job, guards: () => Guards<Tx>) {
@@ -70,6 +80,7 @@ export class Context<Tx = never> {
     this.run = Number(text(job, 'run') ?? 0);
     this.ambiguous = text(job, 'ambiguous') === 'true';
     this.outOfOrder = text(job, 'out-of-order') === 'true';
+    this.around = parseJson(job.headers['hookgate-around'] ?? 'null');
   }
 
   /**
@@ -84,15 +95,17 @@ export class Context<Tx = never> {
       await this.#checkAge(guards);
       const key = await stepKey(this.key, name);
       const own = { attempt: crypto.randomUUID(), startedAt: now() };
-      let step = await guards.transaction(async (tx) => {
+      const begin = async (tx: Tx): Promise<Step> => {
         const found = await guards.take<Step>(tx, key, own);
         if (!('attempt' in found)) return found;
         await this.#checkOrder(guards, tx, false);
+        await this.#list(guards, tx, name, true);
         if (found.attempt === own.attempt || Math.abs(now() - found.startedAt) < (options.keyTtl ?? 86_400)) return found;
         const { happened, result } = this.#ask(found.attempt, `the step "${name}" began its call at ${new Date(found.startedAt * 1000).toISOString()} ` +
           `with the idempotency key ${key}, and has no result. It may still be running: once it can't be, check whether it took effect`);
         return guards.put<Step>(tx, key, happened ? { result } : own);
-      });
+      };
+      let step = await (this.#turn = this.#turn.then(() => guards.transaction(begin)));
       if ('attempt' in step) {
         const made = { result: storable(name, await completed(call(key))) };
         step = await guards.transaction(async (tx) => {
@@ -112,14 +125,14 @@ export class Context<Tx = never> {
       if (this.#hasTransaction) throw new Permanent('a handler has one cx.tx(): put all writes into it');
       this.#hasTransaction = true;
       await this.#checkAge(guards);
-      const id = this.run ? await derived('hookgate run 1', this.key, `${this.run}`) : this.key;
-      await guards.transaction(async (tx) => {
-        // A row that is committed while it is open shows that the handler has ended the transaction itself.
+      const id = await this.#completion();
+      this.#hasWritten = await guards.transaction(async (tx) => {
         const own = { attempt: crypto.randomUUID(), open: !guards.store.checksCommit };
-        const found = await guards.take<typeof own | true>(tx, id, own);
-        if (found === true) return;
+        const found = await guards.take<Completion>(tx, id, own);
+        if (found === true) return false;
+        if (found.failed && this.#ask(found.attempt, FAILED).happened) throw new Settled(CONFIRMED);
         if (found.attempt !== own.attempt) {
-          if (!found.open || this.#ask(found.attempt, `${ESCAPED}. Check whether all of its writes took effect`).happened) return;
+          if (!found.open || this.#ask(found.attempt, `${ESCAPED}. Check whether all of its writes took effect`).happened) return false;
           await guards.put(tx, id, own);
         }
         await this.#checkOrder(guards, tx, true);
@@ -127,11 +140,12 @@ export class Context<Tx = never> {
         if ((guards.unawaited.get(Object(tx) as object) ?? 0) > 0) throw new Error('once() needs an `await`');
         if (this.#failures.length > 0) throw this.#failures[0];
         if (own.open && !(await guards.close(tx, id, own))) throw new Permanent(ESCAPED);
+        return true;
       });
     });
 
-  /** @internal Runs the handler, and waits for what it forgot to await. */
-  async perform(handler: () => unknown): Promise<void> {
+  /** @internal Runs the handler, and waits for what it forgot to await. Returns a note for the job's history. */
+  async perform(handler: () => unknown): Promise<string> {
     try {
       const result = await completed(handler());
       if (result instanceof Response && !result.ok) throw new Error(`the handler returned a response with the status ${result.status}`);
@@ -141,6 +155,46 @@ export class Context<Tx = never> {
       for (const running of this.#running) await running;
     }
     if (this.#failures.length > 0) throw this.#failures[0];
+    return this.#hasTransaction && !this.#hasWritten ? 'skipped cx.tx(): its writes have committed before' : '';
+  }
+
+  /** @internal After a commit, the next attempt would skip the transaction, and might take the job for done. */
+  async noteFailure(error: unknown): Promise<void> {
+    if (!this.#hasWritten && !(this.#hasTransaction && error instanceof Permanent)) return;
+    const [guards, id] = [this.#guards(), await this.#completion()];
+    await guards.transaction(async (tx) => {
+      const row = await guards.read<Completion>(tx, id);
+      if (row === true || row?.open === false) await guards.put<Completion>(tx, id, { attempt: crypto.randomUUID(), open: false, failed: true });
+    });
+  }
+
+  /** @internal Asks about what an earlier attempt left open, and this one has passed by. */
+  async checkLeftOpen(guards: Guards<Tx>): Promise<void> {
+    if (text(this.#job, 'attempt') === '1') return;
+    const list = await derived('hookgate steps 1', this.key);
+    for (const name of (await guards.transaction((tx) => guards.read<string[]>(tx, list))) ?? []) {
+      const key = await stepKey(this.key, name);
+      await guards.transaction(async (tx) => {
+        const step = await guards.read<Step>(tx, key);
+        if (!step || !('attempt' in step)) return;
+        const question = await derived('hookgate question 1', this.key, `${this.run}`, step.attempt);
+        const { happened, result } = this.#ask(question, `the step "${name}" with the idempotency key ${key} has no result, and the handler ` +
+          'no longer gets there, so no approval makes that call. Check whether it took effect, and make it by hand if it is needed');
+        if (happened) await guards.put(tx, key, { result });
+        await this.#list(guards, tx, name, false);
+      });
+    }
+  }
+
+  /** Keeps the names of the steps that the job has begun. */
+  async #list(guards: Guards<Tx>, tx: Tx, name: string, isListed: boolean): Promise<void> {
+    const id = await derived('hookgate steps 1', this.key);
+    const names = await guards.take(tx, id, [name]);
+    if (names.includes(name) !== isListed) await guards.put(tx, id, isListed ? [...names, name] : names.filter((it) => it !== name));
+  }
+
+  async #completion(): Promise<string> {
+    return this.run ? derived('hookgate run 1', this.key, `${this.run}`) : this.key;
   }
 
   /** A step or transaction that fails has an unknown effect, so its job fails even if the handler goes on. */
@@ -163,7 +217,7 @@ export class Context<Tx = never> {
 
   async #askToRun(about: string, message: string): Promise<void> {
     const question = await derived('hookgate question 1', this.key, `${this.run}`, about);
-    if (this.#ask(question, message).happened) throw new Settled('skipped: a person has confirmed it');
+    if (this.#ask(question, message).happened) throw new Settled(CONFIRMED);
   }
 
   async #checkAge({ keepSeconds }: Guards<Tx>): Promise<void> {
@@ -177,8 +231,8 @@ export class Context<Tx = never> {
     const isLatest = text(this.#job, 'order') === 'latest';
     const own: Place = { version: (isLatest && text(this.#job, 'version')) || null, sequence, run: this.run, sentAt: this.#job.sentAt };
     const last = await (writes ? guards.take(tx, lane, own) : guards.read<Place>(tx, lane));
-    if (isLatest && this.run > 0 && this.outOfOrder && (last ?? own).run === this.run) {
-      await this.#askToRun('first', 'the gateway has run a newer event of this key. Check whether the newest state took effect');
+    if (isLatest && this.outOfOrder && (!last || (last.run === this.run && last.sequence === sequence))) {
+      await this.#askToRun('first', 'the gateway may have run a newer event of this key. Check whether the newest state took effect');
     }
     if (!last || (own.version === last.version && own.sequence === last.sequence)) return;
     const byVersion = own.version && last.version && BigInt(own.version) - BigInt(last.version);

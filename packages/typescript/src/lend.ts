@@ -10,7 +10,8 @@ export async function lending<T>(work: (lend: Lend) => Promise<T>): Promise<T> {
   const lend: Lend = (runner, check) => new Proxy(runner, {
     get(target, name) {
       const member: unknown = Reflect.get(target, name);
-      return typeof member !== 'function' ? member : (...values: unknown[]): unknown => {
+      // The `client` of postgres.js is a function with methods.
+      return typeof member !== 'function' || name === 'client' ? member : (...values: unknown[]): unknown => {
         if (isOver) throw new Error('the transaction is used after its end: await all of its statements');
         if (name === 'release' || name === 'end') throw new Error(`don't ${name} the transaction's connection: the store does that`);
         check?.(values[0]);

@@ -18,6 +18,7 @@ export interface PullOptions {
 
 interface Claimed {
   job: string;
+  attempt: number;
   idempotency_key: string;
   headers: Fields;
   hookgate_headers?: Fields;
@@ -83,9 +84,10 @@ export async function pull(options: PullOptions, run: (job: Job) => Promise<Answ
     while (!isStopping()) {
       const claim = crypto.randomUUID();
       const reply = await ask('claim', { claim }, isStopping);
-      for (const { job, idempotency_key: key, headers, hookgate_headers: facts, body, encoding } of reply.jobs ?? []) {
+      for (const { job, attempt, idempotency_key: key, headers, hookgate_headers: facts, body, encoding } of reply.jobs ?? []) {
         if (!facts) throw new Error('the gateway is older than this package: upgrade it');
         const senders = Object.fromEntries(Object.entries(headers).filter(([name]) => !name.startsWith('hookgate-')));
+        senders['hookgate-attempt'] = `${attempt}`;
         const release = keep(claim, reply);
         const ended = await run({ key, headers: { ...senders, ...facts }, body: (encoding === 'base64' ? fromBase64 : utf8)(body), sentAt: now() });
         release();

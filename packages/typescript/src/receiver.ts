@@ -36,6 +36,7 @@ export class Receiver<Events, Tx = never> {
   readonly #handlers = new Map<string, Handler<never, Tx>>();
   readonly #secrets: readonly (string | undefined)[];
   readonly #guards: Guards<Tx> | undefined;
+  readonly #unhandled = new Set<string>();
   #keys: CryptoKey[] | undefined;
 
   constructor({ secret, store, keepDays = 100 }: Options<Tx>) {
@@ -103,7 +104,7 @@ export class Receiver<Events, Tx = never> {
   async test(type: keyof Events & string, event: unknown, options: { id?: string; headers?: Fields } = {}): Promise<void> {
     if (!this.#handlerOf(type)) throw new Error(`"${type}" has no handler`);
     const key = await derived('hookgate test 1', options.id ?? crypto.randomUUID());
-    const headers = { 'hookgate-event': encodeURIComponent(type), ...options.headers };
+    const headers = { 'hookgate-event': encodeURIComponent(type), 'hookgate-attempt': options.id ? undefined : '1', ...options.headers };
     await this.#run({ key, headers, body: utf8(JSON.stringify(event)), sentAt: now() });
   }
 
@@ -118,20 +119,24 @@ export class Receiver<Events, Tx = never> {
     }
   }
 
-  /** Returns a note for the job's history. */
+  /** Returns a note for the job's history. The log has it too, because that of a batch or a pull job keeps none. */
   async #run(job: Job): Promise<string> {
     const cx = new Context(job, () => this.#needGuards());
     if (this.#handlers.size === 0) throw new Error('the receiver has no handlers: import the module that defines them');
     const handler = this.#handlerOf(cx.type);
-    if (!handler) return 'skipped: no handler takes this type';
+    let note = 'skipped: no handler takes this type';
     try {
-      await cx.perform(() => handler(payload(job) as never, cx));
+      if (handler) note = await cx.perform(() => handler(payload(job) as never, cx));
     } catch (error) {
-      if (error instanceof Settled) return error.message;
-      throw error;
+      await cx.noteFailure(error).catch(console.error);
+      if (!(error instanceof Settled)) throw error;
+      note = error.message;
     }
+    if (this.#guards) await cx.checkLeftOpen(this.#guards);
+    if (note && !this.#unhandled.has(cx.type)) console.warn(`hookgate: ${JSON.stringify(cx.type)} ${cx.key} ${note}`);
+    if (!handler && this.#unhandled.size < 1000) this.#unhandled.add(cx.type);
     await this.#guards?.sweep().catch((error: unknown) => console.error('expired rows of hookgate_guards were not deleted:', error));
-    return '';
+    return note;
   }
 
   #handlerOf(type: string): Handler<never, Tx> | undefined {

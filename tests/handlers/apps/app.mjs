@@ -18,13 +18,17 @@ async function charge(event, key) {
 }
 
 hooks.on('invoice.*', async (event, cx) => {
+  if (event.do === 'detour' && cx.headers['hookgate-attempt'] !== '1') return;
+  let hasWritten = false;
   const charging = cx.step('charge', (key) => charge(event, key), event.do === 'keyless' ? { keyTtl: 0 } : {});
   const id = await (event.do === 'swallow' ? charging.catch(() => 'none') : charging);
   await cx.tx(async (tx) => {
     if (event.do === 'once' && !(await hooks.once(tx, 'order', event.data.object.id))) return;
     if (event.do === 'unawaited' && !hooks.once(tx, 'order', event.id)) return;
-    if (event.do === 'once') return [id].map((id) => insert(tx, event, id));
+    if (event.do === 'once') return [id].map((id) => tx.transaction?.(async (inner) => insert(inner, event, id)) ?? insert(tx, event, id));
     await insert(tx, event, id);
+    hasWritten = true;
+    if (event.do === 'lazy') insert(tx, event, id);
     if (event.do === 'throw') tx.release?.();
     if (event.do === 'throw') throw new Error('after the write');
     if (event.do === 'catch') await execute(tx, 'insert into nowhere values (1)').catch(() => {});
@@ -32,8 +36,9 @@ hooks.on('invoice.*', async (event, cx) => {
     if (event.do === 'commit') throw new Error('before the second write');
     if (event.do === 'branch') await Promise.all([setTimeout(50).then(() => insert(tx, event, id)), Promise.reject(new Error('one branch'))]);
   });
-  if (event.do === 'after') await cx.step('after', () => 1);
+  if (event.do === 'after' && hasWritten) await cx.step('after', () => 1);
 });
+hooks.on('message', (event, cx) => console.log('for', cx.around.destination, cx.around.events.length));
 hooks.on('guarded', (event, cx) => cx.tx((tx) => insert(tx, event, '')));
 hooks.on('unguarded', (event) => store.transaction((tx) => insert(tx, event, '')));
 

@@ -30,6 +30,8 @@ def charge(event, key):
 
 def credit(event, cx):
     do, made = event.get("do"), "none"
+    if do == "detour" and cx.headers["hookgate-attempt"] != "1":
+        return
     with suppress(Exception) if do == "swallow" else suppress(()):
         made = cx.step("charge", lambda key: charge(event, key), key_ttl=0 if do == "keyless" else 3600)
     with cx.tx() as tx:
@@ -50,6 +52,8 @@ async def straggle(tx, event):
 
 async def credit_async(event, cx):
     do, made = event.get("do"), "none"
+    if do == "detour" and cx.headers["hookgate-attempt"] != "1":
+        return
     with suppress(Exception) if do == "swallow" else suppress(()):
         key_ttl = 0 if do == "keyless" else 3600
         made = await cx.step("charge", lambda key: asyncio.to_thread(charge, event, key), key_ttl=key_ttl)
@@ -59,6 +63,8 @@ async def credit_async(event, cx):
         if do == "unawaited" and not hooks.once(tx, "order", event["id"]):
             return
         await insert(tx, event, made)
+        if do == "lazy":
+            insert(tx, event, made)
         if do == "branch":
             await asyncio.gather(straggle(tx, event), execute(tx, MISCHIEF["catch"]))
         with suppress(Exception):
@@ -73,6 +79,14 @@ async def measured(event, cx):
         await insert(tx, event, "")
 
 
+def greet(event, cx):
+    print("for", cx.around["destination"], len(cx.around["events"]), flush=True)
+
+
+async def greet_async(event, cx):
+    greet(event, cx)
+
+
 async def pull():
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, asyncio.current_task().cancel)
     with suppress(asyncio.CancelledError):
@@ -80,6 +94,7 @@ async def pull():
 
 
 hooks.on("invoice.*")(credit_async if IS_ASYNC else credit)
+hooks.on("message")(greet_async if IS_ASYNC else greet)
 if IS_ASYNC:
     hooks.on("guarded", "unguarded")(measured)
 

@@ -13,6 +13,11 @@ from ._guards import ESCAPED, Guards, Rule
 from ._job import Job
 from ._outcome import Permanent, Settled, Uncertain, after_commit
 
+FAILED = (
+    "writes have committed, and then the handler failed. No approval runs the code after cx.tx(). Check whether it "
+    "took effect, and do it by hand if it is needed"
+)
+
 
 class Attempt:
     def __init__(self, job: Job, guards: Guards) -> None:
@@ -21,6 +26,7 @@ class Attempt:
         self.out_of_order = job.text("out-of-order") == "true"
         self.note = ""
         self._completion = derived("hookgate run 1", job.key, str(self.run)) if self.run else job.key
+        self._steps = derived("hookgate steps 1", job.key)
         self._names: set[str] = set()
         self._failure: BaseException | None = None
         self._transaction: Literal["none", "open", "done"] = "none"
@@ -78,6 +84,7 @@ class Attempt:
         if "attempt" not in found:
             return key, found
         yield from self._check_order(writes=False)
+        yield from self._list(name, is_listed=True)
         if found == own or abs(time.time() - found["startedAt"]) < key_ttl:
             return key, found
         decision = self._ask(
@@ -100,9 +107,11 @@ class Attempt:
         """Returns the row for `end_tx`. If it is committed while open, the handler has ended the transaction itself."""
         own = {"attempt": str(uuid4()), "open": True}
         if (found := (yield from self.guards.take(self._completion, own))) != own:
+            if found is not True and found.get("failed"):
+                self._ask(found["attempt"], FAILED)
             why = f"{ESCAPED}. Check whether all of its writes took effect"
             if found is True or not found["open"] or self._ask(found["attempt"], why)["happened"]:
-                raise Settled("skipped: its writes have committed before")
+                raise Settled("skipped from cx.tx() on: its writes have committed before")
             yield from self.guards.put(self._completion, own)
         yield from self._check_order(writes=True)
         return own
@@ -114,6 +123,47 @@ class Attempt:
         if not (yield from self.guards.close(self._completion, row)):
             raise Permanent(ESCAPED)
 
+    def after_death(self) -> Iterator[Rule[None]]:
+        """A replay would skip the transaction, and take the job for done."""
+
+        def note() -> Rule[None]:
+            if (yield from self.guards.read(self._completion)) is True:
+                yield from self.guards.put(self._completion, {"attempt": str(uuid4()), "open": False, "failed": True})
+
+        if self._transaction != "none":
+            yield note()
+
+    def after_success(self) -> Iterator[Rule[None]]:
+        """Asks about what an earlier attempt left open, and this one has passed by. Each rule commits by itself."""
+        names: list[str] = []
+
+        def read() -> Rule[None]:
+            names.extend((yield from self.guards.read(self._steps)) or [])
+
+        if self.job.text("attempt") != "1":
+            yield read()
+            yield from map(self._check_left_open, names)
+
+    def _check_left_open(self, name: str) -> Rule[None]:
+        key = step_key(self.job.key, name)
+        step = yield from self.guards.read(key)
+        if not step or "attempt" not in step:
+            return
+        decision = self._ask(
+            derived("hookgate question 1", self.job.key, str(self.run), step["attempt"]),
+            f'the step "{name}" with the idempotency key {key} has no result, and the handler no longer gets there, so '
+            "no approval makes that call. Check whether it took effect, and make it by hand if it is needed",
+        )
+        if decision["happened"]:
+            yield from self.guards.put(key, {"result": decision["result"]})
+        yield from self._list(name, is_listed=False)
+
+    def _list(self, name: str, *, is_listed: bool) -> Rule[None]:
+        """Keeps the names of the steps that the job has begun."""
+        names = yield from self.guards.take(self._steps, [name])
+        if (name in names) != is_listed:
+            yield from self.guards.put(self._steps, [*names, name] if is_listed else [n for n in names if n != name])
+
     def _check_order(self, *, writes: bool) -> Rule[None]:
         lane, sequence = self.job.text("lane-id"), self.job.text("sequence")
         if not lane or not sequence:
@@ -122,8 +172,8 @@ class Attempt:
         version = self.job.text("version") or None if is_latest else None
         own = {"version": version, "sequence": sequence, "run": self.run, "sentAt": self.job.sent_at}
         last = yield from self.guards.take(lane, own) if writes else self.guards.read(lane)
-        if is_latest and self.run > 0 and self.out_of_order and (last or own)["run"] == self.run:
-            why = "the gateway has run a newer event of this key"
+        if is_latest and self.out_of_order and (not last or (last["run"], last["sequence"]) == (self.run, sequence)):
+            why = "the gateway may have run a newer event of this key"
             self._ask_to_run("first", f"{why}. Check whether the newest state took effect")
         if not last or (version, sequence) == (last["version"], last["sequence"]):
             return

@@ -1,6 +1,9 @@
 """What a handler knows about its job, and its ways to have an effect."""
 
+import asyncio
 import inspect
+import json
+import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, contextmanager
 from datetime import timedelta
@@ -8,9 +11,11 @@ from typing import Any, Generic, cast
 
 from ._attempt import Attempt
 from ._guards import AsyncStore, Store, T, Tx, apply, apply_async, needed
-from ._outcome import seconds
+from ._outcome import Uncertain, seconds
 
 DAY = timedelta(days=1)
+# How long a question waits for other steps, in seconds. It has a limit, because one of them may enclose it.
+SIBLINGS_WAIT = 20
 
 
 class Facts:
@@ -29,6 +34,8 @@ class Facts:
         """Another event of the key has the same version, so fetch the object."""
         self.headers = job.headers
         """Names are in lower case. Only those that begin with `hookgate-` are signed."""
+        self.around: Any = json.loads(job.headers.get("hookgate-around", "null"))
+        """If the provider sent a list of events: that JSON with an empty list."""
 
     @property
     def out_of_order(self) -> bool:
@@ -40,6 +47,8 @@ class Context(Facts, Generic[Tx]):
     def __init__(self, attempt: Attempt, store: Store[Tx] | None) -> None:
         super().__init__(attempt)
         self._store = store
+        # Steps begin in turn, because they write one row, and would fail each other under snapshot isolation.
+        self._turn = threading.Lock()
 
     def step(self, name: str, call: Callable[[str], T], *, key_ttl: float | timedelta = DAY) -> T:
         """Calls another system, which must get the argument of `call` as its idempotency key.
@@ -50,7 +59,7 @@ class Context(Facts, Generic[Tx]):
         self._attempt.announce()
         with self._attempt.watched(name):
             store = needed(self._store)
-            with store.transaction() as tx:
+            with self._turn, store.transaction() as tx:
                 key, step = apply(store, tx, self._attempt.begin_step(name, seconds(key_ttl)))
             if "attempt" in step:
                 result = call(key)
@@ -78,22 +87,36 @@ class AsyncContext(Facts, Generic[Tx]):
     def __init__(self, attempt: Attempt, store: AsyncStore[Tx] | None) -> None:
         super().__init__(attempt)
         self._store = store
+        self._turn = asyncio.Lock()
+        self._steps: list[asyncio.Future[None]] = []
 
     def step(
         self, name: str, call: Callable[[str], Awaitable[T]], *, key_ttl: float | timedelta = DAY
     ) -> Coroutine[Any, Any, T]:
         """Like `Context.step`."""
         self._attempt.announce()
-        return self._step(needed(self._store), name, call, seconds(key_ttl))
+        return self._among_others(self._step(needed(self._store), name, call, seconds(key_ttl)))
 
     def tx(self) -> AbstractAsyncContextManager[Tx]:
         """Like `Context.tx`."""
         self._attempt.announce()
         return self._tx(needed(self._store))
 
+    async def _among_others(self, step: Awaitable[T]) -> T:
+        """At a question, a `TaskGroup` would cancel the other calls, and make their effects unknown too."""
+        self._steps.append(ended := asyncio.get_running_loop().create_future())
+        try:
+            try:
+                return await step
+            finally:
+                ended.set_result(None)
+        except Uncertain:
+            await asyncio.wait(self._steps, timeout=SIBLINGS_WAIT)
+            raise
+
     async def _step(self, store: AsyncStore[Tx], name: str, call: Callable[[str], Awaitable[T]], key_ttl: float) -> T:
         with self._attempt.watched(name):
-            async with store.transaction() as tx:
+            async with self._turn, store.transaction() as tx:
                 key, step = await apply_async(store, tx, self._attempt.begin_step(name, key_ttl))
             if "attempt" in step:
                 result = await made if inspect.isawaitable(made := call(key)) else made

@@ -5,7 +5,7 @@ A rule is a generator that yields statements and is sent their rows, so it is wr
 
 import json
 import time
-from collections.abc import Generator, Sequence
+from collections.abc import Generator, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from typing import Any, Protocol, TypeAlias, TypeVar
 from uuid import uuid4
@@ -98,12 +98,12 @@ class Guards:
         rows = yield "select value from hookgate_guards where id = %s", [key]
         return json.loads(rows[0][0]) if rows else None
 
-    def is_sweep_due(self) -> bool:
-        if is_due := time.time() >= self._next_sweep:
+    def sweeps(self) -> Iterator[Rule[None]]:
+        if time.time() >= self._next_sweep:
             self._next_sweep = time.time() + 60
-        return is_due
+            yield self._sweep()
 
-    def sweep(self) -> Rule[None]:
+    def _sweep(self) -> Rule[None]:
         """Deletes some expired rows. It runs within jobs, because a serverless function has no time between them."""
         expired = f"from hookgate_guards where expires_at < {int(time.time())}"
         some = f"limit {SWEPT}" if self._is_mariadb else f"and id in (select id {expired} limit {SWEPT})"

@@ -2,6 +2,8 @@
 
 import logging
 import math
+from collections.abc import Iterator
+from contextlib import contextmanager
 from datetime import timedelta
 from typing import NamedTuple
 
@@ -51,6 +53,14 @@ def after_commit(error: BaseException) -> Permanent:
     message = "the writes have committed, but the code after cx.tx() failed, and no retry or plain replay runs that"
     log.error(message, exc_info=error)
     return Permanent(f"{message}: {error!r}")
+
+
+@contextmanager
+def logging_errors(message: str) -> Iterator[None]:
+    try:
+        yield
+    except Exception:
+        log.exception(message)
 
 
 def check_returned(value: object) -> None:

@@ -62,6 +62,7 @@ class Worker:
         if "hookgate_headers" not in job:
             raise RuntimeError("the gateway is older than this package: upgrade it")
         senders = {name: value for name, value in job["headers"].items() if not name.startswith("hookgate-")}
+        senders["hookgate-attempt"] = str(job["attempt"])
         body = base64.b64decode(job["body"]) if job["encoding"] == "base64" else job["body"].encode()
         action, report = "ack", {"claim": claim, "job": job["job"]}
         over = threading.Event()

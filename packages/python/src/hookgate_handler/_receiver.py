@@ -5,7 +5,7 @@ import inspect
 import json
 import threading
 import time
-from collections.abc import Awaitable, Callable, Generator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Generator, Iterator, Mapping, Sequence
 from typing import Any, Generic, TypeVar
 from urllib.parse import quote
 from uuid import uuid4
@@ -15,7 +15,7 @@ from ._context import AsyncContext, Context
 from ._crypto import Verifier, derived
 from ._guards import FOREVER, AsyncStore, Guards, Rule, Store, Tx, apply, apply_async, needed
 from ._job import Job, jobs_of
-from ._outcome import Answer, answer, answer_to, check_returned, log
+from ._outcome import Answer, Permanent, answer, answer_to, check_returned, log, logging_errors
 from ._pull import Worker
 from ._routes import Routes
 
@@ -24,6 +24,7 @@ Secret = str | Sequence[str | None] | None
 Headers = Mapping[str, str]
 
 UNHANDLED = "skipped: no handler takes this type"
+UNNOTED = "a failure was not noted in hookgate_guards, so a replay may take its job for done"
 UNSWEPT = "expired rows of hookgate_guards were not deleted"
 MISMATCH = "an AsyncReceiver takes asynchronous handlers and stores, and a Receiver takes the others"
 
@@ -50,6 +51,7 @@ class Base:
         self._verifier = Verifier([secret] if isinstance(secret, str | None) else secret)
         self._guards = Guards(store.dialect if store else "", int(keep_days * 86_400))
         self._routes = Routes()
+        self._unhandled: set[str] = set()
 
     def on(self, kind: str, /, *more: str) -> Callable[[Handler], Handler]:
         """Registers the handler of some event types, of prefixes such as `invoice.*`, or of `*`.
@@ -74,6 +76,14 @@ class Base:
             raise TypeError(f'the key of once("{scope}") must be a string that is not empty')
         return self._guards.is_first(derived("hookgate once 1", scope, key), FOREVER)
 
+    def _logged(self, job: Job, note: str) -> str:
+        """The history of a batch or a pull job keeps no note."""
+        if note and job.text("event") not in self._unhandled:
+            log.warning("%r %s %s", job.text("event"), job.key, note)
+        if note == UNHANDLED and len(self._unhandled) < 1000:
+            self._unhandled.add(job.text("event"))
+        return note
+
     def _made_up(self, kind: str, event: Any, id: str | None, headers: Headers | None) -> Job:
         if not self._routes.find(kind):
             raise LookupError(f'"{kind}" has no handler')
@@ -81,7 +91,8 @@ class Base:
             event = event.model_dump(mode="json", by_alias=True)
         body = event if isinstance(event, bytes) else json.dumps(event).encode()
         key = derived("hookgate test 1", id or str(uuid4()))
-        return Job(key, {"hookgate-event": quote(kind), **(headers or {})}, body, int(time.time()))
+        headers = {"hookgate-event": quote(kind), "hookgate-attempt": "" if id else "1", **(headers or {})}
+        return Job(key, headers, body, int(time.time()))
 
 
 class Receiver(Base, Generic[Tx]):
@@ -132,20 +143,27 @@ class Receiver(Base, Generic[Tx]):
 
     def _run(self, job: Job) -> str:
         """Returns a note for the job's history."""
-        if not (route := self._routes.find(job.text("event"))):
-            return UNHANDLED
-        attempt = Attempt(job, self._guards)
-        with attempt.handling():
-            if inspect.isawaitable(returned := route(job, Context(attempt, self._store))):
-                raise TypeError(MISMATCH)
-            check_returned(returned)
-        if self._store and self._guards.is_sweep_due():
-            try:
+        attempt, route = Attempt(job, self._guards), self._routes.find(job.text("event"))
+        try:
+            if route:
+                with attempt.handling():
+                    if inspect.isawaitable(returned := route(job, Context(attempt, self._store))):
+                        raise TypeError(MISMATCH)
+                    check_returned(returned)
+        except Permanent:
+            with logging_errors(UNNOTED):
+                self._commit_each(attempt.after_death())
+            raise
+        self._commit_each(attempt.after_success())
+        with logging_errors(UNSWEPT):
+            self._commit_each(self._guards.sweeps())
+        return self._logged(job, attempt.note if route else UNHANDLED)
+
+    def _commit_each(self, rules: Iterator[Rule[None]]) -> None:
+        if self._store:
+            for rule in rules:
                 with self._store.transaction() as tx:
-                    apply(self._store, tx, self._guards.sweep())
-            except Exception:
-                log.exception(UNSWEPT)
-        return attempt.note
+                    apply(self._store, tx, rule)
 
 
 class AsyncReceiver(Base, Generic[Tx]):
@@ -184,15 +202,22 @@ class AsyncReceiver(Base, Generic[Tx]):
         await self._run(self._made_up(kind, event, id, headers))
 
     async def _run(self, job: Job) -> str:
-        if not (route := self._routes.find(job.text("event"))):
-            return UNHANDLED
-        attempt = Attempt(job, self._guards)
-        with attempt.handling():
-            check_returned(await route(job, AsyncContext(attempt, self._store)))
-        if self._store and self._guards.is_sweep_due():
-            try:
+        attempt, route = Attempt(job, self._guards), self._routes.find(job.text("event"))
+        try:
+            if route:
+                with attempt.handling():
+                    check_returned(await route(job, AsyncContext(attempt, self._store)))
+        except Permanent:
+            with logging_errors(UNNOTED):
+                await self._commit_each(attempt.after_death())
+            raise
+        await self._commit_each(attempt.after_success())
+        with logging_errors(UNSWEPT):
+            await self._commit_each(self._guards.sweeps())
+        return self._logged(job, attempt.note if route else UNHANDLED)
+
+    async def _commit_each(self, rules: Iterator[Rule[None]]) -> None:
+        if self._store:
+            for rule in rules:
                 async with self._store.transaction() as tx:
-                    await apply_async(self._store, tx, self._guards.sweep())
-            except Exception:
-                log.exception(UNSWEPT)
-        return attempt.note
+                    await apply_async(self._store, tx, rule)

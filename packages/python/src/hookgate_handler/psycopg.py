@@ -10,6 +10,7 @@ from psycopg.rows import tuple_row
 from psycopg_pool import AsyncConnectionPool, ConnectionPool
 
 from ._guards import ESCAPED, NO_TRANSACTION, ROLLED_BACK, Rows
+from ._lazy import awaiting
 from ._outcome import Permanent
 
 
@@ -51,7 +52,8 @@ class AsyncPsycopgStore:
             await self._pool.open()
         async with self._pool.connection() as connection, connection.transaction():
             try:
-                yield connection
+                with awaiting(connection, "execute"):
+                    yield connection
             except Exception:
                 # The other branches of a `gather` go on, and would write outside this transaction.
                 async with connection.lock:

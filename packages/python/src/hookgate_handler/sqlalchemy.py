@@ -11,6 +11,7 @@ from sqlalchemy.dialects.mysql import LONGTEXT
 from sqlalchemy.orm import Session
 
 from ._guards import ROLLED_BACK, Rows
+from ._lazy import awaiting
 
 if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession
@@ -68,7 +69,8 @@ class AsyncSQLAlchemyStore:
 
         async with self._engine.begin() as connection, AsyncSession(connection, expire_on_commit=False) as session:
             await connection.run_sync(_check_transactional)
-            yield session
+            with awaiting(session, "execute", "delete", "merge", "scalar", "scalars", "run_sync"):
+                yield session
             await session.commit()
             if not connection.in_transaction():
                 raise RuntimeError(ROLLED_BACK)
