@@ -94,7 +94,8 @@ async fn so_does_one_that_is_restored_in_place_with_all_connections_open() {
 async fn so_does_one_behind_a_pooler() {
     let mut kept = None;
     let reach = |database: &TestDatabase| {
-        let pooler = kept.insert(PgBouncer::start(database, "")?);
+        // A login during the swap would stop all others for 15 seconds: <https://www.pgbouncer.org/config.html#server_login_retry>.
+        let pooler = kept.insert(PgBouncer::start(database, "server_login_retry = 1")?);
         Some(toml(&database.through(pooler.port), SEALING) + "pooler = true\nlisten = false\n")
     };
     let Some(scene) = Scene::new(DUMP, reach).await else { return };

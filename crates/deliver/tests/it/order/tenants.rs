@@ -157,7 +157,7 @@ async fn however_many_tenants_get_429_or_500_the_forward_goes_on() {
             while app.next().await.header("hookgate-tenant").unwrap_or_default() != account {}
         }
         let opened = "select count(*) from hookgate.breakers where opened_at is not null";
-        assert_eq!(number(&scene.pool, opened).await, i64::from(status == 500));
+        eventually("opened breakers", i64::from(status == 500), async || number(&scene.pool, opened).await).await;
     }
 }
 
