@@ -90,10 +90,9 @@ fn is_expected(world: &World, call: &Call, event: usize) -> Checked<&'static str
     let named = call.text.lines().find_map(|line| line.strip_prefix("hookgate-tenant: "));
     Rule::Said.forbid(*handler == "feeds" && named != tenant, "a handler gets the wrong tenant", &call.text)?;
     let is_shaped = call.events.len() == 1
-        && !call
-            .text
-            .lines()
-            .any(|line| !line.starts_with("hookgate-tenant") && line.contains(world.events[event].key));
+        && !call.text.split(['\n', ',']).any(|line| {
+            !line.trim_start_matches('"').starts_with("hookgate-tenant") && line.contains(world.events[event].key)
+        });
     Rule::Said.forbid(*handler == "digest" && !is_shaped, "more is sent than a script returned", &call.text)?;
     Ok(handler)
 }
