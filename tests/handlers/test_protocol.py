@@ -87,16 +87,17 @@ def test_an_event_that_has_outlived_its_guards_waits(scene):
     assert scene.written() == ["evt_1"]
 
 
-def test_no_job_is_done_with_something_left_open(scene):
+@pytest.mark.parametrize("detour", [False, True])
+def test_no_job_is_done_with_something_left_open(scene, detour):
     scene.start()
-    scene.send("evt_1", do="after")
+    scene.send("evt_1", do="after", detour=detour)
     assert (scene.written(), scene.in_gateway("select reason from hookgate.dead")) == (["evt_1"], ["permanent"])
     scene.gateway.run("replay", "evt_1")
     scene.decide("approve", "and then the handler failed")
     assert scene.written() == ["evt_1"]
 
     scene.script["evt_2"].append(500)
-    scene.send("evt_2", do="detour")
+    scene.send("evt_2", detour=True)
     scene.decide("confirm", "no longer gets there", "--result", "5")
     assert (scene.written(), scene.gateway.items("held"), scene.gateway.items("dead")) == (["evt_1"], [], [])
 

@@ -20,6 +20,8 @@ type Decision = { happened: boolean; result?: unknown };
 const ESCAPED = 'the transaction was committed or rolled back within cx.tx()';
 const FAILED = 'writes have committed, and then the handler failed. An approval runs the code after cx.tx() again, but without ' +
   'any value that is set within it. Check whether all took effect';
+const PASSED_BY = 'writes have committed, and then the handler failed. It now ends before cx.tx(), so no approval runs the code ' +
+  'after that. Check whether it took effect, and do it by hand if it is needed';
 const CONFIRMED = 'skipped: a person has confirmed it';
 
 /** Also waits for the list that a `map` returns, whose lazy queries would never run, and throws an error that was returned. */
@@ -171,6 +173,10 @@ export class Context<Tx = never> {
   /** @internal Asks about what an earlier attempt left open, and this one has passed by. */
   async checkLeftOpen(guards: Guards<Tx>): Promise<void> {
     if (text(this.#job, 'attempt') === '1') return;
+    if (!this.#hasTransaction) {
+      const row = await guards.transaction(async (tx) => guards.read<Completion>(tx, await this.#completion()));
+      if (row !== true && row?.failed) this.#ask(row.attempt, PASSED_BY);
+    }
     const list = await derived('hookgate steps 1', this.key);
     for (const name of (await guards.transaction((tx) => guards.read<string[]>(tx, list))) ?? []) {
       const key = await stepKey(this.key, name);

@@ -18,7 +18,7 @@ async function charge(event, key) {
 }
 
 hooks.on('invoice.*', async (event, cx) => {
-  if (event.do === 'detour' && cx.headers['hookgate-attempt'] !== '1') return;
+  if (event.detour && cx.headers['hookgate-attempt'] !== '1') return;
   let hasWritten = false;
   const charging = cx.step('charge', (key) => charge(event, key), event.do === 'keyless' ? { keyTtl: 0 } : {});
   const id = await (event.do === 'swallow' ? charging.catch(() => 'none') : charging);

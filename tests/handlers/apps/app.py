@@ -30,7 +30,7 @@ def charge(event, key):
 
 def credit(event, cx):
     do, made = event.get("do"), "none"
-    if do == "detour" and cx.headers["hookgate-attempt"] != "1":
+    if event.get("detour") and cx.headers["hookgate-attempt"] != "1":
         return
     with suppress(Exception) if do == "swallow" else suppress(()):
         made = cx.step("charge", lambda key: charge(event, key), key_ttl=0 if do == "keyless" else 3600)
@@ -52,7 +52,7 @@ async def straggle(tx, event):
 
 async def credit_async(event, cx):
     do, made = event.get("do"), "none"
-    if do == "detour" and cx.headers["hookgate-attempt"] != "1":
+    if event.get("detour") and cx.headers["hookgate-attempt"] != "1":
         return
     with suppress(Exception) if do == "swallow" else suppress(()):
         key_ttl = 0 if do == "keyless" else 3600

@@ -138,6 +138,9 @@ class Attempt:
         names: list[str] = []
 
         def read() -> Rule[None]:
+            row = (yield from self.guards.read(self._completion)) if self._transaction == "none" else None
+            if isinstance(row, dict) and row.get("failed"):
+                self._ask(row["attempt"], FAILED)
             names.extend((yield from self.guards.read(self._steps)) or [])
 
         if self.job.text("attempt") != "1":
