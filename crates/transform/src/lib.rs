@@ -130,11 +130,15 @@ impl Start {
 #[cfg_attr(test, derive(Debug))]
 pub struct Output {
     pub body: Option<Bytes>,
+    /// Whether the script returned `body: null`, as opposed to an empty string. `body` is empty for both.
+    pub is_null: bool,
     /// The type of a new body. `None` if there is none, if it is empty, or if `headers` decides.
     pub content_type: Option<HeaderValue>,
     /// Each header of the result, changed or not, and `None` for each that is removed. A `content-type` that only came
     /// along with the event's headers is not listed.
     pub headers: Vec<(HeaderName, Option<HeaderValue>)>,
+    /// The names in `headers` that the script wrote with capitals, as it wrote them.
+    pub spellings: Vec<String>,
     pub method: Option<Method>,
     pub path: Option<String>,
     /// Without `?`. It is empty if the query is removed.

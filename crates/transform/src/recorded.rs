@@ -61,7 +61,8 @@ impl Definition {
 /// A digest of a script's result, with the secrets of `env` hidden. A run with [`Definition::env`] has the same one if
 /// the script only copies its secrets.
 pub fn digest(output: &Output, env: &ScriptEnv) -> Uuid {
-    let Output { body, content_type, headers, method, path, query, key, subject, args } = output;
+    // Digests are stored, so what they cover stays the same.
+    let Output { body, content_type, headers, method, path, query, key, subject, args, spellings: _, is_null: _ } = output;
     let mut all = Vec::with_capacity(body.as_ref().map_or(0, |body| body.len()) + 256);
     // Lengths would change when a secret is hidden, so each part follows a mark.
     let mut add = |mark: u8, part: Option<&[u8]>| {

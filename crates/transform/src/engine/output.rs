@@ -21,9 +21,12 @@ pub(super) fn read(written: &Object<'_>, input: &Input, limit: usize) -> Result<
     let caught = |error| Failure::caught(written.ctx(), &error);
     let text = |name: &str| written.get::<_, Option<String>>(name).map_err(caught);
     let headers: Option<Vec<Header>> = written.get("headers").map_err(caught)?;
+    let set = headers.iter().flatten().filter_map(|List((name, value))| value.as_ref().and(Some(name)));
+    let spellings = set.filter(|name| name.bytes().any(|byte| byte.is_ascii_uppercase())).cloned().collect();
     let headers = headers.into_iter().flatten().map(|List((name, value))| header(&name, value, input));
     let mut output = Output {
         headers: headers.collect::<Result<_, _>>()?,
+        spellings,
         method: text("method")?.as_deref().map(method).transpose()?,
         path: text("path")?,
         query: text("query")?.map(|query| query.strip_prefix('?').map(str::to_owned).unwrap_or(query)),
@@ -33,6 +36,7 @@ pub(super) fn read(written: &Object<'_>, input: &Input, limit: usize) -> Result<
         ..Output::default()
     };
     if let Some(format) = text("format")? {
+        output.is_null = format == "null";
         let mut body = text("body")?.unwrap_or_default().into_bytes();
         if format == "base64" {
             body = STANDARD.decode(body).map_err(|error| Failure::Misfit(format!("`body` is damaged: {error}")))?;

@@ -107,3 +107,12 @@ fn a_result_that_can_not_be_sent_is_told_what_to_write() {
         fails(&format!("event => ({result})"), LIMITS, &[advice]);
     }
 }
+
+#[test]
+fn a_result_tells_how_its_headers_are_spelled_and_whether_its_body_is_null() {
+    let of = |result: &str| output(&script(&format!("event => ({result})")), json("{}"));
+    let spelled = of("{ headers: { ...event.headers, eventType: 1, __TypeId__: 2, Gone: null, Twice: 1, twice: 2 } }");
+    assert_eq!(spelled.spellings, ["eventType", "__TypeId__"]);
+    let results = ["{ body: null }", "{ ...event, body: null }", "{ body: '' }", "{}"];
+    assert_eq!(results.map(|result| of(result).is_null), [true, true, false, false]);
+}

@@ -41,7 +41,7 @@ export function refuseOpaqueObjects() {
 /**
  * @typedef {object} Written
  * @property {string} [body]
- * @property {'json' | 'form' | 'text' | 'base64'} [format]
+ * @property {'json' | 'form' | 'text' | 'base64' | 'null'} [format]
  * @property {boolean} [isOwnJson] The body is the event's, and may be unchanged.
  * @property {[string, string | null][]} [headers]
  * @property {string} [method]
@@ -188,15 +188,15 @@ function text(value, name) {
  * @param {Record<string, string>} original The event's headers, if `given` is made from them.
  */
 function headers(given, original) {
-  /** @type {Map<string, string | null>} */
-  const all = new Map(Object.keys(original).map(name => [name, null]));
+  /** @type {Map<string, [string, string | null]>} */
+  const all = new Map(Object.keys(original).map(name => [name, [name, null]]));
   for (const [name, value] of Object.entries(given)) {
     const line = value === null ? null : [value].flat().map(it => text(it, `headers.${name}`)).join(', ');
-    all.set(name.toLowerCase().toWellFormed(), line);
+    all.set(name.toLowerCase(), [name.toWellFormed(), line]);
   }
   // It describes the old body.
-  if (all.get('content-type') === original['content-type']) all.delete('content-type');
-  return [...all];
+  if (all.get('content-type')?.[1] === original['content-type']) all.delete('content-type');
+  return [...all.values()];
 }
 
 /**
@@ -229,13 +229,13 @@ function body(value, twin, received, isEvent, headers) {
   }
   // An event whose JSON is `null` or a string stays that JSON.
   if (!isOwn && (value === null || typeof value === 'string')) {
-    return { format: 'text', body: respelled(value ?? '', twin).toWellFormed() };
+    return { format: value === null ? 'null' : 'text', body: respelled(value ?? '', twin).toWellFormed() };
   }
   if (value instanceof ArrayBuffer) value = new Uint8Array(value);
   if (ArrayBuffer.isView(value)) {
     return { format: 'base64', body: new Uint8Array(value.buffer, value.byteOffset, value.byteLength).toBase64() };
   }
-  const type = headers?.find(([name]) => name === 'content-type')?.[1];
+  const type = headers?.find(([name]) => name.toLowerCase() === 'content-type')?.[1];
   if (isObject(value) && (type ? type.toLowerCase().startsWith(FORM) : isEvent && isOwn && received.isForm)) {
     return { format: 'form', body: form(withTexts(value, twin), 'body') };
   }

@@ -118,7 +118,7 @@ async fn run(
 
 /// Masks what a delivery's own headers and query would have masked.
 fn message(output: Output, forward_headers: Vec<String>, delivery: &Delivery, provider: &Provider) -> SentMessage {
-    let Output { body, content_type, headers, method, path, query, key, subject, args } = output;
+    let Output { body, content_type, headers, method, path, query, key, subject, args, .. } = output;
     let (mut listed, mut removed_headers) = (Headers::new(), Vec::new());
     let content_type = content_type.map(|value| (http::header::CONTENT_TYPE, Some(value)));
     for (name, value) in content_type.into_iter().chain(headers) {
