@@ -30,20 +30,22 @@ pub(crate) fn whole_query(url: &str) -> Option<&str> {
 pub(crate) struct Form<'a> {
     bytes: &'a [u8],
     /// Set for a multipart form. It is empty if the request names no boundary, or several.
-    boundary: Option<&'a [u8]>,
+    pub(super) boundary: Option<&'a [u8]>,
     charset: Option<&'a [u8]>,
 }
 
 /// One occurrence of a field.
-struct Entry<'a> {
-    name: Cow<'a, [u8]>,
+pub(super) struct Entry<'a> {
+    /// What is written before the value: the name, or a part's header lines.
+    pub(super) head: &'a [u8],
+    pub(super) name: Cow<'a, [u8]>,
     /// The value as it is written.
-    written: &'a [u8],
-    part: Option<Part<'a>>,
+    pub(super) written: &'a [u8],
+    pub(super) part: Option<Part<'a>>,
 }
 
 impl<'a> Entry<'a> {
-    fn bytes(&self) -> Cow<'a, [u8]> {
+    pub(super) fn bytes(&self) -> Cow<'a, [u8]> {
         if self.part.is_some() { Cow::Borrowed(self.written) } else { unescaped(self.written) }
     }
 
@@ -85,17 +87,19 @@ impl<'a> Form<'a> {
     }
 
     /// Calls `visit` with each field. After an error, what it was given can't be trusted.
-    fn each(self, mut visit: impl FnMut(Entry<'a>)) -> Result<(), Malformed> {
+    pub(super) fn each(self, mut visit: impl FnMut(Entry<'a>)) -> Result<(), Malformed> {
         let Some(boundary) = self.boundary else {
             for pair in self.bytes.split(|byte| *byte == b'&').filter(|pair| !pair.is_empty()) {
                 let mut halves = pair.splitn(2, |byte| *byte == b'=');
-                let name = unescaped(halves.next().unwrap_or_default());
-                visit(Entry { name, written: halves.next().unwrap_or_default(), part: None });
+                let (head, written) = (halves.next().unwrap_or(pair), halves.next().unwrap_or(&pair[pair.len()..]));
+                visit(Entry { head, name: unescaped(head), written, part: None });
             }
             return Ok(());
         };
         multipart::parts(boundary, self.bytes).try_for_each(|part| {
-            part.map(|part| visit(Entry { name: part.name.into(), written: part.content, part: Some(part) }))
+            part.map(|part| {
+                visit(Entry { head: part.head, name: part.name.into(), written: part.content, part: Some(part) })
+            })
         })
     }
 
@@ -169,12 +173,19 @@ impl<'a> Form<'a> {
     /// (<https://www.twilio.com/docs/sendgrid/for-developers/parsing-email/inbound-email>), in the field `_charset_`
     /// (<https://www.rfc-editor.org/rfc/rfc7578#section-4.6>), or in its `Content-Type`.
     fn charset_of(self, name: &str) -> Option<Cow<'a, [u8]>> {
-        let listed = self.named("charsets").0.and_then(|entry| {
-            let pointer = format!("/{}", name.replace('~', "~0").replace('/', "~1"));
-            let list = entry.bytes();
-            Some(json::scalar(json::at(&list, &pointer)?)?.into_owned().into_bytes().into())
-        });
-        listed.or_else(|| Some(self.named("_charset_").0?.bytes())).or(self.charset.map(Cow::Borrowed))
+        self.charsets()(name)
+    }
+
+    /// [`Self::charset_of`] for many fields, without reading the form for each.
+    pub(super) fn charsets(self) -> impl Fn(&str) -> Option<Cow<'a, [u8]>> {
+        let [list, common] = ["charsets", "_charset_"].map(|name| self.named(name).0.map(|entry| entry.bytes()));
+        move |name| {
+            let listed = list.as_ref().and_then(|list| {
+                let pointer = format!("/{}", name.replace('~', "~0").replace('/', "~1"));
+                Some(json::scalar(json::at(list, &pointer)?)?.into_owned().into_bytes().into())
+            });
+            listed.or_else(|| common.clone()).or(self.charset.map(Cow::Borrowed))
+        }
     }
 
     /// A hash of a multipart form without its boundary, which is new in each retry.

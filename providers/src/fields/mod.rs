@@ -17,6 +17,8 @@
 pub(crate) mod charset;
 pub(crate) mod form;
 mod found;
+#[doc(hidden)]
+pub mod layout;
 pub(crate) mod media;
 mod multipart;
 

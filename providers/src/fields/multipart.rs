@@ -58,7 +58,7 @@ impl<'a> Part<'a> {
         let (head, content) = match memmem::find(text, b"\r\n\r\n") {
             Some(end) => (&text[..end], &text[end + 4..]),
             // A part without content needs no empty line.
-            None => (text.strip_suffix(b"\r\n").ok_or(Malformed)?, &text[..0]),
+            None => (text.strip_suffix(b"\r\n").ok_or(Malformed)?, &text[text.len()..]),
         };
         let part = Self { head, name: &[], content };
         let Some(disposition) = only(part.headers("content-disposition"))? else { return Ok(part) };
@@ -71,7 +71,7 @@ impl<'a> Part<'a> {
     }
 
     /// The values of a header. A line that begins with white space continues the one before it.
-    fn headers(self, name: &'static str) -> impl Iterator<Item = &'a [u8]> {
+    pub(super) fn headers(self, name: &'static str) -> impl Iterator<Item = &'a [u8]> {
         let head = self.head;
         let ends = memchr::memchr_iter(b'\n', head).filter(move |at| !matches!(head.get(at + 1), Some(b' ' | b'\t')));
         let lines = ends.chain([head.len()]).scan(0, move |start, end| Some(&head[std::mem::replace(start, end)..end]));

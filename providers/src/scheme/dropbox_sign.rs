@@ -33,9 +33,12 @@ pub(super) fn check(request: &Request<'_>, secrets: &[Secret]) -> Result<usize, 
     secrets.iter().position(is).ok_or(Reject::SignatureMismatch)
 }
 
+/// The field of the form that holds the JSON.
+pub(crate) const FIELD: &str = "json";
+
 /// The field `json` of the form.
 pub(super) fn document<'r>(request: &Request<'r>) -> Result<Option<Cow<'r, [u8]>>, Reject> {
     request.headers.single("content-type")?;
     let form = Form::of(request.headers, request.body).filter(Form::is_multipart);
-    Ok(form.map_or(Ok(None), |form| form.only_bytes("json"))?)
+    Ok(form.map_or(Ok(None), |form| form.only_bytes(FIELD))?)
 }

@@ -22,7 +22,7 @@ mod carried;
 mod certificate;
 mod compare;
 mod describe;
-mod dropbox_sign;
+pub(crate) mod dropbox_sign;
 mod ebay;
 mod encoding;
 mod hash;
