@@ -31,16 +31,36 @@ pub fn is_sensitive(name: &str) -> bool {
     name == "sig" || name.ends_with("-sig") || SENSITIVE.iter().any(|part| name.contains(part))
 }
 
+/// A `key` that follows one of these words is a name, as in Bitbucket's `X-Event-Key`. A routing key is none of them,
+/// because PagerDuty's is a credential.
+const NAMED_BY_KEYS: [&str; 10] =
+    ["event", "idempotency", "ordering", "partition", "message", "dedup", "deduplication", "issue", "object", "cache"];
+/// Words that only happen to contain one of [`SENSITIVE`].
+const HARMLESS: [&str; 8] =
+    ["author", "authority", "keyword", "keywords", "keycloak", "partitionkey", "monkey", "surveymonkey"];
+
+/// Like [`is_sensitive`] for a received header in lower case, but without the words that are known to be harmless.
+fn suggests_credential(name: &str) -> bool {
+    let words = || name.split(['-', '_']);
+    is_sensitive(name)
+        && std::iter::once("").chain(words()).zip(words()).any(|(before, word)| match word {
+            "key" => !NAMED_BY_KEYS.contains(&before),
+            "token" => before != "idempotency",
+            _ => is_sensitive(word) && !HARMLESS.contains(&word),
+        })
+}
+
 /// Whether a received header holds a credential or a signature, by its name or by what its provider says. Such a value
 /// is not shown.
 pub fn is_credential(name: &str, provider: Option<&Provider>) -> bool {
-    is_sensitive(name) || provider.is_some_and(|provider| provider.vouches_in_header(&name.to_ascii_lowercase()))
+    let name = name.to_ascii_lowercase();
+    suggests_credential(&name) || provider.is_some_and(|provider| provider.vouches_in_header(&name))
 }
 
 /// Whether the name of a received header, in lower case, suggests a credential that is no mere signature.
 pub fn is_login(name: &str, provider: &Provider) -> bool {
-    const HARMLESS: [&str; 4] = ["signature", "hmac", "event-key", "idempotency-key"];
-    is_sensitive(name) && !provider.vouches_in_header(name) && !HARMLESS.iter().any(|part| name.contains(part))
+    let is_signature = ["signature", "hmac"].iter().any(|part| name.contains(part));
+    suggests_credential(name) && !provider.vouches_in_header(name) && !is_signature
 }
 
 /// Whether a received header, named in lower case, may hold the source's secret itself, and not just a signature.
