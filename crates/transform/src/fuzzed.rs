@@ -21,7 +21,10 @@ pub fn transform_any(bytes: &[u8]) {
         match runtime.block_on(IDENTITY.run(Input { body: body.to_vec().into(), content_type, ..Input::default() })) {
             Ok(output) => output.and_then(|output| output.body),
             Err(error) => {
-                assert!(error.text.contains("nested too deeply"), "{error}");
+                assert!(
+                    ["nested too deeply", "no text in its character set"].iter().any(|it| error.text.contains(it)),
+                    "{error}"
+                );
                 None
             }
         }

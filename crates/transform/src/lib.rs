@@ -10,6 +10,7 @@
 #[macro_use(module_path)]
 extern crate hookgate_base;
 
+mod body;
 #[cfg(feature = "transform")]
 mod engine;
 #[cfg(all(feature = "transform", any(test, fuzzing)))]
@@ -81,8 +82,10 @@ impl From<&ScriptLimits> for Limits {
 pub struct Input {
     /// The decompressed body, or the event's element of a batch.
     pub body: Bytes,
-    /// The JSON for `event.body`, if that is not `body` itself but a field of a form.
+    /// The JSON for `event.body`, if that is not `body` itself but the claims of a token.
     pub document: Option<Bytes>,
+    /// The field that has the JSON for `event.body`, if `body` is a form.
+    pub document_field: Option<&'static str>,
     pub content_type: Option<String>,
     pub headers: HeaderMap,
     pub method: String,

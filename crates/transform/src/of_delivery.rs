@@ -1,16 +1,19 @@
 //! What a script gets of an event. It has none of the source's credentials, and is the same in every attempt and replay.
 
 use bytes::Bytes;
-use hookgate_base::headers::is_credential;
+use hookgate_base::headers::{is_credential, is_login};
 use hookgate_config::{ScriptEnv, is_of_a_hop, is_ours};
 use hookgate_deliver::handler::{Delivery, FromDelivery, HandlerError, Raw};
 use hookgate_deliver::internal::*;
+use hookgate_providers::fields::layout::{Layout, document_field};
 use hookgate_providers::scheme::Token;
 use hookgate_providers::{Headers, Locate, Provider, Request, Scheme, document, element};
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use sha2::{Digest, Sha256};
 
+use crate::body::FORM;
+use crate::body::text::{Escape, Text};
 use crate::{Input, Start};
 
 /// The type of an element of a batch, even if the batch came in a form.
@@ -18,17 +21,21 @@ pub const JSON: &str = "application/json";
 
 /// The input for the event with the downstream key `key`. `provider` has the source's own scheme, if there is one.
 pub fn of(delivery: &Delivery, key: &str, env: ScriptEnv, provider: &Provider) -> Result<Input, HandlerError> {
-    let body = without_token(bytes(delivery)?, provider);
-    let visible = delivery.headers().iter().filter(|(name, _)| is_visible(name, provider));
+    let visible = delivery
+        .headers()
+        .iter()
+        .filter(|(name, _)| is_visible(name, provider) || names_event(delivery, name, provider));
     let mut headers: HeaderMap = visible.map(|(name, value)| (name.clone(), value.clone())).collect();
     let mut content_type = delivery.facts().content_type.clone();
     if delivery.facts().element.is_some() {
         content_type = Some(JSON.to_owned());
         headers.insert(CONTENT_TYPE, HeaderValue::from_static(JSON));
     }
+    let body = without_token(bytes(delivery)?, content_type.as_deref().unwrap_or_default(), provider);
     let envelope = delivery.facts().envelope.clone();
     Ok(Input {
-        document: inner(&body, content_type.as_deref(), provider).filter(|_| delivery.facts().element.is_none()),
+        document: claims(&body, provider).filter(|_| delivery.facts().element.is_none()),
+        document_field: document_field(provider),
         body,
         content_type,
         headers,
@@ -65,9 +72,18 @@ pub fn is_visible(name: &HeaderName, provider: &Provider) -> bool {
     !(is_credential(text, Some(provider)) || is_of_a_hop(text) || is_ours(text) || *name == CONTENT_ENCODING)
 }
 
-/// The JSON that the provider has wrapped in the body, such as a form's field `payload`.
-fn inner(body: &[u8], content_type: Option<&str>, provider: &Provider) -> Option<Bytes> {
-    let headers: Headers = content_type.iter().map(|text| (CONTENT_TYPE.as_str(), text.as_bytes())).collect();
+/// Whether a header only sounds like a credential: it has the event's type, id or ordering key, which scripts see.
+pub fn names_event(delivery: &Delivery, name: &HeaderName, provider: &Provider) -> bool {
+    let facts = delivery.facts();
+    let known = [&facts.event_type, &facts.event_id, &facts.ordering_key];
+    is_login(name.as_str(), provider)
+        && !is_ours(name.as_str())
+        && delivery.headers().get_all(name).iter().all(|value| known.into_iter().flatten().any(|text| value == text))
+}
+
+/// The JSON in a body that is a token. Without a `content-type`, no form is looked into.
+fn claims(body: &[u8], provider: &Provider) -> Option<Bytes> {
+    let headers = Headers::new();
     let found = document(provider, &Request { method: "POST", url: "", headers: &headers, body });
     (!found.is_empty() && found.len() != body.len()).then(|| found.into_owned().into())
 }
@@ -82,16 +98,24 @@ pub fn tokens(scheme: &Scheme) -> Vec<Token> {
 }
 
 /// Writes `***` for the source's secret, if the provider sends that in the body.
-fn without_token(body: Bytes, provider: &Provider) -> Bytes {
+pub(crate) fn without_token(body: Bytes, content_type: &str, provider: &Provider) -> Bytes {
     let masked = |body: &[u8], token: &Token| match token.at {
         Locate::Json(pointer) | Locate::Root(pointer) => {
-            let quoted = element(body, pointer).filter(|found| found.len() > 2 && found.starts_with('"'))?;
-            Some(String::from_utf8_lossy(body).replace(quoted, "\"***\""))
+            let json = Text::of_document(body, crate::body::charset(content_type));
+            let quoted =
+                element(json.text.as_bytes(), pointer).filter(|found| found.len() > 2 && found.starts_with('"'))?;
+            let pieces: Vec<_> = json.text.split(quoted).flat_map(|piece| ["\"***\"", piece]).skip(1).collect();
+            Some(json.rewritten(&pieces, Escape::Json, &|_| Ok(())).unwrap_or_else(|_| pieces.concat().into_bytes()))
         }
         Locate::Form(name) => {
-            let is_token = |field: &str| field.split_once('=').is_some_and(|(found, _)| found == name);
-            let field = |field: &str| if is_token(field) { format!("{name}=***") } else { field.to_owned() };
-            Some(std::str::from_utf8(body).ok()?.split('&').map(field).collect::<Vec<_>>().join("&"))
+            let form = Layout::of(content_type, body).or_else(|| Layout::of(FORM, body))?;
+            let mut masked = body.to_vec();
+            for slot in
+                form.slots.into_iter().rev().filter(|slot| slot.name == name.as_bytes() && !slot.value.is_empty())
+            {
+                masked.splice(slot.written, *b"***");
+            }
+            Some(masked)
         }
         _ => None,
     };

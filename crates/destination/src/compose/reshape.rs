@@ -5,13 +5,13 @@
 //! with it unless the script or the settings ask for it: no header, and no ordering key, path or query in hookgate's.
 
 use bytes::Bytes;
-use hookgate_base::headers::{is_credential, is_kept};
+use hookgate_base::headers::{is_credential, is_kept, is_login, is_secret};
 use hookgate_config::{ForwardSettings, Signing, is_of_a_hop, is_ours};
 use hookgate_deliver::handler::Delivery;
 use hookgate_deliver::internal::*;
 use hookgate_providers::Provider;
 use hookgate_transform::Output;
-use hookgate_transform::of_delivery::{self as input, JSON, is_visible};
+use hookgate_transform::of_delivery::{self as input, JSON, is_visible, names_event};
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue};
 
@@ -104,6 +104,8 @@ pub(super) fn apply(
     // The destination of such a forward is written for the provider's requests.
     let imitates = matches!(forward.signing, Signing::Provider { .. });
     let lines = || received.headers().iter().map(|(name, value)| (name.as_str(), value.as_bytes()));
+    let is_asked_for =
+        |name: &str| imitates || is_kept(name, &forward.keep_headers, &forward.drop_headers) == Some(true);
     let stays = |name: &HeaderName| match name.as_str() {
         // None of these is passed on, but the count of hops is read from them.
         text if is_ours(text) || is_of_a_hop(text) => true,
@@ -111,9 +113,11 @@ pub(super) fn apply(
         _ if kind == Body::Received => true,
         text if OF_THE_BYTES.contains(&text) => false,
         text if imitates && provider.signature_needs(text, lines()) => true,
-        text if is_credential(text, Some(provider)) => false,
-        _ if kind == Body::Element || imitates || listed.contains(name) => true,
-        text => is_kept(text, &forward.keep_headers, &forward.drop_headers) == Some(true),
+        // A signature would be stale, and the source's secret never goes along. Others only have a suspicious name.
+        text if is_credential(text, Some(provider)) && !names_event(received, name, provider) => {
+            is_asked_for(text) && is_login(text, provider) && !is_secret(text, provider) && !text.ends_with("sig")
+        }
+        text => kind == Body::Element || listed.contains(name) || is_asked_for(text),
     };
     let staying = received.headers().iter().filter(|(name, _)| stays(name));
     delivery.facts_mut().headers = staying.map(|(name, value)| (name.clone(), value.clone())).collect();
@@ -127,7 +131,9 @@ pub(super) fn apply(
 fn is_as_received(received: &Delivery, name: &HeaderName, value: &HeaderValue, provider: &Provider) -> bool {
     let lines: Vec<_> =
         received.headers().get_all(name).iter().map(|it| String::from_utf8_lossy(it.as_bytes())).collect();
-    !lines.is_empty() && is_visible(name, provider) && lines.join(", ").as_bytes() == value.as_bytes()
+    !lines.is_empty()
+        && (is_visible(name, provider) || names_event(received, name, provider))
+        && lines.join(", ") == String::from_utf8_lossy(value.as_bytes())
 }
 
 fn refuse_reserved(name: &HeaderName, configured: &HeaderMap) -> Result<(), String> {

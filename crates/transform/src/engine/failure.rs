@@ -5,6 +5,7 @@ use rquickjs::{Coerced, Ctx, Value};
 
 use super::loops;
 use super::program::FILE;
+use crate::body::Unfit;
 use crate::{Limits, ScriptError};
 
 const LONGEST_MESSAGE: usize = 400;
@@ -36,6 +37,12 @@ pub(super) enum Failure {
     NoFunction,
     /// Something is wrong with the script or its result, and the text says what to write.
     Misfit(String),
+}
+
+impl From<Unfit> for Failure {
+    fn from(Unfit(why): Unfit) -> Self {
+        Self::Misfit(why)
+    }
 }
 
 impl Failure {
@@ -104,11 +111,6 @@ impl Failure {
     pub(super) fn is_about_freezing(&self) -> bool {
         let phrases = ["read-only", "not extensible", "not configurable", "could not delete"];
         self.type_error().is_some_and(|message| phrases.iter().any(|phrase| message.contains(phrase)))
-    }
-
-    /// Whether a BigInt was used where JavaScript takes only a number.
-    pub(super) fn is_about_bigint(&self) -> bool {
-        self.type_error().is_some_and(|message| message.to_ascii_lowercase().contains("bigint"))
     }
 
     fn type_error(&self) -> Option<&str> {
@@ -214,6 +216,15 @@ fn advice(message: &str) -> Option<&'static str> {
     if message.starts_with("ReferenceError: could not load module") {
         return Some(NO_MODULES);
     }
+    if message.starts_with("TypeError: ") && message.to_ascii_lowercase().contains("bigint") {
+        return Some(
+            "an integer beyond 2^53 is a BigInt, which keeps its digits and does not mix with numbers; write 1n in \
+             place of 1, or Number(value) where rounding does no harm",
+        );
+    }
+    if message.starts_with("URIError: ") && (message.contains("surrogate") || message.contains("invalid character")) {
+        return Some("the text was cut within a character, so call toWellFormed() on it, or cut [...text]");
+    }
     Some(match message.strip_prefix("ReferenceError: ")?.strip_suffix(" is not defined")? {
         "require" => NO_MODULES,
         "addHandler" => {
@@ -223,9 +234,11 @@ fn advice(message: &str) -> Option<&'static str> {
         "process" => "set `transform_env`, and read it from the function's second argument, as in (event, env) => …",
         "event" | "env" => "a script is a function, so begin it with `(event, env) =>`",
         "fetch" | "XMLHttpRequest" | "setTimeout" | "setInterval" => "a script has no I/O and no timers",
-        "Buffer" | "TextEncoder" | "TextDecoder" => "use atob, btoa, event.text, event.bytes or Uint8Array",
-        "URL" | "URLSearchParams" => "use event.query, return `query` as an object, or call encodeURIComponent",
-        "structuredClone" => "use JSON.parse(JSON.stringify(value)), or change the event itself",
+        "Buffer" => "use atob, btoa, TextEncoder, TextDecoder, event.bytes or Uint8Array",
+        "Blob" | "File" | "FormData" | "Headers" | "Request" | "Response" => "a script has none, so use a plain object",
+        "WeakRef" | "FinalizationRegistry" | "SharedArrayBuffer" | "Atomics" | "WebAssembly" | "Temporal" => {
+            "a script does not have it"
+        }
         "Intl" => "a script has no locales, so use toFixed or toISOString",
         "crypto" => "a script has no cryptography; for a unique id, use event.key",
         _ => "check its spelling, or declare it with const or let",

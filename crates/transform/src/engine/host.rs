@@ -1,21 +1,21 @@
 //! All that JavaScript can ask for, which is the event and nothing else. `js/host.d.ts` has the types.
 
-use std::borrow::Cow;
 use std::cell::RefCell;
-use std::collections::HashMap;
 use std::rc::Rc;
 
 use chrono::SecondsFormat;
 use http::HeaderMap;
-use rquickjs::{Ctx, Function, Object, TypedArray};
+use rquickjs::convert::List;
+use rquickjs::{Array, Ctx, Function, Object, TypedArray};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::failure::one_line;
-use super::json;
+use super::{modules, web};
 use crate::Input;
+use crate::body::form::{self, Form};
+use crate::body::{MULTIPART, json};
 
-pub(super) const FORM: &str = "application/x-www-form-urlencoded";
 const MOST_LINES: usize = 100;
 const LONGEST_LINE: usize = 4000;
 
@@ -42,16 +42,28 @@ impl Host {
             };
         }
         let string = rquickjs::String::from_str;
-        offer!("text", host, move |ctx: Ctx<'js>| string(ctx, &String::from_utf8_lossy(&host.input().body)));
+        offer!("text", host, move |ctx: Ctx<'js>| string(ctx, &host.input().text().text));
         offer!("bytes", host, move |ctx: Ctx<'js>| TypedArray::<u8>::new_copy(ctx, &host.input().body));
-        offer!("document", host, move |ctx: Ctx<'js>| string(ctx, &document(&host.input())));
+        offer!("document", host, move |ctx: Ctx<'js>| string(ctx, &host.input().json().0.text));
         offer!("parsePlain", host, move |ctx: Ctx<'js>| {
             let input = host.input();
-            let document = document(&input);
+            let document = input.json().0.text;
             let is_plain = !json::has_odd_number(document.as_bytes()) && !document.as_bytes().contains(&0);
             is_plain.then(|| ctx.json_parse(document.into_owned())).transpose()
         });
-        offer!("pairs", host, move |part: String| pairs(&host.input(), &part).to_string());
+        offer!("headers", host, move || {
+            let headers = &host.input().headers;
+            headers.keys().map(|name| json!([name.as_str(), header(headers, name)])).collect::<Value>().to_string()
+        });
+        offer!("fields", host, move |ctx: Ctx<'js>, part: String| {
+            let input = host.input();
+            let form = if part == "query" { Some(input.query_form()) } else { input.form() };
+            form.map(|form| fields(&ctx, &form)).transpose()
+        });
+        offer!("contentType", host, move || host.input().content_type.clone());
+        offer!("isDeclaredJson", host, move || host.input().media_type().ends_with("json")
+            && host.input().document.is_none());
+        offer!("isMultipart", host, move || host.input().media_type() == MULTIPART);
         offer!("now", host, move || host.input().now.timestamp_millis() as f64);
         offer!("random", host, move || host.random());
         offer!("isLogging", host, move || host.0.borrow().lines.as_ref().is_some_and(|it| it.len() <= MOST_LINES));
@@ -60,6 +72,8 @@ impl Host {
             text.to_cstring().map(|it| json::has_odd_number(it.as_bytes())).map_err(|_| rquickjs::Error::Exception)
         };
         object.set("hasOddNumber", Function::new(ctx.clone(), has_odd_number)?)?;
+        object.set("load", Function::new(ctx.clone(), |ctx: Ctx<'js>, name: String| modules::load(&ctx, &name))?)?;
+        web::offer(&object)?;
         Ok(object)
     }
 
@@ -131,48 +145,26 @@ pub(super) fn facts(input: &Input) -> String {
     serde_json::to_string(&(facts, env)).unwrap_or_default()
 }
 
-/// The text that may be the event's JSON, whatever `content-type` says.
-pub(super) fn document(input: &Input) -> Cow<'_, str> {
-    let bytes = input.document.as_ref().unwrap_or(&input.body);
-    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
-    str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed)
-}
-
-/// The received `content-type` without its parameters, in lower case.
-pub(super) fn media_type(input: &Input) -> String {
-    let written = input.content_type.as_deref().unwrap_or_default();
-    written.split(';').next().unwrap_or_default().trim().to_ascii_lowercase()
-}
-
-fn pairs(input: &Input, part: &str) -> Value {
-    match part {
-        "headers" => input.headers.keys().map(|name| json!([name.as_str(), header(&input.headers, name)])).collect(),
-        "query" => form(input.query.as_deref().unwrap_or_default().as_bytes()),
-        _ if media_type(input) == FORM => form(&input.body),
-        _ => Value::Null,
-    }
-}
-
 /// A header as a script sees it.
 pub(super) fn header(headers: &HeaderMap, name: &http::HeaderName) -> String {
     let values = headers.get_all(name).iter().map(|value| String::from_utf8_lossy(value.as_bytes()));
     values.collect::<Vec<_>>().join(", ")
 }
 
-/// The fields of a form in their order. A repeated one has a list of values.
-fn form(bytes: &[u8]) -> Value {
-    let mut fields: Vec<(String, Vec<String>)> = Vec::new();
-    let mut places = HashMap::new();
-    for (name, value) in form_urlencoded::parse(bytes).into_owned() {
-        let place = *places.entry(name).or_insert_with_key(|name| {
-            fields.push((name.clone(), Vec::new()));
-            fields.len() - 1
-        });
-        fields[place].1.push(value);
+/// The names and values of a form in their order.
+fn fields<'js>(ctx: &Ctx<'js>, form: &Form<'_>) -> rquickjs::Result<Array<'js>> {
+    let all = Array::new(ctx.clone())?;
+    for (at, (name, value)) in form.fields().enumerate() {
+        match value {
+            form::Value::Text(text) => all.set(at, List((&*name, &*text)))?,
+            form::Value::File { filename, content_type, bytes } => {
+                let file = Object::new(ctx.clone())?;
+                file.set("filename", filename.as_deref())?;
+                file.set("type", content_type.as_deref())?;
+                file.set("bytes", TypedArray::<u8>::new_copy(ctx.clone(), bytes)?)?;
+                all.set(at, List((&*name, file)))?;
+            }
+        }
     }
-    let pair = |(name, values): (String, Vec<String>)| match values.as_slice() {
-        [only] => json!([name, only]),
-        _ => json!([name, values]),
-    };
-    fields.into_iter().map(pair).collect()
+    Ok(all)
 }

@@ -7,12 +7,14 @@
 mod clock;
 mod failure;
 mod host;
-mod json;
+mod literals;
 mod loops;
+mod modules;
 mod output;
 mod program;
 mod realm;
 mod threads;
+mod web;
 
 use std::rc::Rc;
 
@@ -20,6 +22,7 @@ use hookgate_config::{ScriptEnv, ScriptSource};
 
 use super::{Input, Limits, Output, ScriptError, ScriptRun};
 use failure::Failure;
+use literals::Literals;
 use realm::Realm;
 pub(super) use threads::Threads;
 
@@ -27,13 +30,16 @@ pub(super) use threads::Threads;
 struct Compiled {
     source: ScriptSource,
     program: String,
+    literals: Literals,
     limits: Limits,
 }
 
 impl Compiled {
     fn new(source: &ScriptSource, limits: Limits) -> Result<Self, ScriptError> {
         match program::compile(&source.text, limits) {
-            Ok(program) => Ok(Self { source: source.clone(), program, limits }),
+            Ok(program) => {
+                Ok(Self { source: source.clone(), literals: Literals::of(&program, limits), program, limits })
+            }
             Err(failure) => Err(failure.explained(source, limits, &ScriptEnv::default())),
         }
     }
@@ -55,13 +61,13 @@ impl Compiled {
         input: &Rc<Input>,
         lines: &mut Option<Vec<String>>,
     ) -> Result<Option<Output>, Failure> {
+        self.literals.refuse(&self.program, input)?;
         let mut is_frozen = true;
-        let mut is_rounding = false;
         loop {
             let used = shared.take_if(|_| is_frozen);
             let is_used = used.is_some();
             let realm = used.map_or_else(|| Realm::new(&self.program, self.limits, is_frozen), Ok)?;
-            let result = realm.run(input, is_rounding, lines);
+            let result = realm.run(input, lines);
             if is_frozen && realm.is_at_rest() && !matches!(result, Err(Failure::Time { .. } | Failure::Memory { .. }))
             {
                 *shared = Some(realm);
@@ -70,10 +76,9 @@ impl Compiled {
                 // The garbage of earlier events may have taken the memory.
                 Err(Failure::Memory { .. }) if is_used => {}
                 Err(failure) if is_frozen && failure.is_about_freezing() => is_frozen = false,
-                Err(failure) if !is_rounding && failure.is_about_bigint() => is_rounding = true,
                 Err(Failure::Thrown { message, line: None }) => {
                     let realm = Realm::new(&self.program, self.limits, is_frozen)?;
-                    let line = realm.line_of_throw(|realm| drop(realm.run(input, is_rounding, &mut None)));
+                    let line = realm.line_of_throw(|realm| drop(realm.run(input, &mut None)));
                     return Err(Failure::Thrown { message, line });
                 }
                 result => return result,

@@ -4,49 +4,60 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::header::CONTENT_TYPE;
 use http::{HeaderName, HeaderValue, Method};
-use rquickjs::Object;
 use rquickjs::convert::List;
+use rquickjs::{FromJs, Object};
 
 use super::failure::Failure;
-use super::{host, json};
+use super::host;
+use crate::body::Damage;
+use crate::body::form::{Field, Form, Value};
+use crate::body::write::Writer;
 use crate::{Input, Output};
 
 /// A name, and its value unless it is removed.
 type Header = List<(String, Option<String>)>;
 
-const JSON: &str = "application/json";
-
 /// Fails if the result has more than `limit` bytes.
 pub(super) fn read(written: &Object<'_>, input: &Input, limit: usize) -> Result<Output, Failure> {
-    let caught = |error| Failure::caught(written.ctx(), &error);
-    let text = |name: &str| written.get::<_, Option<String>>(name).map_err(caught);
-    let headers: Option<Vec<Header>> = written.get("headers").map_err(caught)?;
+    let damage = Damage::of(input);
+    let text = |name: &str| get::<Option<String>>(written, name);
+    let headers: Option<Vec<Header>> = get(written, "headers")?;
     let set = headers.iter().flatten().filter_map(|List((name, value))| value.as_ref().and(Some(name)));
     let spellings = set.filter(|name| name.bytes().any(|byte| byte.is_ascii_uppercase())).cloned().collect();
-    let headers = headers.into_iter().flatten().map(|List((name, value))| header(&name, value, input));
+    let headers = headers.into_iter().flatten().map(|List((name, value))| header(&name, value, input, &damage));
     let mut output = Output {
         headers: headers.collect::<Result<_, _>>()?,
         spellings,
         method: text("method")?.as_deref().map(method).transpose()?,
         path: text("path")?,
-        query: text("query")?.map(|query| query.strip_prefix('?').map(str::to_owned).unwrap_or(query)),
+        query: query(written, input, &damage)?,
         key: text("key")?,
         subject: text("subject")?,
-        args: written.get("args").map_err(caught)?,
+        args: get(written, "args")?,
         ..Output::default()
     };
+    texts(&output).try_for_each(|text| damage.refuse(text))?;
     if let Some(format) = text("format")? {
-        output.is_null = format == "null";
-        let mut body = text("body")?.unwrap_or_default().into_bytes();
-        if format == "base64" {
-            body = STANDARD.decode(body).map_err(|error| Failure::Misfit(format!("`body` is damaged: {error}")))?;
-        }
-        let is_own = written.get::<_, Option<bool>>("isOwnJson").map_err(caught)? == Some(true);
-        if !(is_own && json::is_same(&body, host::document(input).as_bytes())) {
-            let is_chosen = output.headers.iter().any(|(name, _)| name == CONTENT_TYPE);
-            output.content_type = content_type(&format, &body, is_own, input).filter(|_| !is_chosen);
+        let named = output.headers.iter().find(|(name, _)| name == CONTENT_TYPE);
+        let writer = Writer {
+            input,
+            damage: &damage,
+            chosen: named.and_then(|(_, value)| value.as_ref()?.to_str().ok()),
+            is_derived: is(written, "isDerived")?,
+            is_edit: is(written, "isEdit")?,
+        };
+        let body = match format.as_str() {
+            "json" => writer.json(get(written, "body")?)?,
+            "form" => writer.form(fields(written, "body")?)?,
+            "base64" => Some(writer.bytes(bytes(written, "body")?)),
+            _ => Some(writer.text(get(written, "body")?)?),
+        };
+        if let Some((body, content_type)) = body {
+            let content_type = content_type.filter(|_| named.is_none() && !body.is_empty());
+            output.content_type = content_type.and_then(|text| HeaderValue::from_str(text).ok());
             output.body = Some(body.into());
         }
+        output.is_null = format == "null";
     }
     match size(&output) {
         size if size > limit => Err(Failure::Output(size)),
@@ -54,10 +65,58 @@ pub(super) fn read(written: &Object<'_>, input: &Input, limit: usize) -> Result<
     }
 }
 
-fn header(name: &str, value: Option<String>, input: &Input) -> Result<(HeaderName, Option<HeaderValue>), Failure> {
+fn get<'js, T: FromJs<'js>>(object: &Object<'js>, name: &str) -> Result<T, Failure> {
+    object.get(name).map_err(|error| Failure::caught(object.ctx(), &error))
+}
+
+fn is(object: &Object<'_>, name: &str) -> Result<bool, Failure> {
+    Ok(get::<Option<bool>>(object, name)? == Some(true))
+}
+
+fn bytes(object: &Object<'_>, name: &str) -> Result<Vec<u8>, Failure> {
+    STANDARD
+        .decode(get::<String>(object, name)?)
+        .map_err(|error| Failure::Misfit(format!("`body` is damaged: {error}")))
+}
+
+fn fields(object: &Object<'_>, name: &str) -> Result<Vec<Field<'static>>, Failure> {
+    let field = |field: &Object<'_>| {
+        let text = |name| get::<Option<String>>(field, name).map(|text| text.map(Into::into));
+        let value = match text("text")? {
+            Some(text) => Value::Text(text),
+            None => Value::File {
+                filename: text("filename")?,
+                content_type: text("type")?,
+                bytes: bytes(field, "base64")?.into(),
+            },
+        };
+        Ok((text("name")?.unwrap_or_default(), value))
+    };
+    get::<Vec<Object<'_>>>(object, name)?.iter().map(field).collect()
+}
+
+fn query(written: &Object<'_>, input: &Input, damage: &Damage<'_>) -> Result<Option<String>, Failure> {
+    let Some(query) = get::<rquickjs::Value<'_>>(written, "query")?.into_object() else {
+        let text: Option<String> = get(written, "query")?;
+        return Ok(text.map(|text| text.strip_prefix('?').map(str::to_owned).unwrap_or(text)));
+    };
+    let form = if is(&query, "isEdit")? { input.query_form() } else { Form::encoded(b"") };
+    let bytes = form.edited(&fields(&query, "fields")?, &|text| damage.refuse(text))?;
+    Ok(Some(String::from_utf8_lossy(&bytes).into_owned()))
+}
+
+fn header(
+    name: &str,
+    value: Option<String>,
+    input: &Input,
+    damage: &Damage<'_>,
+) -> Result<(HeaderName, Option<HeaderValue>), Failure> {
     let name = HeaderName::try_from(name)
         .map_err(|_| Failure::Misfit(format!("`{name}` is not a header name: use letters, digits and -")))?;
     let Some(text) = value else { return Ok((name, None)) };
+    if (!text.is_ascii() || text.contains('%')) && text != host::header(&input.headers, &name) {
+        damage.refuse(&text)?;
+    }
     // A received value keeps the bytes that are not UTF-8.
     let received = input.headers.get(&name).filter(|value| String::from_utf8_lossy(value.as_bytes()) == text);
     let value = received.cloned().map_or_else(|| HeaderValue::try_from(text), Ok).map_err(|_| {
@@ -70,33 +129,14 @@ fn method(text: &str) -> Result<Method, Failure> {
     text.to_ascii_uppercase().parse().map_err(|_| Failure::Misfit("`method` is not a method, such as \"PUT\"".into()))
 }
 
-/// The type of a body for which the script named none.
-fn content_type(format: &str, body: &[u8], is_own: bool, input: &Input) -> Option<HeaderValue> {
-    let received = input.content_type.as_deref().and_then(|text| HeaderValue::from_str(text).ok());
-    let media_type = host::media_type(input);
-    let is_parsed = media_type.ends_with("json") || media_type == host::FORM;
-    let is_json = || {
-        matches!(body.trim_ascii_start(), [b'{' | b'[', ..])
-            && serde_json::from_slice::<serde::de::IgnoredAny>(body).is_ok()
-    };
-    let name = match format {
-        _ if body.is_empty() => return None,
-        "json" if is_own && media_type.ends_with("+json") => return received,
-        "json" => JSON,
-        "form" => host::FORM,
-        _ if received.is_some() && body == input.body => return received,
-        "text" if is_json() => JSON,
-        // XML that a script has edited is still XML.
-        _ if received.is_some() && !is_parsed => return received,
-        "text" => "text/plain; charset=utf-8",
-        _ => "application/octet-stream",
-    };
-    Some(HeaderValue::from_static(name))
+fn texts(output: &Output) -> impl Iterator<Item = &String> {
+    let Output { path, query, key, subject, args, .. } = output;
+    [path, query, key, subject].into_iter().flatten().chain(args.iter().flatten())
 }
 
 fn size(output: &Output) -> usize {
-    let Output { body, headers, path, query, key, subject, args, .. } = output;
-    let texts = [path, query, key, subject].into_iter().flatten().chain(args.iter().flatten()).map(String::len);
+    let Output { body, headers, .. } = output;
+    let texts = texts(output).map(String::len);
     let headers = headers.iter().map(|(name, value)| name.as_str().len() + value.as_ref().map_or(0, HeaderValue::len));
     texts.chain(headers).chain(body.iter().map(|body| body.len())).sum()
 }

@@ -20,13 +20,6 @@ const DECLARED: &str =
 pub(super) fn compile(text: &str, limits: Limits) -> Result<String, Failure> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let mut code = text.strip_prefix("#!").map_or_else(|| text.to_owned(), |rest| format!("//{rest}"));
-    if code.contains("function handler") && code.contains("webhook.") && !code.contains(".body") {
-        return Err(Failure::Misfit(
-            "this looks like a script for Svix: write `export default (event, env) => ({ body: … })`, with event.body \
-             for webhook.payload and event.type for webhook.eventType, and return null in place of `cancel`"
-                .to_owned(),
-        ));
-    }
     let mut declared = DECLARED.to_owned();
     let mut failure = loop {
         let failure = match checked(&code, &declared, limits) {

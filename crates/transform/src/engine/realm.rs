@@ -5,25 +5,16 @@ use std::rc::Rc;
 use rquickjs::context::EvalOptions;
 use rquickjs::function::IntoArgs;
 use rquickjs::promise::MaybePromise;
-use rquickjs::{Context, Ctx, FromJs, Function, Module, Object, Persistent, Runtime, Value};
+use rquickjs::{Context, Ctx, FromJs, Function, Object, Persistent, Runtime, Value};
 
 use super::clock::Clock;
 use super::failure::{self, Failure};
 use super::host::{self, Current, Host};
-use super::{output, program};
+use super::{modules, output, program};
 use crate::{Input, Limits, Output};
 
 /// How much of its thread's stack the engine may use.
 pub(super) const STACK: usize = 4 << 20;
-
-/// Each imports only those before it. The engine has no loader, so nothing else can be imported.
-const MODULES: [(&str, &str); 5] = [
-    ("hookgate/globals.js", include_str!("js/globals.js")),
-    ("hookgate/freeze.js", include_str!("js/freeze.js")),
-    ("hookgate/numbers.js", include_str!("js/numbers.js")),
-    ("hookgate/event.js", include_str!("js/event.js")),
-    ("hookgate/result.js", include_str!("js/result.js")),
-];
 
 pub(super) struct Realm {
     /// What `js/main.js` returned. It must be dropped before the context.
@@ -48,7 +39,7 @@ impl Realm {
             let top_level =
                 ctx.eval_with_options(program, options).map_err(|error| Failure::of_parser(&ctx, &error))?;
             let main = install(&ctx, &host, top_level, is_shared).map_err(|error| Failure::caught(&ctx, &error))?;
-            Ok(Persistent::save(&ctx, main))
+            Ok::<_, Failure>(Persistent::save(&ctx, main))
         })?;
         let clock = Rc::new(Clock::new(limits.time));
         let ticking = clock.clone();
@@ -62,22 +53,17 @@ impl Realm {
         self.timed(|main| if call(main, "hasFunction", ())? { Ok(()) } else { Err(Failure::NoFunction) })
     }
 
-    /// Transforms one event. If `lines` is there, it is replaced by what the script logs. If the run `is_rounding`, big
-    /// integers are plain numbers.
-    pub(super) fn run(
-        &self,
-        input: &Rc<Input>,
-        is_rounding: bool,
-        lines: &mut Option<Vec<String>>,
-    ) -> Result<Option<Output>, Failure> {
+    /// Transforms one event. If `lines` is there, it is replaced by what the script logs.
+    pub(super) fn run(&self, input: &Rc<Input>, lines: &mut Option<Vec<String>>) -> Result<Option<Output>, Failure> {
         let facts = host::facts(input);
         let begin = |lines| self.host.0.replace(Current { input: Some(input.clone()), drawn: 0, lines });
         let output = self.timed(|main| {
-            call::<()>(main, "reset", (is_rounding,))?;
+            call::<()>(main, "reset", ())?;
             begin(lines.as_ref().map(|_| Vec::new()));
             let result = settled(main, &facts);
             *lines = begin(None).lines;
             let result = result?;
+            call::<()>(main, "repeatRefusal", ())?;
             if result.is_null() {
                 return Ok(None);
             }
@@ -93,10 +79,11 @@ impl Realm {
             let written: Value<'_> = call(main, "finish", (result, twin))?;
             let output = match written.as_object() {
                 Some(written) => output::read(written, input, self.limits.output)?,
+                None if written.is_null() => return Ok(None),
                 None => return Err(Failure::Misfit(written.get().unwrap_or_default())),
             };
-            // An idle realm holds no payload.
-            call::<()>(main, "reset", (false,))?;
+            begin(None);
+            call::<()>(main, "end", (output.body.is_some(),))?;
             Ok(Some(output))
         });
         self.host.0.take();
@@ -131,12 +118,7 @@ impl Realm {
 }
 
 fn install<'js>(ctx: &Ctx<'js>, host: &Host, top_level: Value<'js>, is_shared: bool) -> rquickjs::Result<Object<'js>> {
-    for (name, text) in MODULES {
-        Module::declare(ctx.clone(), name, text)?;
-    }
-    let (main, loading) = Module::declare(ctx.clone(), "hookgate/main.js", include_str!("js/main.js"))?.eval()?;
-    loading.finish::<()>()?;
-    main.get::<_, Function<'js>>("default")?.call((host.functions(ctx)?, top_level, is_shared))
+    modules::main(ctx)?.get::<_, Function<'js>>("default")?.call((host.functions(ctx)?, top_level, is_shared))
 }
 
 fn call<'js, T: FromJs<'js>>(main: &Object<'js>, name: &str, arguments: impl IntoArgs<'js>) -> Result<T, Failure> {

@@ -29,7 +29,6 @@ fn a_script_that_can_not_work_does_not_compile_and_is_told_what_to_write() {
         ("export default (event: Event) => event", "a.js, line 1: ", "TypeScript"),
         ("return { body: event.body }", "a.js, line 1: ", "(event, env) =>"),
         ("addHandler('transform', request => request)", "a.js, line 1: ", "Hookdeck"),
-        ("function handler(webhook) { webhook.payload.a = 1; return webhook }", "a.js: ", "Svix"),
     ] {
         let error = compile(text, LIMITS).err().expect(text).text;
         assert!(error.starts_with(start) && error.contains(advice), "{text}: {error}");

@@ -1,10 +1,14 @@
 //! Scripts in the real engine.
 
+mod edits;
 mod forms;
 mod limits;
 mod numbers;
 mod results;
 mod same_bytes;
+mod samples;
+mod svix;
+mod v8;
 
 use std::time::Duration;
 

@@ -42,17 +42,30 @@ fn a_number_behaves_as_a_number_however_it_is_spelled() {
 }
 
 #[test]
-fn big_integers_compare_exactly_and_are_rounded_only_where_they_are_mixed_with_numbers() {
+fn big_integers_compare_exactly_and_are_rounded_only_on_request() {
     assert_eq!(
         value("[b.id === b.next, b.id < b.next, b.id > 0, b.id + 1n === b.next, '#' + b.id]", EVENT),
         r##"[false,true,true,true,"#1234567890123456789"]"##
     );
     assert_eq!(
-        value("[new Date(b.at / 1e6), b.at, '#' + b.at]", r#"{"at":1700000000123456789}"#),
+        value("[new Date(Number(b.at) / 1e6), b.at, '#' + b.at]", r#"{"at":1700000000123456789}"#),
         r##"["2023-11-14T22:13:20.123Z",1700000000123456789,"#1700000000123456789"]"##
     );
-    let error = wait(script("event => ({ body: event.body.id + 1 })").run(json(EVENT))).unwrap_err().text;
-    assert!(error.contains("line 1: ") && error.contains("write 1n in place of 1"), "{error}");
+    for (code, advice) in [
+        ("b.id + 1", "write 1n in place of 1"),
+        ("b.id / 1e6", "Number(value)"),
+        ("Math.max(b.id)", "Number(value)"),
+        ("new Date(b.id)", "Number(value)"),
+        ("['1234567890123456790', b.id === 1234567890123456789]", "write 1234567890123456789n"),
+    ] {
+        let error =
+            wait(script(&format!("({{ body: b }}) => ({{ body: {code} }})")).run(json(EVENT))).unwrap_err().text;
+        assert!(error.contains("line 1: ") && error.contains(advice), "{error}");
+    }
+    let exact = "[b.id == '1234567890123456789', b.id === 1234567890123456789n, b.id < 9223372036854775807]";
+    assert_eq!(value(exact, EVENT), "[true,true,true]");
+    let input = || Input { metadata: Some(serde_json::json!({"id": 1234567890123456789_u64})), ..json("{}") };
+    assert_eq!(sent(&script("e => ({ ...e, body: e.metadata.id })"), input()), "1234567890123456789");
 }
 
 #[test]

@@ -7,12 +7,12 @@ fn headers(output: &Output) -> Vec<(&str, Option<&str>)> {
 
 #[test]
 fn a_body_is_json_a_form_or_only_text_and_bytes() {
-    let reading = script("event => ({ body: [event.body, event.text, event.bytes.length] })");
+    let reading = script("event => ({ body: [event.body, event.text.replace('\\ufffd', '?'), event.bytes.length] })");
     for (input, expected) in [
         (typed(FORM, b"a=1&b=x+%C3%A9&a=2&__proto__"), r#"[{"a":["1","2"],"b":"x é","__proto__":""},"#),
         (typed(FORM, b"\xef\xbb\xbf{\"a\":1}"), r#"[{"a":1},"#),
-        (Input { document: Some("[1]".into()), ..typed(FORM, b"payload=[1]") }, r#"[[1],"payload=[1]",11]"#),
-        (typed("image/png", b"\xff\0a"), "[null,\"\u{fffd}\\u0000a\",3]"),
+        (Input { document_field: Some("payload"), ..typed(FORM, b"payload=[1]") }, r#"[[1],"payload=[1]",11]"#),
+        (typed("image/png", b"\xff\0a"), "[null,\"?\\u0000a\",3]"),
         (json(""), r#"[null,"",0]"#),
     ] {
         let sent = sent(&reading, input);
@@ -64,7 +64,7 @@ fn a_returned_event_changes_only_what_the_script_changed() {
     let changed = output(&script(text), json("{}"));
     assert_eq!(headers(&changed), [("x-team", None), ("n", Some("5"))]);
     assert_eq!((changed.method, changed.body, changed.key), (Some(http::Method::PUT), None, None));
-    assert_eq!(changed.query.unwrap(), "b=1&b=2&a=x%20y&c=1");
+    assert_eq!(changed.query.unwrap(), "b=1&a=x+y&b=2&c=1");
 }
 
 #[test]

@@ -7,8 +7,8 @@ fn the_clock_stands_still_in_utc() {
     ].join('|') })";
     assert_eq!(
         sent(&script(text), json("{}")),
-        "1700000000000|0|Tue Nov 14 2023 22:13:20 GMT+0000|11/14/2023, 10:13:20 PM|22|\
-         Mon Jan 15 2024 10:00:00 GMT+0000|1705312800000|1705312800000|1705312800000"
+        "1700000000000|0|Tue Nov 14 2023 22:13:20 GMT+0000 (Coordinated Universal Time)|11/14/2023, 10:13:20 PM|22|\
+         Mon Jan 15 2024 10:00:00 GMT+0000 (Coordinated Universal Time)|1705312800000|1705312800000|1705312800000"
     );
 }
 
@@ -31,6 +31,9 @@ fn nothing_that_a_run_leaves_behind_reaches_the_next() {
         "Object.prototype",
         "Object.prototype.toString",
         "console.log",
+        "URL.prototype",
+        "structuredClone",
+        "Object.getPrototypeOf(event)",
         "Object.getPrototypeOf([].values())",
         "Object.getPrototypeOf([].values().map(String))",
         "Object.getPrototypeOf(async function* () {}).prototype",

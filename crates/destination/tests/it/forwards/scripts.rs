@@ -287,3 +287,14 @@ async fn a_command_that_was_not_sent_has_failed_and_needs_no_approval_once_its_s
     app.replay(last["id"].as_str().unwrap(), json!({})).await;
     assert_eq!(app.to.next().await.header("hookgate-query").as_deref(), Some("dry_run=1"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_edited_event_keeps_the_headers_that_only_sound_like_credentials() {
+    let script = "e => { e.body.saw = [e.headers['x-event-key'], e.headers['x-shop-key']]; return e }";
+    let mut app = Scripted::start(script, &format!("{PLAIN}\nkeep_headers = ['x-shop-key']"), &[]).await;
+    let names = ["x-event-key", "x-shop-key", "x-api-key"];
+    app.send(names.iter().fold(event(1), |request, name| request.with(name, "1"))).await;
+    let arrived = app.to.next().await;
+    assert_eq!(body(&arrived)["saw"], json!(["1", null]));
+    assert_eq!(names.map(|name| arrived.header(name).is_some()), [true, true, false]);
+}

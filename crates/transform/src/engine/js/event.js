@@ -1,13 +1,36 @@
 // The event that a script gets. Its larger parts are read when the script asks for them.
 
+import { parseIntegers } from './numbers.js';
+import { host } from './runtime.js';
+
 const { parse } = JSON;
 const { defineProperty, defineProperties } = Object;
 const OWNER = Symbol('owner');
 
-/** Marks the event's headers. Spreading copies it, so it tells a changed copy of them from a list of changes. */
+/** Names the part of the event that an object is. Spreading copies it, so it tells a changed copy from a new object. */
 export const RECEIVED = Symbol('received');
 
 /** @typedef {'body' | 'text' | 'bytes' | 'headers' | 'query'} Part */
+
+/** @type {(value: any, part: Part) => any} */
+function marked(value, part) {
+  if (typeof value === 'object' && value !== null) value[RECEIVED] = part;
+  return value;
+}
+
+/**
+ * The fields of a form as an object, in which a repeated name has a list.
+ * @param {[string, unknown][] | undefined} fields
+ */
+function grouped(fields) {
+  if (!fields) return undefined;
+  const all = new Map();
+  for (const [name, value] of fields) {
+    if (all.has(name)) all.get(name).push(value);
+    else all.set(name, [value]);
+  }
+  return Object.fromEntries([...all].map(([name, values]) => [name, values.length === 1 ? values[0] : values]));
+}
 
 /** One event, as it was received. */
 export class Received {
@@ -18,12 +41,10 @@ export class Received {
   #facts;
 
   /**
-   * @param {import('./host').Host} host
    * @param {(json: string) => unknown} readJson
    * @param {string} json The event's small fields, and `env`.
    */
-  constructor(host, readJson, json) {
-    this.host = host;
+  constructor(readJson, json) {
     this.readJson = readJson;
     this.json = json;
   }
@@ -34,23 +55,23 @@ export class Received {
    * @returns {any}
    */
   read(part) {
-    if (part === 'text' || part === 'bytes') return this.host[part]();
-    if (part === 'query') return this.#fields('query');
-    if (part === 'headers') return { ...this.#fields('headers'), [RECEIVED]: true };
+    if (part === 'text' || part === 'bytes') return host[part]();
+    if (part === 'query') return marked(grouped(host.fields('query')), part);
+    if (part === 'headers') return marked(Object.fromEntries(parse(host.headers())), part);
     try {
-      return this.host.parsePlain() ?? this.readJson(this.host.document());
+      const json = host.parsePlain() ?? this.readJson(host.document());
+      return host.isDeclaredJson() ? json : marked(json, part);
     } catch (error) {
       if (!(error instanceof SyntaxError)) throw error;
     }
-    const form = this.#fields('form');
+    const form = grouped(host.fields('form'));
     this.isForm = form !== undefined;
-    return form;
+    return marked(form, part);
   }
 
-  /** @param {'form' | 'query' | 'headers'} part */
-  #fields(part) {
-    const pairs = parse(this.host.pairs(part));
-    return pairs ? Object.fromEntries(pairs) : undefined;
+  #parsed() {
+    const parsed = parse(this.json);
+    return parsed[0].metadata ? parseIntegers(this.json) : parsed;
   }
 
   /**
@@ -58,7 +79,7 @@ export class Received {
    * @returns {Record<string, any>}
    */
   get facts() {
-    return (this.#facts ??= parse(this.json)[0]);
+    return (this.#facts ??= this.#parsed()[0]);
   }
 
   /** @param {Part} part */
@@ -69,7 +90,7 @@ export class Received {
 
   /** The script's arguments: the event and `env`. */
   arguments() {
-    const [event, env] = parse(this.json);
+    const [event, env] = this.#parsed();
     defineProperty(event, OWNER, { value: this });
     return [defineProperties(event, PARTS), env];
   }

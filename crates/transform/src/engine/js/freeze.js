@@ -1,5 +1,7 @@
 // Freezes all that a script can reach without creating it, so that one context can serve many events.
 
+const frozen = new Set();
+
 /** @param {object[]} ours What an event leads to. */
 export function freezeAll(...ours) {
   // These are setters with a state inside the engine, which freezing would not stop.
@@ -9,7 +11,11 @@ export function freezeAll(...ours) {
   for (const { prototype } of [Object, Function, Error, TypeError, RangeError, SyntaxError]) {
     open.push(...allowOverriding(prototype));
   }
-  const frozen = new Set();
+  freezeFrom(open);
+}
+
+/** @param {any[]} open These are frozen, with all that they lead to. */
+export function freezeFrom(open) {
   while (open.length > 0) {
     const object = open.pop();
     if (Object(object) !== object || frozen.has(object)) continue;
@@ -47,9 +53,17 @@ function allowOverriding(prototype) {
       get: () => value,
       set(own) {
         if (this === prototype) throw new TypeError(`'${name}' is read-only`);
-        Object.defineProperty(this, name, { value: own, writable: true, enumerable: true, configurable: true });
+        setOwn(this, name, own);
       },
     });
     return value;
   });
+}
+
+/**
+ * Assigns a property, whatever the object inherits under that name.
+ * @type {(object: object, name: string, value: unknown) => void}
+ */
+export function setOwn(object, name, value) {
+  Object.defineProperty(object, name, { value, writable: true, enumerable: true, configurable: true });
 }

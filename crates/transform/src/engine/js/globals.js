@@ -1,13 +1,18 @@
-// Replaces whatever would make one run differ from the next, or one machine from another, and adds `console`.
+// Replaces whatever would make one run differ from the next, or one machine from another, or this engine from V8.
+// Adds `console` and the small globals of the web.
+
+import { host, need, refuse } from './runtime.js';
 
 const NativeDate = Date;
 const { parse, UTC } = Date;
 const { stringify } = JSON;
 
-/** @param {import('./host').Host} host */
-export function installGlobals(host) {
-  fixClock(host);
+export function installGlobals() {
+  fixClock();
   fixTimeZone();
+  fixLocale();
+  addWebGlobals();
+  refuseLastMatch();
   define(Math, { random: host.random });
   /** @param {unknown[]} values */
   const log = (...values) => {
@@ -47,14 +52,11 @@ function shown(value) {
  */
 function parseInUtc(date) {
   const text = String(date);
-  const iso = /^(?:[+-]\d\d)?\d{4}(?:-\d\d){0,2}(?:(T[\d:.,]+)(Z|[+-][\d:]+)?)?$/.exec(text);
-  if (iso) return parse(iso[1] && !iso[2] ? `${text}Z` : text);
-  // Of two zones, the engine takes the last.
-  return parse(`UTC ${text}`);
+  const isUsual = /^\d{4}-(0[1-9]|1[0-2])-(0[1-9]|[12]\d|3[01])T([01]\d|2[0-3])(:[0-5]\d){2}(\.\d{3})?Z$/.test(text);
+  return isUsual ? parse(text) : need('dates').parse(text);
 }
 
-/** @param {import('./host').Host} host */
-function fixClock(host) {
+function fixClock() {
   /** @param {any[]} parts */
   function Date(...parts) {
     if (!new.target) return new NativeDate(host.now()).toString();
@@ -76,18 +78,15 @@ function fixTimeZone() {
   for (const name of Object.getOwnPropertyNames(methods)) {
     if (/^[gs]etUTC/.test(name)) methods[name.replace('UTC', '')] = methods[name];
   }
-  delete methods.getYear;
-  delete methods.setYear;
+  define(methods, {
+    getYear: () => refuse('a script has no getYear: use getFullYear'),
+    setYear: () => refuse('a script has no setYear: use setFullYear'),
+  });
 
   /** @param {Date} date */
   const day = date => date.toUTCString().replace(/^(\w+), (\d+) (\w+) (\S+) .*/, '$1 $3 $2 $4');
   /** @param {Date} date */
-  const time = date => `${date.toUTCString().slice(-12)}+0000`;
-  /** @param {Date} date */
-  const localDay = date => `${date.getUTCMonth() + 1}/${date.getUTCDate()}/${date.getUTCFullYear()}`;
-  /** @param {Date} date */
-  const localTime = date =>
-    `${date.getUTCHours() % 12 || 12}${date.toUTCString().slice(-10, -4)} ${date.getUTCHours() < 12 ? 'AM' : 'PM'}`;
+  const time = date => `${date.toUTCString().slice(-12)}+0000 (Coordinated Universal Time)`;
   /** @param {(date: Date) => string} format */
   const method = format =>
     /** @this {Date} */
@@ -95,12 +94,66 @@ function fixTimeZone() {
       return Number.isNaN(this.getTime()) ? 'Invalid Date' : format(this);
     };
   define(methods, {
-    getTimezoneOffset: () => 0,
+    /** @this {Date} */
+    getTimezoneOffset() {
+      return Number.isNaN(this.getTime()) ? NaN : 0;
+    },
     toString: method(date => `${day(date)} ${time(date)}`),
     toDateString: method(day),
     toTimeString: method(time),
-    toLocaleString: method(date => `${localDay(date)}, ${localTime(date)}`),
-    toLocaleDateString: method(localDay),
-    toLocaleTimeString: method(localTime),
   });
+}
+
+/** The engine's own methods ignore the locale and the options. */
+function fixLocale() {
+  /** @type {[keyof typeof import('./locale.js'), { prototype: object }[], string[]][]} */
+  const all = [
+    ['number', [Number, BigInt], ['toLocaleString']],
+    ['list', [Array, Object.getPrototypeOf(Uint8Array)], ['toLocaleString']],
+    ['date', [NativeDate], ['toLocaleString', 'toLocaleDateString', 'toLocaleTimeString']],
+    ['letters', [String], ['toLocaleLowerCase', 'toLocaleUpperCase']],
+  ];
+  for (const [kind, classes, names] of all) {
+    for (const name of names) {
+      /** @type {(this: unknown, locales?: unknown, options?: object) => string} */
+      const method = function (locales, options) {
+        return need('locale')[kind](this, name, locales, options);
+      };
+      for (const { prototype } of classes) define(prototype, { [name]: method });
+    }
+  }
+  /** @type {(this: unknown, other: unknown, locales?: unknown, options?: object) => number} */
+  const localeCompare = function (other, locales, options) {
+    return need('collation').compare(`${this}`, `${other}`, locales, options);
+  };
+  define(String.prototype, { localeCompare });
+}
+
+function addWebGlobals() {
+  /** @type {Record<string, keyof import('./host').Modules>} */
+  const homes = {
+    TextEncoder: 'encoding',
+    TextDecoder: 'encoding',
+    URL: 'url',
+    URLSearchParams: 'url',
+    structuredClone: 'clone',
+  };
+  for (const [name, home] of Object.entries(homes)) {
+    Object.defineProperty(globalThis, name, {
+      get: () => Reflect.get(need(home), name),
+      set(own) {
+        define(globalThis, { [name]: own });
+      },
+      configurable: true,
+    });
+  }
+}
+
+/** V8 keeps the last match in `RegExp.$1` and the like. Here they would be `undefined`. */
+function refuseLastMatch() {
+  const get = () => refuse('a script has no RegExp.$1 and the like: use what `match` or `exec` returns');
+  const short = [..."123456789_&+`'"].map(sign => `$${sign}`);
+  for (const name of [...short, 'input', 'lastMatch', 'lastParen', 'leftContext', 'rightContext']) {
+    Object.defineProperty(RegExp, name, { get, configurable: true });
+  }
 }

@@ -1,10 +1,12 @@
-// What ../realm.rs calls. For each event: `reset`, `call`, perhaps `call` again for the twin, and `finish`.
+// What ../realm.rs calls. For each event: `reset`, `call`, perhaps `call` again for the twin, `finish`, and `end`.
 
 import { PARTS, Received } from './event.js';
 import { freezeAll } from './freeze.js';
 import { installGlobals } from './globals.js';
 import { hasOddNumbers, installNumbers, resetNumbers, startMarking } from './numbers.js';
 import { Misfit, refuseOpaqueObjects, written } from './result.js';
+import { forgetRefusal, installRuntime, repeatRefusal } from './runtime.js';
+import { ALIASES, FOR_HANDLER, compareWithSvix } from './svix.js';
 
 /**
  * @param {import('./host').Host} host
@@ -12,14 +14,22 @@ import { Misfit, refuseOpaqueObjects, written } from './result.js';
  * @param {boolean} isShared Whether more than one event runs here.
  */
 export default function install(host, topLevel, isShared) {
-  installGlobals(host);
+  installRuntime(host, isShared);
+  installGlobals();
   refuseOpaqueObjects();
-  const readJson = installNumbers(host);
+  const readJson = installNumbers();
   const setStackHook = Object.getOwnPropertyDescriptor(Error, 'prepareStackTrace')?.set?.bind(Error);
-  if (isShared) freezeAll(PARTS, Received);
+  if (isShared) freezeAll(PARTS, Received, FOR_HANDLER);
   /** @type {Received | undefined} */
   let received;
+  let mayBeForSvix = false;
   let lastThrow = '';
+
+  function reset() {
+    received = undefined;
+    resetNumbers();
+    forgetRefusal();
+  }
 
   /** The script's function, with new variables around it. */
   function load() {
@@ -34,36 +44,46 @@ export default function install(host, topLevel, isShared) {
   return {
     hasFunction: () => load() !== undefined,
 
-    /** @param {boolean} isRounding */
-    reset(isRounding) {
-      received = undefined;
-      resetNumbers(isRounding);
-    },
+    reset,
+    repeatRefusal,
 
     /** @param {string} json The event's small fields, and `env`. */
     call(json) {
       if (received) startMarking();
-      const now = new Received(host, readJson, json);
+      const now = new Received(readJson, json);
       received ??= now;
       const [event, env] = now.arguments();
-      return load()(event, env);
+      const transform = load();
+      mayBeForSvix = transform.name === 'handler' && transform[Symbol.toStringTag] !== 'AsyncFunction';
+      return transform(Object.setPrototypeOf(event, mayBeForSvix ? FOR_HANDLER : ALIASES), env);
     },
 
     // Without freezing, a second run could change the first one's result through a global.
     needsTwin: () => isShared && hasOddNumbers(),
 
     /**
-     * Returns the parts of the result, or else a sentence about what is wrong with it.
+     * Returns the parts of the result, `null` to skip the event, or else a sentence about what is wrong with it.
      * @param {unknown} result
      * @param {unknown} twin
      */
     finish(result, twin) {
+      mayBeForSvix &&= 'receivedAt' in Object(result);
       try {
         return written(result, twin, /** @type {Received} */ (received));
       } catch (error) {
         if (error instanceof Misfit) return error.message.toWellFormed();
         throw error;
       }
+    },
+
+    /**
+     * Ends a run that has a result. An idle realm holds no payload.
+     * @param {boolean} hasNewBody
+     */
+    end(hasNewBody) {
+      resetNumbers();
+      if (mayBeForSvix && received) compareWithSvix(load(), received, hasNewBody);
+      reset();
     },
 
     /** A thrown value that is no `Error` has no stack, but the engine shows one to this hook. */

@@ -6,14 +6,13 @@
 // place of each odd number. That run's result, the *twin*, only says how the numbers of the first result are spelled.
 
 import { define } from './globals.js';
+import { host } from './runtime.js';
 
 const { parse, stringify, rawJSON, isRawJSON } = JSON;
 const NUMBER = /-?\d+(?:\.\d+)?(?:e[+-]?\d+)?/gi;
 // Converting a longer one would take too long.
 const INTEGER = /^-?\d{1,1000}$/;
 
-/** Whether big integers are plain numbers too, because the script computes with them. */
-let isRounding = false;
 let isMarking = false;
 /**
  * The odd numbers, for the parts of a result in which the twin differs. `places` has them by object and key. `values`
@@ -22,8 +21,7 @@ let isMarking = false;
  */
 let odd;
 
-/** @param {import('./host').Host} host */
-export function installNumbers(host) {
+export function installNumbers() {
   define(BigInt.prototype, {
     toJSON() {
       return rawJSON(String(this));
@@ -51,9 +49,7 @@ export function installNumbers(host) {
   return read;
 }
 
-/** @param {boolean} rounds */
-export function resetNumbers(rounds) {
-  isRounding = rounds;
+export function resetNumbers() {
   isMarking = false;
   odd = undefined;
 }
@@ -76,23 +72,42 @@ function revive(key, value, context) {
   if (typeof value !== 'number') return value;
   const text = context.source ?? String(value);
   const isWhole = Number.isSafeInteger(value);
-  const isBig = !isWhole && INTEGER.test(text);
-  if (isBig && !isRounding) return BigInt(text);
-  if (!isBig && String(value) === text) return value;
+  if (isBig(value, text)) return BigInt(text);
+  if (String(value) === text) return value;
   if (isMarking) return marker(value, text);
   odd ??= { places: new WeakMap(), values: new Map() };
   odd.places.set(this, (odd.places.get(this) ?? new Map()).set(key, text));
   if (isWhole) return value;
   const other = odd.values.get(value);
   const isUnique = other === undefined || other === text;
-  if (!isUnique && (isBig || INTEGER.test(other ?? ''))) {
-    throw new TypeError(
-      'the script mixes a BigInt with a number, and rounding would make two integers of this event equal: ' +
-        'write 1n in place of 1, or Number(value)',
-    );
-  }
   odd.values.set(value, isUnique ? text : null);
   return value;
+}
+
+/** @type {(value: unknown, text: string) => boolean} */
+function isBig(value, text) {
+  return !Number.isSafeInteger(value) && INTEGER.test(text);
+}
+
+/**
+ * Parses JSON that has no spellings to keep, but may have big integers.
+ * @param {string} json
+ */
+export function parseIntegers(json) {
+  /** @type {(key: string, value: unknown, context?: { source?: string }) => unknown} */
+  const reviver = (_, value, { source = '' } = {}) => (isBig(value, source) ? BigInt(source) : value);
+  return parse(json, host.hasOddNumber(json) ? reviver : undefined);
+}
+
+/** @type {(original: object, copy: object) => void} */
+export function copySpellings(original, copy) {
+  const spellings = odd?.places.get(original);
+  if (spellings) odd?.places.set(copy, spellings);
+}
+
+/** @param {object} value */
+export function isMarker(value) {
+  return Object.getPrototypeOf(value) === MARKER;
 }
 
 const MARKER = {
@@ -111,9 +126,9 @@ const MARKER = {
   },
 };
 for (const name of ['valueOf', 'toFixed', 'toPrecision', 'toExponential', 'toLocaleString']) {
-  /** @type {(this: { value: any }, argument: unknown) => unknown} */
-  const method = function (argument) {
-    return this.value[name](argument);
+  /** @type {(this: { value: any }, ...given: unknown[]) => unknown} */
+  const method = function (...given) {
+    return this.value[name](...given);
   };
   define(MARKER, { [name]: method });
 }
@@ -186,10 +201,5 @@ export function respelled(text, twin) {
       if (first === second) text = twin;
     }
   }
-  if (!isRounding) return text;
-  // `'#' + id` rounds in both runs.
-  return text.replace(/\d{16,}/g, digits => {
-    const value = Number(digits);
-    return (String(value) === digits && (odd?.values.get(value) ?? odd?.values.get(-value)?.slice(1))) || digits;
-  });
+  return text;
 }

@@ -3,6 +3,7 @@
 import { RECEIVED } from './event.js';
 import { define } from './globals.js';
 import { respelled, write } from './numbers.js';
+import { host } from './runtime.js';
 
 const { parse, stringify } = JSON;
 const FIELDS = ['body', 'headers', 'method', 'path', 'query', 'key', 'subject', 'args'];
@@ -28,25 +29,31 @@ export function refuseOpaqueObjects() {
     [[ArrayBuffer, DataView, Object.getPrototypeOf(Uint8Array)], 'call toBase64() of a Uint8Array'],
     [[WeakMap, WeakSet], 'leave it out'],
   ];
-  for (const [classes, advice] of kinds) {
-    /** @type {(this: object, key: string) => object} */
-    const toJSON = function (key) {
-      if (!isWriting) return this;
-      throw new Misfit(`the result has ${kind(this)}${key ? ` at \`${key}\`` : ''}, which JSON can't hold: ${advice}`);
-    };
-    for (const { prototype } of classes) define(prototype, { toJSON });
-  }
+  for (const [classes, advice] of kinds) refuseInJson(classes, advice);
 }
+
+/** @type {(classes: { prototype: object }[], advice: string) => void} */
+export function refuseInJson(classes, advice) {
+  /** @type {(this: object, key: string) => object} */
+  const toJSON = function (key) {
+    if (!isWriting) return this;
+    throw new Misfit(`the result has ${kind(this)}${key ? ` at \`${key}\`` : ''}, which JSON can't hold: ${advice}`);
+  };
+  for (const { prototype } of classes) define(prototype, { toJSON });
+}
+
+/** @typedef {{ name: string, text?: string, base64?: string, filename?: string, type?: string }} Field */
 
 /**
  * @typedef {object} Written
- * @property {string} [body]
+ * @property {string | Field[]} [body]
  * @property {'json' | 'form' | 'text' | 'base64' | 'null'} [format]
- * @property {boolean} [isOwnJson] The body is the event's, and may be unchanged.
+ * @property {boolean} [isDerived] See ../../body/write.rs.
+ * @property {boolean} [isEdit]
  * @property {[string, string | null][]} [headers]
  * @property {string} [method]
  * @property {string} [path]
- * @property {string} [query]
+ * @property {string | { fields: Field[], isEdit: boolean }} [query]
  * @property {string} [key]
  * @property {string} [subject]
  * @property {string[]} [args]
@@ -56,7 +63,7 @@ export function refuseOpaqueObjects() {
  * @param {any} result
  * @param {any} twin See numbers.js.
  * @param {import('./event.js').Received} received
- * @returns {Written}
+ * @returns {Written | null}
  */
 export function written(result, twin, received) {
   isWriting = true;
@@ -79,6 +86,8 @@ function parts(result, twin, received) {
     throw new Misfit(`the function returned ${kind(result)}: return { body: … }, or null to skip the event`);
   }
   const isEvent = 'receivedAt' in result && result.deliveryId === received.facts.deliveryId;
+  // As at Svix.
+  if (isEvent && result.cancel === true) return null;
   /** @type {Written & Record<string, any>} */
   const out = { __proto__: null };
   let hasBody = false;
@@ -89,13 +98,27 @@ function parts(result, twin, received) {
     else if (result[name] !== undefined) out[name] = field(name, result[name], twin?.[name], received);
   }
   // Last, because the headers can ask for a form.
-  if (hasBody) Object.assign(out, body(result.body, twin?.body, received, isEvent, out.headers));
+  const type = out.headers?.find(([name]) => name.toLowerCase() === 'content-type')?.[1] ?? undefined;
+  if (hasBody || (type && isEvent && 'body' in result && /json|urlencoded/i.test(type))) {
+    Object.assign(out, body(result.body, twin?.body, received, isEvent, type));
+  }
   return out;
 }
 
 /** @param {unknown} value */
 function isObject(value) {
   return Object.prototype.toString.call(value) === '[object Object]';
+}
+
+/** @type {(value: any) => value is URLSearchParams} */
+function isParameters(value) {
+  return value?.[Symbol.toStringTag] === 'URLSearchParams';
+}
+
+/** @param {unknown} value */
+export function bytesOf(value) {
+  if (value instanceof ArrayBuffer) return new Uint8Array(value);
+  return ArrayBuffer.isView(value) ? new Uint8Array(value.buffer, value.byteOffset, value.byteLength) : undefined;
 }
 
 /** @param {any} value */
@@ -106,18 +129,19 @@ function kind(value) {
 }
 
 /**
- * Whether a field of the returned event is as it was received. For a JSON body, only ../output.rs can tell.
+ * Whether a field of the returned event is as it was received. For a body that was read, only ../output.rs can tell.
  * @param {any} event
  * @param {string} name
  * @param {import('./event.js').Received} received
  */
 function isUnchanged(event, name, received) {
+  if (name === 'cancel') return !event.cancel;
   if (name === 'metadata' && name in received.facts) return stringify(event[name]) === stringify(received.facts[name]);
   if (Object.hasOwn(received.facts, name)) return event[name] === received.facts[name];
   if (name === 'text' || name === 'query' || name === 'body') {
     if (!received.given.has(name)) return Object.getOwnPropertyDescriptor(event, name)?.get !== undefined;
     if (name === 'text') return event.text === received.given.get('text');
-    if (name === 'query' || received.isForm) return stringify(event[name]) === stringify(received.read(name));
+    if (name === 'query' && isObject(event.query)) return stringify(event[name]) === stringify(received.read(name));
   }
   return false;
 }
@@ -136,6 +160,7 @@ function unknown(name, isOfEvent) {
         `return \`path\` or \`query\`, or { body: { ${name}: … } }`,
     );
   }
+  if (name === 'payload') return new Misfit("the result has Svix's `payload`: put what is sent into `body`");
   if (name === 'cancel' || name === 'skip') {
     return new Misfit(`the result has \`${name}\`: return null to skip the event`);
   }
@@ -154,11 +179,12 @@ function unknown(name, isOfEvent) {
  */
 function field(name, value, twin, received) {
   if (value === null) return name === 'query' ? '' : undefined;
+  if (name === 'query' && isParameters(value)) return respelled(String(value), isParameters(twin) && String(twin));
   const isTable = name === 'headers' || (name === 'query' && typeof value !== 'string');
   if (isTable && !isObject(value)) throw new Misfit(`\`${name}\` is ${kind(value)}: write { name: "value" }`);
+  if (isTable && name === 'query') return { fields: fields(value, twin, name), isEdit: value[RECEIVED] === name };
   const plain = withTexts(value, twin);
-  if (name === 'headers') return headers(plain, RECEIVED in value ? received.read('headers') : {});
-  if (isTable) return form(plain, 'query');
+  if (name === 'headers') return headers(plain, value[RECEIVED] === name ? received.read('headers') : {});
   if (name !== 'args') return text(plain, name);
   if (!Array.isArray(plain)) throw new Misfit(`\`args\` is ${kind(value)}: write a list, such as ["--ref", ref]`);
   return plain.map((argument, index) => text(argument ?? value[index], `args[${index}]`));
@@ -199,15 +225,45 @@ function headers(given, original) {
   return [...all.values()];
 }
 
+/** @param {any} value */
+function isFile(value) {
+  return isObject(value) && value.bytes instanceof Uint8Array;
+}
+
 /**
- * @param {Record<string, unknown>} fields
+ * @param {Record<string, any>} form
+ * @param {any} twin
  * @param {string} where
+ * @returns {Field[]}
  */
-function form(fields, where) {
-  const pairs = Object.entries(fields).flatMap(([name, values]) =>
-    [values ?? []].flat().map(value => [name.toWellFormed(), text(value, `${where}.${name}`)]),
+function fields(form, twin, where) {
+  /** @param {unknown} values */
+  const listed = values => /** @type {any[]} */ ([values ?? []].flat());
+  const hasFiles = Object.values(form).flat().some(isFile);
+  return Object.entries(hasFiles ? form : withTexts(form, twin)).flatMap(([key, values]) =>
+    listed(values).map((value, index) => {
+      const [name, place] = [key.toWellFormed(), `${where}.${key}`];
+      if (!hasFiles) return { name, text: text(value, place) };
+      if (!isFile(value)) return { name, text: text(withTexts(value, listed(twin?.[key])[index]), place) };
+      const [filename, type] = [value.filename, value.type].map(it => (it === undefined ? it : text(it, place)));
+      return { name, filename, type, base64: value.bytes.toBase64() };
+    }),
   );
-  return pairs.map(pair => pair.map(encodeURIComponent).join('=')).join('&');
+}
+
+/**
+ * Whether an object is a copy of the received body: it was spread from that, or has at least half of its fields.
+ * @param {any} value
+ * @param {import('./event.js').Received} received
+ */
+function isCopy(value, received) {
+  const original = received.given.get('body');
+  if (Object(value) !== value || Object(original) !== original) return false;
+  if (received.isForm && Object.values(value).flat().some(it => isObject(it) && !isFile(it))) return false;
+  if (value[RECEIVED] === 'body') return true;
+  const all = Object.entries(original);
+  const kept = all.filter(([name, it]) => value[name] === it || (it instanceof Object && name in value));
+  return kept.length > 0 && kept.length * 2 >= all.length;
 }
 
 /**
@@ -215,10 +271,10 @@ function form(fields, where) {
  * @param {unknown} twin
  * @param {import('./event.js').Received} received
  * @param {boolean} isEvent
- * @param {Written['headers']} headers
+ * @param {string | undefined} type The `content-type` that the script has chosen.
  * @returns {Written}
  */
-function body(value, twin, received, isEvent, headers) {
+function body(value, twin, received, isEvent, type) {
   const isOwn = received.given.has('body') && value === received.given.get('body');
   if (value === undefined) {
     // Usually a misspelled field. Sending the whole event in its place could disclose what the script is to remove.
@@ -231,17 +287,23 @@ function body(value, twin, received, isEvent, headers) {
   if (!isOwn && (value === null || typeof value === 'string')) {
     return { format: value === null ? 'null' : 'text', body: respelled(value ?? '', twin).toWellFormed() };
   }
-  if (value instanceof ArrayBuffer) value = new Uint8Array(value);
-  if (ArrayBuffer.isView(value)) {
-    return { format: 'base64', body: new Uint8Array(value.buffer, value.byteOffset, value.byteLength).toBase64() };
+  const bytes = bytesOf(value);
+  if (bytes) return { format: 'base64', body: bytes.toBase64() };
+  if (isParameters(value)) {
+    const twins = isParameters(twin) ? [...twin.values()] : [];
+    return { format: 'form', body: [...value].map(([name, it], at) => ({ name, text: respelled(it, twins[at]) })) };
   }
-  const type = headers?.find(([name]) => name.toLowerCase() === 'content-type')?.[1];
-  if (isObject(value) && (type ? type.toLowerCase().startsWith(FORM) : isEvent && isOwn && received.isForm)) {
-    return { format: 'form', body: form(withTexts(value, twin), 'body') };
+  const isDerived = isOwn || (host.isDeclaredJson() ? isEvent : isCopy(value, received));
+  const hasItsType = type !== undefined && type === host.contentType() && !host.isDeclaredJson();
+  // `{ body: event.body }` makes JSON of a form. But JSON has no place for files.
+  const isEdit = isDerived && (isEvent || hasItsType || (received.isForm && isOwn && host.isMultipart()));
+  const keepsShape = isEdit && (!type || hasItsType || (received.isForm && !/json|urlencoded|multipart/i.test(type)));
+  if (isObject(value) && (keepsShape ? received.isForm : type?.toLowerCase().startsWith(FORM))) {
+    return { format: 'form', body: fields(value, twin, 'body'), isEdit: isEdit && received.isForm };
   }
   const json = write(value, twin);
   if (json === undefined) {
     throw new Misfit(`\`body\` is ${kind(value)}: give an object, a list, a string or a Uint8Array`);
   }
-  return { format: 'json', body: json, isOwnJson: isEvent && !received.isForm };
+  return { format: 'json', body: json, isDerived, isEdit };
 }

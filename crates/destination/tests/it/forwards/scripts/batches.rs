@@ -112,3 +112,13 @@ async fn a_batch_that_may_have_arrived_whole_is_split_only_after_an_approval() {
     assert_eq!(keys(&mut app, 2).await, first);
     app.is_done().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_body_goes_without_what_was_around_its_event() {
+    for (script, has_it) in [("", true), (SCRIPT, false)] {
+        let mut app = start(script, "batch = { events = 2, wait = '10ms' }", &[]).await;
+        app.send(batch(&["a1", "b1"])).await;
+        let sent = body(&app.to.next().await).to_string();
+        assert_eq!(sent.contains("hookgate-around"), has_it, "{sent}");
+    }
+}

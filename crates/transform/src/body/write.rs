@@ -1,0 +1,159 @@
+//! Decides the bytes and the type of the body that a script returned.
+//!
+//! An edit of the received body keeps its wrapping, character set and type. Any other body is UTF-8, unless the script
+//! names another character set.
+
+use super::form::{Field, Form, Value};
+use super::merge::merged;
+use super::text::{Escape, Text, damaged, declared_in_xml};
+use super::{Damage, FORM, MULTIPART, Unfit, Wrapping, charset, json, media_type};
+use crate::Input;
+use crate::of_delivery::JSON;
+
+/// A new body, and its type in case the script names none.
+pub(crate) type Written<'i> = (Vec<u8>, Option<&'i str>);
+
+pub(crate) struct Writer<'i> {
+    pub(crate) input: &'i Input,
+    pub(crate) damage: &'i Damage<'i>,
+    /// The `content-type` in the result's headers.
+    pub(crate) chosen: Option<&'i str>,
+    /// Whether the body is the received one or a copy of it, changed or not.
+    pub(crate) is_derived: bool,
+    /// Whether it is also to keep the shape in which it was received.
+    pub(crate) is_edit: bool,
+}
+
+impl<'i> Writer<'i> {
+    /// `None` if nothing has changed.
+    pub(crate) fn json(&self, new: String) -> Result<Option<Written<'i>>, Unfit> {
+        if self.chosen.is_some_and(|chosen| media_type(chosen) == MULTIPART)
+            && (!self.is_edit || self.other_type().is_some())
+        {
+            return Err(Unfit(
+                "only a received multipart form can be sent as one: leave `content-type` as it is".into(),
+            ));
+        }
+        let new = json::well_formed(new, || self.input.json().0.text);
+        let received = self.is_derived.then(|| self.input.json()).filter(|(old, _)| json::is_valid(&old.text));
+        let Some((old, wrapping)) = received else { return self.anew(&new, Escape::Json, JSON).map(Some) };
+        let merged = merged(&old, &new);
+        let only_renames =
+            |chosen| matches!(wrapping, Wrapping::None) && old.is_utf8() && Text::empty(charset(chosen)).is_utf8();
+        if !self.is_edit || !self.other_type().is_none_or(only_renames) {
+            return self.anew(&merged.pieces.concat(), Escape::Json, JSON).map(Some);
+        }
+        if merged.is_same {
+            return Ok(None);
+        }
+        let bytes = self.like(&old, &merged.pieces, Escape::Json)?;
+        match wrapping {
+            Wrapping::None => Ok(Some((bytes, self.received().or(Some(JSON))))),
+            Wrapping::Field(form, index) => Ok(Some((form.with(index, &bytes)?, self.received()))),
+            Wrapping::Token => Err(Unfit(
+                "the body is a token that the provider signed, so it can't be changed: return { body: event.body } to \
+                 send its claims as JSON"
+                    .into(),
+            )),
+        }
+    }
+
+    /// `None` if nothing has changed.
+    pub(crate) fn form(&self, mut fields: Vec<Field<'_>>) -> Result<Option<Written<'i>>, Unfit> {
+        let is_received =
+            |field: &Field<'_>| self.input.form().is_some_and(|form| form.fields().any(|it| it == *field));
+        // A script can put JSON into a field by itself.
+        for field in &mut fields {
+            if let Value::Text(text) = &field.1
+                && json::is_document(text)
+            {
+                let mended = json::well_formed(text.to_string(), Default::default);
+                if mended != *text && !is_received(field) {
+                    field.1 = Value::Text(mended.into());
+                }
+            }
+        }
+        let check = |text: &str| self.damage.refuse(text);
+        if self.is_edit
+            && self.other_type().is_none_or(|other| media_type(other) != FORM)
+            && let Some(form) = self.input.form()
+        {
+            let bytes = form.edited(&fields, &check)?;
+            return Ok((bytes != self.input.body).then_some((bytes, self.received())));
+        }
+        let empty = self.chosen.and_then(|chosen| Form::of(chosen, b"")).unwrap_or_else(|| Form::encoded(b""));
+        Ok(Some((empty.edited(&fields, &check)?, Some(FORM))))
+    }
+
+    pub(crate) fn text(&self, new: String) -> Result<Written<'i>, Unfit> {
+        if new.is_empty() {
+            return Ok((Vec::new(), None));
+        }
+        let is_json = json::is_document(&new);
+        let (escape, new) = match new.trim_ascii_start().starts_with('<') {
+            true => (Escape::Xml, new),
+            false if is_json => (Escape::Json, json::well_formed(new, || self.input.json().0.text)),
+            false => (Escape::None, new),
+        };
+        let old = self.input.text();
+        let pieces = old.compared(&new);
+        let is_alike = (new.len() - pieces[1].len()) * 2 > new.len().max(old.text.len());
+        let keeps_type = match self.input.media_type().as_str() {
+            _ if self.other_type().is_some() => false,
+            "" => is_alike && (!old.is_utf8() || old.is_damaged()),
+            _ if new == old.text => return Ok((self.input.body.to_vec(), self.received())),
+            _ if is_json => is_alike && json::is_valid(&old.text),
+            FORM => self.is_like_form(&new),
+            MULTIPART => Form::of(self.input.declared(), new.as_bytes()).is_some(),
+            // XML that a script has edited is still XML.
+            other => !other.ends_with("json"),
+        };
+        if !keeps_type {
+            // The text of a multipart form has its files, which `damage` does not count.
+            if old.is_damaged() && is_alike && new.contains(char::REPLACEMENT_CHARACTER) {
+                return Err(damaged());
+            }
+            return self.anew(&new, escape, if is_json { JSON } else { "text/plain; charset=utf-8" });
+        }
+        let declared = declared_in_xml(new.as_bytes());
+        let is_redeclared =
+            charset(self.input.declared()).is_none() && declared != declared_in_xml(old.text.as_bytes());
+        let bytes = if is_redeclared {
+            self.like(&Text::empty(declared), &[&new], escape)
+        } else {
+            self.like(&old, &pieces, escape)
+        };
+        Ok((bytes?, self.received()))
+    }
+
+    pub(crate) fn bytes(&self, new: Vec<u8>) -> Written<'i> {
+        let media_type = self.input.media_type();
+        let keeps_type = new == self.input.body || !(media_type.ends_with("json") || media_type == FORM);
+        (new, self.received().filter(|_| keeps_type).or(Some("application/octet-stream")))
+    }
+
+    fn other_type(&self) -> Option<&'i str> {
+        self.chosen.filter(|chosen| *chosen != self.input.declared())
+    }
+
+    fn received(&self) -> Option<&'i str> {
+        self.input.content_type.as_deref()
+    }
+
+    /// Whether a text is a form that begins with one of the received form's names.
+    fn is_like_form(&self, text: &str) -> bool {
+        let has = |name: &str| self.input.form().is_some_and(|form| form.fields().any(|(known, _)| known == name));
+        text.contains('=')
+            && !text.contains(char::is_whitespace)
+            && Form::encoded(text.as_bytes()).fields().next().is_some_and(|(name, _)| has(&name))
+    }
+
+    fn anew(&self, text: &str, escape: Escape, content_type: &'i str) -> Result<Written<'i>, Unfit> {
+        let label = self.chosen.and_then(|chosen| charset(chosen).or_else(|| declared_in_xml(text.as_bytes())));
+        Ok((self.like(&Text::empty(label), &[text], escape)?, Some(content_type)))
+    }
+
+    fn like(&self, model: &Text<'_>, pieces: &[&str], escape: Escape) -> Result<Vec<u8>, Unfit> {
+        model.rewritten(pieces, escape, &|text| self.damage.refuse(text))
+    }
+}
