@@ -13,6 +13,7 @@ export type Transform<Body = any> = (
 export interface Event<Body = any> {
   /** The parsed JSON or form, and `undefined` for any other body. An integer beyond 2^53 is a BigInt. */
   body: Body;
+  /** The body, read in its character set. */
   readonly text: string;
   readonly bytes: Uint8Array;
   /** Names are in lower case. */
@@ -43,17 +44,24 @@ export interface Event<Body = any> {
   readonly receivedAt: string;
 }
 
+/** A file in the `body` of a multipart form. */
+export interface FormFile {
+  filename?: string;
+  type?: string;
+  bytes: Uint8Array;
+}
+
 export type Scalar = string | number | bigint | boolean | Date;
 
 /** What is left out stays as it was. */
 export interface Result {
-  /** A string or a Uint8Array is sent as it is, `null` as no body, and anything else as JSON. */
+  /** A string or a Uint8Array is sent as it is, `null` as no body, URLSearchParams as a form, and anything else as JSON. */
   body?: unknown;
   /** `null` removes a header. */
   headers?: Record<string, Scalar | Scalar[] | null | undefined>;
   method?: string;
   path?: string | null;
-  query?: string | Record<string, Scalar | Scalar[] | null | undefined> | null;
+  query?: string | URLSearchParams | Record<string, Scalar | Scalar[] | null | undefined> | null;
   /** For a queue: the key by which it keeps order. */
   key?: Scalar | null;
   /** For a queue: the subject, routing key, topic or stream. */
