@@ -5,14 +5,15 @@
 export class Problem extends Error {
   /**
    * @param {number} status
-   * @param {{type?: string, title?: string, detail?: string, action?: string}} [problem]
+   * @param {{type?: string, title?: string, detail?: string, action?: string, logout_url?: string}} [problem]
    */
-  constructor(status, { type, title, detail, action } = {}) {
+  constructor(status, { type, title, detail, action, logout_url } = {}) {
     super(detail ?? title ?? `The gateway answered ${status}.`);
     // Behind a proxy's login, the gateway sends 403 for 401, or the browser would forget the proxy's password.
     this.status = type === 'urn:hookgate:problem:unauthorized' ? 401 : status;
     this.type = type;
     this.action = action ?? '';
+    this.logoutUrl = logout_url;
   }
 }
 
@@ -45,9 +46,18 @@ export function isBuiltIn({ name }) {
   return name === 'hookgate' || name.startsWith('@');
 }
 
+/** The session that began on this page. Its `logout_url` has the ID token even if the cookie has no room for that. */
+let begun;
+
+/** Finishes a sign-in with the parameters that the provider sent back. */
+export async function finishSignIn(parameters) {
+  begun = await send('POST', 'oidc-finish', parameters);
+}
+
 /** Loads the logged-in user. Fails with a `Problem` of status 401 if nobody is logged in. */
 export async function identify() {
   Object.assign(session, { logout_url: undefined, tenant: null }, await get('session'));
+  if (begun && begun.csrf === session.csrf) session.logout_url = begun.logout_url;
 }
 
 export async function login(token) {

@@ -1,5 +1,5 @@
 // The login page. A token, or a sign-in at an OpenID provider, is exchanged for a session cookie, which scripts can't read.
-import { Problem, login, send, session } from './api.js';
+import { Problem, finishSignIn, login, send, session } from './api.js';
 import { h } from './dom.js';
 
 /** The key in `sessionStorage` for the page that was open when a sign-in began. */
@@ -26,7 +26,7 @@ export async function arrive() {
     return;
   }
   try {
-    await send('POST', 'oidc-finish', { code, state, iss });
+    await finishSignIn({ code, state, iss });
   } catch (problem) {
     refusal = problem;
   }
@@ -40,6 +40,7 @@ export async function arrive() {
 export function form(then) {
   const error = h('p', { class: 'bad', role: 'alert' }, refusal?.message);
   const advice = refusal?.action && h('p', null, refusal.action);
+  const logoutUrl = refusal?.logoutUrl ?? session.logout_url;
   refusal = undefined;
   const page = h('form', { class: 'login' }, h('h1', null, 'Log in'));
   // If the gateway can't say how to log in, a token may still work.
@@ -51,7 +52,7 @@ export function form(then) {
       error,
       advice,
       proxy && h('p', { class: 'faint' }, 'To sign in as yourself, open the dashboard through your team’s proxy.'),
-      oidc && session.logout_url && h('a', { href: session.logout_url }, 'Log out at the provider too'),
+      oidc && logoutUrl && h('a', { href: logoutUrl }, 'Log out at the provider too'),
     ];
     page.append(...parts.flat().filter(Boolean));
     page.querySelector('.primary, input')?.focus();

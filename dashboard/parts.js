@@ -104,10 +104,11 @@ export function empty(title, ...help) {
 export function failure(problem) {
   const reload =
     problem instanceof Stale && h('button', { type: 'button', class: 'primary', onclick: () => location.reload() }, 'Reload');
+  const leave = problem.logoutUrl && h('a', { href: problem.logoutUrl }, 'Log out');
   return h(
     'div',
     { class: 'page' },
-    h('div', { class: 'empty', role: 'alert' }, h('h1', null, problem.message), h('p', null, problem.action ?? ''), reload),
+    h('div', { class: 'empty', role: 'alert' }, h('h1', null, problem.message), h('p', null, problem.action ?? ''), reload, leave),
   );
 }
 

@@ -140,6 +140,9 @@ test('a refusal says why, as text', async () => {
   await guest.getByRole('alert').getByText(`none of your groups has a role here: ${HOSTILE}`).waitFor();
   await guest.getByText('[operator.groups]').waitFor();
   assert.equal(await guest.evaluate(() => window.hit), undefined);
+  await guest.getByRole('link', { name: 'Log out at the provider too' }).click();
+  await guest.getByRole('heading', { name: 'Leave Acme?' }).waitFor();
+  assert.ok(new URL(guest.url()).searchParams.has('id_token_hint'));
   await (await signIn('nobody')).getByRole('alert').getByText('The provider refused: access_denied').waitFor();
 });
 
@@ -164,6 +167,7 @@ test('behind a proxy that names people, nobody logs in', async () => {
   vouched = { 'remote-user': 'ben', 'remote-groups': 'choir' };
   await page.goto(home);
   await page.getByRole('alert').getByText('none of your groups has a role here: choir').waitFor();
+  assert.equal(await page.getByRole('link', { name: 'Log out' }).getAttribute('href'), '/out');
   vouched = { 'remote-user': 'ben', 'remote-groups': 'choir,on-call' };
   await page.reload();
   await page.getByRole('heading', { name: 'Overview' }).waitFor();

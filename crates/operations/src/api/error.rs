@@ -33,8 +33,8 @@ pub enum ApiError {
     #[error("{0}")]
     NotSignedIn(String),
     /// A person has signed in, but is in no group that has a role.
-    #[error("{0}")]
-    NoRole(String),
+    #[error("{why}")]
+    NoRole { why: String, logout_url: Option<String> },
     #[error("the session's CSRF token is missing or wrong")]
     NoCsrfToken,
     #[error("not found: {0}")]
@@ -74,6 +74,18 @@ impl ApiError {
         Self::Invalid(detail.to_owned())
     }
 
+    pub(crate) fn no_role(why: String) -> Self {
+        Self::NoRole { why, logout_url: None }
+    }
+
+    /// Tells a person without a role where to log out, so that they can come back with another account.
+    pub(crate) fn with_logout(self, url: Option<&str>) -> Self {
+        match self {
+            Self::NoRole { why, .. } => Self::NoRole { why, logout_url: url.map(str::to_owned) },
+            other => other,
+        }
+    }
+
     fn problem(&self) -> Problem {
         match self {
             Self::Unauthorized => Problem::new(
@@ -107,8 +119,10 @@ impl ApiError {
                 .advise("Use the dashboard at its own address, or send a token."),
             Self::NotSignedIn(why) => Problem::new(ProblemType::SignInFailed, sentence(why))
                 .advise("Sign in again. If that fails too, show this to whoever runs the gateway."),
-            Self::NoRole(why) => Problem::new(ProblemType::NoRole, sentence(why))
-                .advise("Ask whoever runs the gateway to add you to a group, or your group to [operator.groups]."),
+            Self::NoRole { why, logout_url } => {
+                Problem { logout_url: logout_url.clone(), ..Problem::new(ProblemType::NoRole, sentence(why)) }
+                    .advise("Ask whoever runs the gateway to add you to a group, or your group to [operator.groups].")
+            }
             Self::NoCsrfToken => Problem::new(
                 ProblemType::CsrfTokenMissing,
                 "A change made with a session cookie needs the session's CSRF token.",

@@ -117,12 +117,23 @@ pub(crate) struct Problem {
     /// Each reason why a configuration was refused, as in `hookgate check --json`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) problems: Option<Vec<ConfigurationProblem>>,
+    /// Where a person who has no role can log out at the provider or the proxy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) logout_url: Option<String>,
 }
 
 impl Problem {
     pub(super) fn new(kind: ProblemType, detail: impl Into<String>) -> Self {
         let (status, title) = kind.heading();
-        Self { r#type: kind, title, status: status.as_u16(), detail: detail.into(), action: "", problems: None }
+        Self {
+            r#type: kind,
+            title,
+            status: status.as_u16(),
+            detail: detail.into(),
+            action: "",
+            problems: None,
+            logout_url: None,
+        }
     }
 
     pub(super) fn advise(self, action: &'static str) -> Self {

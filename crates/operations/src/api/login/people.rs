@@ -72,7 +72,7 @@ impl SignIn {
             return Ok(Caller::named(name, role));
         }
         let listed = groups.iter().take(LISTED).map(String::as_str).collect::<Vec<_>>().join(", ");
-        Err(ApiError::NoRole(match groups.len() {
+        Err(ApiError::no_role(match groups.len() {
             0 => format!("You are signed in as {name}, but {origin} names no group"),
             1..=LISTED => format!("You are signed in as {name}, but none of your groups has a role here: {listed}"),
             all => format!("You are signed in as {name}, but none of your {all} groups has a role here: {listed}, …"),

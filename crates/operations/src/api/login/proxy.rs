@@ -52,7 +52,8 @@ impl TrustedProxy {
                 "the header {user_header} has control characters, or more than 255 characters"
             ))
         })?;
-        sign_in.caller(&person, &format!("the proxy's header {groups_header}")).map(Some)
+        let caller = sign_in.caller(&person, &format!("the proxy's header {groups_header}"));
+        caller.map(Some).map_err(|error| error.with_logout(self.settings.logout_url.as_deref()))
     }
 }
 

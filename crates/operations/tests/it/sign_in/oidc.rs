@@ -87,7 +87,6 @@ async fn a_person_signs_in_across_gateways_acts_under_their_name_and_logs_out() 
 
     let anna = Back::with(&issuer, &one, &json!({})).await.arrive(&other).await;
     assert_eq!((&anna.json["name"], role(&one, &anna).await), (&json!("anna@example.com"), "operate".to_owned()));
-    assert_eq!(anna.json["logout_url"], format!("{}/end?client_id=hookgate", issuer.url));
     let pause =
         || one.post("/api/v1/pause", &json!({"source": "github", "reason": "a test"})).header("cookie", &anna.cookie);
     ask(pause()).await.is_refused("csrf-token-missing", "CSRF");
@@ -101,6 +100,45 @@ async fn a_person_signs_in_across_gateways_acts_under_their_name_and_logs_out() 
     assert_eq!(ask(one.post("/logout", &json!({})).header("cookie", &anna.cookie)).await.status, 204);
     assert_eq!([role(&other, &anna).await, role(&other, &second).await], ["401", "operate"]);
     assert_eq!(issuer.world().descriptions_asked, 2, "each gateway keeps the description");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_link_to_the_providers_logout_has_the_id_token_where_it_fits() {
+    let (_database, issuer, site) = stage().await;
+    let plain = format!("{}/end?client_id=hookgate", issuer.url);
+    // Whether the link has the token after the sign-in, and in the session if there is one.
+    let table = [
+        (json!({}), true, Some(true)),
+        (json!({"picture": "x".repeat(3000)}), true, Some(false)),
+        (json!({"picture": "x".repeat(7000)}), false, Some(false)),
+        (json!({"groups": ["choir"]}), true, None),
+        (json!({"groups": null, "_claim_names": {"groups": "src1"}}), true, None),
+    ];
+    for (changes, at_first, later) in table {
+        let mut token = String::new();
+        let sign = |claims: Value| {
+            token = issuer.key.sign(&json!({}), &merged(claims, &changes));
+            token.clone()
+        };
+        let answer = Back::from(&issuer, &site, sign).await.arrive(&site).await;
+        let link = |has_token: bool| if has_token { format!("{plain}&id_token_hint={token}") } else { plain.clone() };
+        assert_eq!(answer.json["logout_url"], link(at_first));
+        assert!(answer.cookie.len() < 4000, "a browser would drop it");
+        let shown = ask(site.get("/api/v1/session").header("cookie", &answer.cookie)).await;
+        assert_eq!(shown.json["logout_url"], json!(later.map(link)));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refusal_says_if_the_provider_withheld_the_groups() {
+    let (_database, issuer, site) = stage().await;
+    let without = |claim: &str| json!({"groups": null, "_claim_names": {claim: "src1"}});
+    sign_in(&issuer, &site, without("groups")).await.is_refused("no-role", "withheld the claim `groups`");
+    sign_in(&issuer, &site, without("address")).await.is_refused("no-role", "names no group");
+    issuer.world().userinfo = json!({"sub": "u-1", "groups": ["staff"]});
+    assert_eq!(sign_in(&issuer, &site, without("groups")).await.json["role"], "read", "the userinfo has them");
+    site.change("session =", "groups_claim = 'realm.roles'\nsession =").await;
+    sign_in(&issuer, &site, without("realm")).await.is_refused("no-role", "withheld the claim `realm.roles`");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -25,6 +25,7 @@ async fn the_headers_count_only_from_the_proxy_and_groups_give_the_role() {
     ask(by(session(), "choir"))
         .await
         .is_refused("no-role", "anna@proxy, but none of your groups has a role here: choir");
+    assert_eq!(ask(by(session(), "choir")).await.json["logout_url"], "/out");
     ask(session().header("remote-user", "anna")).await.is_refused("no-role", "remote-groups names no group");
     ask(by(session(), "on-call").header("remote-groups", "staff")).await.is_refused("sign-in-failed", "came twice");
     assert_eq!(ask(session()).await.status, 401, "without tokens, nobody is `local`");

@@ -24,13 +24,27 @@ pub(super) fn person(said: &[Value], subject: &str, settings: &OidcSettings) -> 
     let person = Person::new(name, "oidc", groups.unwrap_or_default())
         .ok_or_else(|| refused("the claim `name_claim` has control characters, or more than 255 characters"))?;
     if settings.groups_claim == "email" && !person.groups.is_empty() && verified != Some(true) {
-        return Err(ApiError::NoRole(format!(
+        return Err(ApiError::no_role(format!(
             "You are signed in as {}, but your address gives no role until the provider calls it verified, in the claim \
              `email_verified`",
             person.name
         )));
     }
+    if person.groups.is_empty() && is_withheld(said, &settings.groups_claim) {
+        return Err(ApiError::no_role(format!(
+            "You are signed in as {}, but the provider withheld the claim `{}`, as some do for a person in too many groups. \
+             It must be set to name only the groups that are assigned to this application",
+            person.name, settings.groups_claim
+        )));
+    }
     Ok(person)
+}
+
+/// Whether the provider only says where else the claim, or the first part of its path, can be had:
+/// <https://openid.net/specs/openid-connect-core-1_0.html#AggregatedDistributedClaims>.
+fn is_withheld(said: &[Value], name: &str) -> bool {
+    let first = name.split_once('.').map_or(name, |(first, _)| first);
+    said.iter().map(|claims| &claims["_claim_names"]).any(|names| names[name].is_string() || names[first].is_string())
 }
 
 /// What the provider says of the address that is used. A flag beside another address does not count.

@@ -34,6 +34,11 @@ use provider::Provider;
 const TO_SIGN_IN: Duration = Duration::from_secs(15 * 60);
 /// The most bytes of a session before it is sealed. Browsers keep cookies of 4,096 bytes (RFC 6265 section 6.1).
 const LARGEST_SESSION: usize = 2800;
+/// A session keeps its ID token only up to this size. That leaves room for the response's other headers in a proxy's
+/// buffer of 4 kB.
+const LARGEST_WITH_TOKEN: usize = 2200;
+/// The most bytes of a link with an ID token. Servers should take that many (RFC 9110 section 4.1).
+const LONGEST_LINK: usize = 8000;
 
 #[derive(Debug)]
 pub(super) struct Oidc {
@@ -92,14 +97,15 @@ impl Oidc {
         Ok((url, self.seal("sign-in", &begun)?))
     }
 
-    /// Asks the provider whom a code stands for. Fails if that person has no role.
+    /// Asks the provider whom a code stands for. Fails if that person has no role. Also returns the link to the
+    /// provider's logout, with the ID token even if the session has no room for that.
     async fn finish(
         &self,
         sign_in: &SignIn,
         begun: &Begun,
         code: &str,
         iss: Option<&str>,
-    ) -> Result<Session, ApiError> {
+    ) -> Result<(Session, Option<String>), ApiError> {
         let OidcSettings { issuer, client_id, groups_claim, session, .. } = self.settings();
         let at = self.provider.endpoints().await?;
         if iss.map_or(at.names_itself, |named| named != issuer) {
@@ -121,14 +127,12 @@ impl Oidc {
         if said.iter().any(|claims| claims["sub"] != subject.as_str()) {
             return Err(refused("the provider's userinfo is about another person than its ID token"));
         }
-        let person = claims::person(&said, &subject, self.settings())?;
-        sign_in.caller(&person, &format!("the provider's claim `{groups_claim}`"))?;
+        let (logout_url, hinted) =
+            at.end_session.clone().map(|url| logout_links(url, client_id.expose(), token)).unzip();
+        let with_logout = |error: ApiError| error.with_logout(hinted.as_deref());
+        let person = claims::person(&said, &subject, self.settings()).map_err(with_logout)?;
+        sign_in.caller(&person, &format!("the provider's claim `{groups_claim}`")).map_err(with_logout)?;
 
-        // <https://openid.net/specs/openid-connect-rpinitiated-1_0.html#RPLogout>
-        let logout_url = at.end_session.clone().map(|mut url| {
-            url.query_pairs_mut().append_pair("client_id", client_id.expose());
-            String::from(url)
-        });
         let Person { name, mut groups } = person;
         let end = now + session.as_secs() as i64;
         let mut session = Session { csrf: random(), subject, name, groups: Vec::new(), start: now, end, logout_url };
@@ -139,7 +143,10 @@ impl Oidc {
             size += json_size(group) + 1;
             size <= LARGEST_SESSION
         }));
-        Ok(session)
+        if size + json_size(&hinted) - json_size(&session.logout_url) <= LARGEST_WITH_TOKEN {
+            session.logout_url.clone_from(&hinted);
+        }
+        Ok((session, hinted))
     }
 
     /// The session that a cookie holds, unless it has expired or its person has no role any more.
@@ -178,6 +185,16 @@ impl Oidc {
         }
         serde_json::from_slice(&self.keys.open_bytes(key, sealed, &self.context(purpose)).ok()?).ok()
     }
+}
+
+/// The link to the provider's logout without the ID token, and with it unless that is too long. Some providers demand
+/// the token: <https://openid.net/specs/openid-connect-rpinitiated-1_0.html#RPLogout>.
+fn logout_links(mut url: Url, client: &str, token: &str) -> (String, String) {
+    url.query_pairs_mut().append_pair("client_id", client);
+    let plain = url.to_string();
+    url.query_pairs_mut().append_pair("id_token_hint", token);
+    let hinted = if url.as_str().len() <= LONGEST_LINK { String::from(url) } else { plain.clone() };
+    (plain, hinted)
 }
 
 fn refused(why: &str) -> ApiError {

@@ -95,9 +95,10 @@ pub(crate) async fn finish(
              `secrets.sealing_key` or `operator.oidc`",
         )
     })?;
-    let session = oidc.finish(sign_in, &begun, &back.code, back.iss.as_deref()).await.inspect_err(|error| {
-        tracing::warn!(%error, "sign_in.refused");
-    })?;
+    let (session, logout_url) =
+        oidc.finish(sign_in, &begun, &back.code, back.iss.as_deref()).await.inspect_err(|error| {
+            tracing::warn!(%error, "sign_in.refused");
+        })?;
     let value = oidc.seal("session", &session)?;
     let signed = oidc
         .session(sign_in, &value, session.start)
@@ -111,5 +112,5 @@ pub(crate) async fn finish(
     let others: Vec<&str> = open.into_iter().map(|(text, _)| text).collect();
     let cookies = [cookie::set(COOKIE, &value, oidc.settings().session, &headers)?, pending_cookie(&others, &headers)?];
     let cookies = AppendHeaders(cookies.map(|cookie| (header::SET_COOKIE, cookie)));
-    Ok((cookies, Json(Session::of(signed.caller, signed.logout_url))))
+    Ok((cookies, Json(Session::of(signed.caller, logout_url))))
 }
