@@ -145,6 +145,10 @@ impl<'a> Turn<'a> {
             let wait = self.recover().await?;
             // Another comparison may be waiting, so only a round without one ends the turn.
             if has_compared {
+                // If comparisons take longer than `every`, the turn never ends, and events in doubt may have arrived.
+                if began.elapsed() >= LONGEST_TURN {
+                    self.review().await?;
+                }
                 continue;
             }
             match wait {

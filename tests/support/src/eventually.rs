@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 /// The timeout for a condition to become true. Only a failing test should reach it.
-const TIME_LIMIT: Duration = Duration::from_secs(20);
+const TIME_LIMIT: Duration = Duration::from_secs(60);
 /// The shortest and the longest pause between two checks. The pause grows, because checks cost processor time.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(50));
 

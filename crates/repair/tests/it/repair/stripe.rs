@@ -240,7 +240,9 @@ async fn a_key_that_reads_only_events_is_enough_if_the_options_describe_the_endp
     shop.gateway.shutdown().await;
 
     let shop = Shop::start(restricted().await, "endpoint = \"we_1Fake0\"\nevents = [\"invoice.*\"]").await;
-    let arrived = shop.stripe.emit(Emit::default()).await;
+    // A webhook that repair has already missed may be a resend, and so does not show where the endpoint points.
+    let arrived = shop.stripe.emit(Emit::default().unlisted()).await;
+    shop.stripe.list(&arrived);
     shop.settled().await;
     let missed = [shop.stripe.miss(Emit::default())];
     shop.stripe.miss(Emit::of("charge.refunded"));
