@@ -4,13 +4,13 @@ mod address;
 mod auth_header;
 mod aws;
 pub(super) mod batch;
+pub(super) mod kafka;
 pub(super) mod oauth2;
 mod permanent;
 pub(super) mod program;
 mod reserved;
 pub(crate) mod retry_safety;
 mod rules;
-pub(super) mod sasl;
 mod schemes;
 pub(super) mod script;
 pub(crate) mod shown;
@@ -81,12 +81,12 @@ settings! {
         /// apply to requests, and all other options to events.
         #[option(only = ["http"], apart = BATCH_EXAMPLE)]
         batch: Option<batch::BatchSettings>,
-        /// For HTTP: gets a token by OAuth2 client credentials, and sends it in the header `authorization`.
-        #[option(only = ["http"], apart = OAUTH2_EXAMPLE)]
+        /// Gets a token by OAuth2 client credentials. HTTP sends it in the header `authorization`, and Kafka logs in with it.
+        #[option(only = ["http", "kafka"], apart = OAUTH2_EXAMPLE)]
         oauth2: Option<oauth2::OAuth2Settings>,
-        /// Signs HTTP requests for AWS, even if the table is empty. For SQS it is optional. Without keys here, they come
+        /// Signs HTTP requests for AWS, even if the table is empty. For SQS and MSK it is optional. Without keys here, they come
         /// from AWS's variables and shared files, or from the role of the pod, container or instance.
-        #[option(only = ["http", "sqs"], apart = AWS_EXAMPLE)]
+        #[option(only = ["http", "sqs", "kafka"], apart = AWS_EXAMPLE)]
         aws: aws::ForwardAws,
         /// Instead of `to`: a program to run on this machine, with its arguments. No shell is involved. It gets the body
         /// on standard input, and the event's facts in `HOOKGATE_…` variables. A relative path begins at the
@@ -119,10 +119,21 @@ settings! {
         /// name of its source, in which characters that a topic can't have become `_`.
         #[option(example = "hooks.{source}", only = ["kafka"], apart = KAFKA_EXAMPLE)]
         topic: Option<String>,
-        /// For Kafka: how to log in with the user and password in `auth`. One of `"plain"`, `"scram-sha-256"` and
-        /// `"scram-sha-512"`.
+        /// For Kafka: how to log in. `"plain"`, `"scram-sha-256"` and `"scram-sha-512"` take the user and password in
+        /// `auth`, `"oauthbearer"` the token of `oauth2` or `auth`, and `"aws-msk-iam"` the credentials of `aws`.
         #[option(example = "scram-sha-512", only = ["kafka"], apart = SASL_EXAMPLE)]
-        sasl: Option<sasl::Sasl>,
+        sasl: Option<kafka::Sasl>,
+        /// For Kafka with `sasl = "oauthbearer"`: what is sent beside the token, as Confluent Cloud needs it.
+        #[option(example = { logicalCluster = "lkc-1", identityPoolId = "pool-1" }, only = ["kafka"], apart = BEARER_EXAMPLE)]
+        sasl_extensions: Option<oauth2::Params>,
+        /// For Kafka: `"zstd"`, `"gzip"` or `"none"`. If it is not set, only a record that is too large for a request is
+        /// compressed, with gzip.
+        #[option(example = "zstd", only = ["kafka"], apart = COMPRESSED_EXAMPLE)]
+        compression: Option<kafka::Compression>,
+        /// For Kafka: the largest request. If it is not set, records share requests of under 1,000,000 bytes, and a larger
+        /// record is sent alone if its topic allows that.
+        #[option(example = "1000kB", only = ["kafka"], apart = LIMITED_EXAMPLE)]
+        max_request: Option<crate::declare::Size>,
         /// For NATS: a credentials file with a user's JWT and seed, as `nsc` or Synadia Cloud makes it.
         #[option(example = { file = "/run/secrets/hookgate.creds" }, only = ["nats"], apart = NATS_CREDENTIALS_EXAMPLE)]
         nats_credentials: Option<Secret>,
@@ -144,6 +155,10 @@ settings! {
         /// not set, the stream grows until its consumers trim it.
         #[option(example = 100000, check = (super::rules::at_least_one), only = ["redis"], apart = TRIMMED_EXAMPLE)]
         stream_max_length: Option<u32>,
+        /// For Redis: how many replicas must have an entry before its job is done. Without it, a failover can lose
+        /// entries whose jobs are done.
+        #[option(example = 1, only = ["redis"], apart = REPLICATED_EXAMPLE)]
+        min_replicas: Option<u32>,
     }
 }
 
@@ -169,6 +184,14 @@ const NATS_EXAMPLE: &str = "[[forward]]\nname = \"stream\"\nfrom = \"@outbox\"\n
 const KAFKA_EXAMPLE: &str = "[[forward]]\nname = \"kafka\"\nfrom = \"@outbox\"\nto = \"kafka://a:9092,b:9092\"";
 const SASL_EXAMPLE: &str = "[[forward]]\nname = \"kafka-login\"\nfrom = \"@outbox\"\nto = \"kafka+tls://a:9093\"\n\
     topic = \"hooks\"\nauth = { basic = { user = \"hookgate\", password = { env = \"KAFKA_PASSWORD\" } } }";
+const BEARER_EXAMPLE: &str = "[[forward]]\nname = \"kafka-token\"\nfrom = \"@outbox\"\nto = \"kafka+tls://a:9093\"\n\
+    topic = \"hooks\"\nsasl = \"oauthbearer\"\nauth = { bearer = { env = \"KAFKA_PASSWORD\" } }";
+const COMPRESSED_EXAMPLE: &str =
+    "[[forward]]\nname = \"compressed\"\nfrom = \"@outbox\"\nto = \"kafka://a\"\ntopic = \"hooks\"";
+const LIMITED_EXAMPLE: &str =
+    "[[forward]]\nname = \"limited\"\nfrom = \"@outbox\"\nto = \"kafka://a\"\ntopic = \"hooks\"";
+const REPLICATED_EXAMPLE: &str =
+    "[[forward]]\nname = \"replicated\"\nfrom = \"@outbox\"\nto = \"redis://a,b,c\"\nstream = \"hooks\"";
 const NATS_CREDENTIALS_EXAMPLE: &str =
     "[[forward]]\nname = \"cloud\"\nfrom = \"@outbox\"\nto = \"tls://nats.example.com\"\nsubject = \"hooks\"";
 const NKEY_EXAMPLE: &str =

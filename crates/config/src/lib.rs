@@ -82,9 +82,9 @@ pub use hookgate_base::outbound::Network;
 
 pub use duration::{parse as parse_duration, show as show_duration};
 pub use forward::batch::{BatchFormat, BatchSettings, batch_events, batch_wait};
+pub use forward::kafka::{Compression, Sasl};
 pub use forward::oauth2::{ClientAuth, OAuth2Settings};
 pub use forward::program::Program;
-pub use forward::sasl::Sasl;
 pub use forward::script::{ScriptEnv, ScriptLimits, ScriptSource};
 pub use forward::table::TableName;
 pub use forward::{Connection, Forward, ForwardTls, Http2, Method, Permanent, Repeats, Signing, StaticHeader};

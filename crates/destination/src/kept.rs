@@ -1,11 +1,12 @@
 //! The one connection that a forward keeps to its server. It is opened for the first message, and shared by all.
 
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use hookgate_base::outbound::Resolver;
 use hookgate_base::{locked, with_causes};
 use hookgate_config::ForwardSettings;
-use hookgate_net::{BoxError, Dialer, Failure, left};
+use hookgate_net::{BoxError, Dialer, Failure, Reset, left};
 use reqwest::Url;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
@@ -18,6 +19,33 @@ pub(super) fn shortly_before(deadline: Instant) -> Instant {
     Instant::now() + left(deadline).mul_f64(PART)
 }
 
+/// How long the other messages on a connection may still take, once it is given up. If the server is well, they need no
+/// retry.
+const FOR_THE_OTHERS: Duration = Duration::from_millis(250);
+
+/// A connection that many messages use at once.
+pub(super) trait Shared: Send + Sync {
+    /// Whether it can still be used, as far as it knows itself.
+    fn is_open(&self) -> bool;
+
+    fn reset(&self) -> &Reset;
+}
+
+/// Resets a connection unless the server has answered, also if the attempt is dropped.
+struct InFlight<'a, T: Shared> {
+    kept: &'a Kept<T>,
+    connection: Option<&'a Arc<T>>,
+}
+
+impl<T: Shared> Drop for InFlight<'_, T> {
+    fn drop(&mut self) {
+        if let Some(connection) = self.connection {
+            self.kept.forget(connection);
+            connection.reset().now();
+        }
+    }
+}
+
 /// Holds a connection of type `T`, which must close when it is dropped. A connection that is replaced stays open until
 /// the messages in flight on it have ended.
 pub(super) struct Kept<T> {
@@ -25,7 +53,6 @@ pub(super) struct Kept<T> {
     shown: String,
     hosts: Vec<String>,
     resolver: Resolver,
-    is_open: fn(&T) -> bool,
     current: Mutex<Option<Current<T>>>,
     /// Locked while a connection is opened. Holds when and why that last failed.
     opening: tokio::sync::Mutex<Option<(Instant, String)>>,
@@ -37,14 +64,16 @@ struct Current<T> {
     watch: AbortOnDropHandle<()>,
 }
 
-impl<T: Send + Sync> Kept<T> {
-    /// `is_open` says whether a connection can still be used, as far as it knows itself.
-    pub(super) fn new(forward: &ForwardSettings, dialer: &Dialer, is_open: fn(&T) -> bool) -> Self {
+impl<T: Shared> Kept<T> {
+    pub(super) fn new(forward: &ForwardSettings, dialer: &Dialer) -> Self {
+        Self::to(forward.servers(), forward.shown_servers(), dialer)
+    }
+
+    pub(super) fn to(servers: &[Url], shown: String, dialer: &Dialer) -> Self {
         Self {
-            shown: forward.shown_servers(),
-            hosts: forward.servers().iter().filter_map(Url::host_str).map(str::to_owned).collect(),
+            shown,
+            hosts: servers.iter().filter_map(Url::host_str).map(str::to_owned).collect(),
             resolver: dialer.resolver.clone(),
-            is_open,
             current: Mutex::default(),
             opening: tokio::sync::Mutex::default(),
         }
@@ -68,17 +97,27 @@ impl<T: Send + Sync> Kept<T> {
             }
         };
         let late = |_| Err(Failure::TimedOut(format!("{} did not confirm the event in time", self.shown)));
+        let mut in_flight = InFlight { kept: self, connection: Some(&connection) };
         let result = timeout_at(limit, work(Arc::clone(&connection))).await.unwrap_or_else(late);
         if matches!(result, Err(Failure::Unreachable(_) | Failure::Unanswered(_) | Failure::TimedOut(_))) {
-            // Another message may have replaced it already.
-            locked(&self.current).take_if(|current| Arc::ptr_eq(&current.connection, &connection));
+            self.forget(&connection);
+            if Arc::strong_count(&connection) > 1 && connection.is_open() {
+                tokio::time::sleep(FOR_THE_OTHERS.min(left(deadline) / 2)).await;
+            }
+        } else {
+            in_flight.connection.take();
         }
         result
     }
 
-    fn current(&self) -> Option<Arc<T>> {
+    fn forget(&self, connection: &Arc<T>) {
+        // Another message may have replaced it already.
+        locked(&self.current).take_if(|current| Arc::ptr_eq(&current.connection, connection));
+    }
+
+    pub(super) fn current(&self) -> Option<Arc<T>> {
         let mut current = locked(&self.current);
-        current.take_if(|it| it.watch.is_finished() || !(self.is_open)(&it.connection));
+        current.take_if(|it| it.watch.is_finished() || !it.connection.is_open());
         current.as_ref().map(|it| Arc::clone(&it.connection))
     }
 

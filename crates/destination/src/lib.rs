@@ -9,7 +9,8 @@
 //! - Without a script, the body and the end-to-end headers arrive unchanged. With tracing, the trace headers are replaced.
 //! - Only an HTTP endpoint gets the sender's credentials. The other kinds store what they get.
 //! - An attempt sends the event at most once. Every retry is a new attempt of the job, with the same key. Only a `batch`
-//!   whose content was refused is sent again at once, in halves.
+//!   whose content was refused is sent again at once, in halves, and so is a record that Kafka would recognise.
+//! - Nothing of an attempt leaves this machine after it has been given up.
 //! - An event is done only when the destination has confirmed it.
 
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "most items are public only to the other crates")]
@@ -94,7 +95,7 @@ impl Kind {
     fn open(&self, forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
         let Self { rules: Rules { noun, .. }, feature, .. } = self;
         let missing = || format!("this build can't deliver to {noun}: build hookgate with the feature `{feature}`");
-        self.open.ok_or_else(missing)?(forward, dialer)
+        self.open.ok_or_else(missing)?(forward, &Arc::new(dialer.expecting(forward.server_name.as_deref())))
     }
 
     /// Refuses a script's choice that means nothing to this kind.

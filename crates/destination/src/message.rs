@@ -68,6 +68,12 @@ pub(super) struct Route {
     pub(super) args: Option<Vec<String>>,
     /// The request's fields that `to` names. No script chooses them.
     pub(super) fields: hookgate_base::fields::url::Values,
+    /// The names of headers that the settings or the script wrote with capitals.
+    pub(super) spellings: Vec<String>,
+    /// For a program: the headers of the script that have several lines.
+    pub(super) variables: Vec<(String, String)>,
+    /// Whether the script returned `body: null`.
+    pub(super) is_null: bool,
 }
 
 impl Route {
@@ -118,13 +124,14 @@ impl Message<'_> {
             .filter_map(|(_, name, value)| Some((name.as_str(), std::str::from_utf8(value.as_bytes()).ok()?)))
     }
 
-    /// The attributes for a destination that takes each name once. Repeated ones are joined with commas, as in HTTP.
-    pub(super) fn joined_attributes(&self) -> BTreeMap<&str, String> {
-        let mut joined = BTreeMap::<&str, String>::new();
-        for (name, value) in self.attributes() {
-            joined.entry(name).and_modify(|all| all.extend([", ", value])).or_insert_with(|| value.to_owned());
-        }
-        joined
+    /// Like [`Self::attributes`], for a broker: a name that the settings or the script wrote has its capitals.
+    pub(super) fn spelled_attributes(&self) -> impl Iterator<Item = (&str, &str)> {
+        // Two names may differ only in case, so each spelling is used once.
+        let mut unused: Vec<&str> = self.route.spellings.iter().map(String::as_str).collect();
+        self.attributes().map(move |(name, value)| {
+            let found = unused.iter().position(|spelling| spelling.eq_ignore_ascii_case(name));
+            (found.map_or(name, |found| unused.remove(found)), value)
+        })
     }
 
     fn rank(&self, name: &HeaderName, value: &HeaderValue) -> (u8, usize) {
@@ -138,6 +145,15 @@ impl Message<'_> {
             _ => (1, 0),
         }
     }
+}
+
+/// The attributes for a destination that takes each name once. Repeated ones are joined with commas, as in HTTP.
+pub(super) fn joined<'a>(attributes: impl Iterator<Item = (&'a str, &'a str)>) -> BTreeMap<&'a str, String> {
+    let mut joined = BTreeMap::<&str, String>::new();
+    for (name, value) in attributes {
+        joined.entry(name).and_modify(|all| all.extend([", ", value])).or_insert_with(|| value.to_owned());
+    }
+    joined
 }
 
 fn filled(template: &str, delivery: &Delivery) -> Result<String, String> {

@@ -3,6 +3,7 @@
 
 mod credentials;
 mod library;
+mod msk;
 mod signer;
 mod sources;
 mod transport;

@@ -23,7 +23,8 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::TlsConnector;
 
-use crate::{BoxError, left};
+use crate::socket::Socket;
+use crate::{BoxError, Reset, certificate, left};
 
 /// The interval between TCP keepalive probes on an idle connection, so that firewalls keep the connection open and a
 /// dead peer is noticed.
@@ -34,6 +35,13 @@ pub(super) const PROBES: u32 = 3;
 pub trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for S {}
 
+/// A connection to a broker.
+pub struct Dialed {
+    pub stream: Box<dyn Stream>,
+    pub reset: Reset,
+    pub peer: SocketAddr,
+}
+
 /// The forwards of one configuration share a dialer. A reload makes a new one, and so reads the system's certificates
 /// again.
 #[derive(Debug, Clone)]
@@ -41,6 +49,8 @@ pub struct Dialer {
     /// Resolves a destination's name, and refuses addresses that are not allowed.
     pub resolver: Resolver,
     pub(crate) outbound: Option<Arc<OutboundSettings>>,
+    /// The name for TLS with servers, instead of their hosts'. It is not for proxies.
+    pub server_name: Option<String>,
     provider: Arc<CryptoProvider>,
     /// Trusts the system's root certificates. They are read on first use, because a system may have none.
     system: Arc<OnceLock<Arc<dyn ServerCertVerifier>>>,
@@ -56,7 +66,7 @@ impl Dialer {
     pub fn direct() -> Self {
         let provider = CryptoProvider::get_default().cloned();
         let provider = provider.unwrap_or_else(|| Arc::new(rustls::crypto::ring::default_provider()));
-        Self { resolver: Resolver::unrestricted(), outbound: None, provider, system: Arc::default() }
+        Self { resolver: Resolver::unrestricted(), outbound: None, server_name: None, provider, system: Arc::default() }
     }
 
     /// Like [`Self::direct`], but accepts every certificate. Only for requests that hold no secret.
@@ -65,6 +75,11 @@ impl Dialer {
         let algorithms = dialer.provider.signature_verification_algorithms;
         dialer.system.get_or_init(|| Arc::new(OwnAuthority { usual: None, named: Vec::new(), algorithms }));
         dialer
+    }
+
+    /// This dialer with another [`Self::server_name`].
+    pub fn expecting(&self, name: Option<&str>) -> Self {
+        Self { server_name: name.map(str::to_owned), ..self.clone() }
     }
 
     /// The dialer for buckets and for AWS's services that hand out credentials.
@@ -78,23 +93,19 @@ impl Dialer {
     }
 
     /// Connects to a server within the forward's `connect_timeout`.
-    pub async fn connect(
-        &self,
-        host: &str,
-        port: u16,
-        tls: bool,
-        settings: &Connection,
-    ) -> Result<Box<dyn Stream>, BoxError> {
+    pub async fn connect(&self, host: &str, port: u16, tls: bool, settings: &Connection) -> Result<Dialed, BoxError> {
         let deadline = Instant::now() + settings.connect_timeout;
         let connecting = async {
             let tcp = reach(self.addresses(host, port).await?, deadline).await?;
+            let peer = tcp.peer_addr()?;
+            let (tcp, reset) = Socket::new(tcp)?;
             if !tls {
-                return Ok::<Box<dyn Stream>, BoxError>(Box::new(tcp));
+                return Ok::<_, BoxError>(Dialed { stream: Box::new(tcp), reset, peer });
             }
-            let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())?;
+            let name = tls_name(self.server_name.as_deref().unwrap_or(host))?;
             let connector = TlsConnector::from(Arc::new(self.tls(settings.tls.as_ref())?));
-            let stream = connector.connect(name, tcp).await.map_err(|error| format!("TLS failed: {error}"))?;
-            Ok(Box::new(stream))
+            let failed = |error| format!("TLS failed: {}", certificate::explained(&error));
+            Ok(Dialed { stream: Box::new(connector.connect(name, tcp).await.map_err(failed)?), reset, peer })
         };
         timeout_at(deadline, connecting).await.map_err(|_| SILENT)?
     }
@@ -125,6 +136,11 @@ impl Dialer {
         let system = rustls_platform_verifier::Verifier::new(Arc::clone(&self.provider))?;
         Ok(Arc::clone(self.system.get_or_init(|| Arc::new(system))))
     }
+}
+
+/// The host name to check the certificate against. Strips the brackets that URLs put around IPv6 addresses.
+pub(crate) fn tls_name(host: &str) -> Result<ServerName<'static>, BoxError> {
+    Ok(ServerName::try_from(host.trim_matches(['[', ']']).to_owned())?)
 }
 
 const SILENT: &str = "it did not answer within `connect_timeout`";

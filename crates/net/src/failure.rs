@@ -30,6 +30,17 @@ impl Failure {
         Self::Refused(Refusal { status, why, retry, proves_no_effect: true, is_by_rule: false })
     }
 
+    /// An outage, in which the message may have reached some of its places, or may still do so.
+    pub fn perhaps_taken(why: String) -> Self {
+        Self::Refused(Refusal {
+            status: 503,
+            why,
+            retry: Retry::Later(None),
+            proves_no_effect: false,
+            is_by_rule: false,
+        })
+    }
+
     /// The message has `size` bytes, and `whose` limit, such as "the server's `max_payload`", is lower.
     pub fn too_large(size: usize, limit: usize, whose: &str) -> Self {
         Self::above(&format!("it has {size} bytes, and {whose} is {limit} bytes"))

@@ -112,6 +112,8 @@ pub struct Input {
     /// Decides the numbers of `Math.random`.
     pub seed: [u8; 32],
     pub start: Start,
+    /// Whether the destination is a program, whose headers are variables and so may have several lines.
+    pub takes_variables: bool,
 }
 
 /// Tells whoever keeps a clone whether the script has begun with an event, or the event still waits for a thread.
@@ -142,6 +144,8 @@ pub struct Output {
     pub headers: Vec<(HeaderName, Option<HeaderValue>)>,
     /// The names in `headers` that the script wrote with capitals, as it wrote them.
     pub spellings: Vec<String>,
+    /// The headers whose values only a variable can hold: see [`Input::takes_variables`].
+    pub variables: Vec<(String, String)>,
     pub method: Option<Method>,
     pub path: Option<String>,
     /// Without `?`. It is empty if the query is removed.

@@ -58,6 +58,7 @@ pub fn of(delivery: &Delivery, key: &str, env: ScriptEnv, provider: &Provider) -
         now: delivery.received_at(),
         seed: Sha256::new().chain_update("hookgate script seed 1\0").chain_update(key).finalize().into(),
         start: Start::default(),
+        takes_variables: false,
     })
 }
 

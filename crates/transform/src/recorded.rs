@@ -62,8 +62,20 @@ impl Definition {
 /// the script only copies its secrets.
 pub fn digest(output: &Output, env: &ScriptEnv) -> Uuid {
     // Digests are stored, so what they cover stays the same.
-    let Output { body, content_type, headers, method, path, query, key, subject, args, spellings: _, is_null: _ } =
-        output;
+    let Output {
+        body,
+        content_type,
+        headers,
+        method,
+        path,
+        query,
+        key,
+        subject,
+        args,
+        variables,
+        spellings: _,
+        is_null: _,
+    } = output;
     let mut all = Vec::with_capacity(body.as_ref().map_or(0, |body| body.len()) + 256);
     // Lengths would change when a secret is hidden, so each part follows a mark.
     let mut add = |mark: u8, part: Option<&[u8]>| {
@@ -83,6 +95,10 @@ pub fn digest(output: &Output, env: &ScriptEnv) -> Uuid {
     for (name, value) in headers {
         add(b'h', Some(name.as_str().as_bytes()));
         add(b'v', value.as_ref().map(|value| value.as_bytes()));
+    }
+    for (name, text) in variables {
+        add(b'h', Some(name.as_bytes()));
+        add(b'v', Some(text.as_bytes()));
     }
     add(b't', content_type.as_ref().map(|value| value.as_bytes()));
     add(b'b', body.as_deref());

@@ -13,13 +13,16 @@ use crate::Mode;
 use crate::declare::{Declared, Entry, Fault, Group, Reader, SecretValues, Stop, Value};
 use crate::secret::{Keyring, Reference, Secret, WrittenSecret};
 
-/// A forward with those parts of its `to` that [`Forward`] has no field for.
+/// A forward with those parts of its `to`, `tls` and `headers` that [`Forward`] has no field for.
 #[derive(Debug, Clone)]
 pub struct Addressed {
     pub forward: Forward,
     /// Empty unless there are several.
     servers: Vec<Url>,
     written: Option<Secret>,
+    pub server_name: Option<String>,
+    /// The names in `headers` as they are written, if they have capitals.
+    pub spellings: Vec<String>,
 }
 
 /// How a forward logs in to a server. This type has no `Debug`, because it holds the credentials.
@@ -33,7 +36,7 @@ pub enum Login {
 
 impl Addressed {
     pub(super) fn new(forward: Forward, Address { servers, written, .. }: Address) -> Self {
-        Self { forward, servers: if servers.len() > 1 { servers } else { Vec::new() }, written }
+        Self { servers: if servers.len() > 1 { servers } else { Vec::new() }, written, ..forward.into() }
     }
 
     /// Every server in `to`, in the order in which they are written. The field `to` is the first.
@@ -61,7 +64,7 @@ impl Addressed {
 
 impl From<Forward> for Addressed {
     fn from(forward: Forward) -> Self {
-        Self { forward, servers: Vec::new(), written: None }
+        Self { forward, servers: Vec::new(), written: None, server_name: None, spellings: Vec::new() }
     }
 }
 
@@ -81,11 +84,16 @@ impl DerefMut for Addressed {
 
 impl Serialize for Addressed {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
-        if self.servers.is_empty() {
+        if self.servers.is_empty() && self.server_name.is_none() {
             return Serialize::serialize(&self.forward, out);
         }
         let mut shown = toml::Table::try_from(&self.forward).map_err(serde::ser::Error::custom)?;
-        shown.insert("to".to_owned(), self.servers.iter().map(Url::as_str).collect::<Vec<_>>().into());
+        if !self.servers.is_empty() {
+            shown.insert("to".to_owned(), self.servers.iter().map(Url::as_str).collect::<Vec<_>>().into());
+        }
+        if let (Some(name), Some(toml::Value::Table(tls))) = (&self.server_name, shown.get_mut("tls")) {
+            tls.insert("server_name".to_owned(), name.as_str().into());
+        }
         shown.serialize(out)
     }
 }
@@ -104,7 +112,10 @@ impl Group for Addressed {
         let mut values = self.connection.secret_values();
         values.extend([
             ("to", [vec![self.to.as_str().into()], self.written.secrets()].concat()),
-            ("headers", self.headers.iter().map(line).collect()),
+            (
+                "headers",
+                self.headers.iter().map(line).chain(self.spellings.iter().map(|it| it.as_str().into())).collect(),
+            ),
             ("auth", self.auth.secrets()),
             ("proxy_auth", self.connection.proxy_auth.secrets()),
         ]);

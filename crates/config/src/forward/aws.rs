@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::ForwardSettings;
 use crate::aws::{Access, KeyId, Variables, Written, hosts};
 use crate::declare::{Declared, Entry, Fault, Group, Reader, Stop, Table, Value, settings, shown};
-use crate::{Invalid, Secret};
+use crate::{Invalid, Sasl, Secret};
 
 settings! {
     /// How requests to AWS are signed.
@@ -87,7 +87,7 @@ impl ForwardSettings {
 
     /// Whether its requests get AWS's signature.
     pub fn signs_for_aws(&self) -> bool {
-        self.is_to_sqs() || self.aws.is_written()
+        self.is_to_sqs() || self.sasl == Some(Sasl::MskIam) || self.aws.is_written()
     }
 
     /// Keeps AWS's variables, if this forward needs them.
@@ -108,7 +108,11 @@ impl ForwardSettings {
         })?;
         let options = self.aws.written.as_ref();
         let (service_of_host, region_of_host) = hosts::service_and_region(&self.to);
-        let service_of_to = if self.is_to_sqs() { Some("sqs") } else { service_of_host };
+        let service_of_to = match self.sasl {
+            Some(Sasl::MskIam) => Some("kafka-cluster"),
+            _ if self.is_to_sqs() => Some("sqs"),
+            _ => service_of_host,
+        };
         let agreed = |option: &str, written: Option<&str>, of_to: Option<&str>| match written.zip(of_to) {
             Some((written, of_to)) if written != of_to => {
                 Err(format!("`{section}.{option}` differs from that of `{to}`, which is {of_to}: remove it"))

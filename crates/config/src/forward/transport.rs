@@ -5,7 +5,7 @@ use std::time::Duration;
 use http::header;
 use reqwest::Url;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use serde::{Deserialize, Serialize};
 
 use super::auth_header::Basic;
@@ -28,7 +28,8 @@ declare! {
         pub http2: Http2,
         /// Secrets with PEM text, for a `to` that uses TLS. `client_cert`, with its chain, and `client_key` are for
         /// destinations that ask for a client certificate. `ca` holds the authorities that may sign the destination's
-        /// certificate, instead of the system's. It may also be the destination's own self-signed certificate.
+        /// certificate, instead of the system's. It may also be the destination's own self-signed certificate. In a
+        /// forward, `server_name` is the name that the certificate must have, if that is not the host's.
         #[option(example = {
             client_cert = { file = "/run/secrets/ledger.crt" },
             client_key = { file = "/run/secrets/ledger.key" },
@@ -113,13 +114,30 @@ struct WrittenTls {
     client_cert: Option<WrittenSecret>,
     client_key: Option<WrittenSecret>,
     ca: Option<WrittenSecret>,
+    server_name: Option<String>,
+}
+
+/// A forward's `tls.server_name`, for which [`ForwardTls`] has no field.
+pub(super) fn server_name(forward: &Table<'_>) -> Option<String> {
+    forward.entry("tls")?.deserialize::<WrittenTls>().ok()?.server_name
+}
+
+fn check_server_name(key: &str, name: &str) -> Result<(), String> {
+    if !key.starts_with("forward") || key.split('.').count() > 3 {
+        return Err(format!("`{key}.server_name` is only for a forward's own `tls`: remove it"));
+    }
+    let wrong = |_| {
+        format!("`{key}.server_name` is not a host's name: write one such as broker.example.com, without a port or `*`")
+    };
+    ServerName::try_from(name).map(drop).map_err(wrong)
 }
 
 checked!(
     ForwardTls => "table",
     from: |key, written: WrittenTls, keyring| {
         let keys = ["ca", "client_cert", "client_key"].map(|name| format!("{key}.{name}"));
-        written.resolve(keys.each_ref().map(String::as_str), keyring)
+        let named = written.server_name.iter().try_for_each(|name| check_server_name(key, name));
+        named.and_then(|()| written.resolve(keys.each_ref().map(String::as_str), keyring))
     },
     secrets: |it| [&it.client_cert, &it.client_key, &it.ca].into_iter().flat_map(Value::secrets).collect()
 );
@@ -130,7 +148,7 @@ impl ForwardTls {
     pub(crate) fn of_files(files: [(&str, Option<&str>); 3], keyring: &Keyring<'_>) -> Result<Self, String> {
         let file = |path: &str| WrittenSecret { name: None, place: SecretLocation::File(path.into()) };
         let [ca, client_cert, client_key] = files.map(|(_, path)| path.map(file));
-        WrittenTls { client_cert, client_key, ca }.resolve(files.map(|(name, _)| name), keyring)
+        WrittenTls { client_cert, client_key, ca, server_name: None }.resolve(files.map(|(name, _)| name), keyring)
     }
 }
 

@@ -134,6 +134,8 @@ impl WrittenForward {
         {
             errors.push(format!("`{prefix}.to` {advice}"));
         }
+        let has_case = |name: &&String| !rules.is_http() && name.contains(char::is_uppercase);
+        let spellings = self.headers.keys().filter(has_case).cloned().collect();
         let headers: Vec<StaticHeader> = self
             .headers
             .into_iter()
@@ -181,6 +183,10 @@ impl WrittenForward {
             repeats: self.repeats,
             policy: self.policy,
         };
-        Some((Addressed::new(forward, address), rules))
+        let mut addressed = Addressed::new(forward, address);
+        addressed.spellings = spellings;
+        addressed.server_name = super::transport::server_name(table);
+        newer.extend(addressed.server_name.is_some().then(|| table.key("tls.server_name")));
+        Some((addressed, rules))
     }
 }

@@ -2,7 +2,7 @@
 
 use reqwest::Url;
 
-use crate::{Form, ForwardSettings, Invalid, Login, Rules};
+use crate::{Form, ForwardSettings, Invalid, Login, Rules, Sasl};
 
 pub const RULES: Rules = Rules {
     name: "Kafka",
@@ -51,8 +51,36 @@ pub fn is_legal(c: char) -> bool {
 }
 
 fn login(prefix: &str, forward: &ForwardSettings) -> Result<(), String> {
+    for (option, is_set, sasl, name) in [
+        ("oauth2", forward.oauth2.is_some(), Sasl::OAuthBearer, "oauthbearer"),
+        ("sasl_extensions", forward.sasl_extensions.is_some(), Sasl::OAuthBearer, "oauthbearer"),
+        ("aws", forward.aws.is_written(), Sasl::MskIam, "aws-msk-iam"),
+    ] {
+        if is_set && forward.sasl != Some(sasl) {
+            return Err(format!("`{prefix}.{option}` is for `{prefix}.sasl` = \"{name}\": set that, or remove it"));
+        }
+    }
+    // <https://www.rfc-editor.org/rfc/rfc7628#section-3.1>
+    for (name, value) in forward.sasl_extensions.iter().flat_map(|extensions| &extensions.0) {
+        let is_name = !["", "auth"].contains(&name.as_str()) && name.chars().all(|c| c.is_ascii_alphabetic());
+        if !is_name || value.is_empty() || !value.chars().all(|c| matches!(c, ' '..='~')) {
+            return Err(format!(
+                "`{prefix}.sasl_extensions` has {name:?}: use only letters in a name other than `auth`, and printable \
+                 ASCII in a value"
+            ));
+        }
+    }
     match (forward.sasl, forward.login()) {
-        (None, None) => Ok(()),
+        (None | Some(Sasl::MskIam), None) => Ok(()),
+        (Some(Sasl::MskIam), Some(_)) => {
+            Err(format!("`{prefix}` has a login, which IAM does not use: remove it, and put keys into `{prefix}.aws`"))
+        }
+        (Some(Sasl::OAuthBearer), None) if forward.oauth2.is_some() => Ok(()),
+        (Some(Sasl::OAuthBearer), Some(Login::Token(_))) if forward.oauth2.is_none() => Ok(()),
+        (Some(Sasl::OAuthBearer), _) | (None, Some(Login::Token(_))) => Err(format!(
+            "`{prefix}` logs in with a token if `{prefix}.sasl` is \"oauthbearer\", and it has either `{prefix}.oauth2` \
+             or `{prefix}.auth.bearer`: write it so"
+        )),
         (Some(_), Some(Login::Password { user, .. })) if !user.is_empty() => Ok(()),
         (None, Some(Login::Password { .. })) => Err(format!(
             "`{prefix}` has a login, but `{prefix}.sasl` is missing: write the mechanism that the brokers take, \
@@ -93,6 +121,15 @@ mod tests {
             (format!("to = 'kafka://a'\ntopic = '{}'", "a".repeat(250)), "longer than 249"),
             (format!("to = 'kafka://a'\ntopic = 'a'\n{basic}"), "sasl` is missing"),
             ("to = 'kafka://a'\ntopic = 'a'\nsasl = 'PLAIN'".to_owned(), "needs a user and a password"),
+            ("to = 'kafka://a'\ntopic = 'a'\nsasl = 'oauthbearer'".to_owned(), "either `forward.a.oauth2`"),
+            ("to = 'kafka://a'\ntopic = 'a'\naws = {}".to_owned(), "aws-msk-iam"),
+            (format!("to = 'kafka://a'\ntopic = 'a'\nsasl = 'AWS_MSK_IAM'\n{basic}"), "IAM does not use"),
+            (
+                "to = 'kafka://a'\ntopic = 'a'\nsasl = 'oauthbearer'\nsasl_extensions.a_b = 'c'".to_owned(),
+                "only letters",
+            ),
+            ("to = 'kafka+tls://a'\ntopic = 'a'\ntls.server_name = 'a:1'".to_owned(), "is not a host's name"),
+            ("to = 'kafka://a'\ntopic = 'a'\n[outbound]\ntls.server_name = 'a'".to_owned(), "only for a forward"),
             ("to = 'kafka://a'\ntopic = 'a'\nsasl = 'gssapi'".to_owned(), "scram-sha-512"),
         ] {
             let refused = load(&lines).map(drop).unwrap_err();

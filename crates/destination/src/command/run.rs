@@ -119,6 +119,7 @@ impl Destination for Runner {
 impl Runner {
     async fn start(&self, message: &Message<'_>) -> Result<(Process, Pipes), Failure> {
         let not_started = |why: String| Failure::Unreachable(format!("not started: {why}"));
+        variables::check(message).map_err(Failure::Unsendable)?;
         let more = message.route.args.as_deref().unwrap_or_default();
         if more.iter().any(|argument| argument.contains('\0')) {
             let why =

@@ -51,7 +51,26 @@ pub(super) fn of(message: &Message<'_>) -> BTreeMap<String, String> {
     // A fact that the event lacks is empty, so that a script with `set -u` can read it.
     let facts = facts.into_iter().chain(OURS.map(|name| (name, header(name))));
     let facts = facts.map(|(name, value)| (variable(name), value.filter(|it| fits(it)).unwrap_or_default().to_owned()));
-    facts.chain(headers(message.attributes())).collect()
+    let of_script = message.route.variables.iter().map(|(name, text)| (name.as_str(), text.as_str()));
+    facts.chain(headers(of_script.chain(message.attributes()))).collect()
+}
+
+/// Refuses a header of the script or the settings that would be left out for its value.
+pub(super) fn check(message: &Message<'_>) -> Result<(), String> {
+    let of_script = message.route.variables.iter().map(|(name, text)| (name.as_str(), text.as_str()));
+    let is_added =
+        |(name, _): &(&str, &str)| !name.starts_with("hookgate-") && !message.delivery.headers().contains_key(*name);
+    let mut size = 0;
+    for (name, value) in of_script.chain(message.attributes().filter(is_added)) {
+        size += name.len() + value.len();
+        if !fits(value) || size > ALL_HEADERS {
+            return Err(format!(
+                "the header `{name}` can't be a variable: one holds no NUL and up to 16 kB, and all 64 kB. Shorten it, or \
+                 let the program read it from the body"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// A name with other characters than letters, digits and `-` is left out. `x_team` could pass for `x-team`.

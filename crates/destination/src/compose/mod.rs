@@ -169,7 +169,13 @@ impl Composer {
             self.schemes.provider(delivery),
         ) {
             Ok(input) => {
-                let (chosen, lines) = script.run_logged(Input { start: start.clone(), ..input }).await;
+                let (chosen, lines) = script
+                    .run_logged(Input {
+                        start: start.clone(),
+                        takes_variables: self.settings.command.is_some(),
+                        ..input
+                    })
+                    .await;
                 (chosen.map_err(Unmade::from), lines)
             }
             Err(error) => (Err(error.describe().into()), Vec::new()),
@@ -186,7 +192,8 @@ impl Composer {
         } else {
             (Route::default(), None)
         };
-        let route = Route { fields: self.fields(delivery)?, ..route };
+        let mut route = Route { fields: self.fields(delivery)?, ..route };
+        route.spellings.extend_from_slice(&self.settings.spellings);
         let (delivery, configured) = match &reshaped {
             Some(Reshaped { delivery, added }) => (delivery, added),
             None => (delivery, &self.headers),
@@ -237,6 +244,9 @@ impl Composer {
             subject: chosen.subject.clone(),
             args: chosen.args.clone(),
             fields: Values::default(),
+            spellings: chosen.spellings.clone(),
+            is_null: chosen.is_null,
+            variables: chosen.variables.clone(),
         };
         if let Some(kind) = self.kind {
             kind.permit(&route)?;

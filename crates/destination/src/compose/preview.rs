@@ -68,6 +68,7 @@ impl Composer {
             (name.to_string(), text)
         };
         let mut headers: Vec<_> = headers.iter().map(line).collect();
+        headers.extend(route.variables.iter().map(|(name, text)| (name.clone(), hide(text))));
         headers.sort_by(|(one, _), (other, _)| one.cmp(other));
         Shown {
             method: forward.is_http().then(|| target::method(forward, &route).to_string()),

@@ -80,6 +80,10 @@ pub(super) fn apply(
     let mut added = configured.clone();
     let mut listed = Vec::new();
     let mut removed = Vec::new();
+    for name in chosen.variables.iter().filter_map(|(name, _)| name.parse().ok()) {
+        refuse_reserved(&name, configured)?;
+        removed.push(name);
+    }
     for (name, value) in chosen.headers {
         match (name.as_str(), value) {
             ("hookgate-lane", None) => delivery.facts_mut().ordering_key = None,

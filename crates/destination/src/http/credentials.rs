@@ -1,6 +1,7 @@
 //! The credentials that are added to a request last, because they expire or cover it: OAuth2 tokens and AWS's signature.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use hookgate_config::ForwardSettings;
@@ -25,6 +26,7 @@ enum Source {
 
 impl Credentials {
     pub(crate) fn of(forward: &ForwardSettings, dialer: &Dialer) -> Result<Self, BoxError> {
+        let dialer = &dialer.expecting(None);
         Ok(Self(match &forward.oauth2 {
             Some(oauth2) => Source::OAuth2(Tokens::new(oauth2, forward, dialer)?),
             None if forward.signs_for_aws() => {
@@ -62,7 +64,31 @@ impl Credentials {
         Ok(())
     }
 
-    pub(super) fn accepted(&self) {
+    /// A token for a login to Kafka, unless the credentials are fixed.
+    pub(crate) async fn token(&self, limit: Duration) -> Result<Option<String>, String> {
+        Ok(match &self.0 {
+            Source::Fixed => None,
+            Source::OAuth2(tokens) => {
+                let header = tokens.header(limit).await.map_err(|why| format!("there is no OAuth2 token: {why}"))?;
+                String::from_utf8_lossy(header.as_bytes()).split_once(' ').map(|(_, token)| token.to_owned())
+            }
+            Source::Aws(signer) => Some(signer.msk_token(limit).await.map_err(|why| why.to_string())?),
+        })
+    }
+
+    /// Drops a token that a broker has refused, and says what to do.
+    pub(crate) fn token_refused(&self, token: &str) -> String {
+        match &self.0 {
+            Source::Fixed => "check `auth` and `sasl_extensions`".to_owned(),
+            Source::OAuth2(tokens) => {
+                format!("Bearer {token}").parse().iter().for_each(|header| tokens.refused(header));
+                "the retry has a new one; check the scopes and audience in `oauth2`, and `sasl_extensions`".to_owned()
+            }
+            Source::Aws(signer) => format!("allow `kafka-cluster:Connect`, {}", signer.rejected(Rejection::Keys)),
+        }
+    }
+
+    pub(crate) fn accepted(&self) {
         if let Source::OAuth2(tokens) = &self.0 {
             tokens.accepted();
         }

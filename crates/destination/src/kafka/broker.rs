@@ -1,55 +1,69 @@
-//! Sends records to one broker. Those that arrive while a request is under way share the next one, so an idle forward
-//! adds no delay. Nothing here sends a record twice.
+//! Sends batches to one broker. Those that arrive while a request is under way share the next one, so an idle forward
+//! adds no delay. Nothing here sends a batch twice.
 
 use std::collections::BTreeMap;
+use std::future::poll_fn;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
-use chrono::Utc;
+use bytes::Bytes;
 use hookgate_base::batcher::{self, Awaited, Batcher, Batches};
 use hookgate_base::with_causes;
 use hookgate_config::kinds::kafka::TLS_SCHEME;
-use hookgate_config::{ForwardSettings, Login, show_duration};
+use hookgate_config::{ForwardSettings, show_duration};
 use hookgate_net::{Dialer, left};
-use tokio::sync::Mutex;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::sync::{Mutex, oneshot};
+use tokio::task::coop::unconstrained;
+use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::connection::{Connection, Lost};
 use super::login::log_in;
-use super::protocol::{Address, Produce, Record, Request, Verdict};
+use super::protocol::{Address, Produce, Request, Verdict};
+use crate::http::Credentials;
 use crate::kept::until_moved;
 
-/// Records are combined up to this size for one partition, which is half of Kafka's default limit.
-const LARGEST_BATCH: usize = 512 << 10;
+/// The size of a request without `max_request`. Azure Event Hubs hangs up above 1,046,528 bytes:
+/// <https://learn.microsoft.com/en-us/azure/event-hubs/apache-kafka-configurations>.
+const USUAL_REQUEST: usize = 1_000_000;
 
-/// A request takes no more records once it has this size.
-const LARGEST_REQUEST: usize = 4 << 20;
+/// More than a request's header and the naming of one batch take.
+const FRAMING: usize = 320;
 
-/// The most records that are taken from the queue at once.
-const MOST_RECORDS: usize = 4096;
+/// The most batches that are taken from the queue at once.
+const MOST_BATCHES: usize = 4096;
+
+/// How long a broker may wait for the replicas of batches that can be sent again. All its other partitions wait as long.
+const FOR_REPLICAS: Duration = Duration::from_secs(1);
 
 /// The longest pause for a quota. If a broker wants more, it lets the next request wait.
 const LONGEST_THROTTLE: Duration = Duration::from_secs(30);
 
-/// A record on its way to a partition.
+/// A batch on its way to a partition.
+#[derive(Clone)]
 pub(super) struct Parcel {
     pub(super) topic: String,
     pub(super) partition: usize,
-    pub(super) record: Record,
-    /// Whether it needs a batch of its own.
-    pub(super) is_alone: bool,
+    pub(super) batch: Bytes,
+    /// Whether the broker would recognise it if it came again.
+    pub(super) is_numbered: bool,
     pub(super) deadline: Instant,
 }
 
-/// What became of a record's batch. A broker takes or refuses a batch as a whole.
-pub(super) struct Receipt {
-    pub(super) verdict: Verdict,
-    /// Whether the batch had other records too.
-    pub(super) was_shared: bool,
+type Waiting = Awaited<Parcel, Result<Verdict, Lost>>;
+
+/// The largest batch that fits into a request.
+pub(super) fn room(forward: &ForwardSettings) -> usize {
+    forward.max_request.map_or(USUAL_REQUEST, |size| size.0).saturating_sub(FRAMING)
 }
 
-type Waiting = Awaited<Parcel, Result<Receipt, Lost>>;
+/// Waits until somebody has stopped waiting for one of these replies.
+pub(super) async fn any_given_up<T>(replies: &mut [oneshot::Sender<T>]) {
+    let mut each = |cx: &mut Context<'_>| replies.iter_mut().any(|reply| reply.poll_closed(cx).is_ready());
+    // However many there are, looking at them must leave the task its turn.
+    unconstrained(poll_fn(|cx| if each(cx) { Poll::Ready(()) } else { Poll::Pending })).await;
+}
 
 pub(super) struct Broker {
     link: Arc<Link>,
@@ -60,11 +74,17 @@ pub(super) struct Broker {
 
 impl Broker {
     /// Connects only when it is used.
-    pub(super) fn new(address: Address, forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Self {
+    pub(super) fn new(
+        address: Address,
+        forward: &Arc<ForwardSettings>,
+        dialer: &Arc<Dialer>,
+        credentials: &Arc<Credentials>,
+    ) -> Self {
         let forward = Arc::clone(forward);
         let dialer = Arc::clone(dialer);
-        let link = Arc::new(Link { address, forward, dialer, kept: Mutex::default() });
-        let (queue, batches) = batcher::queue(batcher::UNLIMITED, MOST_RECORDS);
+        let link =
+            Arc::new(Link { address, forward, dialer, credentials: Arc::clone(credentials), kept: Mutex::default() });
+        let (queue, batches) = batcher::queue(batcher::UNLIMITED, MOST_BATCHES);
         let sender = tokio::spawn(send_all(Arc::clone(&link), batches));
         Self { link, queue, _sender: AbortOnDropHandle::new(sender) }
     }
@@ -78,8 +98,8 @@ impl Broker {
         Ok(response)
     }
 
-    /// If this future is dropped before the record's turn, the record is not sent.
-    pub(super) async fn produce(&self, parcel: Parcel) -> Result<Receipt, Lost> {
+    /// If this future is dropped before the batch's turn, it is not sent. If later, its connection is reset.
+    pub(super) async fn produce(&self, parcel: Parcel) -> Result<Verdict, Lost> {
         let receipt = self.queue.submit(parcel).map_err(|_| Lost::Unsent("its connection has ended".to_owned()))?;
         receipt.await.unwrap_or_else(|_| Err(Lost::Unanswered("its connection has ended".to_owned())))
     }
@@ -90,6 +110,7 @@ struct Link {
     address: Address,
     forward: Arc<ForwardSettings>,
     dialer: Arc<Dialer>,
+    credentials: Arc<Credentials>,
     /// The connection is taken out for each request, so that a failed or cancelled request closes it.
     kept: Mutex<Option<Open>>,
 }
@@ -122,50 +143,54 @@ impl Link {
             let hint = if is_tls { "whether it needs `tls.client_cert`" } else { "whether it needs kafka+tls://" };
             format!("{}: check the port, and {hint}", lost.why())
         })?;
-        if let (Some(sasl), Some(Login::Password { user, password })) = (forward.sasl, forward.login()) {
-            log_in(&mut connection, sasl, &user, &password).await?;
-        }
+        log_in(&mut connection, forward, &self.credentials).await?;
         let watch = tokio::spawn(until_moved(self.dialer.resolver.clone(), vec![host.clone()]));
         Ok(Open { connection, watch: AbortOnDropHandle::new(watch) })
     }
 
-    /// Sends one request with as many of the waiting records as fit. Returns the pause that the broker asks for.
+    /// Sends one request with as many of the waiting batches as fit. Returns the pause that the broker asks for.
     async fn send_some(&self, waiting: &mut Vec<Waiting>) -> Option<Duration> {
         let mut kept = self.kept.lock().await;
         let mut open = match self.usable(kept.take()).await {
             Ok(open) => open,
             Err(lost) => {
-                fail(std::mem::take(waiting), &lost);
+                fail(waiting.drain(..).map(|(_, reply)| reply), &lost);
                 return None;
             }
         };
-        let chosen = choose(waiting);
-        let Some(deadline) = chosen.iter().map(|(parcel, _)| parcel.deadline).max() else {
+        let (parcels, mut replies): (Vec<_>, Vec<_>) = choose(waiting, room(&self.forward)).into_iter().unzip();
+        let Some(mut patience) = parcels.iter().map(|parcel| left(parcel.deadline)).min() else {
             *kept = Some(open);
             return None;
         };
-        let mut request =
-            Produce { batches: BTreeMap::new(), timeout: left(deadline), now: Utc::now().timestamp_millis() };
-        for (Parcel { topic, partition, record, .. }, _) in &chosen {
-            request.batches.entry(topic.as_str()).or_default().entry(*partition).or_default().push(record);
+        // The broker gives up first, so that it tells which partitions have their batches.
+        let mut request = Produce { batches: BTreeMap::new(), timeout: patience.mul_f64(0.8) };
+        if parcels.iter().all(|parcel| parcel.is_numbered) {
+            // The rest of the attempt is for another connection.
+            patience = patience.min(self.forward.policy.timeout / 2);
+            request.timeout = FOR_REPLICAS.min(patience / 2);
         }
-        let late = |_| Err(Lost::Unanswered("it did not answer in time".to_owned()));
-        let produced = match timeout_at(deadline, open.connection.ask(&request)).await.unwrap_or_else(late) {
-            Ok(produced) => produced,
-            Err(lost) => {
-                fail(chosen, &lost);
-                return None;
-            }
+        for Parcel { topic, partition, batch, .. } in &parcels {
+            request.batches.entry(topic).or_default().push((*partition, batch.clone()));
+        }
+        let answered = tokio::select! {
+            biased;
+            () = any_given_up(&mut replies) => None,
+            answered = timeout(patience, open.connection.ask(&request)) => answered.ok(),
         };
+        let mut produced =
+            match answered.unwrap_or_else(|| Err(Lost::Unanswered("it did not answer in time".to_owned()))) {
+                Ok(produced) => produced,
+                Err(lost) => {
+                    drop(open);
+                    fail(replies, &lost);
+                    return None;
+                }
+            };
         *kept = Some(open);
-        let receipt = |Parcel { topic, partition, .. }: &Parcel| {
-            let verdict = produced.verdicts.get(topic)?.get(partition)?.clone();
-            Some(Receipt { verdict, was_shared: request.batches.get(topic.as_str())?.get(partition)?.len() > 1 })
-        };
-        let receipts: Vec<_> = chosen.iter().map(|(parcel, _)| receipt(parcel)).collect();
-        for ((_, reply), receipt) in chosen.into_iter().zip(receipts) {
+        for (Parcel { topic, partition, .. }, reply) in parcels.into_iter().zip(replies) {
             let omitted = || Lost::Unanswered("its answer omits the partition".to_owned());
-            reply.send(receipt.ok_or_else(omitted)).ok();
+            reply.send(produced.verdicts.remove(&(topic, partition)).ok_or_else(omitted)).ok();
         }
         produced.throttle
     }
@@ -174,6 +199,7 @@ impl Link {
 async fn send_all(link: Arc<Link>, mut batches: Batches<Waiting>) {
     while let Some(mut waiting) = batches.next().await {
         while !waiting.is_empty() {
+            batches.top_up(&mut waiting).await;
             if let Some(pause) = link.send_some(&mut waiting).await {
                 tokio::time::sleep(pause.min(LONGEST_THROTTLE)).await;
             }
@@ -181,60 +207,20 @@ async fn send_all(link: Arc<Link>, mut batches: Batches<Waiting>) {
     }
 }
 
-fn fail(all: Vec<Waiting>, lost: &Lost) {
-    for (_, reply) in all {
+fn fail(replies: impl IntoIterator<Item = oneshot::Sender<Result<Verdict, Lost>>>, lost: &Lost) {
+    for reply in replies {
         reply.send(Err(lost.clone())).ok();
     }
 }
 
-/// Takes the records for one request, which has one batch for each partition. The rest keep their order, and records
-/// for which nobody waits any more are dropped.
-fn choose(waiting: &mut Vec<Waiting>) -> Vec<Waiting> {
-    waiting.retain(|(_, reply)| !reply.is_closed());
-    let mut rooms = BTreeMap::new();
-    let mut total = 0;
-    let fits = waiting.iter().map(|(parcel, _)| {
-        let size = parcel.record.size();
-        // `None` while the partition's batch is empty: the first record always fits.
-        let room: &mut Option<usize> = rooms.entry((parcel.topic.as_str(), parcel.partition)).or_default();
-        let fits = total < LARGEST_REQUEST && room.is_none_or(|room| !parcel.is_alone && size <= room);
-        *room = Some(if fits && !parcel.is_alone { room.unwrap_or(LARGEST_BATCH).saturating_sub(size) } else { 0 });
-        total += if fits { size } else { 0 };
-        fits
+/// Takes the batches for one request: at least one, unless nobody waits for any. A partition awaits one at a time.
+fn choose(waiting: &mut Vec<Waiting>, room: usize) -> Vec<Waiting> {
+    waiting.retain(|(parcel, reply)| !reply.is_closed() && !left(parcel.deadline).is_zero());
+    let mut size = 0;
+    let fitting = waiting.iter().take_while(|(parcel, _)| {
+        size += FRAMING + parcel.batch.len();
+        size <= room
     });
-    let mut fits = fits.collect::<Vec<_>>().into_iter();
-    waiting.extract_if(.., |_| fits.next() == Some(true)).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use tokio::sync::oneshot;
-
-    use super::*;
-
-    #[test]
-    fn records_share_a_batch_in_their_order_unless_they_are_large_alone_or_given_up() {
-        // The partition, the size, whether it goes alone, and whether somebody waits.
-        let records = [
-            (0, 1, false, true),
-            (1, LARGEST_BATCH, false, true),
-            (0, 2, false, false),
-            (0, 3, false, true),
-            (1, 4, false, true),
-            (0, 5, true, true),
-            (0, 6, false, true),
-        ];
-        let mut senders = Vec::new();
-        let mut waiting = Vec::new();
-        let start = Instant::now();
-        for (number, (partition, size, is_alone, is_awaited)) in (0..).zip(records) {
-            let (reply, receipt) = oneshot::channel();
-            senders.extend(is_awaited.then_some(receipt));
-            let (record, deadline) = (Record::new(None, &vec![0; size], &[]), start + Duration::from_secs(number));
-            waiting.push((Parcel { topic: "t".to_owned(), partition, record, is_alone, deadline }, reply));
-        }
-        let mut next =
-            || choose(&mut waiting).iter().map(|(it, _)| (it.deadline - start).as_secs()).collect::<Vec<_>>();
-        assert_eq!([next(), next(), next(), next()], [vec![0, 1, 3], vec![4, 5], vec![6], vec![]]);
-    }
+    let count = fitting.count().max(1).min(waiting.len());
+    waiting.drain(..count).collect()
 }

@@ -1,7 +1,7 @@
 //! Finds the brokers of a cluster, and the leaders of its partitions.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Once};
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
@@ -15,13 +15,16 @@ use tokio::time::{Instant, timeout};
 
 use super::broker::Broker;
 use super::connection::Lost;
-use super::protocol::{Address, Metadata, Topic, code};
+use super::protocol::{Address, Metadata, Topic};
+use crate::http::Credentials;
 
 /// How long a broker may take to answer before the next one is asked too.
 const PATIENCE: Duration = Duration::from_millis(250);
 
 pub(super) struct Cluster {
-    forward: Arc<ForwardSettings>,
+    pub(super) forward: Arc<ForwardSettings>,
+    credentials: Arc<Credentials>,
+    warning: Once,
     dialer: Arc<Dialer>,
     /// The brokers in `to`.
     configured: Vec<Address>,
@@ -40,7 +43,7 @@ struct Known {
 }
 
 impl Cluster {
-    pub(super) fn new(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Self {
+    pub(super) fn new(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>, credentials: Credentials) -> Self {
         let configured = forward.servers().iter().map(|url| Address {
             host: url.host_str().unwrap_or_default().trim_matches(['[', ']']).to_owned(),
             port: url.port().unwrap_or(PORT),
@@ -49,6 +52,8 @@ impl Cluster {
             configured: configured.collect(),
             forward: Arc::clone(forward),
             dialer: Arc::clone(dialer),
+            credentials: Arc::new(credentials),
+            warning: Once::new(),
             known: Mutex::default(),
             asking: tokio::sync::Mutex::default(),
         }
@@ -60,7 +65,7 @@ impl Cluster {
 
     pub(super) fn broker(&self, address: &Address) -> Arc<Broker> {
         let mut known = locked(&self.known);
-        let new = || Arc::new(Broker::new(address.clone(), &self.forward, &self.dialer));
+        let new = || Arc::new(Broker::new(address.clone(), &self.forward, &self.dialer, &self.credentials));
         Arc::clone(known.brokers.entry(address.clone()).or_insert_with(new))
     }
 
@@ -83,6 +88,23 @@ impl Cluster {
         }
     }
 
+    /// Describes a topic as it is now.
+    pub(super) async fn topic_anew(&self, name: &str) -> Result<Arc<Topic>, String> {
+        self.remembered(name, Instant::now()).inspect(|outdated| self.forget(name, outdated));
+        self.topic(name).await
+    }
+
+    pub(super) fn warn_of_repeats(&self, error: &str) {
+        self.warning.call_once(|| {
+            tracing::warn!(
+                handler = self.forward.name.as_str(),
+                error,
+                "forward.not_deduplicated: Kafka allows no idempotent producer, so a lost confirmation stores an event \
+                 twice; allow IdempotentWrite on the cluster, or kafka-cluster:WriteDataIdempotently"
+            );
+        });
+    }
+
     /// Forgets a description that has proved outdated, unless a newer one has replaced it. The broker that gave it may
     /// be cut off from the others, so any broker is asked next.
     pub(super) fn forget(&self, name: &str, outdated: &Arc<Topic>) {
@@ -98,7 +120,7 @@ impl Cluster {
     fn remembered(&self, name: &str, began: Instant) -> Option<Arc<Topic>> {
         let known = locked(&self.known);
         let (at, topic) = known.topics.get(name)?;
-        let is_good = *at > began || (topic.error == code::NONE && at.elapsed() < self.dialer.resolver.recheck());
+        let is_good = *at > began || (topic.error.is_none() && at.elapsed() < self.dialer.resolver.recheck());
         is_good.then(|| Arc::clone(topic))
     }
 

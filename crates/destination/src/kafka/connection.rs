@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use hookgate_base::with_causes;
-use hookgate_net::Stream;
+use hookgate_net::{Dialed, Reset, Stream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::Instant;
 
@@ -33,6 +33,8 @@ impl Lost {
 
 pub(super) struct Connection {
     stream: Box<dyn Stream>,
+    reset: Reset,
+    awaits_answer: bool,
     versions: Versions,
     /// The number of the last request.
     number: i32,
@@ -41,11 +43,20 @@ pub(super) struct Connection {
     pub(super) expires: Option<Instant>,
 }
 
+impl Drop for Connection {
+    fn drop(&mut self) {
+        if self.awaits_answer {
+            self.reset.now();
+        }
+    }
+}
+
 impl Connection {
     /// Learns which requests the broker at the other end takes.
-    pub(super) async fn over(stream: Box<dyn Stream>) -> Result<Self, Lost> {
+    pub(super) async fn over(Dialed { stream, reset, .. }: Dialed) -> Result<Self, Lost> {
         let versions = Versions::default();
-        let mut connection = Self { stream, versions, number: 0, last_used: Instant::now(), expires: None };
+        let mut connection =
+            Self { stream, reset, awaits_answer: false, versions, number: 0, last_used: Instant::now(), expires: None };
         connection.versions = connection.exchange(&ApiVersions, 0).await?;
         Ok(connection)
     }
@@ -66,9 +77,9 @@ impl Connection {
         let version = self.versions.of::<R>().ok_or_else(|| {
             let (oldest, newest) = R::VERSIONS.into_inner();
             Lost::Unsent(format!(
-                "it takes no {} request of the versions {oldest} to {newest}: use a broker of Kafka 1.1 or later, and \
+                "it takes no {:?} request of the versions {oldest} to {newest}: use a broker of Kafka 1.1 or later, and \
                  not a controller's port",
-                R::NAME
+                R::KEY
             ))
         })?;
         self.exchange(request, version).await
@@ -76,16 +87,19 @@ impl Connection {
 
     async fn exchange<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response, Lost> {
         self.number = self.number.wrapping_add(1);
-        let frame = protocol::frame(request, version, self.number);
+        let frame = protocol::frame(request, version, self.number)
+            .ok_or_else(|| Lost::Unsent("the request is too long".to_owned()))?;
+        self.awaits_answer = true;
         let response = self.transfer(&frame).await.map_err(|error| {
             Lost::Unanswered(match error.kind() {
                 io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => "it closed the connection".to_owned(),
                 _ => with_causes(&error),
             })
         })?;
+        self.awaits_answer = false;
         self.last_used = Instant::now();
-        protocol::response::<R>(&response, version, self.number)
-            .ok_or_else(|| Lost::Unanswered(format!("its answer to the request {} is malformed", R::NAME)))
+        protocol::response::<R>(response.into(), version, self.number)
+            .ok_or_else(|| Lost::Unanswered(format!("its answer to the request {:?} is malformed", R::KEY)))
     }
 
     async fn transfer(&mut self, frame: &[u8]) -> io::Result<Vec<u8>> {

@@ -4,63 +4,64 @@
 //!
 //! - An event is done when all replicas that are in sync have it.
 //! - A key's events go to the partition that Java clients choose for that key.
-//! - An attempt sends a record again only if a broker has answered that it did not store it.
+//! - An attempt sends a record again only if a broker has answered that it did not store it, or would recognise it.
 //! - Every broker, also one that the cluster advertises, is reached only at addresses that `outbound` allows.
 //!
-//! The few requests that this takes are written here. `rdkafka` needs C and OpenSSL. `rskafka` dials advertised brokers
-//! itself, and sends a stored batch again whenever a broker reports a quota.
-//!
-//! The producer is not idempotent. That covers only the resends of one session, and a retry is a new attempt, perhaps
-//! by another process days later.
+//! A record goes to its `partition`, whose batches go to their `broker`. docs/DESIGN.md says why no library does this.
 
 mod broker;
 mod cluster;
 mod connection;
 mod login;
+mod numbering;
+mod partition;
 mod protocol;
+mod record;
 mod refusal;
 
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use hookgate_base::locked;
 use hookgate_config::ForwardSettings;
 use hookgate_config::kinds::kafka as settings;
 use hookgate_net::{BoxError, Dialer, Failure, left};
-use rand::seq::IndexedRandom as _;
 use tokio::time::{Instant, timeout_at};
 
+use crate::http::Credentials;
 use crate::kept::shortly_before;
 use crate::{Accepted, Destination, Message};
-use broker::{Parcel, Receipt};
 use cluster::Cluster;
 use connection::Lost;
-use protocol::{Address, DescribeLimit, Record, Topic, Verdict, code, partition_of};
+use partition::{Entry, Fate, Partition, Receipt};
+use protocol::{Address, Code, Topic, Verdict};
+use record::{Record, partition_of};
 
 /// The pauses before an attempt looks for a leader again, in milliseconds. After the last, the job's retries take over.
 const PAUSES: [u64; 5] = [0, 50, 100, 200, 400];
 
-/// The default of `max.message.bytes`. <https://kafka.apache.org/documentation/#topicconfigs_max.message.bytes>
-const USUAL_LIMIT: usize = 1_048_588;
-
 /// Takes each event to the leader of its partition.
 struct Producer {
     forward: Arc<ForwardSettings>,
-    cluster: Cluster,
+    cluster: Arc<Cluster>,
+    partitions: Mutex<HashMap<(String, usize), Arc<Partition>>>,
 }
 
 pub(super) fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
     if forward.to.scheme() == settings::TLS_SCHEME {
         dialer.tls(forward.connection.tls.as_ref())?;
     }
-    Ok(Box::new(Producer { forward: Arc::clone(forward), cluster: Cluster::new(forward, dialer) }))
+    let cluster = Arc::new(Cluster::new(forward, dialer, Credentials::of(forward, dialer)?));
+    Ok(Box::new(Producer { forward: Arc::clone(forward), cluster, partitions: Mutex::default() }))
 }
 
 /// An event during one attempt.
 struct Sending<'a> {
     topic: String,
     key: Option<&'a str>,
-    record: Record,
+    record: Arc<Record>,
     deadline: Instant,
     /// The brokers that this attempt could not reach, each with the reason.
     unreachable: Vec<(Address, String)>,
@@ -78,7 +79,7 @@ impl Destination for Producer {
     async fn send(&self, message: Message<'_>) -> Result<Accepted, Failure> {
         let topic = self.topic_of(&message)?;
         let key = message.ordering_key();
-        let record = Record::new(key, &message.body, &message.attributes().collect::<Vec<_>>());
+        let record = Arc::new(Record::of(&message));
         let deadline = shortly_before(message.deadline);
         self.deliver(Sending { topic, key, record, deadline, unreachable: Vec::new() }).await?;
         Ok(Accepted::PLAIN)
@@ -116,32 +117,54 @@ impl Producer {
 
     async fn try_once(&self, sending: &mut Sending<'_>, topic: &Topic) -> Result<(), Setback> {
         let (partition, leader) = self.leader(sending, topic)?;
-        let size = sending.record.size();
-        if size > USUAL_LIMIT
-            && let Some(limit) = self.limit(sending, leader).await.filter(|limit| size > *limit)
-        {
-            return Err(Setback::Final(too_large(sending, Some(limit))));
-        }
-        let mut receipt = self.produce(sending, partition, leader, false).await?;
-        if receipt.was_shared && refusal::is_of_a_record(receipt.verdict.error) {
+        let writer = self.partition(&sending.topic, partition);
+        let entry = |is_alone| Entry {
+            record: Arc::clone(&sending.record),
+            leader: leader.clone(),
+            cluster: Arc::clone(&topic.cluster),
+            is_alone,
+            deadline: sending.deadline,
+        };
+        let Receipt { mut fate, was_shared } = writer.append(entry(false)).await;
+        let is_of_a_record = match &fate {
+            Fate::Answered(verdict) => !verdict.is_appended && verdict.error.is_some_and(refusal::is_of_a_record),
+            other => matches!(other, Fate::TooLarge(..)),
+        };
+        if was_shared && is_of_a_record {
             // Nothing of the batch is stored. Alone, only the record that is to blame fails.
-            receipt = self.produce(sending, partition, leader, true).await?;
+            fate = writer.append(entry(true)).await.fate;
         }
-        match receipt.verdict.error {
-            code::NONE => Ok(()),
-            error if refusal::is_too_large(error) => {
-                let limit = self.limit(sending, leader).await.filter(|limit| size > *limit);
-                Err(Setback::Final(too_large(sending, limit)))
+        Err(match fate {
+            Fate::Answered(Verdict { error: None, .. }) => return Ok(()),
+            Fate::Answered(verdict) => self.refused(sending, &verdict),
+            Fate::TooLarge(size, Some((limit, whose))) => Setback::Final(Failure::too_large(size, limit, &whose)),
+            Fate::TooLarge(size, None) => Setback::Final(Failure::above(&format!(
+                "it has {size} bytes, which is above `max.message.bytes` or `segment.bytes` of the topic `{}`",
+                sending.topic
+            ))),
+            Fate::Lost(Lost::Unsent(why)) => {
+                let origin = if self.cluster.is_configured(leader) { "" } else { " (its `advertised.listeners`)" };
+                let why = format!("the leader of partition {partition} is at {leader}{origin}: {why}");
+                let failure = self.unreachable(&why);
+                sending.unreachable.push((leader.clone(), why));
+                Setback::Passing(failure)
             }
-            _ => Err(self.refused(sending, &receipt.verdict)),
-        }
+            Fate::Lost(Lost::Unanswered(why)) => {
+                Setback::Final(Failure::Unanswered(format!("broker {leader} did not confirm the event: {why}")))
+            }
+        })
+    }
+
+    fn partition(&self, topic: &str, index: usize) -> Arc<Partition> {
+        let new = || Arc::new(Partition::new(topic, index, &self.cluster));
+        Arc::clone(locked(&self.partitions).entry((topic.to_owned(), index)).or_insert_with(new))
     }
 
     /// The record's partition and its leader. Without a key, that is any partition whose leader may be up.
     fn leader<'t>(&self, sending: &Sending<'_>, topic: &'t Topic) -> Result<(usize, &'t Address), Setback> {
-        let refused = |error| self.refused(sending, &Verdict { error, ..Verdict::default() });
-        if topic.error != code::NONE {
-            return Err(refused(topic.error));
+        let refused = |error: Code| self.refused(sending, &error.into());
+        if let Some(error) = topic.error {
+            return Err(refused(error));
         }
         let own = sending.key.and_then(|key| partition_of(key, topic.leaders.len()));
         let led = topic.leaders.iter().enumerate().filter(|(partition, _)| own.is_none_or(|own| own == *partition));
@@ -149,52 +172,17 @@ impl Producer {
         let (up, down): (Vec<_>, Vec<_>) = led
             .filter_map(|(partition, leader)| Some((partition, leader.as_ref()?)))
             .partition(|(_, leader)| failed(leader).is_none());
-        up.choose(&mut rand::rng()).copied().ok_or_else(|| match down.first().and_then(|(_, leader)| failed(leader)) {
+        // A retry goes where its record would be recognised.
+        let chosen = partition_of(&sending.record.id, up.len()).and_then(|index| up.get(index));
+        chosen.copied().ok_or_else(|| match down.first().and_then(|(_, leader)| failed(leader)) {
             Some((_, why)) => Setback::Final(self.unreachable(why)),
-            None => refused(code::LEADER_NOT_AVAILABLE),
+            None => refused(Code::LeaderNotAvailable),
         })
-    }
-
-    async fn produce(
-        &self,
-        sending: &mut Sending<'_>,
-        partition: usize,
-        leader: &Address,
-        is_alone: bool,
-    ) -> Result<Receipt, Setback> {
-        let topic = sending.topic.clone();
-        let record = sending.record.clone();
-        let deadline = sending.deadline;
-        let broker = self.cluster.broker(leader);
-        match timeout_at(deadline, broker.produce(Parcel { topic, partition, record, is_alone, deadline })).await {
-            Ok(Ok(receipt)) => Ok(receipt),
-            Ok(Err(Lost::Unsent(why))) => {
-                let origin = if self.cluster.is_configured(leader) { "" } else { " (its `advertised.listeners`)" };
-                let why = format!("the leader of partition {partition} is at {leader}{origin}: {why}");
-                let failure = self.unreachable(&why);
-                sending.unreachable.push((leader.clone(), why));
-                Err(Setback::Passing(failure))
-            }
-            Ok(Err(Lost::Unanswered(why))) => {
-                Err(Setback::Final(Failure::Unanswered(format!("broker {leader} did not confirm the event: {why}"))))
-            }
-            Err(_) => {
-                Err(Setback::Final(Failure::TimedOut(format!("broker {leader} did not confirm the event in time"))))
-            }
-        }
-    }
-
-    /// The topic's limit, if this login may read it. A broker that has no settings to ask for has the usual one.
-    async fn limit(&self, sending: &Sending<'_>, leader: &Address) -> Option<usize> {
-        let halfway = Instant::now() + left(sending.deadline) / 2;
-        let broker = self.cluster.broker(leader);
-        let told = timeout_at(halfway, broker.ask_if_known(&DescribeLimit(&sending.topic))).await.ok()?.ok()?;
-        told.unwrap_or(Some(USUAL_LIMIT))
     }
 
     fn refused(&self, sending: &Sending<'_>, verdict: &Verdict) -> Setback {
         let failure = refusal::failure(&sending.topic, verdict, &self.forward.permanent);
-        if refusal::is_passing(verdict.error) && !verdict.is_appended {
+        if verdict.error.is_some_and(refusal::is_passing) && !verdict.is_appended {
             Setback::Passing(failure)
         } else {
             Setback::Final(failure)
@@ -203,16 +191,5 @@ impl Producer {
 
     fn unreachable(&self, why: &str) -> Failure {
         Failure::Unreachable(format!("no connection to {}: {why}", self.forward.shown_servers()))
-    }
-}
-
-fn too_large(sending: &Sending<'_>, limit: Option<usize>) -> Failure {
-    let topic = &sending.topic;
-    let size = sending.record.size();
-    match limit {
-        Some(limit) => Failure::too_large(size, limit, &format!("`max.message.bytes` of the topic `{topic}`")),
-        None => Failure::above(&format!(
-            "it has {size} bytes, which is above `max.message.bytes` or `segment.bytes` of the topic `{topic}`"
-        )),
     }
 }

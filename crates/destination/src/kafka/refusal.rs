@@ -3,50 +3,95 @@
 use hookgate_config::Permanent;
 use hookgate_net::Failure;
 
-use super::protocol::{Verdict, code};
+use super::protocol::{Code, Verdict};
 
 /// Whether another broker, or the same one a moment later, is likely to take the record. A topic that is being created
 /// is unknown for a moment, too.
-pub(super) fn is_passing(error: i16) -> bool {
-    use code::{KAFKA_STORAGE_ERROR, LEADER_NOT_AVAILABLE, NOT_LEADER_OR_FOLLOWER, UNKNOWN_TOPIC_OR_PARTITION};
-    matches!(error, UNKNOWN_TOPIC_OR_PARTITION | LEADER_NOT_AVAILABLE | NOT_LEADER_OR_FOLLOWER | KAFKA_STORAGE_ERROR)
+pub(super) fn is_passing(error: Code) -> bool {
+    use Code::{
+        CoordinatorLoadInProgress, KafkaStorageError, LeaderNotAvailable, NotLeaderOrFollower, UnknownTopicOrPartition,
+    };
+    matches!(
+        error,
+        UnknownTopicOrPartition
+            | LeaderNotAvailable
+            | NotLeaderOrFollower
+            | KafkaStorageError
+            | CoordinatorLoadInProgress
+    ) || is_of_the_producer(error)
+        || forbids_numbers(error)
 }
 
-pub(super) fn is_too_large(error: i16) -> bool {
-    matches!(error, code::MESSAGE_TOO_LARGE | code::RECORD_LIST_TOO_LARGE)
+/// Whether the broker has lost track of the producer id, so that only a new one helps.
+pub(super) fn is_of_the_producer(error: Code) -> bool {
+    use Code::{
+        InvalidProducerEpoch, InvalidProducerIdMapping, OutOfOrderSequenceNumber, ProducerFenced, UnknownProducerId,
+    };
+    matches!(
+        error,
+        OutOfOrderSequenceNumber | UnknownProducerId | InvalidProducerEpoch | InvalidProducerIdMapping | ProducerFenced
+    )
+}
+
+/// Whether the login or the topic's format may allow the same records without a producer id.
+pub(super) fn forbids_numbers(error: Code) -> bool {
+    matches!(error, Code::ClusterAuthorizationFailed | Code::UnsupportedForMessageFormat)
+}
+
+pub(super) fn is_too_large(error: Code) -> bool {
+    matches!(error, Code::MessageTooLarge | Code::RecordListTooLarge)
 }
 
 /// Whether one record of a batch can have caused the error. Older brokers call an invalid record corrupt.
-pub(super) fn is_of_a_record(error: i16) -> bool {
-    is_too_large(error) || matches!(error, code::INVALID_RECORD | code::CORRUPT_MESSAGE)
+pub(super) fn is_of_a_record(error: Code) -> bool {
+    matches!(error, Code::InvalidRecord | Code::CorruptMessage)
+}
+
+/// Whether the partition may have the batch in spite of an error.
+pub(super) fn may_be_stored(verdict: &Verdict) -> bool {
+    verdict.error.is_some_and(|error| {
+        verdict.is_appended || error == Code::NotEnoughReplicasAfterAppend || matches!(meaning(error).0, 500 | 504)
+    })
+}
+
+/// The nearest status of HTTP, and what to do.
+fn meaning(error: Code) -> (u16, &'static str) {
+    match error {
+        Code::UnknownTopicOrPartition => (404, "it does not exist: create it, or change `topic`"),
+        Code::TopicAuthorizationFailed => (403, "this login may not write to it: allow the operation Write on it"),
+        Code::InvalidTopicException => (400, "it is internal, or its name is too like another's: change `topic`"),
+        Code::InvalidRecord | Code::CorruptMessage => {
+            (422, "the record is not valid for it: a compacted topic needs a key, and a schema must be met")
+        }
+        Code::InvalidTimestamp => (503, "the record's time is too far from the broker's: check both clocks"),
+        Code::LeaderNotAvailable | Code::NotLeaderOrFollower => {
+            (503, "the partition has no leader, or is changing it: check that its brokers are up")
+        }
+        Code::NotEnoughReplicas | Code::NotEnoughReplicasAfterAppend => {
+            (503, "fewer replicas are in sync than its `min.insync.replicas`: check that its brokers are up")
+        }
+        Code::RequestTimedOut => (504, "its replicas did not confirm in time: check that its brokers are up"),
+        Code::KafkaStorageError => (503, "the broker's disk has failed: see its log"),
+        Code::UnsupportedCompressionType | Code::UnsupportedForMessageFormat => {
+            (503, "the broker does not take this format: change `compression`")
+        }
+        Code::CoordinatorLoadInProgress => {
+            (503, "the broker gives no producer id yet: check that the controllers are up")
+        }
+        _ if is_passing(error) => (503, "the broker does not accept the producer: see its log"),
+        _ => (500, "see the broker's log"),
+    }
 }
 
 pub(super) fn failure(topic: &str, verdict: &Verdict, permanent: &Permanent) -> Failure {
-    let (status, why) = match verdict.error {
-        code::UNKNOWN_TOPIC_OR_PARTITION => (404, "it does not exist: create it, or change `topic`"),
-        code::TOPIC_AUTHORIZATION_FAILED => (403, "this login may not write to it: allow the operation Write on it"),
-        code::INVALID_TOPIC => (400, "it is internal, or its name is too like another's: change `topic`"),
-        code::INVALID_RECORD | code::CORRUPT_MESSAGE => {
-            (422, "the record is not valid for it: a compacted topic needs a key, and a schema must be met")
-        }
-        code::INVALID_TIMESTAMP => (503, "the record's time is too far from the broker's: check both clocks"),
-        code::LEADER_NOT_AVAILABLE | code::NOT_LEADER_OR_FOLLOWER => {
-            (503, "the partition has no leader, or is changing it: check that its brokers are up")
-        }
-        code::NOT_ENOUGH_REPLICAS | code::NOT_ENOUGH_REPLICAS_AFTER_APPEND => {
-            (503, "fewer replicas are in sync than its `min.insync.replicas`: check that its brokers are up")
-        }
-        code::REQUEST_TIMED_OUT => (504, "its replicas did not confirm in time: check that its brokers are up"),
-        code::KAFKA_STORAGE_ERROR => (503, "the broker's disk has failed: see its log"),
-        _ => (500, "see the broker's log"),
-    };
+    let error = verdict.error.unwrap_or(Code::UnknownServerError);
+    let (status, why) = meaning(error);
     let words: String = verdict.message.chars().filter(|c| !c.is_control()).take(300).collect();
     let words = if words.is_empty() { words } else { format!(": {words}") };
-    let why = format!("the topic `{topic}` did not confirm the event: {why} (Kafka's error {}{words})", verdict.error);
+    let why = format!("the topic `{topic}` did not confirm the event: {why} (Kafka's error {}{words})", error.code());
     let mut failure = Failure::refused(status, why, permanent);
     if let Failure::Refused(refusal) = &mut failure {
-        let is_after_append = verdict.is_appended || verdict.error == code::NOT_ENOUGH_REPLICAS_AFTER_APPEND;
-        refusal.proves_no_effect = !is_after_append && !matches!(status, 500 | 504);
+        refusal.proves_no_effect = !may_be_stored(verdict);
     }
     failure
 }
@@ -59,10 +104,14 @@ mod tests {
     #[test]
     fn a_record_that_the_leader_may_have_written_is_not_called_unsent() {
         let of = |error, is_appended| {
-            is_unclear(&failure("t", &Verdict { error, is_appended, message: String::new() }, &Permanent::default()))
+            is_unclear(&failure(
+                "t",
+                &Verdict { error: Some(error), is_appended, message: String::new() },
+                &Permanent::default(),
+            ))
         };
-        assert!(!of(code::NOT_ENOUGH_REPLICAS, false) && !of(code::NOT_LEADER_OR_FOLLOWER, false));
-        assert!(of(code::NOT_ENOUGH_REPLICAS_AFTER_APPEND, false) && of(code::NOT_LEADER_OR_FOLLOWER, true));
-        assert!(of(code::REQUEST_TIMED_OUT, false) && of(-1, false));
+        assert!(!of(Code::NotEnoughReplicas, false) && !of(Code::NotLeaderOrFollower, false));
+        assert!(of(Code::NotEnoughReplicasAfterAppend, false) && of(Code::NotLeaderOrFollower, true));
+        assert!(of(Code::RequestTimedOut, false) && of(Code::UnknownServerError, false));
     }
 }

@@ -2,14 +2,17 @@
 
 use std::sync::Arc;
 
-use async_nats::{Client, ConnectOptions, Event, ServerAddr, ServerError};
+use async_nats::connection::State;
+use async_nats::{Client, ConnectOptions, Event, ServerError};
 use hookgate_config::kinds::nats as settings;
 use hookgate_config::{ForwardSettings, Login};
-use hookgate_net::{BoxError, Dialer};
+use hookgate_net::{BoxError, Dialed, Dialer, Reset, certificate};
 use reqwest::Url;
 use rustls::ClientConfig;
 use tokio::sync::broadcast;
 
+use super::relay;
+use crate::kept::Shared;
 use crate::rotation::Rotation;
 
 /// The size of the client's read buffer. Acknowledgements are short, and with small reads the client soon yields to
@@ -20,6 +23,17 @@ pub(super) struct Connection {
     pub(super) client: Client,
     /// What the server has not permitted, in its words. It sends these instead of a reply, and names no request.
     pub(super) violations: broadcast::Sender<String>,
+    reset: Reset,
+}
+
+impl Shared for Connection {
+    fn is_open(&self) -> bool {
+        self.client.connection_state() == State::Connected
+    }
+
+    fn reset(&self) -> &Reset {
+        &self.reset
+    }
 }
 
 pub(super) struct Servers {
@@ -44,22 +58,22 @@ impl Servers {
 
     async fn connect_to(&self, server: &Url) -> Result<Connection, BoxError> {
         let host = server.host_str().unwrap_or_default();
-        let addresses = self.dialer.addresses(host, server.port().unwrap_or(settings::PORT)).await?;
-        let addresses = addresses.iter().map(|address| format!("nats://{address}").parse());
-        let addresses: Vec<ServerAddr> = addresses.collect::<Result<_, _>>()?;
-        let mut options = self
+        let port = server.port().unwrap_or(settings::PORT);
+        let Dialed { stream, reset, peer } = self.dialer.connect(host, port, false, &self.forward.connection).await?;
+        let relay = relay::to(stream).await?;
+        let options = self
             .logged_in()?
             .name("hookgate")
-            .connection_timeout(self.forward.connection.connect_timeout / addresses.len().max(1) as u32)
+            .connection_timeout(self.forward.connection.connect_timeout)
             .read_buffer_capacity(READ)
-            // The client's own reconnects reuse these addresses, which may be outdated by then. Once it gives up,
-            // hookgate opens a new connection and resolves the name again.
+            // The relay refuses the client's own reconnects. Zero would mean no limit.
             .max_reconnects(1)
             .ignore_discovered_servers();
-        if let Some(tls) = &self.tls {
-            let name = host.trim_matches(['[', ']']);
-            options = options.require_tls(true).tls_client_config(tls.clone()).tls_server_name(name);
-        }
+        let name = self.dialer.server_name.as_deref().unwrap_or(host).trim_matches(['[', ']']);
+        let options = match &self.tls {
+            Some(tls) => options.require_tls(true).tls_client_config(tls.clone()).tls_server_name(name),
+            None => options.tls_optional().tls_server_name(peer.ip()),
+        };
         let violations = broadcast::Sender::new(64);
         let told = violations.clone();
         let options = options.event_callback(move |event| {
@@ -71,7 +85,8 @@ impl Servers {
             }
             std::future::ready(())
         });
-        Ok(Connection { client: options.connect(addresses).await?, violations })
+        let failed = |error| certificate::explained(&error).replace(&relay.to_string(), server.authority());
+        Ok(Connection { client: options.connect(format!("nats://{relay}")).await.map_err(failed)?, violations, reset })
     }
 
     fn logged_in(&self) -> Result<ConnectOptions, BoxError> {

@@ -8,12 +8,12 @@
 //! - Only the servers in `to` are used, at addresses that `outbound` allows. Advertised cluster peers are ignored.
 
 mod connect;
+mod relay;
 
 use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_nats::connection::State;
 use async_nats::{Client, Request, RequestErrorKind};
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -50,7 +50,7 @@ struct Nats {
 }
 
 pub(super) fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
-    let connection = Kept::new(forward, dialer, |it: &Connection| it.client.connection_state() == State::Connected);
+    let connection = Kept::new(forward, dialer);
     Ok(Box::new(Nats { forward: Arc::clone(forward), servers: Servers::new(forward, dialer)?, connection }))
 }
 
@@ -71,7 +71,7 @@ impl Nats {
     /// Publishes a message, and waits until a stream has stored it. In JetStream, publishing is a NATS request, and the
     /// reply is the stream's acknowledgement (<https://docs.nats.io/reference/reference-protocols/nats_api_reference>).
     async fn publish(&self, connection: Arc<Connection>, subject: String, message: Message<'_>) -> Result<(), Failure> {
-        let Connection { client, violations } = &*connection;
+        let Connection { client, violations, .. } = &*connection;
         let permanent = &self.forward.permanent;
         let (headers, size) = self.headers(&message);
         // The caller enforces the timeout.
@@ -84,7 +84,10 @@ impl Nats {
         let reply = reply.map_err(|error| match error.kind() {
             RequestErrorKind::NoResponders => {
                 let why = format!("no stream takes `{subject}`: create one on the server, with this subject");
-                Failure::refused(503, why, permanent)
+                // One subject of many must not open the breaker for the others. A stream that restarts gives the same
+                // answer, so it is never final.
+                let is_only = self.forward.subject.as_ref() == Some(&subject) && self.forward.transform.is_none();
+                Failure::refused(if is_only { 503 } else { 404 }, why, &Permanent::default())
             }
             RequestErrorKind::MaxPayloadExceeded => {
                 Failure::too_large(size, client.max_payload(), "the server's `max_payload`")
@@ -117,7 +120,7 @@ impl Nats {
     fn headers(&self, message: &Message<'_>) -> (async_nats::HeaderMap, usize) {
         let mut headers = async_nats::HeaderMap::new();
         let mut size = message.body.len() + "NATS/1.0\r\n\r\n".len();
-        let published = message.attributes().filter(|(name, _)| is_published(name, &self.forward.headers));
+        let published = message.spelled_attributes().filter(|(name, _)| is_published(name, &self.forward.headers));
         for (name, value) in published.chain([(MESSAGE_ID, message.id.as_str())]) {
             headers.append(&*spelled(name), value);
             size += name.len() + value.len() + ": \r\n".len();
@@ -156,21 +159,25 @@ async fn max_msg_size(client: &Client, stream: &str, within: Duration) -> Option
 /// NATS server, so a webhook's sender must not set them. Such a header is included only if the forward's `headers`
 /// setting lists it. In that case the configured value has already replaced any received value.
 fn is_published(name: &str, configured: &[StaticHeader]) -> bool {
-    !name.starts_with("nats-")
+    !is_the_servers(name)
         || !name.eq_ignore_ascii_case(MESSAGE_ID) && configured.iter().any(|header| header.name == name)
+}
+
+fn is_the_servers(name: &str) -> bool {
+    name.get(..5).is_some_and(|start| start.eq_ignore_ascii_case("nats-"))
 }
 
 /// A header's name as the server knows it. It ignores its own headers in any other case:
 /// <https://github.com/nats-io/nats-server/blob/main/server/stream.go>.
 fn spelled(name: &str) -> Cow<'_, str> {
-    if !name.starts_with("nats-") {
+    if !is_the_servers(name) {
         return name.into();
     }
     let word = |word: &str| {
         let (capitals, rest) = word.split_at_checked(if word == "ttl" { 3 } else { 1 }).unwrap_or_default();
         capitals.to_ascii_uppercase() + rest
     };
-    name.split('-').map(word).collect::<Vec<_>>().join("-").into()
+    name.to_ascii_lowercase().split('-').map(word).collect::<Vec<_>>().join("-").into()
 }
 
 /// Checks a subject that an event or a script has a part in. Subjects that begin with `$` give orders to the server,
@@ -266,7 +273,7 @@ mod tests {
     fn a_senders_nats_headers_are_not_published() {
         let name = HeaderName::from_static("nats-ttl");
         let configured = [StaticHeader { name, value: "1h".parse().unwrap(), reference: Reference::Literal }];
-        for name in ["nats-rollup", "nats-msg-id", "nats-expected-stream"] {
+        for name in ["nats-rollup", "Nats-Rollup", "nats-msg-id", "nats-expected-stream"] {
             assert!(!is_published(name, &configured), "{name}");
         }
         assert!(is_published("nats-ttl", &configured) && is_published("content-type", &configured));

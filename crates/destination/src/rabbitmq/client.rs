@@ -31,7 +31,7 @@ struct RabbitMq {
 
 pub(crate) fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
     Ok(Box::new(RabbitMq {
-        connection: Kept::new(forward, dialer, Connection::is_open),
+        connection: Kept::new(forward, dialer),
         forward: Arc::clone(forward),
         dialer: Arc::clone(dialer),
         brokers: Rotation::default(),
@@ -57,7 +57,7 @@ impl RabbitMq {
     async fn connect(&self, broker: &Url) -> Result<Connection, BoxError> {
         let forward = &self.forward;
         let (host, port) = (broker.host_str().unwrap_or_default(), broker.port().unwrap_or_default());
-        let stream = self.dialer.connect(host, port, broker.scheme() == "amqps", &forward.connection).await?;
+        let dialed = self.dialer.connect(host, port, broker.scheme() == "amqps", &forward.connection).await?;
         let vhost = forward.servers().iter().find_map(settings::vhost);
         let wishes = Wishes {
             name: format!("hookgate {}", forward.name.as_str()),
@@ -66,9 +66,9 @@ impl RabbitMq {
             vhost: vhost.as_deref().unwrap_or("/"),
             heartbeat: settings::heartbeat(broker).unwrap_or_default(),
         };
-        let mut socket = Socket::new(stream);
+        let mut socket = Socket::new(dialed.stream);
         let tuning = socket.shake_hands(&wishes).await?;
-        Ok(Connection::over(socket, tuning))
+        Ok(Connection::over(socket, tuning, dialed.reset))
     }
 
     /// The script's `subject` or `key`, else the option `routing_key`, else the event's type.
@@ -119,7 +119,7 @@ impl RabbitMq {
                      bind one"
                 ),
             ),
-            Confirmation::Nacked => perhaps_taken(format!(
+            Confirmation::Nacked => Failure::perhaps_taken(format!(
                 "a queue for the routing key `{key}` refused the message (nack), because it is full or unavailable: \
                  see to its consumers, its length limit and its node"
             )),
@@ -176,23 +176,12 @@ async fn publish(connection: &Connection, message: Publication, deadline: Instan
     };
     tokio::select! {
         outcome = connection.publish(message) => Ok(outcome),
-        Some(why) = alarm => Err(perhaps_taken(why)),
+        Some(why) = alarm => Err(Failure::perhaps_taken(why)),
     }
 }
 
 fn blocked_by(alarm: &str) -> String {
     format!("the broker blocks all publishers ({alarm}): free its memory or disk, so that the alarm ends")
-}
-
-/// An outage, in which the message may have reached some of its queues, or may still do so.
-fn perhaps_taken(why: String) -> Failure {
-    Failure::Refused(Refusal {
-        status: 503,
-        why,
-        retry: Retry::Later(None),
-        proves_no_effect: false,
-        is_by_rule: false,
-    })
 }
 
 /// Reads "message size 9 is larger than configured max size 8", from `check_msg_size` in

@@ -11,12 +11,14 @@ use std::io;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use hookgate_net::Reset;
 use tokio::io::{AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::MissedTickBehavior;
 
 use super::handshake::Socket;
 use super::wire::{self, Incoming, Outgoing, Publication, Reason, Tuning};
+use crate::kept::Shared;
 
 /// How long the broker may take to close its end.
 const FAREWELL: Duration = Duration::from_secs(1);
@@ -48,6 +50,7 @@ pub(super) struct Connection {
     /// Why the broker does not read from this connection, while that is so.
     pub(super) blocked: watch::Receiver<Option<String>>,
     pub(super) frame_max: usize,
+    reset: Reset,
 }
 
 struct Request {
@@ -55,16 +58,22 @@ struct Request {
     reply: oneshot::Sender<Confirmation>,
 }
 
-impl Connection {
-    pub(super) fn over(socket: Socket, tuning: Tuning) -> Self {
-        let (requests, inbox) = mpsc::unbounded_channel();
-        let (tell_blocked, blocked) = watch::channel(None);
-        tokio::spawn(run(socket, tuning, inbox, tell_blocked));
-        Self { requests, blocked, frame_max: tuning.frame }
+impl Shared for Connection {
+    fn is_open(&self) -> bool {
+        !self.requests.is_closed()
     }
 
-    pub(super) fn is_open(&self) -> bool {
-        !self.requests.is_closed()
+    fn reset(&self) -> &Reset {
+        &self.reset
+    }
+}
+
+impl Connection {
+    pub(super) fn over(socket: Socket, tuning: Tuning, reset: Reset) -> Self {
+        let (requests, inbox) = mpsc::unbounded_channel();
+        let (tell_blocked, blocked) = watch::channel(None);
+        tokio::spawn(run(socket, tuning, inbox, tell_blocked, reset.clone()));
+        Self { requests, blocked, frame_max: tuning.frame, reset }
     }
 
     pub(super) async fn publish(&self, message: Publication) -> Confirmation {
@@ -83,6 +92,7 @@ async fn run(
     tuning: Tuning,
     mut inbox: mpsc::UnboundedReceiver<Request>,
     blocked: watch::Sender<Option<String>>,
+    reset: Reset,
 ) {
     let (mut reader, mut writer) = tokio::io::split(stream);
     let mut channels = Channels::new(tuning, output, blocked);
@@ -129,6 +139,10 @@ async fn run(
         }
     };
     inbox.close();
+    // During an alarm, a message stays on its way after its attempt has ended.
+    if !channels.sent.is_empty() {
+        reset.now();
+    }
     channels.waiting.extend(std::iter::from_fn(|| inbox.try_recv().ok()));
     let mut output = channels.end(&why);
     let farewell = async {

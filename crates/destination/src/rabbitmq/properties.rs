@@ -4,6 +4,7 @@ use hookgate_config::StaticHeader;
 
 use super::wire::{Fields, Properties, Short};
 use crate::Message;
+use crate::message::joined;
 
 /// The beginnings of the headers by which RabbitMQ and its plugins route, delay, drop or count messages, or which
 /// consumers trust because the broker writes them.
@@ -39,7 +40,9 @@ pub(super) fn of<'a>(message: &'a Message<'_>, configured: &[StaticHeader]) -> P
         message.headers.get_all(name).iter().any(|value| received.iter().any(|received| received == value))
             && !configured.iter().any(|header| header.name == name)
     };
-    let mut headers = message.joined_attributes();
+    // The broker and its plugins know their own headers only in lower case.
+    let both = message.attributes().zip(message.spelled_attributes());
+    let mut headers = joined(both.map(|(plain, spelled)| if steers(plain.0) { plain } else { spelled }));
     headers.retain(|name, _| !(steers(name) && is_senders(name)));
     let entries = headers.iter().filter_map(|(name, value)| Some((Short::new(name)?, value)));
     let header = |name: &str| Short::new(message.headers.get(name)?.to_str().ok()?);

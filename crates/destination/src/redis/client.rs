@@ -6,9 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use async_trait::async_trait;
 use hookgate_base::with_causes;
 use hookgate_config::ForwardSettings;
-use hookgate_net::{BoxError, Dialer, Failure};
+use hookgate_net::{BoxError, Dialer, Failure, left};
 use redis::{Cmd, Value};
+use tokio::time::Instant;
 
+use super::cluster::Homes;
 use super::entry::StreamEntry;
 use super::link::{Complaint, Link, TOO_LONG, refuses_size};
 use crate::kept::Kept;
@@ -25,17 +27,22 @@ const QUERY_LIMIT: &str = "client-query-buffer-limit";
 /// No server refuses an entry of this size, since neither limit can be set below 1 MiB.
 const ALWAYS_FITS: usize = 900 * 1024;
 
+/// The outer error ends the attempt.
+type Added = Result<Result<(), Complaint>, Failure>;
+
 struct Redis {
     forward: Arc<ForwardSettings>,
     dialer: Arc<Dialer>,
     servers: Rotation,
     link: Kept<Link>,
+    homes: Homes,
     has_warned: AtomicBool,
 }
 
 pub(crate) fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
     Ok(Box::new(Redis {
-        link: Kept::new(forward, dialer, Link::is_open),
+        link: Kept::new(forward, dialer),
+        homes: Homes::default(),
         forward: Arc::clone(forward),
         dialer: Arc::clone(dialer),
         servers: Rotation::default(),
@@ -52,16 +59,46 @@ impl Destination for Redis {
             return Err(Failure::Unsendable("the stream's name is empty: correct `stream` or `transform`".to_owned()));
         }
         let entry = &StreamEntry::new(&message, stream, forward.stream_max_length);
-        // One try more than there are servers, because a name may lead to the new primary by now.
-        let mut other_tries = forward.servers().len();
+        let deadline = message.deadline;
+        let add = |link: Arc<Link>| async move { self.add_or_leave(&link, entry, deadline).await };
+        // Each server may redirect, and a name may lead to the new primary by now.
+        let mut other_tries = 2 * forward.servers().len() + 1;
+        let mut node = self.homes.of(&entry.stream);
+        let mut unreachable = None;
         loop {
-            let connect = self.servers.connect(forward, |server| Link::to(server, forward, &self.dialer));
-            let add = |link: Arc<Link>| async move { self.add_or_leave(&link, entry).await };
-            match self.link.using(message.deadline, connect, add).await? {
-                Ok(()) => return Ok(Accepted::PLAIN),
-                Err(complaint) if is_wrong_server(&complaint) && other_tries > 0 => other_tries -= 1,
-                Err(complaint) => return Err(self.judge(complaint, entry)),
+            let added = match &node {
+                Some(node) => node.link.using(deadline, node.connect(forward, &self.dialer), add).await,
+                None => {
+                    let connect = self.servers.connect(forward, |server| Link::to(server, forward, &self.dialer));
+                    self.link.using(deadline, connect, add).await
+                }
+            };
+            let may_go_on = other_tries > 0 && left(deadline) > forward.policy.timeout / 4;
+            other_tries = other_tries.saturating_sub(1);
+            if let (Some(node), Err(Failure::Unreachable(_) | Failure::Unanswered(_) | Failure::TimedOut(_))) =
+                (&node, &added)
+            {
+                self.homes.forget(node);
             }
+            node = match added {
+                Ok(Ok(())) => return Ok(Accepted::PLAIN),
+                Ok(Err(Complaint { moved_to: Some(server), .. })) if may_go_on => {
+                    Some(self.homes.learn(&entry.stream, server, &self.dialer))
+                }
+                Ok(Err(complaint)) if is_wrong_server(&complaint) && may_go_on => None,
+                Ok(Err(complaint)) => {
+                    let unreachable = unreachable.filter(|_| is_wrong_server(&complaint));
+                    return Err(unreachable.unwrap_or_else(|| self.judge(complaint, entry)));
+                }
+                // The node has a successor, or is in `to` under another address than it knows itself.
+                Err(failure @ Failure::Unreachable(_)) if may_go_on && node.is_some() => {
+                    self.link.current().inspect(|link| self.leave(link));
+                    unreachable = Some(failure);
+                    None
+                }
+                Err(failure @ Failure::Unreachable(_)) if may_go_on => Some(self.homes.any().ok_or(failure)?),
+                Err(failure) => return Err(failure),
+            };
         }
     }
 }
@@ -72,30 +109,62 @@ fn is_wrong_server(complaint: &Complaint) -> bool {
 }
 
 impl Redis {
-    async fn add_or_leave(&self, link: &Link, entry: &StreamEntry<'_>) -> Result<Result<(), Complaint>, Failure> {
-        let added =
-            if entry.size() > ALWAYS_FITS { self.add_large(link, entry).await } else { self.add(link, entry).await }?;
-        if added.as_ref().is_err_and(is_wrong_server) && link.leave() {
-            self.servers.move_on();
+    async fn add_or_leave(&self, link: &Link, entry: &StreamEntry<'_>, deadline: Instant) -> Added {
+        let added = match entry.size() > ALWAYS_FITS {
+            true => self.add_large(link, entry, deadline).await?,
+            false => self.add_replicated(link, entry, deadline).await?,
+        };
+        if added.as_ref().is_err_and(|complaint| is_wrong_server(complaint) && complaint.moved_to.is_none()) {
+            self.leave(link);
         }
         Ok(added)
     }
 
+    fn leave(&self, link: &Link) {
+        if link.leave() {
+            self.servers.move_on();
+        }
+    }
+
+    fn min_replicas(&self) -> Option<u32> {
+        self.forward.min_replicas.filter(|replicas| *replicas > 0)
+    }
+
+    async fn add_replicated(&self, link: &Link, entry: &StreamEntry<'_>, deadline: Instant) -> Added {
+        let added = self.add(link, entry).await?;
+        let Some(replicas) = self.min_replicas().filter(|_| added.is_ok()) else { return Ok(added) };
+        match link.is_replicated(replicas, Instant::now() + left(deadline) / 2).await {
+            Ok(Ok(true)) => Ok(added),
+            Ok(Ok(false)) => {
+                // Its replicas may have chosen another primary.
+                self.leave(link);
+                Err(unreplicated(&format!(
+                    "fewer than {replicas} confirmed it in time: bring them back, or lower that"
+                )))
+            }
+            Ok(Err(Complaint { text, .. })) => {
+                Err(unreplicated(&format!("the user must be able to run WAIT ({text})")))
+            }
+            Err(error) => Err(Failure::Unanswered(format!("the replicas did not confirm the entry: {error}"))),
+        }
+    }
+
     /// The server closes a connection on which a command is too large, so such an entry gets one of its own.
-    async fn add_large(&self, shared: &Link, entry: &StreamEntry<'_>) -> Result<Result<(), Complaint>, Failure> {
+    async fn add_large(&self, shared: &Link, entry: &StreamEntry<'_>, deadline: Instant) -> Added {
         for (name, size) in [(BULK_LIMIT, entry.body.len()), (QUERY_LIMIT, entry.size())] {
             if let Some(limit) = shared.limit(name).await.filter(|limit| size > *limit) {
                 return Err(Failure::too_large(size, limit, &format!("the server's `{name}`")));
             }
         }
-        let link = Link::to(&shared.server, &self.forward, &self.dialer).await.map_err(|error| {
+        let link = Link::to(&shared.server, &self.forward, &shared.dialer).await.map_err(|error| {
             Failure::Unreachable(format!("no second connection for a large event: {}", with_causes(&*error)))
         })?;
-        let added = self.add(&link, entry).await;
+        let added = self.add_replicated(&link, entry, deadline).await;
         let size = entry.body.len();
         let is_too_large = match &added {
             Ok(added) => added.as_ref().is_err_and(|complaint| complaint.text.contains(TOO_LONG)),
-            Err(_) => refuses_size(size, &link.server, &self.forward, &self.dialer).await,
+            Err(Failure::Refused(_)) => false,
+            Err(_) => refuses_size(size, &link.server, &self.forward, &link.dialer).await,
         };
         if is_too_large {
             return Err(Failure::above(&format!("it has {size} bytes, and the server's `{BULK_LIMIT}` is lower")));
@@ -105,13 +174,16 @@ impl Redis {
 
     /// Adds the entry with the script that discards repeats. If the server does not run that, a plain `XADD` follows,
     /// unless the forward relies on the script.
-    async fn add(&self, link: &Link, entry: &StreamEntry<'_>) -> Result<Result<(), Complaint>, Failure> {
+    async fn add(&self, link: &Link, entry: &StreamEntry<'_>) -> Added {
         if link.lacks_script.load(Ordering::Relaxed) {
             return Ok(ask(link, &entry.add()).await?.map(drop));
         }
         let repeats = &self.forward.repeats;
         match ask(link, &entry.add_once(repeats.key_ttl.unwrap_or(REDIS.key_ttl))).await? {
             Ok(Value::Int(0)) => self.warn_of_repeats("the user may not run SET"),
+            Ok(Value::Int(2)) if self.min_replicas().is_some() => {
+                return Err(unreplicated("it takes no write now, which asking them needs: see its log"));
+            }
             Ok(_) => {}
             Err(complaint) if is_against_script(&complaint) && !repeats.idempotent => {
                 if let Err(complaint) = ask(link, &entry.add()).await? {
@@ -138,7 +210,7 @@ impl Redis {
     }
 
     fn judge(&self, complaint: Complaint, entry: &StreamEntry<'_>) -> Failure {
-        let Complaint { code, text } = &complaint;
+        let Complaint { code, text, .. } = &complaint;
         let (status, remedy) = match code.as_str() {
             "WRONGTYPE" => (409, "the key holds something else than a stream: delete it, or choose another `stream`"),
             "NOAUTH" => (401, "set `auth`"),
@@ -150,7 +222,7 @@ impl Redis {
             "READONLY" | "MASTERDOWN" | "REDIRECT" => {
                 (503, "this is a replica: name the primary in `to`, or list both")
             }
-            "MOVED" => (503, "another node of the cluster has this stream: list all nodes in `to`"),
+            "MOVED" => (503, "the cluster's nodes disagree on who has this stream: see CLUSTER NODES"),
             "LOADING" | "BUSY" | "ASK" | "TRYAGAIN" => (503, "this passes by itself"),
             _ => (503, "see the server's log"),
         };
@@ -159,16 +231,20 @@ impl Redis {
     }
 }
 
+fn unreplicated(why: &str) -> Failure {
+    Failure::perhaps_taken(format!("the server has the entry, but `min_replicas` is not met: {why}"))
+}
+
 /// Whether the server may take the same entry without the script: scripts are forbidden or unknown, or the marker is.
 /// Inside a script, a missing right is an `ERR`.
-fn is_against_script(Complaint { code, text }: &Complaint) -> bool {
+fn is_against_script(Complaint { code, text, .. }: &Complaint) -> bool {
     matches!(code.as_str(), "NOPERM" | "CROSSSLOT") || code == "ERR" && !text.contains("Protocol error")
 }
 
 async fn ask(link: &Link, command: &Cmd) -> Result<Result<Value, Complaint>, Failure> {
     let unanswered = |why: String| Failure::Unanswered(format!("the server did not confirm the entry: {why}"));
     match link.ask(command).await.map_err(|error| unanswered(error.to_string()))? {
-        answer @ (Ok(Value::Int(0 | 1) | Value::BulkString(_)) | Err(_)) => Ok(answer),
+        answer @ (Ok(Value::Int(0..=2) | Value::BulkString(_)) | Err(_)) => Ok(answer),
         Ok(_) => Err(unanswered("its answer is not that of XADD".to_owned())),
     }
 }

@@ -6,14 +6,20 @@ use std::time::Duration;
 use redis::{Cmd, cmd};
 
 use crate::Message;
+use crate::message::joined;
 
 /// Takes the stream and the marker as keys, then the marker's life in milliseconds and the arguments of `XADD`. Answers
 /// 1 if the entry is there and marked, and 0 if it was added without a marker. After an error, nothing was added.
 ///
 /// Redis undoes nothing when a script fails. So the marker is set last: without its entry, it would lose the event. The
 /// script is sent whole each time, which leaves nothing to load again after a restart or a failover.
+///
+/// `WAIT` covers only the writes of its own connection, so a repeat sets the marker again. It answers 2 if that fails.
 const ADD_ONCE: &str = "\
-if redis.call('GET', KEYS[2]) then return 1 end
+if redis.call('GET', KEYS[2]) then
+  local again = redis.pcall('SET', KEYS[2], 1, 'PX', ARGV[1])
+  return again.err and 2 or 1
+end
 local added = redis.pcall('XADD', KEYS[1], unpack(ARGV, 2))
 if type(added) == 'table' and added.err then return added end
 return redis.pcall('SET', KEYS[2], 1, 'PX', ARGV[1]).err and 0 or 1";
@@ -33,7 +39,7 @@ pub(super) struct StreamEntry<'a> {
 impl<'a> StreamEntry<'a> {
     pub(super) fn new(message: &'a Message<'_>, stream: String, max_length: Option<u32>) -> Self {
         // Clients read an entry into a map, where the last of two fields with one name would win.
-        let mut headers = message.joined_attributes();
+        let mut headers = joined(message.spelled_attributes());
         headers.remove(BODY);
         Self { stream, body: &message.body, id: &message.id, headers, max_length }
     }

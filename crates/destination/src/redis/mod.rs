@@ -2,15 +2,15 @@
 //!
 //! Guarantees:
 //!
-//! - An event is done when the server has added it, which is before the server writes to its disk or its replicas.
+//! - An event is done when the server has added it and `min_replicas` have it, which is before it is on a disk.
 //! - If the user may run scripts, a retry within `key_ttl` adds nothing.
 //! - A message that is too large has no effect on the others in flight.
-//! - Only the servers in `to` are ever connected to, whatever a cluster's redirection names.
+//! - A node that a cluster's redirection names is reached only at addresses that `outbound` allows.
 //!
-//! Following `MOVED` would send the login to an address that the server chose. Trying the servers in `to` finds the
-//! same node. A script discards repeats, because `XADD … IDMP` needs Redis 8.6, and by default remembers only 100 ids
-//! for 100 seconds.
+//! A script discards repeats, because `XADD … IDMP` needs Redis 8.6, and by default remembers only 100 ids for 100
+//! seconds.
 
 pub(super) mod client;
+mod cluster;
 mod entry;
 mod link;

@@ -59,7 +59,7 @@ impl<'a> SendMessage<'a> {
         };
         let (body, encoding) = text(&message.body);
         let first = [(ID, message.key)].into_iter().chain(encoding.map(|encoding| (ENCODING, encoding)));
-        let headers = message.attributes().filter(|(name, _)| ![ID, ENCODING, REST].contains(name));
+        let headers = message.spelled_attributes().filter(|(name, _)| ![ID, ENCODING, REST].contains(name));
         let request = Self {
             queue_url,
             message_body: body,
@@ -105,8 +105,8 @@ fn id(text: &str) -> Cow<'_, str> {
     if is_valid { text.into() } else { hex::encode(Sha256::digest(text)).into() }
 }
 
-/// Header names are in lower case.
 fn is_name(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
     let is_part =
         |part: &str| !part.is_empty() && part.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it));
     name.len() <= LONGEST_NAME

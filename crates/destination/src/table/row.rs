@@ -11,6 +11,7 @@ use serde::de::IgnoredAny;
 use uuid::Uuid;
 
 use crate::Message;
+use crate::message::joined;
 
 /// This type has no `Debug`, because it contains the payload.
 pub(super) struct Row {
@@ -49,7 +50,7 @@ impl Row {
             tenant: text(delivery.tenant()),
             delivery_id: delivery.id(),
             received_at: delivery.received_at(),
-            headers: serde_json::Value::from_iter(message.joined_attributes()).to_string(),
+            headers: serde_json::Value::from_iter(joined(message.attributes())).to_string(),
             body: message.body.clone(),
             plain: plain.filter(|_| is_json),
             is_json,

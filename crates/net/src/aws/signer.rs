@@ -17,7 +17,7 @@ use super::credentials::Renewing;
 use crate::{BoxError, Dialer};
 
 /// All but the unreserved characters of RFC 3986.
-const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+pub(super) const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// Why a request could not be signed.
 #[derive(Debug, thiserror::Error)]
@@ -53,11 +53,19 @@ impl Signer {
         body: &Bytes,
         limit: Duration,
     ) -> Result<(), Unsigned> {
-        let credential = match tokio::time::timeout(limit, self.credentials.current()).await {
-            Ok(credential) => credential.map_err(|error| Unsigned::NoCredentials(error.into()))?,
-            Err(_) => return Err(Unsigned::Late(self.credentials.from().to_string())),
-        };
-        self.sign_with(&credential, method, url, headers, body).map_err(Unsigned::Failed)
+        self.sign_with(&*self.credential(limit).await?, method, url, headers, body).map_err(Unsigned::Failed)
+    }
+
+    /// A token for a login to MSK's brokers.
+    pub async fn msk_token(&self, limit: Duration) -> Result<String, Unsigned> {
+        Ok(super::msk::token(&*self.credential(limit).await?, &self.region, chrono::Utc::now()))
+    }
+
+    async fn credential(&self, limit: Duration) -> Result<Arc<AwsCredential>, Unsigned> {
+        match tokio::time::timeout(limit, self.credentials.current()).await {
+            Ok(credential) => credential.map_err(|error| Unsigned::NoCredentials(error.into())),
+            Err(_) => Err(Unsigned::Late(self.credentials.from().to_string())),
+        }
     }
 
     fn sign_with(

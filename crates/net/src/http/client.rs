@@ -13,12 +13,12 @@ use hookgate_config::{Connection, Http2};
 use http::header::{ACCEPT, HeaderMap, HeaderValue, PROXY_AUTHORIZATION};
 use http::uri::Scheme;
 use http::{Method, Request, Uri};
-use hyper_util::client::legacy::{self, ResponseFuture};
+use hyper_util::client::legacy;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use reqwest::Url;
 
 use super::connect::{Connector, Via};
-use super::pool::Pool;
+use super::pool::{Answered, Pool};
 use crate::{BoxError, Dialer};
 
 /// How long an idle connection is kept. If the server closes a connection just as an attempt reuses it, the attempt
@@ -73,31 +73,29 @@ impl Client {
         let is_relayed = via.as_ref().is_some_and(|via| !via.tunnels);
         let proxy_auth = via.as_ref().filter(|_| is_relayed).and_then(|via| via.auth.clone());
         let proxy = via.as_ref().map(|via| via.url.clone());
-        let connector = Connector::new(resolver.clone(), tls, via, connection.connect_timeout);
+        let mut connector = Connector::new(resolver.clone(), tls, via, connection.connect_timeout);
+        connector.server_name = dialer.server_name.as_deref().map(Into::into);
         let mut builder = legacy::Client::builder(TokioExecutor::new());
-        builder
-            .timer(TokioTimer::new())
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(idle)
-            .http2_only(connection.http2 == Http2::PriorKnowledge);
-        Ok(Self { pool: Pool::new(to.clone(), builder, connector, &resolver), proxy, is_relayed, proxy_auth })
+        builder.timer(TokioTimer::new()).pool_timer(TokioTimer::new()).pool_idle_timeout(idle);
+        let pool = Pool::new(to.clone(), builder, connection.http2 == Http2::PriorKnowledge, connector, &resolver);
+        Ok(Self { pool, proxy, is_relayed, proxy_auth })
     }
 
     /// Sends one request. hyper retries on another connection only if no byte of the request has been written yet.
-    pub(super) fn request(&self, method: Method, to: Uri, mut headers: HeaderMap, body: Bytes) -> ResponseFuture {
+    pub(super) async fn request(&self, method: Method, to: Uri, mut headers: HeaderMap, body: Bytes) -> Answered {
         headers.entry(ACCEPT).or_insert(HeaderValue::from_static("*/*"));
         let mut request = Request::new(Body::from(body));
         *request.method_mut() = method;
         *request.uri_mut() = to;
         *request.headers_mut() = headers;
-        self.pass(request)
+        self.pass(request).await
     }
 
     /// Like [`Client::request`], but adds no header that the destination sees, except `host`.
-    pub(super) fn pass(&self, mut request: Request<Body>) -> ResponseFuture {
+    pub(super) async fn pass(&self, mut request: Request<Body>) -> Answered {
         if let Some(auth) = &self.proxy_auth {
             request.headers_mut().insert(PROXY_AUTHORIZATION, auth.clone());
         }
-        self.pool.request(request)
+        self.pool.request(request).await
     }
 }

@@ -18,19 +18,18 @@ use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::rt::TokioIo;
 use reqwest::Url;
 use rustls::ClientConfig;
-use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tower::{Service, ServiceExt as _};
 
 use super::wire::{Speaks, Wire};
-use crate::{BoxError, Dialer, PROBE, PROBES};
+use crate::dialer::tls_name;
+use crate::socket::Socket;
+use crate::{BoxError, Dialer, PROBE, PROBES, Reset};
 
 /// A connection's byte stream, with or without TLS.
 pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
-
-type Io = TokioIo<Box<dyn Stream>>;
 
 /// The proxy that requests go through.
 #[derive(Debug, Clone)]
@@ -70,6 +69,7 @@ pub(super) struct Connector {
     used: Arc<Mutex<Vec<IpAddr>>>,
     /// The TLS configuration. `None` if the destination does not use TLS.
     tls: Option<Arc<ClientConfig>>,
+    pub(super) server_name: Option<Arc<str>>,
     via: Option<Via>,
     /// How long connecting may take, including the proxy and the TLS handshakes.
     within: Duration,
@@ -84,7 +84,7 @@ impl Connector {
         tcp.set_keepalive(Some(PROBE));
         tcp.set_keepalive_interval(Some(PROBE));
         tcp.set_keepalive_retries(Some(PROBES));
-        Self { tcp, resolver, used: Arc::default(), tls: tls.map(Arc::new), via, within }
+        Self { tcp, resolver, used: Arc::default(), tls: tls.map(Arc::new), server_name: None, via, within }
     }
 
     /// A connector like this one that has made no connection yet.
@@ -109,25 +109,32 @@ impl Connector {
     }
 
     async fn connect(self, to: Uri) -> Result<Wire, BoxError> {
-        let secure = to.scheme() == Some(&Scheme::HTTPS);
-        let Some(via) = self.via.clone() else {
-            let tcp = self.reach(&to).await?;
-            return if secure { self.secure(tcp, &to).await } else { Ok(Wire::new(tcp, Speaks::Http1)) };
-        };
-        if !via.tunnels {
-            return Ok(Wire::new(self.reach_proxy(via.proxy).await?.into_inner(), Speaks::Http1ToProxy));
+        let (mut stream, reset) = self.reach(self.via.as_ref().map_or(&to, |via| &via.proxy)).await?;
+        if let Some(via) = self.via.clone() {
+            if let Some(tls) = via.tls {
+                let name = tls_name(via.proxy.host().unwrap_or_default())?;
+                stream = Box::new(TlsConnector::from(tls).connect(name, stream).await?);
+            }
+            if !via.tunnels {
+                return Ok(Wire::new(stream, Speaks::Http1ToProxy, reset));
+            }
+            let mut opened = Some(TokioIo::new(stream));
+            let once = move |_| std::future::ready(opened.take().ok_or(io::Error::from(io::ErrorKind::NotConnected)));
+            let mut tunnel =
+                via.auth.into_iter().fold(Tunnel::new(via.proxy, tower::service_fn(once)), Tunnel::with_auth);
+            stream = tunnel.call(to.clone()).await?.into_inner();
         }
-        let reach = self.clone();
-        let reach = tower::service_fn(move |proxy| reach.clone().reach_proxy(proxy));
-        let mut tunnel = Tunnel::new(via.proxy, reach);
-        if let Some(auth) = via.auth {
-            tunnel = tunnel.with_auth(auth);
+        if to.scheme() != Some(&Scheme::HTTPS) {
+            return Ok(Wire::new(stream, Speaks::Http1, reset));
         }
-        let through = tunnel.call(to.clone()).await?.into_inner();
-        if secure { self.secure(through, &to).await } else { Ok(Wire::new(through, Speaks::Http1)) }
+        let tls = self.tls.ok_or("there is no TLS configuration")?;
+        let name = tls_name(self.server_name.as_deref().or(to.host()).unwrap_or_default())?;
+        let stream = TlsConnector::from(tls).connect(name, stream).await?;
+        let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
+        Ok(Wire::new(Box::new(stream), if is_http2 { Speaks::Http2 } else { Speaks::Http1 }, reset))
     }
 
-    async fn reach(&self, to: &Uri) -> Result<Box<dyn Stream>, BoxError> {
+    async fn reach(&self, to: &Uri) -> Result<(Box<dyn Stream>, Reset), BoxError> {
         // hyper asks the resolver only about names.
         if let Some(address) = to.host().filter(|host| is_address(host)) {
             self.resolver.addresses_of(address).await?;
@@ -136,28 +143,9 @@ impl Connector {
         let mut used = locked(&self.used);
         let new = tcp.peer_addr().ok().map(|peer| peer.ip()).filter(|address| !used.contains(address));
         used.extend(new);
-        Ok(Box::new(tcp))
+        let (socket, reset) = Socket::new(tcp)?;
+        Ok((Box::new(socket), reset))
     }
-
-    async fn reach_proxy(self, proxy: Uri) -> Result<Io, BoxError> {
-        let tcp = self.reach(&proxy).await?;
-        let Some(tls) = self.via.and_then(|via| via.tls) else { return Ok(TokioIo::new(tcp)) };
-        let stream = TlsConnector::from(tls).connect(name(&proxy)?, tcp).await?;
-        Ok(TokioIo::new(Box::new(stream)))
-    }
-
-    async fn secure(&self, tcp: Box<dyn Stream>, to: &Uri) -> Result<Wire, BoxError> {
-        let tls = self.tls.clone().ok_or("there is no TLS configuration")?;
-        let stream = TlsConnector::from(tls).connect(name(to)?, tcp).await?;
-        let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
-        Ok(Wire::new(Box::new(stream), if is_http2 { Speaks::Http2 } else { Speaks::Http1 }))
-    }
-}
-
-/// The host name to check the certificate against. Strips the brackets that URLs put around IPv6 addresses.
-fn name(of: &Uri) -> Result<ServerName<'static>, BoxError> {
-    let host = of.host().unwrap_or_default().trim_start_matches('[').trim_end_matches(']');
-    Ok(ServerName::try_from(host.to_owned())?)
 }
 
 impl Service<Uri> for Connector {

@@ -94,12 +94,9 @@ fn advice(error: &legacy::Error, chain: &[&DynError], host: &str, heard: &[u8], 
     // Only the text can be checked of a TLS error that the `h2` crate has converted, and of the errors of hyper-util's
     // connector, whose types are not exported.
     let says = |text| chain.iter().any(|error| error.to_string().contains(text));
-    if matches!(tls, Some(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer))) {
-        format!(
-            "the certificate of {host} is signed by an unknown authority: if it is your own, name its certificate in \
-             `{option}.ca`{}",
-            endpoint.wording.public_authority
-        )
+    if let Some(remedy) = crate::certificate::remedy(error, option) {
+        let is_unknown = matches!(tls, Some(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer)));
+        format!("the certificate of {host} {remedy}{}", if is_unknown { endpoint.wording.public_authority } else { "" })
     } else if says("received fatal alert: CertificateRequired") {
         format!("{host} requires a client certificate: set `{option}.client_cert` and `{option}.client_key`")
     } else if matches!(tls, Some(rustls::Error::InvalidMessage(_))) {

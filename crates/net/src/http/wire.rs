@@ -22,6 +22,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::connect::Stream;
 use super::response::LONGEST_KEPT;
+use crate::Reset;
 
 /// How many bytes a connection may read in a row, before other tasks get their turn.
 const TURN: usize = 4096;
@@ -66,6 +67,7 @@ pub(super) enum Speaks {
 pub(super) struct Wire {
     io: Box<dyn Stream>,
     speaks: Speaks,
+    reset: Reset,
     heard: Heard,
     /// Whether a write to this connection has failed.
     lost: bool,
@@ -78,8 +80,8 @@ pub(super) struct Wire {
 }
 
 impl Wire {
-    pub(super) fn new(io: Box<dyn Stream>, speaks: Speaks) -> Self {
-        Self { io, speaks, heard: Heard::default(), lost: false, ended: false, turn: TURN, next_turn: None }
+    pub(super) fn new(io: Box<dyn Stream>, speaks: Speaks, reset: Reset) -> Self {
+        Self { io, speaks, reset, heard: Heard::default(), lost: false, ended: false, turn: TURN, next_turn: None }
     }
 
     /// Hides a write error while the read side is open, so that hyper still reads an early response.
@@ -108,7 +110,7 @@ impl Wire {
 
 impl Connection for Wire {
     fn connected(&self) -> Connected {
-        let connected = Connected::new().extra(self.heard.clone());
+        let connected = Connected::new().extra(self.heard.clone()).extra(self.reset.clone());
         match self.speaks {
             Speaks::Http1 => connected,
             Speaks::Http1ToProxy => connected.proxy(true),
@@ -183,7 +185,7 @@ mod tests {
     #[tokio::test]
     async fn a_destination_that_sends_without_a_break_lets_other_tasks_run() {
         let sent: Vec<u8> = (0..=250).cycle().take(10 * TURN).collect();
-        let mut wire = Wire::new(Box::new(io::Cursor::new(sent.clone())), Speaks::Http1);
+        let mut wire = Wire::new(Box::new(io::Cursor::new(sent.clone())), Speaks::Http1, Reset::default());
         let mut read = Vec::new();
         assert!(futures_util::FutureExt::now_or_never(wire.read_to_end(&mut read)).is_none());
         assert_eq!(read.len(), TURN);
@@ -196,7 +198,7 @@ mod tests {
         for method in ["POST", "PUT", "GET"] {
             let head = format!("{method} /a HTTP/1.1\r\nhost: a\r\n\r\n");
             let (near, mut far) = tokio::io::duplex(1024);
-            let mut wire = Wire::new(Box::new(near), Speaks::Http1);
+            let mut wire = Wire::new(Box::new(near), Speaks::Http1, Reset::default());
             wire.write_all(head.as_bytes()).await.unwrap();
             far.write_all(b"HTTP/1.1 200 OK\r\n").await.unwrap();
             wire.read_exact(&mut [0; 17]).await.unwrap();

@@ -24,10 +24,19 @@ pub(super) fn read(written: &Object<'_>, input: &Input, limit: usize) -> Result<
     let headers: Option<Vec<Header>> = get(written, "headers")?;
     let set = headers.iter().flatten().filter_map(|List((name, value))| value.as_ref().and(Some(name)));
     let spellings = set.filter(|name| name.bytes().any(|byte| byte.is_ascii_uppercase())).cloned().collect();
-    let headers = headers.into_iter().flatten().map(|List((name, value))| header(&name, value, input, &damage));
+    let mut headers = headers.unwrap_or_default();
+    let is_variable = |List((name, value)): &mut Header| {
+        input.takes_variables
+            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+            && value.as_ref().is_some_and(|text| HeaderValue::try_from(text).is_err())
+    };
+    let variables = headers.extract_if(.., is_variable);
+    let variables = variables.map(|List((name, text))| (name.to_ascii_lowercase(), text.unwrap_or_default())).collect();
+    let headers = headers.into_iter().map(|List((name, value))| header(&name, value, input, &damage));
     let mut output = Output {
         headers: headers.collect::<Result<_, _>>()?,
         spellings,
+        variables,
         method: text("method")?.as_deref().map(method).transpose()?,
         path: text("path")?,
         query: query(written, input, &damage)?,
@@ -130,8 +139,12 @@ fn method(text: &str) -> Result<Method, Failure> {
 }
 
 fn texts(output: &Output) -> impl Iterator<Item = &String> {
-    let Output { path, query, key, subject, args, .. } = output;
-    [path, query, key, subject].into_iter().flatten().chain(args.iter().flatten())
+    let Output { path, query, key, subject, args, variables, .. } = output;
+    [path, query, key, subject]
+        .into_iter()
+        .flatten()
+        .chain(args.iter().flatten())
+        .chain(variables.iter().map(|(_, text)| text))
 }
 
 fn size(output: &Output) -> usize {

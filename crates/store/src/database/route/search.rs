@@ -105,7 +105,7 @@ impl Search {
         };
         let mut failures = Vec::new();
         for encryption in tries {
-            let stream = transport::connect(&self.target, &address).await?;
+            let stream = transport::connect(&self.target, &address, self.allowed.is_some()).await?;
             let (failure, was_plain) = match transport::secure(&self.target, host, stream, *encryption).await {
                 Ok(channel) => {
                     let is_plain = channel.tls.is_none();

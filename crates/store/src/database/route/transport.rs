@@ -36,10 +36,14 @@ pub(super) struct Channel {
     pub(super) tls: Option<Secured>,
 }
 
-pub(super) async fn connect(target: &Target, address: &Address) -> Result<Box<dyn Stream>, Failure> {
+/// With `resets`, closing discards what the server has not received, so that a commit which was given up never arrives.
+pub(super) async fn connect(target: &Target, address: &Address, resets: bool) -> Result<Box<dyn Stream>, Failure> {
     match address {
         Address::Tcp(address) => {
             let stream = TcpStream::connect(address).await?;
+            if resets {
+                stream.set_zero_linger()?;
+            }
             tune(&stream, &target.tcp).map_err(|error| {
                 Failure::lasting(format!("the system refuses `keepalives_*` or `tcp_user_timeout`: {error}"))
             })?;

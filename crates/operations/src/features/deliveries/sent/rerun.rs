@@ -112,14 +112,16 @@ async fn run(
     let definition = definition.clone();
     let compiled = tokio::task::spawn_blocking(move || definition.compile()).await.map_err(|why| fails(&why))?;
     let compiled = compiled.map_err(|why| fails(&why))?;
-    let output = compiled.run(input).await.map_err(|why| fails(&why))?;
+    // The attempt has got past this limit, or it would have sent nothing.
+    let output = compiled.run(hookgate_transform::Input { takes_variables: true, ..input }).await.map_err(|why| fails(&why))?;
     output.ok_or_else(|| "the script now skips the event".to_owned())
 }
 
 /// Masks what a delivery's own headers and query would have masked.
 fn message(output: Output, forward_headers: Vec<String>, delivery: &Delivery, provider: &Provider) -> SentMessage {
-    let Output { body, content_type, headers, method, path, query, key, subject, args, .. } = output;
+    let Output { body, content_type, headers, method, path, query, key, subject, args, variables, .. } = output;
     let (mut listed, mut removed_headers) = (Headers::new(), Vec::new());
+    variables.iter().for_each(|(name, text)| listed.push(name.as_str(), text.as_bytes()));
     let content_type = content_type.map(|value| (http::header::CONTENT_TYPE, Some(value)));
     for (name, value) in content_type.into_iter().chain(headers) {
         match value {

@@ -1,0 +1,291 @@
+//! Writes to one partition, one numbered batch at a time. A batch whose fate is unknown is sent again under its number,
+//! by which a broker recognises it, for as long as all its attempts last and no longer: another process may have sent
+//! a key's next event by then.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use hookgate_base::batcher::{self, Awaited, Batcher, Batches};
+use hookgate_config::Compression;
+use hookgate_net::left;
+use tokio::time::{Instant, timeout_at};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::broker::{Parcel, any_given_up, room};
+use super::cluster::Cluster;
+use super::connection::Lost;
+use super::numbering::{Number, Numbering};
+use super::protocol::{Address, Code, DescribeLimit, InitProducer, Verdict};
+use super::record::{self, Record};
+use super::refusal;
+
+/// The default of `max.message.bytes`. <https://kafka.apache.org/documentation/#topicconfigs_max.message.bytes>
+const USUAL_LIMIT: usize = 1_048_588;
+
+/// Records are combined up to this size, which is half of that.
+const LARGEST_BATCH: usize = 512 << 10;
+
+/// Encoding more than this would hold up other tasks.
+const QUICKLY_ENCODED: usize = 64 << 10;
+
+/// The most records that are taken from the queue at once.
+const MOST_RECORDS: usize = 4096;
+
+/// The first and the longest pause before a batch is sent again.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(500));
+
+/// A record on its way to the partition.
+pub(super) struct Entry {
+    pub(super) record: Arc<Record>,
+    pub(super) leader: Address,
+    /// The id of the leader's cluster.
+    pub(super) cluster: Arc<str>,
+    /// Whether it needs a batch of its own.
+    pub(super) is_alone: bool,
+    pub(super) deadline: Instant,
+}
+
+/// What became of a batch. A broker takes or refuses it as a whole.
+#[derive(Clone)]
+pub(super) enum Fate {
+    Answered(Verdict),
+    /// It has this size. The limit comes with its name, if it is known.
+    TooLarge(usize, Option<(usize, String)>),
+    Lost(Lost),
+}
+
+impl Fate {
+    fn is_stored(&self) -> bool {
+        matches!(self, Self::Answered(Verdict { error: None, .. }))
+    }
+
+    fn is_unknown(&self) -> bool {
+        match self {
+            Self::Answered(verdict) => refusal::may_be_stored(verdict),
+            other => matches!(other, Self::Lost(Lost::Unanswered(_))),
+        }
+    }
+}
+
+pub(super) struct Receipt {
+    pub(super) fate: Fate,
+    /// Whether the batch had other records too.
+    pub(super) was_shared: bool,
+}
+
+type Waiting = Awaited<Entry, Receipt>;
+
+pub(super) struct Partition {
+    /// The forward's concurrency limits its length.
+    queue: Batcher<Waiting>,
+    _writer: AbortOnDropHandle<()>,
+}
+
+impl Partition {
+    pub(super) fn new(topic: &str, index: usize, cluster: &Arc<Cluster>) -> Self {
+        let (queue, batches) = batcher::queue(batcher::UNLIMITED, MOST_RECORDS);
+        let writer = Writer { topic: topic.to_owned(), index, cluster: Arc::clone(cluster), producer: None };
+        Self { queue, _writer: AbortOnDropHandle::new(tokio::spawn(writer.run(batches))) }
+    }
+
+    /// Ends at about the entry's deadline. If this future is dropped, the record is not sent any more.
+    pub(super) async fn append(&self, entry: Entry) -> Receipt {
+        let ended =
+            || Receipt { fate: Fate::Lost(Lost::Unanswered("its writer has ended".to_owned())), was_shared: false };
+        let Ok(receipt) = self.queue.submit(entry) else { return ended() };
+        receipt.await.unwrap_or_else(|_| ended())
+    }
+}
+
+struct Writer {
+    topic: String,
+    index: usize,
+    cluster: Arc<Cluster>,
+    producer: Option<Producer>,
+}
+
+/// Each partition has a producer id of its own, so that no trouble of one changes the numbers of another.
+struct Producer {
+    /// A cluster that was set up anew gives the same id to somebody else.
+    cluster: Arc<str>,
+    /// `None` if the cluster gives no id.
+    numbering: Option<Numbering>,
+}
+
+impl Writer {
+    async fn run(mut self, mut batches: Batches<Waiting>) {
+        while let Some(mut waiting) = batches.next().await {
+            while !waiting.is_empty() {
+                batches.top_up(&mut waiting).await;
+                let (entries, mut replies): (Vec<_>, Vec<_>) = self.choose(&mut waiting).into_iter().unzip();
+                let Some(deadline) = entries.iter().map(|entry| entry.deadline).min() else { continue };
+                let mut fate = Fate::Lost(Lost::Unsent("it was not ready in time".to_owned()));
+                tokio::select! {
+                    biased;
+                    () = any_given_up(&mut replies) => {}
+                    _ = timeout_at(deadline, self.write(&entries, deadline, &mut fate)) => {}
+                }
+                for reply in replies {
+                    reply.send(Receipt { fate: fate.clone(), was_shared: entries.len() > 1 }).ok();
+                }
+            }
+        }
+    }
+
+    /// Takes the records of the next batch. The rest keep their order.
+    fn choose(&self, waiting: &mut Vec<Waiting>) -> Vec<Waiting> {
+        let forward = &self.cluster.forward;
+        // One that is about to be given up would leave the fate of its whole batch unknown.
+        let is_late =
+            |(entry, reply): &mut Waiting| reply.is_closed() || left(entry.deadline) < forward.policy.timeout / 10;
+        for (_, reply) in waiting.extract_if(.., is_late) {
+            let fate = Fate::Lost(Lost::Unsent("it did not confirm the records before this one in time".to_owned()));
+            reply.send(Receipt { fate, was_shared: false }).ok();
+        }
+        let numbering = self.producer.as_ref().and_then(|producer| producer.numbering.as_ref());
+        if let Some(open) = numbering.map(Numbering::unconfirmed).filter(|open| !open.is_empty()) {
+            let is_open = |(entry, _): &Waiting| !entry.is_alone && open.contains(&entry.record.id);
+            if waiting.iter().filter(|one| is_open(one)).count() == open.len() {
+                return waiting.extract_if(.., |one| is_open(one)).collect();
+            }
+        }
+        let mut size = 0;
+        let sharing = waiting.iter().take_while(|(entry, _)| {
+            size += entry.record.size();
+            !entry.is_alone && size <= LARGEST_BATCH.min(room(forward))
+        });
+        let count = sharing.count().max(1).min(waiting.len());
+        waiting.drain(..count).collect()
+    }
+
+    /// Keeps `fate` true at every wait, because this is dropped when an attempt ends.
+    async fn write(&mut self, entries: &[Entry], deadline: Instant, fate: &mut Fate) {
+        let Some(newest) = entries.last() else { return };
+        if let Err(refused) = self.identify(newest).await {
+            *fate = refused;
+            return;
+        }
+        let before = self.numbering().cloned();
+        let number = self.numbering().map(|it| it.begin(entries.iter().map(|entry| entry.record.id.clone()).collect()));
+        *fate = match self.encode(entries, number, &newest.leader, deadline).await {
+            Ok(batch) => {
+                let parcel = Parcel {
+                    topic: self.topic.clone(),
+                    partition: self.index,
+                    batch,
+                    is_numbered: number.is_some(),
+                    deadline,
+                };
+                self.send(parcel, &newest.leader, fate).await
+            }
+            Err(unsent) => unsent,
+        };
+        match (&*fate, self.numbering().zip(before)) {
+            (_, Some((numbering, _))) if fate.is_stored() => numbering.confirm(),
+            (_, None) if fate.is_stored() => {}
+            (Fate::Lost(Lost::Unsent(_)), Some((numbering, before))) => *numbering = before,
+            (Fate::Answered(Verdict { error: Some(error), .. }), Some(_)) if refusal::forbids_numbers(*error) => {
+                self.cluster.warn_of_repeats(&error.to_string());
+                self.producer = Some(Producer { cluster: Arc::clone(&newest.cluster), numbering: None });
+            }
+            (Fate::Answered(Verdict { error: Some(error), .. }), _) if refusal::is_of_the_producer(*error) => {
+                self.producer = None
+            }
+            // What mends this failure may also permit an id.
+            (_, None) => self.producer = None,
+            _ => {}
+        }
+    }
+
+    fn numbering(&mut self) -> Option<&mut Numbering> {
+        self.producer.as_mut()?.numbering.as_mut()
+    }
+
+    /// Asks for a producer id, unless there is a usable one.
+    async fn identify(&mut self, Entry { leader, cluster, .. }: &Entry) -> Result<(), Fate> {
+        self.producer.take_if(|it| it.cluster != *cluster || it.numbering.as_ref().is_some_and(Numbering::is_used_up));
+        if self.producer.is_some() {
+            return Ok(());
+        }
+        let given = self.cluster.broker(leader).ask_if_known(&InitProducer).await;
+        let given = given.map_err(|lost| Fate::Lost(Lost::Unsent(lost.why())))?;
+        let numbering = match given.unwrap_or(Err(Code::UnsupportedVersion)) {
+            Ok(first) => Some(Numbering::from(first)),
+            Err(error) if error.is_retriable() => return Err(Fate::Answered(Code::CoordinatorLoadInProgress.into())),
+            Err(error) => {
+                self.cluster.warn_of_repeats(&error.to_string());
+                None
+            }
+        };
+        self.producer = Some(Producer { cluster: Arc::clone(cluster), numbering });
+        Ok(())
+    }
+
+    async fn encode(
+        &self,
+        entries: &[Entry],
+        number: Option<Number>,
+        leader: &Address,
+        deadline: Instant,
+    ) -> Result<Bytes, Fate> {
+        let forward = &self.cluster.forward;
+        let records: Vec<_> = entries.iter().map(|entry| Arc::clone(&entry.record)).collect();
+        let size: usize = records.iter().map(|record| record.size()).sum();
+        let needed = if size > room(forward) { Compression::Gzip } else { Compression::None };
+        let compression = forward.compression.unwrap_or(needed);
+        let encode = move || record::batch(&records, number, compression);
+        let batch =
+            if size > QUICKLY_ENCODED { tokio::task::spawn_blocking(encode).await.ok().flatten() } else { encode() };
+        let batch = batch.ok_or(Fate::TooLarge(size, None))?;
+        // A broker hangs up on a request that is far too large.
+        let limit = match batch.len() {
+            size if size > room(forward) && forward.max_request.is_some() => {
+                Some((room(forward), "the room for a record within `max_request`".to_owned()))
+            }
+            size if size > room(forward) => self.limit_below(size, leader, deadline).await,
+            _ => None,
+        };
+        if limit.is_some() { Err(Fate::TooLarge(batch.len(), limit)) } else { Ok(batch) }
+    }
+
+    /// `so_far` is the result if this is dropped.
+    async fn send(&self, parcel: Parcel, leader: &Address, so_far: &mut Fate) -> Fate {
+        *so_far = Fate::Lost(Lost::Unanswered("it did not answer in time".to_owned()));
+        *so_far = self.cluster.broker(leader).produce(parcel.clone()).await.map_or_else(Fate::Lost, Fate::Answered);
+        let size = parcel.batch.len();
+        match so_far {
+            Fate::Answered(Verdict { error: Some(error), .. }) if refusal::is_too_large(*error) => {
+                Fate::TooLarge(size, self.limit_below(size, leader, parcel.deadline).await)
+            }
+            _ if so_far.is_unknown() && parcel.is_numbered => Fate::Answered(self.insist(&parcel).await),
+            _ => so_far.clone(),
+        }
+    }
+
+    /// Sends a batch that may be stored to whichever broker leads the partition, until one gives a final answer.
+    async fn insist(&self, parcel: &Parcel) -> Verdict {
+        let mut pause = PAUSES.0;
+        loop {
+            tokio::time::sleep(pause).await;
+            pause = PAUSES.1.min(2 * pause);
+            let Ok(topic) = self.cluster.topic_anew(&self.topic).await else { continue };
+            let is_same = self.producer.as_ref().is_some_and(|producer| producer.cluster == topic.cluster);
+            let Some(Some(leader)) = topic.leaders.get(self.index).filter(|_| is_same) else { continue };
+            if let Ok(verdict) = self.cluster.broker(leader).produce(parcel.clone()).await
+                && verdict.error.is_none_or(|error| !error.is_retriable())
+            {
+                return Verdict { is_appended: true, ..verdict };
+            }
+        }
+    }
+
+    /// The topic's limit, if this login may read it. A broker that has no settings to ask for has the usual one.
+    async fn limit_below(&self, size: usize, leader: &Address, deadline: Instant) -> Option<(usize, String)> {
+        let halfway = Instant::now() + left(deadline) / 2;
+        let broker = self.cluster.broker(leader);
+        let told = timeout_at(halfway, broker.ask_if_known(&DescribeLimit(&self.topic))).await.ok()?.ok()?;
+        let limit = told.unwrap_or(Some(USUAL_LIMIT)).filter(|limit| size > *limit)?;
+        Some((limit, format!("`max.message.bytes` of the topic `{}`", self.topic)))
+    }
+}
