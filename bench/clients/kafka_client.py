@@ -1,22 +1,27 @@
-"""Kafka for the scenario `destinations`: the tests' mock cluster, and confluent-kafka as its own client."""
+"""Kafka for the scenario `destinations`: one broker of Apache Kafka, and confluent-kafka as its own client."""
 
 import json
+import os
 import sys
 import time
 from pathlib import Path
 
-from cluster import Cluster  # type: ignore[import-not-found]
+from apache import Apache  # type: ignore[import-not-found]
 from confluent_kafka import Consumer, Producer, TopicPartition  # type: ignore[import-not-found]
+from confluent_kafka.admin import AdminClient, NewTopic  # type: ignore[import-not-found]
 
 
 def serve() -> None:
-    print("listening on", Cluster(brokers=1).servers, flush=True)
+    if not (jars := os.environ.get("HOOKGATE_TEST_KAFKA")):
+        sys.exit("set HOOKGATE_TEST_KAFKA to what tests/support/src/kafka/install prints")
+    kafka = Apache(jars, brokers=1, options=[], folder=Path.cwd())
+    print("listening on", kafka.servers, flush=True)
     sys.stdin.read()
 
 
 def create(server: str, topic: str) -> None:
-    """The mock creates a topic with four partitions when a producer asks for it."""
-    Producer({"bootstrap.servers": server}).list_topics(topic, 20)
+    admin = AdminClient({"bootstrap.servers": server})
+    admin.create_topics([NewTopic(topic, 4, 1)])[topic].result()
 
 
 def count(server: str, topic: str) -> None:
@@ -29,8 +34,10 @@ def send(server: str, topic: str, events: str, places: str) -> None:
     """Prints how many seconds it takes, with at most `places` records unconfirmed."""
     bodies = [body.encode() for body in json.loads(Path("documents.json").read_text())]
     settings = {"acks": "all", "linger.ms": 0, "socket.nagle.disable": True, "on_delivery": lambda *_: None}
-    producer = Producer({"bootstrap.servers": server, **settings})
+    producer = Producer({"bootstrap.servers": server, "enable.idempotence": True, **settings})
     producer.list_topics(topic, 20)
+    # librdkafka asks for its producer id on a timer.
+    time.sleep(1.5)
     began = time.perf_counter()
     for n in range(int(events)):
         while len(producer) >= int(places):

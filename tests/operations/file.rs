@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use crate::bucket::Bucket;
+use crate::queue::Queue;
 
 /// How long receipts are kept. No history gets older, so a duplicate is always one.
 pub(crate) const RECEIPT_DAYS: u64 = 400;
@@ -92,6 +93,7 @@ impl File {
         destination: SocketAddr,
         provider: Option<SocketAddr>,
         bucket: Option<&Bucket>,
+        queue: Option<&Queue>,
     ) -> String {
         // On a busy machine, maintenance that waits too long for a connection would try again only a minute later.
         let mut text = format!(
@@ -108,6 +110,7 @@ impl File {
             text += &bucket.map_or_else(|| "[intake]\nlog = 'local'\n".to_owned(), Bucket::options);
             text += &(self.shop_source(provider) + include_str!("hookgate.toml"))
                 .replace("# TYPE", if self.is_mistyped { "event_type = ['json:/object/account']" } else { "" })
+                .replace("# BOOKS", queue.map_or("to = 'DESTINATION/books'\n# BATCH", |queue| &queue.settings))
                 .replace("SHOP", self.shop)
                 .replace("# BATCH", if self.has_batches { "batch = { events = 3, wait = '20ms' }" } else { "" })
                 .replace("APP_EVENTS", self.app_events())

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use crate::actions::{ACTIONS, Action, BUCKET_ACTIONS, REPAIR_ACTIONS, mend};
+use crate::actions::{ACTIONS, Action, BUCKET_ACTIONS, QUEUE_ACTIONS, REPAIR_ACTIONS, mend};
 use crate::fault::Fault;
+use crate::queue::KINDS;
 use crate::world::World;
 
 /// An action with one value for each of its arguments. Any step may follow any other: a step with nothing to act on
@@ -31,13 +32,15 @@ pub(crate) struct Ran {
 impl History {
     /// Each seed leaves out a part of the actions. The others then meet more often, and a frequent fault does not hide
     /// the rare ones. Actions and values that `without` names are never drawn. Even seeds use buckets, and
-    /// every other pair of seeds has repair. Every third seals payloads.
+    /// every other pair of seeds has repair. Every third seals payloads, and two in five have a broker.
     pub(crate) fn draw(seed: u64, steps: usize, without: &[&str]) -> Self {
         let mut dice = Dice(seed);
         let has_buckets = seed.is_multiple_of(2) && !without.contains(&"buckets");
         let allowed = ACTIONS.iter().chain(BUCKET_ACTIONS.iter().filter(|_| has_buckets));
         let has_repair = seed % 4 >= 2 && !without.contains(&"provider");
         let allowed = allowed.chain(REPAIR_ACTIONS.iter().filter(|_| has_repair));
+        let has_queue = seed % 5 >= 3 && !without.contains(&"queue");
+        let allowed = allowed.chain(QUEUE_ACTIONS.iter().filter(|_| has_queue));
         let allowed = allowed.filter(|action| !without.contains(&action.name));
         let chosen = allowed.filter(|action| ["send", "lose"].contains(&action.name) || dice.below(5) < 3);
         let lots: Vec<&Action> = chosen.flat_map(|action| std::iter::repeat_n(action, action.weight)).collect();
@@ -57,6 +60,9 @@ impl History {
         if seed.is_multiple_of(3) && !without.contains(&"seal") {
             steps.splice(..0, Self::parse("seal; dump overnight").0);
         }
+        if has_queue {
+            steps.splice(..0, Self::parse(&format!("queue {}", KINDS[dice.below(KINDS.len())])).0);
+        }
         if has_buckets {
             steps.splice(..0, Self::parse("buckets").0);
         }
@@ -68,7 +74,12 @@ impl History {
         let step = |text: &str| {
             let mut words = text.split_whitespace();
             let name = words.next().unwrap_or_default();
-            let action = ACTIONS.iter().chain(BUCKET_ACTIONS).chain(REPAIR_ACTIONS).find(|action| action.name == name);
+            let action = ACTIONS
+                .iter()
+                .chain(BUCKET_ACTIONS)
+                .chain(REPAIR_ACTIONS)
+                .chain(QUEUE_ACTIONS)
+                .find(|action| action.name == name);
             let action = action.unwrap_or_else(|| panic!("there is no action {name:?}"));
             let values = action.arguments.iter().map(|values| {
                 let word = words.next().unwrap_or(values[0]);
@@ -85,6 +96,8 @@ impl History {
     /// must have arrived. The shop has a provider and `repair` if any step is about them.
     pub(crate) fn run(&self, patience: Duration) -> Ran {
         let is_of_repair = |step: &Step| REPAIR_ACTIONS.iter().any(|action| action.name == step.action.name);
+        // A broker's client closes in a task when it is dropped.
+        let _runtime = crate::RUNTIME.enter();
         let mut world = World::new(patience, self.0.iter().any(is_of_repair));
         let mut at = 0;
         let mut steps = || {

@@ -15,6 +15,10 @@ pub(crate) fn check(world: &mut World) -> Checked {
     let patience = world.patience;
     // A call can't be taken back, so a wrong one fails at once. What the gateway shows may lag, and gets time.
     rows(world)?;
+    for call in world.queue.as_mut().map(|queue| crate::RUNTIME.block_on(queue.take())).unwrap_or_default() {
+        world.destination.record(call);
+        world.note("queued");
+    }
     calls(world)?;
     eventually(patience, || routing_is_as_said(world))?;
     eventually(patience, || kept(world))?;
@@ -113,8 +117,9 @@ fn takes_effect(world: &mut World, call: &Call, handler: &'static str, event: us
     Rule::OneKey.forbid(is_extra, "finished work runs again unasked", &about)?;
     let digits = |rest: &str| rest.split(|it: char| !it.is_ascii_digit()).find_map(|it| it.parse().ok());
     let run = call.text.split_once("hookgate-run").and_then(|(_, rest)| digits(rest)).unwrap_or(0);
-    let is_dropped =
-        ["app", "books", "mirror", "feeds", "digest"].contains(&handler) && work.effects > 0 && run == work.run;
+    let is_http =
+        ["app", "mirror", "feeds", "digest"].contains(&handler) || handler == "books" && world.queue.is_none();
+    let is_dropped = is_http && work.effects > 0 && run == work.run;
     Rule::Reached.forbid(is_dropped, "an application would take a forced replay for a retry", &about)?;
     work.run = run;
     let is_unapproved = handler == "refund" && world.events[event].is_large && work.effects >= work.approvals;

@@ -18,6 +18,7 @@ mod history;
 mod invariants;
 mod ledger;
 mod provider;
+mod queue;
 mod search;
 mod wire;
 
@@ -147,6 +148,11 @@ const WRITTEN: &[(&str, &str, &[&str])] = &[
         "customer feed-customers.b cus_1 rejected; pause tenant:a; customer; customer feed-customers.a cus_2; hold cus_2; \
          delete-tenant; customer; delete-tenant tenant:b keep",
         &["tenant deleted", "erased", "kept for a hold"],
+    ),
+    (
+        "a lane keeps its keys and its order in every broker",
+        "queue redis; queue-away; queue nats; queue-away; queue rabbitmq; queue-away; queue kafka; queue-away; replay 0 force",
+        &["effects"],
     ),
     (
         "the bucket log outlives a gateway and its disk",

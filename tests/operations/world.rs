@@ -17,6 +17,7 @@ use crate::history::Tally;
 use crate::invariants;
 use crate::ledger::{Event, Ledger};
 use crate::provider::Provider;
+use crate::queue::Queue;
 use crate::wire::events_in;
 
 pub(crate) const ALL_ROLES: &str = "ingest,worker,operator";
@@ -42,6 +43,8 @@ pub(crate) struct World {
     /// Without one, the intake logs are local and nothing is archived.
     pub(crate) bucket: Option<Bucket>,
     pub(crate) destination: Destination,
+    /// With one, `books` sends there.
+    pub(crate) queue: Option<Queue>,
     /// Without one, the shop has no repair.
     pub(crate) provider: Option<Provider>,
     /// Every event that ever happened, by its number.
@@ -83,6 +86,7 @@ impl World {
             database: Database::new(folder.path()),
             bucket: None,
             destination: Destination::start(),
+            queue: None,
             provider: has_provider.then(Provider::start),
             events: Vec::new(),
             lost: Vec::new(),
@@ -116,9 +120,11 @@ impl World {
 
     pub(crate) fn install_on(&self, database: &Database, gateway: &Gateway, file: &File) {
         let provider = self.provider.as_ref().map(|provider| provider.address);
-        let text = file.text(&database.url(), self.destination.address, provider, self.bucket.as_ref());
+        let text =
+            file.text(&database.url(), self.destination.address, provider, self.bucket.as_ref(), self.queue.as_ref());
         let text = text.replace("# SEALING", if self.is_sealed { "seal_payloads = true" } else { "" });
         gateway.write("hookgate.toml", &text);
+        gateway.write("queue-password", hookgate_test_support::SECRET);
         gateway.write("spare-secret", SPARE_SECRET);
     }
 

@@ -8,6 +8,7 @@ mod deploying;
 mod erasing;
 mod proxying;
 mod publishing;
+mod queueing;
 mod repairing;
 mod replacing;
 mod sending;
@@ -102,6 +103,12 @@ pub(crate) static BUCKET_ACTIONS: &[Action] = &[
     action("restore-day", 5, &[WHICH], buckets::restore_day),
     action("release-days", 2, &[], buckets::release_days),
     action("erase-away", 2, &[ANY_KEYS], erasing::erase_without_bucket),
+];
+
+/// The steps that only histories with a broker draw.
+pub(crate) static QUEUE_ACTIONS: &[Action] = &[
+    action("queue", 1, &[crate::queue::KINDS], queueing::adopt),
+    action("queue-away", 5, &[KEYS, ACCOUNTS], queueing::away),
 ];
 
 /// The steps that only histories with repair draw.

@@ -1,4 +1,4 @@
-//! librdkafka's mock cluster of three brokers, behind a front for each test. The folder `kafka/` has both.
+//! Apache Kafka, and librdkafka's mock cluster of three brokers, behind a front for each test: see the folder `kafka/`.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Stdio};
@@ -23,7 +23,7 @@ fn cluster() -> Option<u16> {
     });
     if cluster.is_none() {
         skipped(
-            "Kafka's mock does not start: pip install confluent-kafka, and name that Python in HOOKGATE_TEST_PYTHON",
+            "Kafka's mock does not start: install tests/support/requirements.txt, and name that Python in HOOKGATE_TEST_PYTHON",
         );
     }
     cluster.as_ref().map(|(port, _)| *port)
@@ -38,10 +38,15 @@ pub async fn order(order: Value) -> Value {
     serde_json::from_slice(&result).unwrap_or_else(|_| panic!("{order} failed: see the output of Python"))
 }
 
-/// Listeners before the brokers 1, 2 and 3.
+/// Runs a method of `Apache` in `apache.py`.
+pub async fn apache(method: Value) -> Value {
+    order(json!(["apache", method])).await
+}
+
+/// Listeners before the brokers 1, 2, ….
 pub struct Front {
     number: u64,
-    pub ports: [u16; 3],
+    pub ports: Vec<u16>,
 }
 
 impl Front {
@@ -51,6 +56,22 @@ impl Front {
         cluster()?;
         let (number, ports) = serde_json::from_value(order(json!(["open", tls])).await).expect("ports");
         Some(Self { number, ports })
+    }
+
+    /// Starts Apache Kafka the first time. Returns `None` if that is not installed.
+    pub async fn before_apache() -> Option<Self> {
+        if std::env::var_os("HOOKGATE_TEST_KAFKA").is_none() {
+            skipped("Apache Kafka is missing: set HOOKGATE_TEST_KAFKA to what tests/support/src/kafka/install prints");
+            return None;
+        }
+        cluster()?;
+        let (number, ports) = serde_json::from_value(order(json!(["open_apache"])).await).expect("ports");
+        Some(Self { number, ports })
+    }
+
+    /// Lets the broker have the batches that `keeps` has held back.
+    pub async fn release(&self) {
+        order(json!(["release", self.number])).await;
     }
 
     /// Sets fields of `Front` in `front.py`.

@@ -7,6 +7,7 @@
 pub mod aws;
 pub mod batch;
 pub mod built;
+pub mod daemon;
 pub mod days;
 pub mod destination;
 pub mod endpoints;
@@ -28,6 +29,7 @@ pub mod providers;
 pub mod proxy;
 pub mod puppet;
 mod python;
+pub mod rabbitmq;
 pub mod rows;
 pub mod scripted;
 pub mod sealing;
@@ -41,6 +43,9 @@ pub mod work;
 use std::path::Path;
 
 pub use hookgate_testkit::{postgres, s3, skipped, tunnel};
+
+/// The password or token with which forwards log in. Nothing may show it.
+pub const SECRET: &str = "s3cret-of-ours";
 
 /// The top folder of the repository.
 pub fn repository() -> &'static Path {

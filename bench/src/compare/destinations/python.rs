@@ -1,4 +1,4 @@
-//! The emulators that the tests use, with their Python clients: librdkafka's mock cluster for Kafka, and moto for SQS.
+//! The servers that the tests start from Python, with their Python clients: Apache Kafka, and moto for SQS.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::compare::stage::Stage;
 use crate::{Failed, documents};
 
 const FILES: [(&str, &str); 5] = [
-    ("cluster.py", include_str!("../../../../tests/support/src/kafka/cluster.py")),
+    ("apache.py", include_str!("../../../../tests/support/src/kafka/apache.py")),
     ("serve_aws.py", include_str!("../../../../tests/support/src/aws/server.py")),
     ("kafka_client.py", include_str!("../../../clients/kafka_client.py")),
     ("sqs_client.py", include_str!("../../../clients/sqs_client.py")),

@@ -1,4 +1,5 @@
 """Puts listeners before the mock's brokers, which add what the mock lacks: TLS, logins, a limit on size, and faults.
+Before Apache Kafka, they add only the faults.
 
 The messages are described in https://kafka.apache.org/protocol#protocol_messages.
 """
@@ -16,6 +17,8 @@ import sasl
 PRODUCE, METADATA, HANDSHAKE, VERSIONS, CONFIGS, AUTHENTICATE = 0, 3, 17, 18, 32, 36
 # Kafka 4 takes all of these. The front can't read the later ones.
 TAKEN = {PRODUCE: (3, 8), METADATA: (4, 4), HANDSHAKE: (1, 1), VERSIONS: (0, 0), CONFIGS: (1, 2), AUTHENTICATE: (0, 1)}
+INIT_PRODUCER = 22
+TAKEN[INIT_PRODUCER] = (0, 1)
 
 
 class Reader(BytesIO):
@@ -47,6 +50,8 @@ class Front:
     """One test's view of the cluster. The test sets the fields from `host` to `hidden`."""
 
     brokers: list[int]
+    # For Apache Kafka: the TLS with which its brokers are reached.
+    real: ssl.SSLContext | None = None
     host: str = "127.0.0.1"
     # The mechanism, the user and the password.
     login: list[str] | None = None
@@ -61,6 +66,14 @@ class Front:
     # The error for the next batch, after storing it.
     late_error: int = 0
     loses_answer: bool = False
+    # How many more times a connection ends after its batches are stored.
+    hangs_up: int = 0
+    # Batches are held back until `release`, also if their client has gone.
+    keeps: bool = False
+    # Whether the mock gives producer ids. It drops no repeats by them.
+    gives_ids: bool = False
+    # A larger request ends its connection.
+    largest_request: int = 1 << 30
     throttle_ms: int = 0
     # Batches wait until this is false.
     holds: bool = False
@@ -68,13 +81,19 @@ class Front:
     hidden: int = 0
     ports: list[int] = field(default_factory=list)
     clients: dict[asyncio.StreamWriter, int] = field(default_factory=dict)
+    kept: list[tuple["Session", bytes]] = field(default_factory=list)
+
+    async def release(self) -> None:
+        assert self.kept
+        for session, request in self.kept:
+            await session.ask(request)
 
     async def listen(self, tls: dict[str, str] | None) -> None:
         context = None
         if tls:
-            context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=tls["ca"])
+            context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=tls.get("ca"))
             context.load_cert_chain(tls["certificate"], tls["key"])
-            context.verify_mode = ssl.CERT_REQUIRED
+            context.verify_mode = ssl.CERT_REQUIRED if "ca" in tls else ssl.CERT_NONE
         for broker in range(1, len(self.brokers) + 1):
             server = await asyncio.start_server(
                 lambda r, w, b=broker: self.serve(b, r, w), "127.0.0.1", ssl=context, port=0
@@ -90,7 +109,7 @@ class Front:
             await client.wait_closed()
 
     async def serve(self, broker: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        session = Session(self, *await asyncio.open_connection("127.0.0.1", self.brokers[broker - 1]))
+        session = Session(self, *await asyncio.open_connection("127.0.0.1", self.brokers[broker - 1], ssl=self.real))
         self.clients[writer] = broker
         with contextlib.suppress(OSError, EOFError, sasl.Refused):
             while broker not in self.down:
@@ -99,7 +118,8 @@ class Front:
                     writer.write(framed(request[4:8] + answer))
         del self.clients[writer]
         writer.close()
-        session.writer.close()
+        if all(session is not keeper for keeper, _ in self.kept):
+            session.writer.close()
 
 
 @dataclass
@@ -116,6 +136,10 @@ class Session:
         """A response without its header."""
         body = Reader(request)
         key, version, _number, _client = body.number(2), body.number(2), body.number(4), body.text()
+        if len(request) > self.front.largest_request:
+            raise sasl.Refused
+        if self.front.real and key not in (PRODUCE, METADATA):
+            return await self.ask(request)
         if key == VERSIONS:
             taken = [struct.pack(">hhh", key, *versions) for key, versions in TAKEN.items()]
             return struct.pack(">h", 35 if version else 0) + array(taken)
@@ -127,6 +151,8 @@ class Session:
             return self.authenticate(body.read(body.number(4))) + bytes(8 * version)
         if self.front.login and not self.is_logged_in:
             raise sasl.Refused
+        if key == INIT_PRODUCER:
+            return await self.ask(request) if self.front.gives_ids else struct.pack(">ihqh", 0, 31, -1, -1)
         if key == CONFIGS:
             return self.limit(body)
         if key == METADATA:
@@ -192,7 +218,13 @@ class Session:
         is_too_large = any(size > front.limit for batches in sizes.values() for size in batches.values())
         if error := (21 if acks != -1 else 10 if is_too_large else front.refusal):
             return failed(sizes, error, offset=-1)
+        if front.keeps:
+            front.kept.append((self, request))
+            return None
         response = await self.ask(request)
+        if front.hangs_up:
+            front.hangs_up -= 1
+            raise sasl.Refused
         if error := front.late_error:
             front.late_error = 0
             return failed(sizes, error, offset=0)

@@ -1,10 +1,16 @@
-"""A broker's side of PLAIN and SCRAM. Each yields its replies, and raises `Refused` if the client's proof is wrong."""
+"""A broker's side of each login. It yields its replies, and raises `Refused` if the client's proof is wrong."""
 
 import hashlib
 import hmac
 import secrets
-from base64 import b64decode, b64encode
+from base64 import b64decode, b64encode, urlsafe_b64decode
 from collections.abc import Generator
+from datetime import datetime
+from unittest.mock import patch
+from urllib.parse import parse_qsl
+
+from aws_msk_iam_sasl_signer import MSKAuthTokenProvider
+from botocore.credentials import EnvProvider
 
 Exchange = Generator[bytes, bytes, bytes]
 
@@ -38,8 +44,25 @@ def scram(algorithm: str, user: str, password: str) -> Exchange:
     return b"v=" + b64encode(hmac.digest(hmac.digest(salted, b"Server Key", algorithm), exchange, algorithm))
 
 
+def msk(region: str, secret: str) -> Exchange:
+    """Takes the token that AWS's own signer makes at the same time, for a temporary key with this secret."""
+
+    def read(token: str) -> dict[str, str]:
+        host, query = urlsafe_b64decode(token + "==").decode().split("?")
+        return dict(parse_qsl(query)) | {"host": host, "User-Agent": ""}
+
+    theirs = read((yield b"").decode().removeprefix("n,,\1auth=Bearer ").removesuffix("\1\1"))
+    keys = EnvProvider({"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": secret, "AWS_SESSION_TOKEN": "a+b/c="})
+    with patch("botocore.auth.get_current_datetime", return_value=datetime.fromisoformat(theirs["X-Amz-Date"])):
+        token, _ = MSKAuthTokenProvider.generate_auth_token_from_credentials_provider(region, keys)
+    if read(token) != theirs:
+        raise Refused
+    return b""
+
+
 def begin(mechanism: str, user: str, password: str) -> Exchange:
     algorithm = mechanism.removeprefix("SCRAM-").replace("-", "").lower()
-    exchange = plain(user, password) if mechanism == "PLAIN" else scram(algorithm, user, password)
+    simple = {"PLAIN": plain, "OAUTHBEARER": msk}.get(mechanism)
+    exchange = simple(user, password) if simple else scram(algorithm, user, password)
     next(exchange)
     return exchange

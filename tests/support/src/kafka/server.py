@@ -1,14 +1,16 @@
-"""Runs one mock cluster for all tests, until standard input ends.
+"""Runs one mock cluster for all tests, and Apache Kafka if one asks for it, until standard input ends.
 
 It prints a port. Each connection to it carries one order as a line of JSON, `[name, arguments…]`, and its result.
 """
 
 import asyncio
+import functools
 import json
 import os
 import sys
 from typing import Any
 
+from apache import Apache
 from cluster import Cluster
 from front import Front
 
@@ -16,12 +18,29 @@ CLUSTER = Cluster(brokers=3)
 FRONTS: list[Front] = []
 
 
+@functools.cache
+def apache() -> asyncio.Task[Apache]:
+    brokers = int(os.environ.get("HOOKGATE_TEST_BROKERS", "1"))
+    return asyncio.create_task(asyncio.to_thread(Apache, os.environ["HOOKGATE_TEST_KAFKA"], brokers))
+
+
+async def opened(front: Front, tls: dict[str, str] | None) -> Any:
+    await front.listen(tls)
+    FRONTS.append(front)
+    return [len(FRONTS) - 1, front.ports]
+
+
 async def obey(name: str, *arguments: Any) -> Any:
     if name == "open":
-        front = Front(CLUSTER.ports)
-        await front.listen(*arguments)
-        FRONTS.append(front)
-        return [len(FRONTS) - 1, front.ports]
+        return await opened(Front(CLUSTER.ports), *arguments)
+    if name == "open_apache":
+        real = await apache()
+        pem = real.address()["both"]
+        return await opened(Front(real.ports, real=real.trust, limit=1 << 30), {"certificate": pem, "key": pem})
+    if name == "apache":
+        return await asyncio.to_thread(getattr(await apache(), arguments[0][0]), *arguments[0][1:])
+    if name == "release":
+        return await FRONTS[arguments[0]].release()
     if name == "change":
         return await FRONTS[arguments[0]].change(arguments[1])
     if name == "connections":

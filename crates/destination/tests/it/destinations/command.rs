@@ -20,7 +20,7 @@ use crate::support::gateway::{Signed, client, toml};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::work::{attempts, deaths, last_error, number, tried};
 
-super::conformance::conformance!(Script);
+super::conformance::conformance!(Script; without lines);
 
 /// Stores its variables and its input in a new folder, and lists that in `log`.
 const STORE: &str = "run=$(mktemp -d ./run-XXXXXX); env >$run/env; cat >$run/body; echo $run >>log";
@@ -68,6 +68,7 @@ impl Script {
 impl Server for Script {
     const UNREACHABLE: &str = "not started: ";
     const DEDUPLICATES: bool = false;
+    const HAS_CASE: bool = false;
     const KEY_TTL: Duration = Duration::from_secs(24 * 3600);
     const REFUSAL: Option<i32> = None;
 
@@ -316,4 +317,18 @@ async fn no_run_begins_beside_that_of_a_killed_gateway() {
     eventually("the next has run", true, async || script.read("order").contains("second")).await;
     assert!(script.read("order").starts_with("first\n"));
     next.kill().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_scripts_header_of_several_lines_becomes_a_variable_or_is_refused_for_its_size() {
+    let script = r"transform = 'e => ({ headers: { Message: e.id == `evt_1` ? `Fix\n\nit` : `\n`.repeat(20000) } })'";
+    let stage = Stage::<Script>::with(Fault::None, script).await.unwrap();
+    stage.send("evt_1").await;
+    stage.settle().await;
+    let variables = stage.server.read(&format!("{}/env", stage.server.read("log").trim()));
+    assert!(variables.contains("HOOKGATE_HEADER_MESSAGE=Fix\n\nit\n"), "{variables}");
+    stage.send("evt_2").await;
+    stage.settle().await;
+    assert!(last_error(&stage.pool).await.contains("`message` can't be a variable"));
+    stage.gateway.shutdown().await;
 }

@@ -6,6 +6,7 @@ use hookgate_providers::{Headers, Secret, Unsigned, find, sign};
 use serde_json::{Value, json};
 use tracing::Level;
 
+use super::line::Line;
 use super::stage::{Stage, containing, forward};
 use super::{Fault, Received, SECRET, Server};
 use crate::support::eventually::eventually;
@@ -17,7 +18,11 @@ use crate::support::work::{attempts, deaths, execute, last_error, number, tried}
 /// Makes a test of each case for this implementation of [`Server`]. Each runs on one thread, whose log it can read.
 macro_rules! conformance {
     ($server:ty) => {
-        super::conformance::conformance!(
+        $crate::destinations::conformance::conformance!($server, what_was_given_up_does_not_arrive_behind_the_next_event);
+        $crate::destinations::conformance::conformance!($server; without lines);
+    };
+    ($server:ty; without lines) => {
+        $crate::destinations::conformance::conformance!(
             $server,
             events_commands_and_replays_arrive_and_what_is_too_large_is_dead,
             a_refusal_is_a_failure_and_the_retry_delivers,
@@ -28,7 +33,7 @@ macro_rules! conformance {
     ($server:ty, $($case:ident),+) => {
         $(#[tokio::test]
         async fn $case() {
-            super::conformance::$case::<$server>().await;
+            $crate::destinations::conformance::$case::<$server>().await;
         })+
     };
 }
@@ -55,7 +60,7 @@ pub(super) async fn events_commands_and_replays_arrive_and_what_is_too_large_is_
     let Some(server) = S::with(Fault::None).await else { return };
     let signed =
         format!("secret = '{STANDARD_SECRET}'\nheaders = {{ x-ours = 'configured' }}\nkeep_headers = ['x-gitlab-*']");
-    let script = "transform = 'event => ({ body: { shaped: event.body.id } })'";
+    let script = "transform = 'event => ({ body: { shaped: event.body.id }, headers: { eventType: `a` } })'\nheaders.Type-ID = 'b'";
     let forwards = [
         forward(&server, "app", "git*", &signed).replace("sign = 'none'\n", ""),
         forward(&server, "pay", "pay", "hold = true"),
@@ -104,6 +109,8 @@ pub(super) async fn events_commands_and_replays_arrive_and_what_is_too_large_is_
     assert_eq!(format!("{with_token:?}").contains(TOKEN), !S::STORES, "{with_token:?}");
     let [message] = containing(&received, "evt_3")[..] else { panic!("not one shaped event: {received:?}") };
     assert_eq!(serde_json::from_slice::<Value>(&message.body).unwrap(), json!({ "shaped": "evt_3" }));
+    let names = if S::HAS_CASE { ["eventType", "Type-ID"] } else { ["eventtype", "type-id"] };
+    assert_eq!(names.map(|name| message.headers.get(name).map(String::as_str)), [Some("a"), Some("b")], "{message:?}");
 
     if let Some((size, limit)) = S::TOO_LARGE {
         stage.post(&Signed::github("evt_4", "push", format!("{{\"filler\":\"{}\"}}", "x".repeat(size)))).await;
@@ -164,12 +171,48 @@ pub(super) async fn a_lost_confirmation_is_retried_with_the_same_key<S: Server>(
     let Some(mut stage) = Stage::<S>::with(Fault::LosesAnswer, &more).await else { return };
     stage.send("evt_1").await;
     let (outcome, status) = stage.first_attempt().await;
-    assert!(["timeout", "failed"].contains(&outcome.as_str()) && status.is_none(), "{outcome} {status:?}");
+    assert!(
+        S::RESENDS || ["timeout", "failed"].contains(&outcome.as_str()) && status.is_none(),
+        "{outcome} {status:?}"
+    );
     let [first] = &stage.server.received().await[..] else { panic!("not exactly one message") };
     stage.recover().await;
-    assert_eq!(attempts(&stage.pool).await, tried(&[&outcome, "ok"]));
+    assert_eq!(attempts(&stage.pool).await, tried(&[&outcome, "ok"][usize::from(S::RESENDS)..]));
     let keys: Vec<String> = stage.server.received().await.iter().map(|it| it.headers["webhook-id"].clone()).collect();
     assert_eq!(keys, vec![first.headers["webhook-id"].as_str(); if S::DEDUPLICATES { 1 } else { 2 }]);
+    stage.gateway.shutdown().await;
+}
+
+/// The kernel really loses the packets. With `HOOKGATE_TEST_HEALING`, it loses the reset too, and the case waits for as
+/// many seconds for what the kernel might send again.
+pub(super) async fn what_was_given_up_does_not_arrive_behind_the_next_event<S: Server>() {
+    if !cfg!(target_os = "linux") {
+        return crate::support::skipped::skipped("losing packets needs Linux");
+    }
+    let healing =
+        std::env::var("HOOKGATE_TEST_HEALING").ok().map(|seconds| Duration::from_secs(seconds.parse().unwrap()));
+    let more = "order = 'lane'\ntimeout = '4s'\nattempts = 50\nretry = ['1ms']\nbreaker = false";
+    let Some(stage) = Stage::<S>::with(Fault::None, more).await else { return };
+    let lines = || stage.server.lines().iter();
+    stage.send("evt_1").await;
+    stage.settle().await;
+    lines().for_each(|line| line.lose_packets(healing.is_some()));
+    stage.send("evt_2").await;
+    stage.send("evt_3").await;
+    stage.settle().await;
+    if healing.is_none() {
+        eventually("the connection is reset", true, async || lines().any(Line::has_seen_reset)).await;
+    }
+    lines().for_each(Line::heal);
+    tokio::time::sleep(healing.unwrap_or_default()).await;
+    assert!(
+        healing.is_none() || !lines().any(Line::has_seen_straggler),
+        "something came on a connection that was given up"
+    );
+    let id = |message: &Received| serde_json::from_slice::<Value>(&message.body).unwrap()["id"].clone();
+    let mut ids: Vec<_> = stage.server.received().await.iter().map(id).collect();
+    ids.dedup();
+    assert_eq!(ids, ["evt_1", "evt_2", "evt_3"]);
     stage.gateway.shutdown().await;
 }
 

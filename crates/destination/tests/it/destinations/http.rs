@@ -32,6 +32,7 @@ async fn take(State(taken): State<Taken>, headers: HeaderMap, body: Bytes) -> St
 impl Server for Endpoint {
     const UNREACHABLE: &str = "nothing listens at 127.0.0.1:";
     const DEDUPLICATES: bool = false;
+    const HAS_CASE: bool = false;
     const KEY_TTL: Duration = Duration::from_secs(24 * 3600);
     const STORES: bool = false;
     const FALLS_SILENT: bool = true;
@@ -56,6 +57,10 @@ impl Server for Endpoint {
 
     fn variables(&self) -> Vec<(String, String)> {
         vec![("URL".to_owned(), format!("http://{}/{SECRET}?token={SECRET}", self.line.addr))]
+    }
+
+    fn lines(&self) -> &[Line] {
+        std::slice::from_ref(&self.line)
     }
 
     async fn received(&self) -> Vec<Received> {

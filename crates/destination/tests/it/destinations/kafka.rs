@@ -1,4 +1,8 @@
 //! Forwards to librdkafka's mock cluster. confluent-kafka reads the records back.
+//!
+//! Unless a test says otherwise, it allows no idempotent producer.
+
+mod apache;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,7 +21,7 @@ use crate::support::moving::MovingName;
 use crate::support::postgres::database;
 use crate::support::work::{attempts, deaths, last_error, number, unfinished};
 
-super::conformance::conformance!(Topic);
+super::conformance::conformance!(Topic; without lines);
 
 /// A job gets one attempt until the test lets time pass.
 const PATIENT: &str = "retry = ['1h', '1h']\nbreaker = false";
@@ -41,7 +45,13 @@ struct Record {
     partition: usize,
     key: Option<String>,
     headers: BTreeMap<String, String>,
-    body: String,
+    body: Option<String>,
+}
+
+impl From<Record> for Received {
+    fn from(Record { headers, body, .. }: Record) -> Self {
+        Self { headers, body: hex::decode(body.unwrap()).unwrap() }
+    }
 }
 
 impl Server for Topic {
@@ -68,14 +78,13 @@ impl Server for Topic {
     }
 
     fn settings(&self) -> String {
-        let [a, b, _] = self.front.ports;
+        let (a, b) = (self.front.ports[0], self.front.ports[1]);
         let login = login("scram-sha-512", SECRET);
-        format!("to = 'kafka://127.0.0.1:{a},127.0.0.1:{b}'\ntopic = '{}'\n{login}", self.name)
+        format!("to = 'kafka://127.0.0.1:{a},127.0.0.1:{b}'\ntopic = '{}'\ncompression = 'none'\n{login}", self.name)
     }
 
     async fn received(&self) -> Vec<Received> {
-        let received = |Record { headers, body, .. }| Received { headers, body: hex::decode(body).unwrap() };
-        records(&self.name).await.into_iter().map(received).collect()
+        records(&self.name).await.into_iter().map(Received::from).collect()
     }
 }
 
@@ -124,7 +133,7 @@ async fn errors<S>(stage: &Stage<S>, count: usize) -> BTreeMap<String, String> {
 async fn a_key_gets_the_partition_of_other_clients_and_events_without_one_are_spread() {
     let Some(topic) = Topic::new(PARTITIONS).await else { return };
     // A broker that reports a quota has stored the records.
-    topic.front.change(json!({ "throttle_ms": 1 })).await;
+    topic.front.change(json!({ "throttle_ms": 1, "gives_ids": true })).await;
     let stage = topic.stage("").await;
     let keys: Vec<String> = (0..12).map(|n| format!("é{}", "k".repeat(n))).collect();
     for (n, key) in keys.iter().enumerate() {
@@ -201,7 +210,7 @@ async fn added_partitions_are_used_and_an_advertised_broker_obeys_outbound() {
 #[tokio::test]
 async fn the_topics_own_limit_counts_and_a_record_above_it_fails_alone() {
     let Some(topic) = Topic::new(1).await else { return };
-    topic.front.change(json!({ "limit": 20_000, "holds": true })).await;
+    topic.front.change(json!({ "limit": 20_000, "holds": true, "gives_ids": true })).await;
     let stage = topic.stage("").await;
     let front = &stage.server.front;
     let send = async |id: &str, size: usize| {
@@ -276,6 +285,12 @@ async fn each_mechanism_logs_in_over_tls_and_what_is_wrong_is_named_without_the_
         cases.push((format!("{to}\n{tls}\n{}", login(sasl, SECRET)), ""));
         cases.push((format!("{to}\n{tls}\n{}", login(sasl, &format!("{SECRET}-2"))), "the password is wrong"));
     }
+    let msk = front(json!({ "login": ["OAUTHBEARER", "eu-west-1", SECRET] })).await;
+    for (secret, expected) in [(SECRET, ""), ("wrong", "allow `kafka-cluster:Connect`")] {
+        let keys = format!("access_key_id = 'test', secret_access_key = '{secret}', session_token = 'a+b/c='");
+        let login = format!("connect_timeout = '20s'\nsasl = 'aws-msk-iam'\naws = {{ region = 'eu-west-1', {keys} }}");
+        cases.push((format!("{msk}\n{tls}\n{login}"), expected));
+    }
     let (open, misnamed) = (front(json!({})).await, front(json!({ "host": "localhost" })).await);
     let with_login = format!("to = 'kafka://127.0.0.1:{}'", topic.front.ports[0]);
     cases.extend([
@@ -299,6 +314,28 @@ async fn each_mechanism_logs_in_over_tls_and_what_is_wrong_is_named_without_the_
         assert!(error.contains(expected) && error.is_empty() == expected.is_empty(), "{lines}\n{error}");
         assert!(!error.contains(SECRET), "{error}");
     }
-    assert_eq!(records(&stage.server.name).await.len(), 4);
+    assert_eq!(records(&stage.server.name).await.len(), 5);
+    stage.gateway.shutdown().await;
+}
+
+#[tokio::test]
+async fn requests_stay_under_a_megabyte_and_a_producer_without_an_id_says_so() {
+    let log = crate::support::log::Log::default();
+    let _listening = log.listen(tracing::Level::WARN);
+    let Some(topic) = Topic::new(PARTITIONS).await else { return };
+    for partition in 0..PARTITIONS {
+        order(json!(["lead", topic.name, partition, 1])).await;
+    }
+    topic.front.change(json!({ "largest_request": 1_000_000, "holds": true })).await;
+    let stage = topic.stage("").await;
+    for n in 0..10 {
+        stage.post(&Signed::github(&format!("evt_{n}"), "push", format!("\"{n}{}\"", "x".repeat(400_000)))).await;
+    }
+    let running = "select count(*) from hookgate.jobs where state = 'running'";
+    eventually("all wait", 10, async || number(&stage.pool, running).await).await;
+    stage.server.front.change(json!({ "holds": false })).await;
+    stage.settle().await;
+    assert_eq!(attempts(&stage.pool).await, vec![(1, "ok".to_owned()); 10]);
+    assert_eq!(log.text().matches("forward.not_deduplicated").count(), 1);
     stage.gateway.shutdown().await;
 }

@@ -3,7 +3,6 @@
 
 mod command;
 mod conformance;
-mod daemon;
 mod http;
 mod kafka;
 mod line;
@@ -18,8 +17,7 @@ mod table;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The password or token with which forwards log in. Nothing may show it.
-const SECRET: &str = "s3cret-of-ours";
+use crate::support::{SECRET, daemon};
 
 /// What is wrong with a destination.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,7 +34,7 @@ enum Fault {
 /// A message that a destination has taken.
 #[derive(Debug)]
 struct Received {
-    /// The headers by their names in lower case.
+    /// The headers by their names.
     headers: BTreeMap<String, String>,
     body: Vec<u8>,
 }
@@ -62,6 +60,11 @@ trait Server: Sized {
     /// Whether only a timeout ends [`Fault::LosesAnswer`]. That costs three seconds.
     const FALLS_SILENT: bool = false;
 
+    /// Whether an attempt itself sends a message again whose confirmation was lost.
+    const RESENDS: bool = false;
+    /// Whether the capitals in a header's name matter.
+    const HAS_CASE: bool = true;
+
     /// Returns `None` if this kind can't have the fault or, after a call of `skipped`, if its server is not installed.
     async fn with(fault: Fault) -> Option<Self>;
 
@@ -74,6 +77,11 @@ trait Server: Sized {
     /// The environment variables that `settings` refers to.
     fn variables(&self) -> Vec<(String, String)> {
         Vec::new()
+    }
+
+    /// The lines through which it is reached. A local program has none.
+    fn lines(&self) -> &[line::Line] {
+        &[]
     }
 
     /// All that the destination has taken, in order for each key. The gateway runs on the test's thread, so this must

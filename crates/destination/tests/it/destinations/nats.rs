@@ -30,6 +30,7 @@ struct Stream {
 impl Server for Stream {
     const UNREACHABLE: &str = "no connection to nats://127.0.0.1:";
     const DEDUPLICATES: bool = true;
+    const REFUSAL: Option<i32> = Some(404);
     const KEY_TTL: Duration = Duration::from_secs(120);
     const TOO_LARGE: Option<(usize, &str)> = Some((1 << 20, "the server's `max_payload` is 1048576 bytes"));
     const FALLS_SILENT: bool = true;
@@ -52,6 +53,10 @@ impl Server for Stream {
     fn settings(&self) -> String {
         let auth = format!("auth.basic = {{ user = 'hookgate', password = '{SECRET}' }}");
         format!("to = 'nats://{}'\nsubject = 'hooks.{{source}}'\n{auth}", self.line.addr)
+    }
+
+    fn lines(&self) -> &[Line] {
+        std::slice::from_ref(&self.line)
     }
 
     async fn received(&self) -> Vec<Received> {
@@ -154,7 +159,7 @@ async fn events_of_a_key_are_stored_in_order_though_the_server_restarts() {
     let pool = database.pool().await;
     let gateway = start(&database, &format!("{}breaker = false\n", server.forward()), announces()).await;
     deliver(&gateway, "evt_00", "in_0").await;
-    let error = "select count(*) from hookgate.attempts where status = 503 and error like 'no stream takes `hooks.order.paid`%'";
+    let error = "select count(*) from hookgate.attempts where status = 404 and error like 'no stream takes `hooks.order.paid`%'";
     eventually("nobody takes it", true, async || number(&pool, error).await > 0).await;
     server.stream(None).await;
     for n in 1..30 {

@@ -58,6 +58,10 @@ impl Server for Redis {
         to(&format!("redis://{}", self.line.addr), "hookgate", "hooks")
     }
 
+    fn lines(&self) -> &[Line] {
+        std::slice::from_ref(&self.line)
+    }
+
     async fn received(&self) -> Vec<Received> {
         self.entries(0, "hooks").await
     }
@@ -213,7 +217,7 @@ async fn after_a_failover_the_same_attempt_finds_the_new_primary() {
 }
 
 #[tokio::test]
-async fn in_a_cluster_the_marker_shares_the_streams_slot_and_only_listed_nodes_are_used() {
+async fn in_a_cluster_the_marker_shares_the_streams_slot_and_one_address_finds_its_node() {
     let (Some(empty), Some(owner)) = (Redis::start(Fault::None, true), Redis::start(Fault::None, true)) else { return };
     owner.run("CLUSTER ADDSLOTSRANGE 0 16383").await;
     let (_, bus): (String, u16) = owner.ask(0, "CONFIG GET cluster-port").await;
@@ -229,9 +233,73 @@ async fn in_a_cluster_the_marker_shares_the_streams_slot_and_only_listed_nodes_a
         (to(&both, "default", "hooks") + "\nidempotent = true", DELIVERS),
         (to(&both, "default", "{hooks}:{source}") + "\nidempotent = true", DELIVERS),
         (to(&both, "default", "stray}brace"), DELIVERS),
-        (to(&empty.url(), "default", "hooks"), (Some(503), "list all nodes in `to`")),
+        (to(&empty.url(), "default", "hooks"), DELIVERS),
     ];
     let stage = try_each(owner, &cases).await;
-    assert_eq!(stage.server.received().await.len(), 1);
+    assert_eq!(stage.server.received().await.len(), 2);
+    stage.server.run("FLUSHALL").await;
+    let (slot, id): (u16, String) = (empty.ask(0, "CLUSTER KEYSLOT hooks").await, empty.ask(0, "CLUSTER MYID").await);
+    let former: String = stage.server.ask(0, "CLUSTER MYID").await;
+    empty.run(&format!("CLUSTER SETSLOT {slot} IMPORTING {former}")).await;
+    for node in [&empty, &stage.server] {
+        node.run(&format!("CLUSTER SETSLOT {slot} NODE {id}")).await;
+    }
+    stage.send("evt_2").await;
+    stage.settle().await;
+    assert_eq!((results(&stage).await.len(), empty.received().await.len()), (8, 2), "the slot has moved");
     stage.gateway.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_job_is_done_only_when_a_replica_has_its_entry() {
+    let Some(replica) = Redis::with(Fault::None).await else { return };
+    let more = "min_replicas = 1\ntimeout = '3s'\nattempts = 50\nretry = ['1h']\nbreaker = false";
+    let stage = Stage::<Redis>::with(Fault::None, more).await.unwrap();
+    stage.server.allow("hookgate", "+wait").await;
+    stage.send("evt_1").await;
+    assert_eq!(stage.first_attempt().await, ("failed".to_owned(), Some(503)));
+    assert!(last_error(&stage.pool).await.contains("`min_replicas` is not met"));
+    stage.server.run("CONFIG SET repl-diskless-sync-delay 0").await;
+    replica.run(&format!("CONFIG SET masterauth {SECRET}")).await;
+    replica.run(&format!("REPLICAOF 127.0.0.1 {}", stage.server.port)).await;
+    stage.settle().await;
+    assert_eq!((replica.received().await.len(), deaths(&stage.pool).await.len()), (1, 0));
+    stage.gateway.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_certificates_fault_comes_with_its_remedy_for_every_kind() {
+    let Some(redis) = Redis::with(Fault::None).await else { return };
+    let (mut daemon, mut cases, mut script) = (Daemon::new(), Vec::new(), String::new());
+    let key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
+    script += &format!(
+        "openssl req -x509 {key} -keyout ca.key -out ca.pem -subj /CN=ca; openssl req {key} -keyout key -out csr -subj /CN=localhost\n"
+    );
+    for (extension, remedy) in [
+        ("", "subjectAltName=DNS:HOST"),
+        ("basicConstraints=CA:FALSE", "has only a common name"),
+        ("subjectAltName=DNS:other.test", "`tls.server_name`"),
+    ] {
+        let port = daemon.port();
+        let file = if extension.is_empty() { "" } else { "-extfile more" };
+        script += &format!(
+            "echo {extension} >more; openssl x509 -req -in csr -CA ca.pem -CAkey ca.key -set_serial 1 -out {port} {file}
+             redis-server --bind 127.0.0.1 --port 0 --tls-port {port} --tls-cert-file {port} --tls-key-file key --tls-auth-clients no >{port}.log &
+             until grep -q Ready {port}.log; do sleep 0.05; done\n"
+        );
+        let at = format!("127.0.0.1:{port}'\ntls.ca.file = {:?}", daemon.folder.join("ca.pem"));
+        for to in [
+            "stream = 'a'\nto = 'rediss",
+            "topic = 'a'\nto = 'kafka+tls",
+            "exchange = 'a'\nto = 'amqps",
+            "sign = 'none'\nto = 'https",
+        ] {
+            cases.push((format!("{to}://{at}"), (None, remedy)));
+        }
+        if extension.contains("other") {
+            cases.push((format!("stream = 'a'\nto = 'rediss://{at}\ntls.server_name = 'other.test'"), DELIVERS));
+        }
+    }
+    daemon.start(&(script + "echo all up; wait"), "all up");
+    try_each(redis, &cases).await.gateway.shutdown().await;
 }

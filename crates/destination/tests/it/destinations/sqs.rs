@@ -136,6 +136,10 @@ impl Server for Queue {
         settings(self.line.addr, &self.name)
     }
 
+    fn lines(&self) -> &[Line] {
+        std::slice::from_ref(&self.line)
+    }
+
     async fn received(&self) -> Vec<Received> {
         self.messages().await.iter().map(decoded).collect()
     }

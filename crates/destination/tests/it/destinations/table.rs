@@ -34,6 +34,7 @@ struct Table {
 impl Server for Table {
     const UNREACHABLE: &str = "no connection to postgres://127.0.0.1:";
     const DEDUPLICATES: bool = true;
+    const HAS_CASE: bool = false;
     const KEY_TTL: Duration = Duration::MAX;
     const REPLAY_REPLACES: bool = true;
 
@@ -66,6 +67,10 @@ impl Server for Table {
     /// The gateway's own, which must not count.
     fn variables(&self) -> Vec<(String, String)> {
         vec![("PGSSLMODE".into(), "verify-full".into())]
+    }
+
+    fn lines(&self) -> &[Line] {
+        std::slice::from_ref(&self.line)
     }
 
     async fn received(&self) -> Vec<Received> {

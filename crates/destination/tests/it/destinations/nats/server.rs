@@ -106,7 +106,11 @@ impl Nats {
         };
         let head = String::from_utf8(read("hdrs")).unwrap();
         let headers = head.lines().filter_map(|line| line.split_once(": "));
-        let headers = headers.map(|(name, value)| (name.to_lowercase(), value.to_owned())).collect();
+        let headers = headers
+            .map(|(name, value)| {
+                (if name.starts_with("Nats-") { name.to_lowercase() } else { name.to_owned() }, value.to_owned())
+            })
+            .collect();
         (message["subject"].as_str().unwrap().to_owned(), Received { headers, body: read("data") })
     }
 }

@@ -1,7 +1,5 @@
 //! Forwards to a real RabbitMQ.
 
-mod broker;
-
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -22,8 +20,8 @@ use super::{Fault, Received, SECRET, Server};
 use crate::support::eventually::eventually;
 use crate::support::gateway::Signed;
 use crate::support::postgres::database;
+use crate::support::rabbitmq::{Broker, FRAME_MAX, MAX_MESSAGE_SIZE};
 use crate::support::work::{deaths, last_error};
-use broker::{Broker, FRAME_MAX, MAX_MESSAGE_SIZE};
 
 super::conformance::conformance!(Queue);
 
@@ -62,6 +60,10 @@ impl Server for Queue {
 
     fn settings(&self) -> String {
         format!("{}\nexchange = '{}'", to(&format!("amqp://{}", self.line.addr)), self.name)
+    }
+
+    fn lines(&self) -> &[Line] {
+        std::slice::from_ref(&self.line)
     }
 
     async fn received(&self) -> Vec<Received> {

@@ -5,26 +5,26 @@ use std::sync::OnceLock;
 use amqprs::connection::{Connection, OpenConnectionArguments};
 use serde_json::json;
 
-use super::super::SECRET;
-use super::super::daemon::{Daemon, installed};
-use crate::support::skipped::skipped;
+use crate::SECRET;
+use crate::daemon::{Daemon, installed};
+use crate::skipped::skipped;
 
-pub(super) const MAX_MESSAGE_SIZE: usize = 300_000;
+pub const MAX_MESSAGE_SIZE: usize = 300_000;
 
 /// The lowest that RabbitMQ 4 allows.
-pub(super) const FRAME_MAX: usize = 8192;
+pub const FRAME_MAX: usize = 8192;
 
-pub(super) struct Broker {
-    pub(super) port: u16,
-    pub(super) tls_port: u16,
+pub struct Broker {
+    pub port: u16,
+    pub tls_port: u16,
     /// The setting with which a forward trusts the broker's certificate.
-    pub(super) trust: String,
+    pub trust: String,
     _daemon: Daemon,
 }
 
 impl Broker {
     /// Returns `None` if RabbitMQ is not installed.
-    pub(super) fn shared() -> Option<&'static Self> {
+    pub fn shared() -> Option<&'static Self> {
         static BROKER: OnceLock<Option<Broker>> = OnceLock::new();
         let broker = BROKER.get_or_init(Self::start).as_ref();
         if broker.is_none() {
@@ -65,14 +65,14 @@ impl Broker {
             ]}}]."#
         );
         daemon.write("rabbitmq.config", &config);
-        daemon.write("rabbitmq.sh", include_str!("../../../../../../tests/support/src/rabbitmq.sh"));
+        daemon.write("rabbitmq.sh", include_str!("rabbitmq.sh"));
         let script = format!("exec sh rabbitmq.sh {program:?} {epmd_port} {node_port}");
         daemon.start(&script, "Server startup complete");
         Some(Self { port, tls_port, trust, _daemon: daemon })
     }
 
     /// Connects with a client that shares no code with hookgate's.
-    pub(super) async fn connect(&self) -> Connection {
+    pub async fn connect(&self) -> Connection {
         Connection::open(&OpenConnectionArguments::new("127.0.0.1", self.port, "tests", SECRET)).await.unwrap()
     }
 }

@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 
 use socket2::{Domain, Socket, Type};
 
-use crate::support::postgres::fresh_folder;
+use crate::postgres::fresh_folder;
 
-pub(super) struct Daemon {
-    pub(super) folder: PathBuf,
+pub struct Daemon {
+    pub folder: PathBuf,
     /// Bound sockets keep other tests from taking the server's ports.
     ports: Vec<Socket>,
     shell: Option<Child>,
@@ -28,12 +28,12 @@ impl Daemon {
         kill -s KILL 0
     "#;
 
-    pub(super) fn new() -> Self {
+    pub fn new() -> Self {
         Self { folder: fresh_folder(), ports: Vec::new(), shell: None }
     }
 
     /// A free port on loopback.
-    pub(super) fn port(&mut self) -> u16 {
+    pub fn port(&mut self) -> u16 {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
         socket.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
         socket.set_reuse_address(true).unwrap();
@@ -44,19 +44,19 @@ impl Daemon {
     }
 
     /// Writes `key.pem` and `certificate.pem`, for 127.0.0.1. Returns the setting with which a forward trusts them.
-    pub(super) fn certify(&self) -> String {
+    pub fn certify(&self) -> String {
         let pair = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
         self.write("key.pem", &pair.signing_key.serialize_pem());
         format!("tls.ca = {{ file = {:?} }}", self.write("certificate.pem", &pair.cert.pem()))
     }
 
-    pub(super) fn write(&self, name: &str, text: &str) -> PathBuf {
+    pub fn write(&self, name: &str, text: &str) -> PathBuf {
         std::fs::write(self.folder.join(name), text).unwrap();
         self.folder.join(name)
     }
 
     /// Runs a shell script in the folder, and waits until it has printed `ready`.
-    pub(super) fn start(&mut self, script: &str, ready: &str) {
+    pub fn start(&mut self, script: &str, ready: &str) {
         let mut shell = Command::new("sh");
         shell.args(["-c", Self::WATCH]).arg(&self.folder).arg(script).current_dir(&self.folder).process_group(0);
         self.shell = Some(shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
@@ -79,7 +79,7 @@ impl Drop for Daemon {
 }
 
 /// Finds a program in one of these folders, or else in `PATH`.
-pub(super) fn installed(program: &str, folders: &[&str]) -> Option<PathBuf> {
+pub fn installed(program: &str, folders: &[&str]) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let folders = folders.iter().map(|folder| Path::new(folder).to_owned()).chain(std::env::split_paths(&path));
     folders.map(|folder| folder.join(program)).find(|program| program.is_file())
