@@ -68,8 +68,8 @@ def at(place: str) -> Iterator[None]:
         raise Failure(f"{place}: {failure}") from failure
 
 
-def eventually(what: str, look: Callable[[], T | None]) -> T:
-    deadline = time.monotonic() + PATIENCE
+def eventually(what: str, look: Callable[[], T | None], seconds: int = PATIENCE) -> T:
+    deadline = time.monotonic() + seconds
     while not (found := look()):
         if time.monotonic() > deadline:
             raise Failure(f"timed out waiting for {what}")
@@ -96,7 +96,7 @@ def listed(operator: str, path: str) -> list[dict[str, Any]]:
     return list(json.loads(page)["items"])
 
 
-def wait_until_listening(address: str, process: subprocess.Popen[bytes], log: Path) -> None:
+def wait_until_listening(address: str, process: subprocess.Popen[bytes], log: Path, seconds: int = PATIENCE) -> None:
     def listens() -> bool:
         if process.poll() is not None:
             raise Failure(f"the program exited with {process.returncode}\n{log.read_text()}")
@@ -104,4 +104,4 @@ def wait_until_listening(address: str, process: subprocess.Popen[bytes], log: Pa
         with socket.socket() as connection:
             return connection.connect_ex((host, int(port))) == 0
 
-    eventually(f"a program to listen on {address}", listens)
+    eventually(f"a program to listen on {address}", listens, seconds)

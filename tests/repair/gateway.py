@@ -6,7 +6,7 @@ import shutil
 import subprocess
 import tempfile
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from urllib.parse import quote
 
@@ -15,29 +15,42 @@ from programs import Failure, environment, eventually, free_address, request, ru
 from web import Json
 
 PUBLIC_URL = "https://hooks.example.com"
+PROBE = "/api/v1/sources"
 
 
 def listeners(ingest: str, operator: str) -> dict[str, str]:
     return environment(HOOKGATE__SERVER__INGEST=ingest, HOOKGATE__SERVER__OPERATOR=operator)
 
 
-def wait_until_ready(operator: str, process: subprocess.Popen[bytes], log: Path) -> None:
-    eventually("the gateway to start", lambda: process.poll() is not None or request(operator, "/api/v1/sources"))
+def wait_until_ready(operator: str, process: subprocess.Popen[bytes], log: Path, probe: str = PROBE) -> None:
+    eventually("the gateway to start", lambda: process.poll() is not None or request(operator, probe))
     if process.returncode is not None:
         raise Failure(f"the gateway exited with {process.returncode}\n{log.read_text()[-2000:]}")
 
 
 @contextlib.contextmanager
-def postgres(hookgate: Path) -> Iterator[Path]:
-    """Yields a folder in which an idle `hookgate dev` runs its Postgres. After a failure the folder is kept."""
+def idling(hookgate: Path, folder: Path) -> Iterator[None]:
+    operator, log = free_address(), folder / "postgres.log"
+    with running([hookgate, "dev"], folder, listeners(free_address(), operator), log) as process:
+        wait_until_ready(operator, process, log)
+        yield
+
+
+@contextlib.contextmanager
+def postgres(hookgate: Path, prepare: Callable[[Path], None] | None = None) -> Iterator[Path]:
+    """Yields a folder in which an idle `hookgate dev` runs its Postgres. After a failure the folder is kept.
+
+    `prepare` gets that folder before a restart, to change the server's settings.
+    """
     folder = Path(tempfile.mkdtemp(prefix="repair-"))
     # Under root, the embedded Postgres runs as another user, who must reach its data.
     folder.chmod(0o755)
     (folder / "hookgate.toml").touch()
-    operator, log = free_address(), folder / "postgres.log"
     try:
-        with running([hookgate, "dev"], folder, listeners(free_address(), operator), log) as process:
-            wait_until_ready(operator, process, log)
+        if prepare:
+            with idling(hookgate, folder):
+                prepare(folder)
+        with idling(hookgate, folder):
             yield folder
     except Failure as failure:
         raise Failure(f"{failure}\nThe logs and databases are in {folder}") from failure
@@ -67,11 +80,12 @@ class Gateway(contextlib.ExitStack):
     def run(self, *words: str, codes: Sequence[int] = (0,)) -> str:
         return run([self.hookgate, *words], self.folder, self.env, codes)
 
-    def start(self) -> None:
+    def start(self, probe: str = PROBE) -> None:
+        """Waits until the path `probe` answers without a login."""
         log = self.folder / "gateway.log"
         self.starts.append(time.time())
         self.process = self.enter_context(running([self.hookgate, "serve"], self.folder, self.env, log))
-        wait_until_ready(self.operator, self.process, log)
+        wait_until_ready(self.operator, self.process, log, probe)
 
     def kill(self) -> None:
         self.process.kill()
