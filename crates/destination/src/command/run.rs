@@ -119,7 +119,7 @@ impl Destination for Runner {
 impl Runner {
     async fn start(&self, message: &Message<'_>) -> Result<(Process, Pipes), Failure> {
         let not_started = |why: String| Failure::Unreachable(format!("not started: {why}"));
-        variables::check(message).map_err(Failure::Unsendable)?;
+        let variables = variables::of(message).map_err(Failure::Unsendable)?;
         let more = message.route.args.as_deref().unwrap_or_default();
         if more.iter().any(|argument| argument.contains('\0')) {
             let why =
@@ -133,7 +133,7 @@ impl Runner {
         let Ok(Some(turn)) = turn else { return Err(not_started("an earlier run is still being stopped".to_owned())) };
         let mut command = Command::new(place.file().map_err(|why| not_started(why.into()))?);
         command.args(program.arguments()).args(more).current_dir(&place.folder);
-        command.env_clear().envs(program.usual_variables()).envs(variables::of(message));
+        command.env_clear().envs(program.usual_variables()).envs(variables);
         command.envs(self.forward.command_env.entries().map(|(name, value, _)| (name, value)));
         Process::start(command, turn, &mark).await.map_err(|error| match error.kind() {
             io::ErrorKind::ArgumentListTooLong if !more.is_empty() => Failure::Unsendable(format!(

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use chrono::SecondsFormat;
 
 use crate::Message;
+use crate::message::joined;
 
 /// The system limits the size of a variable, and of all together. A longer value is left out.
 const LONGEST: usize = 16 * 1024;
@@ -28,7 +29,7 @@ const OURS: [&str; 11] = [
     "hookgate-sequence",
 ];
 
-pub(super) fn of(message: &Message<'_>) -> BTreeMap<String, String> {
+pub(super) fn of(message: &Message<'_>) -> Result<BTreeMap<String, String>, String> {
     let delivery = message.delivery;
     let header = |name: &str| message.headers.get(name).and_then(|value| value.to_str().ok());
     let received_at = delivery.received_at().to_rfc3339_opts(SecondsFormat::Millis, true);
@@ -51,26 +52,28 @@ pub(super) fn of(message: &Message<'_>) -> BTreeMap<String, String> {
     // A fact that the event lacks is empty, so that a script with `set -u` can read it.
     let facts = facts.into_iter().chain(OURS.map(|name| (name, header(name))));
     let facts = facts.map(|(name, value)| (variable(name), value.filter(|it| fits(it)).unwrap_or_default().to_owned()));
-    let of_script = message.route.variables.iter().map(|(name, text)| (name.as_str(), text.as_str()));
-    facts.chain(headers(of_script.chain(message.attributes()))).collect()
+    Ok(facts.chain(headers(message.attributes())).chain(added(message)?).collect())
 }
 
-/// Refuses a header of the script or the settings that would be left out for its value.
-pub(super) fn check(message: &Message<'_>) -> Result<(), String> {
+/// The headers of the script and the settings. They replace the sender's, and none is left out.
+fn added(message: &Message<'_>) -> Result<Vec<(String, String)>, String> {
+    let is_added = |(name, value): &(&str, &str)| {
+        !name.starts_with("hookgate-")
+            && message.delivery.headers().get_all(*name).iter().all(|received| received != value)
+    };
     let of_script = message.route.variables.iter().map(|(name, text)| (name.as_str(), text.as_str()));
-    let is_added =
-        |(name, _): &(&str, &str)| !name.starts_with("hookgate-") && !message.delivery.headers().contains_key(*name);
     let mut size = 0;
-    for (name, value) in of_script.chain(message.attributes().filter(is_added)) {
+    let each = joined(of_script.chain(message.attributes().filter(is_added))).into_iter().map(|(name, value)| {
         size += name.len() + value.len();
-        if !fits(value) || size > ALL_HEADERS {
-            return Err(format!(
+        match fits(&value) && size <= ALL_HEADERS {
+            true => Ok((format!("HOOKGATE_HEADER_{}", variable(name)), value)),
+            false => Err(format!(
                 "the header `{name}` can't be a variable: one holds no NUL and up to 16 kB, and all 64 kB. Shorten it, or \
                  let the program read it from the body"
-            ));
+            )),
         }
-    }
-    Ok(())
+    });
+    each.collect()
 }
 
 /// A name with other characters than letters, digits and `-` is left out. `x_team` could pass for `x-team`.
@@ -89,7 +92,7 @@ fn headers<'a>(headers: impl Iterator<Item = (&'a str, &'a str)>) -> BTreeMap<St
 }
 
 fn variable(header: &str) -> String {
-    header.to_ascii_uppercase().replace('-', "_")
+    header.to_ascii_uppercase().replace(|c: char| !c.is_ascii_alphanumeric(), "_")
 }
 
 fn fits(value: &str) -> bool {

@@ -96,7 +96,9 @@ impl Destination for Redis {
                     unreachable = Some(failure);
                     None
                 }
-                Err(failure @ Failure::Unreachable(_)) if may_go_on => Some(self.homes.any().ok_or(failure)?),
+                Err(failure @ Failure::Unreachable(_)) if may_go_on => {
+                    Some(self.homes.any(&entry.stream, &self.dialer).ok_or(failure)?)
+                }
                 Err(failure) => return Err(failure),
             };
         }
@@ -204,7 +206,7 @@ impl Redis {
                 handler = self.forward.name.as_str(),
                 error,
                 "forward.not_deduplicated: a retry may add an event to the stream twice; let the Redis user run EVAL, \
-                 GET and SET, with the keys hookgate:*"
+                 GET and SET, with the keys hookgate:*, and in a cluster use braces in its name only in pairs"
             );
         }
     }

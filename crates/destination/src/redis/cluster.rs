@@ -1,7 +1,7 @@
 //! Remembers the nodes of a cluster that redirections have named:
 //! <https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/#moved-redirection>.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex};
 
 use hookgate_base::locked;
@@ -15,6 +15,7 @@ use crate::kept::Kept;
 
 /// A script can name any number of streams. One that is forgotten costs a redirection.
 const MOST_STREAMS: usize = 16_384;
+const MOST_NODES: usize = 16;
 
 pub(super) struct Node {
     server: Url,
@@ -38,19 +39,31 @@ impl Node {
 
 /// The node of each stream that the server in `to` does not have.
 #[derive(Default)]
-pub(super) struct Homes(Mutex<HashMap<String, Arc<Node>>>);
+pub(super) struct Homes {
+    streams: Mutex<HashMap<String, Arc<Node>>>,
+    /// The nodes that were named last, in case those in `to` are gone.
+    seen: Mutex<VecDeque<Url>>,
+}
 
 impl Homes {
     pub(super) fn of(&self, stream: &str) -> Option<Arc<Node>> {
-        locked(&self.0).get(stream).cloned()
+        locked(&self.streams).get(stream).cloned()
     }
 
-    pub(super) fn any(&self) -> Option<Arc<Node>> {
-        locked(&self.0).values().next().cloned()
+    /// Another node each time.
+    pub(super) fn any(&self, stream: &str, dialer: &Dialer) -> Option<Arc<Node>> {
+        let server = locked(&self.seen).front()?.clone();
+        Some(self.learn(stream, server, dialer))
     }
 
     pub(super) fn learn(&self, stream: &str, server: Url, dialer: &Dialer) -> Arc<Node> {
-        let mut homes = locked(&self.0);
+        let mut seen = locked(&self.seen);
+        seen.retain(|known| *known != server);
+        seen.push_back(server.clone());
+        if seen.len() > MOST_NODES {
+            seen.pop_front();
+        }
+        let mut homes = locked(&self.streams);
         let node = homes.values().find(|node| node.server == server).cloned().unwrap_or_else(|| {
             let shown = format!("{server}, the cluster's node for this stream");
             Arc::new(Node { link: Kept::to(std::slice::from_ref(&server), shown, dialer), server })
@@ -63,7 +76,7 @@ impl Homes {
     }
 
     pub(super) fn forget(&self, node: &Arc<Node>) {
-        locked(&self.0).retain(|_, home| !Arc::ptr_eq(home, node));
+        locked(&self.streams).retain(|_, home| !Arc::ptr_eq(home, node));
     }
 }
 

@@ -7,13 +7,13 @@ use hookgate_base::percent::RESERVED;
 use hookgate_providers::fields::layout::{Layout, Slot};
 use percent_encoding::{AsciiSet, percent_encode};
 
-use super::text::{Check, Escape, Text};
+use super::text::{Check, Escape, Text, damaged, named};
 use super::{FORM, Unfit};
 
 /// What `encodeURIComponent` escapes.
 const ESCAPED: &AsciiSet = &RESERVED.remove(b'!').remove(b'*').remove(b'\'').remove(b'(').remove(b')');
 
-#[derive(PartialEq)]
+#[derive(PartialEq, Eq, Hash)]
 pub(crate) enum Value<'f> {
     Text(Cow<'f, str>),
     File { filename: Option<Cow<'f, str>>, content_type: Option<Cow<'f, str>>, bytes: Cow<'f, [u8]> },
@@ -31,6 +31,16 @@ pub(crate) struct Form<'b> {
 impl<'b> Form<'b> {
     pub(crate) fn of(content_type: &'b str, bytes: &'b [u8]) -> Option<Self> {
         let mut layout = Layout::of(content_type, bytes)?;
+        // <https://developer.paypal.com/api/nvp-soap/ipn/IPNandPDTVariables/>
+        let label = layout.slots.iter().find(|slot| {
+            slot.name == b"charset" && named(Some(&slot.value)).is_some_and(|it| it.is_ascii_compatible())
+        });
+        if let Some(label) =
+            label.map(|slot| slot.value.clone()).filter(|_| layout.charset.is_none() && layout.boundary.is_none())
+        {
+            layout.slots.iter_mut().for_each(|slot| _ = slot.charset.get_or_insert_with(|| label.clone()));
+            layout.charset = Some(label);
+        }
         let values = || layout.slots.iter().map(|slot| &slot.value);
         // The label is wrong, so new values are written like the others.
         if layout.boundary.is_none()
@@ -121,6 +131,7 @@ impl<'b> Form<'b> {
         if is_same {
             return Ok(self.bytes.to_vec());
         }
+        self.refuse_lookalikes(&old, fields)?;
         let mut added: Vec<_> = open.into_values().flat_map(|(_, waiting)| waiting).collect();
         added.sort_unstable();
         for at in &added {
@@ -131,6 +142,31 @@ impl<'b> Form<'b> {
         Ok(bytes)
     }
 
+    /// Fails if only some of a name's equal values are left, and it matters which: their bytes differ, or their places
+    /// say to which item they belong, as in Rails' `items[][count]`.
+    fn refuse_lookalikes(&self, old: &[Field<'_>], new: &[Field<'_>]) -> Result<(), Unfit> {
+        let mut alike: HashMap<&Field<'_>, (Vec<&[u8]>, usize)> = HashMap::new();
+        old.iter()
+            .zip(&self.layout.slots)
+            .for_each(|(field, slot)| alike.entry(field).or_default().0.push(&slot.value));
+        new.iter().for_each(|field| alike.entry(field).or_default().1 += 1);
+        let places = |fields: &[Field<'_>]| fields.iter().filter(|(name, _)| name.contains("[][")).count();
+        let has_lost_items = places(new) < places(old);
+        for ((name, value), (all, _)) in alike.iter().filter(|(_, (all, left))| (1..all.len()).contains(left)) {
+            let is_damaged = matches!(value, Value::Text(text) if text.contains(char::REPLACEMENT_CHARACTER));
+            if is_damaged && all.iter().any(|bytes| *bytes != all[0]) {
+                return Err(damaged());
+            }
+            if has_lost_items && name.contains("[][") {
+                return Err(Unfit(format!(
+                    "nothing tells which of the equal values of `{name}` was removed: filter the pairs of \
+                     new URLSearchParams(event.text) instead"
+                )));
+            }
+        }
+        Ok(())
+    }
+
     /// Some fields say how the others are read, so a change to one can damage those.
     fn read_back<'f>(&self, bytes: &[u8], fields: impl Iterator<Item = &'f Field<'f>>) -> Result<(), Unfit> {
         let form = Form::of(self.content_type, bytes);
@@ -138,7 +174,7 @@ impl<'b> Form<'b> {
         match pairs.find(|((_, read), (_, meant))| matches!(meant, Value::Text(_)) && read != meant) {
             None => Ok(()),
             Some((_, (name, _))) => Err(Unfit(format!(
-                "the field `{name}` would be read in another character set: leave `charsets` and `_charset_` alone"
+                "the field `{name}` would be read in another character set: leave the field that names it alone"
             ))),
         }
     }
@@ -158,18 +194,35 @@ impl<'b> Form<'b> {
             {
                 self.refilled(slot, bytes)
             }
+            (Value::File { bytes, .. }, Value::File { .. }) if **bytes == *slot.value => {
+                let mut part = self.added(field, check)?.into_owned();
+                let end_of_head = part.len() - bytes.len() - "\r\n\r\n".len();
+                part.splice(
+                    end_of_head..end_of_head,
+                    self.head_without(slot, ["content-disposition:", "content-type:"]),
+                );
+                Ok(part.into())
+            }
             _ => self.added(field, check),
         }
     }
 
     fn refilled(&self, slot: &Slot, value: &[u8]) -> Result<Cow<'b, [u8]>, Unfit> {
-        let describes_value = |line: &[u8]| {
-            ["\ncontent-length:", "\ncontent-md5:"]
-                .iter()
-                .any(|name| line.to_ascii_lowercase().starts_with(name.as_bytes()))
-        };
-        let lines = self.bytes[slot.head.clone()].split(|byte| *byte == b'\r').filter(|line| !describes_value(line));
-        self.entry(&lines.collect::<Vec<_>>().join(&b'\r'), value)
+        self.entry(&self.head_without(slot, ["content-length:", "content-md5:"]), value)
+    }
+
+    fn head_without(&self, slot: &Slot, names: [&str; 2]) -> Vec<u8> {
+        let mut is_named = false;
+        let lines = self.bytes[slot.head.clone()].split(|byte| *byte == b'\r').filter(|line| {
+            // A line that begins with a space continues the one before.
+            if let Some(line) =
+                line.strip_prefix(b"\n").filter(|line| !line.first().is_some_and(u8::is_ascii_whitespace))
+            {
+                is_named = names.iter().any(|name| line.to_ascii_lowercase().starts_with(name.as_bytes()));
+            }
+            !is_named
+        });
+        lines.collect::<Vec<_>>().join(&b'\r')
     }
 
     fn added(&self, (name, value): &Field<'_>, check: Check<'_>) -> Result<Cow<'b, [u8]>, Unfit> {

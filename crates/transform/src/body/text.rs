@@ -48,7 +48,7 @@ pub(super) fn declared_in_xml(bytes: &[u8]) -> Option<&[u8]> {
     rest.split(|byte| matches!(byte, b'"' | b'\'')).nth(1)
 }
 
-fn named(label: Option<&[u8]>) -> Option<&'static Encoding> {
+pub(super) fn named(label: Option<&[u8]>) -> Option<&'static Encoding> {
     label.and_then(Encoding::for_label_no_replacement)
 }
 
@@ -140,9 +140,22 @@ impl<'b> Text<'b> {
             pairs.take_while(|(old, new)| old == new).map(|(same, _)| same.len_utf8()).sum()
         }
         let (start, old) = self.text.split_at(shared(self.text.chars().zip(new.chars())));
-        let new = &new[start.len()..];
-        let end = shared(old.chars().rev().zip(new.chars().rev()));
-        [start, &new[..new.len() - end], &old[old.len() - end..]]
+        let rest = &new[start.len()..];
+        let end = shared(old.chars().rev().zip(rest.chars().rev()));
+        if old[..old.len() - end].contains(REPLACEMENT) && self.has_lookalikes() {
+            return ["", new, ""];
+        }
+        [start, &rest[..rest.len() - end], &old[old.len() - end..]]
+    }
+
+    /// Whether two words differ only in undecodable bytes, so that nothing tells which of them a script has kept.
+    fn has_lookalikes(&self) -> bool {
+        let mut seen = HashMap::new();
+        let words = self.text.split(|c: char| !c.is_alphabetic() && c != char::REPLACEMENT_CHARACTER);
+        words.filter(|word| word.contains(REPLACEMENT)).any(|word| {
+            let lost: Vec<_> = self.gaps_in(word).into_iter().flatten().collect();
+            seen.insert(word, lost.clone()).is_some_and(|other| other != lost)
+        })
     }
 
     /// The undecodable bytes with their places in `piece`. `None` if that is no slice of this text.

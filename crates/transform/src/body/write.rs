@@ -5,7 +5,7 @@
 
 use super::form::{Field, Form, Value};
 use super::merge::merged;
-use super::text::{Escape, Text, damaged, declared_in_xml};
+use super::text::{Escape, Text, damaged, declared_in_xml, named};
 use super::{Damage, FORM, MULTIPART, Unfit, Wrapping, charset, json, media_type};
 use crate::Input;
 use crate::of_delivery::JSON;
@@ -126,6 +126,22 @@ impl<'i> Writer<'i> {
         Ok((bytes?, self.received()))
     }
 
+    /// For a script that returns no body. Another label may correct the sender's, but that of UTF-8 must be true.
+    pub(crate) fn relabelled(&self) -> Result<Option<Written<'i>>, Unfit> {
+        if named(self.other_type().and_then(charset)) != Some(encoding_rs::UTF_8) {
+            return Ok(None);
+        }
+        match (self.input.form(), self.input.text()) {
+            (Some(form), _) if form.is_damaged() && self.chosen.is_some_and(|it| media_type(it) == FORM) => {
+                self.form(form.fields().collect())
+            }
+            (None, old) if !old.is_utf8() && old.text.as_bytes() != self.input.body => {
+                self.text(old.text.into()).map(Some)
+            }
+            _ => Ok(None),
+        }
+    }
+
     pub(crate) fn bytes(&self, new: Vec<u8>) -> Written<'i> {
         let media_type = self.input.media_type();
         let keeps_type = new == self.input.body || !(media_type.ends_with("json") || media_type == FORM);
@@ -150,7 +166,12 @@ impl<'i> Writer<'i> {
 
     fn anew(&self, text: &str, escape: Escape, content_type: &'i str) -> Result<Written<'i>, Unfit> {
         let label = self.chosen.and_then(|chosen| charset(chosen).or_else(|| declared_in_xml(text.as_bytes())));
-        Ok((self.like(&Text::empty(label), &[text], escape)?, Some(content_type)))
+        let written = label.unwrap_or(b"UTF-8");
+        let outdated =
+            declared_in_xml(text.as_bytes()).filter(|declared| named(Some(declared)) != named(Some(written)));
+        let renamed =
+            outdated.map(|old| text.replacen(&*String::from_utf8_lossy(old), &String::from_utf8_lossy(written), 1));
+        Ok((self.like(&Text::empty(label), &[renamed.as_deref().unwrap_or(text)], escape)?, Some(content_type)))
     }
 
     fn like(&self, model: &Text<'_>, pieces: &[&str], escape: Escape) -> Result<Vec<u8>, Unfit> {

@@ -3,6 +3,7 @@
 
 use super::failure::Failure;
 use super::realm::Realm;
+use crate::body::form::{Form, Value};
 use crate::{Input, Limits};
 
 const LARGEST_SAFE: u128 = (1 << 53) - 1;
@@ -23,7 +24,16 @@ impl Literals {
             return Ok(());
         }
         let (json, _) = input.json();
-        let found = long_integers(&json.text).find_map(|(_, id)| self.0.iter().find(|(_, digits)| digits == id));
+        // A script may parse JSON out of a field, too.
+        let (form, query) = (input.form(), input.query_form());
+        let fields = form.iter().chain([&query]).flat_map(Form::fields);
+        let texts = fields.filter_map(|(_, value)| if let Value::Text(text) = value { Some(text) } else { None });
+        let texts: Vec<_> =
+            texts.chain([json.text]).chain(input.metadata.as_ref().map(|it| it.to_string().into())).collect();
+        let found = texts
+            .iter()
+            .flat_map(|text| long_integers(text))
+            .find_map(|(_, id)| self.0.iter().find(|(_, digits)| digits == id));
         found.map_or(Ok(()), |(at, digits)| {
             Err(Failure::Thrown {
                 message: format!(

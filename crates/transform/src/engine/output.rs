@@ -27,7 +27,7 @@ pub(super) fn read(written: &Object<'_>, input: &Input, limit: usize) -> Result<
     let mut headers = headers.unwrap_or_default();
     let is_variable = |List((name, value)): &mut Header| {
         input.takes_variables
-            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+            && HeaderName::try_from(name.as_str()).is_ok()
             && value.as_ref().is_some_and(|text| HeaderValue::try_from(text).is_err())
     };
     let variables = headers.extract_if(.., is_variable);
@@ -46,8 +46,8 @@ pub(super) fn read(written: &Object<'_>, input: &Input, limit: usize) -> Result<
         ..Output::default()
     };
     texts(&output).try_for_each(|text| damage.refuse(text))?;
-    if let Some(format) = text("format")? {
-        let named = output.headers.iter().find(|(name, _)| name == CONTENT_TYPE);
+    let named = output.headers.iter().find(|(name, _)| name == CONTENT_TYPE);
+    if let Some(format) = text("format")?.or(named.map(|_| String::new())) {
         let writer = Writer {
             input,
             damage: &damage,
@@ -56,6 +56,7 @@ pub(super) fn read(written: &Object<'_>, input: &Input, limit: usize) -> Result<
             is_edit: is(written, "isEdit")?,
         };
         let body = match format.as_str() {
+            "" => writer.relabelled()?,
             "json" => writer.json(get(written, "body")?)?,
             "form" => writer.form(fields(written, "body")?)?,
             "base64" => Some(writer.bytes(bytes(written, "body")?)),

@@ -55,12 +55,17 @@ fn a_multipart_form_keeps_its_files() {
     let code = "delete b.x; b.a = [b.f.filename, b.f.type, b.f.bytes.length].join(); b['n\"'] = 5";
     edits(PARTS, &body, code, &parts(&[FILE, b"name=a\r\n\r\na.png,image/png,5", b"name=\"n%22\"\r\n\r\n5"]));
     edits(PARTS, &body, "e.body = { f: b.f, x: b.x }", &parts(&[b"name=x\r\n\r\n1", FILE]));
+    let named = |name| {
+        parts(&[format!("name=\"f\"; filename=\"{name}\"\r\nContent-Type: a/b\r\nContent-ID: 1\r\n\r\nx").as_bytes()])
+    };
+    edits(PARTS, &named("a"), "b.f.filename = 'b'", &named("b"));
     assert_eq!(run("return { body: b }", typed(PARTS, &body)).unwrap().body, None);
 }
 
 #[test]
 fn new_text_is_written_in_the_received_character_set() {
     edits(LATIN, b"a=M%FCller", "b.n = b.a.toUpperCase()", b"a=M%FCller&n=M%DCLLER");
+    edits(FORM, b"charset=windows-1252", "b.a = 'é'", b"charset=windows-1252&a=%E9");
     edits(LATIN, b"a=%C3%BC", "b.n = b.a", b"a=%C3%BC&n=%C3%BC");
     edits("application/json; charset=latin1", b"[]", "b.push('ü€😀')", b"[\"\xfc\\u20ac\\ud83d\\ude00\"]");
     edits("application/json; charset=shift_jis", b"[]", "b.push('表¥')", b"[\"\x95\\\\u00a5\"]");
@@ -79,6 +84,10 @@ fn bytes_that_are_no_text_stay() {
 #[test]
 fn a_script_can_ask_for_another_format() {
     let body = |code, input| run(code, input).unwrap().body.unwrap();
+    let relabel = "return { headers: { 'content-type': 'text/xml; charset=utf-8' } }";
+    let xml = typed("text/xml", b"<?xml version='1.0' encoding='latin1'?><a>\xfc</a>");
+    assert_eq!(body(relabel, xml), "<?xml version='1.0' encoding='utf-8'?><a>ü</a>");
+    fails("e => { e.bytes[0] = 0; return e }", LIMITS, &["event.bytes"]);
     for received in [&b"a=%FC"[..], b"payload={\"a\":\"%FC\"}"] {
         for code in ["return { body: b }", "e.headers['content-type'] = 'application/json'"] {
             assert_eq!(body(code, typed(LATIN, received)), r#"{"a":"ü"}"#);
@@ -95,6 +104,10 @@ fn what_can_not_be_kept_fails_with_advice() {
     for (input, code, advice) in [
         (typed(JSON, b"[\"\xfc\"]"), "return { body: { name: b[0] } }", "TextDecoder"),
         (typed(JSON, b"[\"\xfc\",\"\xe4\"]"), "b.shift()", "TextDecoder"),
+        (typed(FORM, b"a=%FC&a=%F6"), "b.a.shift()", "TextDecoder"),
+        (typed("text/csv", b"M\xfc\nM\xf6"), "e.body = e.text.slice(3)", "TextDecoder"),
+        (typed(FORM, b"i[][q]=1&i[][n]=a&i[][q]=1"), "b['i[][q]'].shift()", "URLSearchParams"),
+        (typed(FORM, b"a=%5B1234567890123456789%5D"), "JSON.parse(b.a)[0] === 1234567890123456789", "789n"),
         (typed(FORM, b"a=%FC"), "e.key = b.a", "TextDecoder"),
         (typed(FORM, b"a=%FC"), "e.headers.a = encodeURIComponent(b.a)", "TextDecoder"),
         (typed(JSON, b"[[1,\"\xfc\"],[2,\"\xe4\"]]"), "b.reverse()", "TextDecoder"),

@@ -30,6 +30,8 @@ fn what_the_engine_lacks_fails_even_inside_try() {
         ("'日'.localeCompare('本')", "compare with <"),
         ("'i'.toLocaleUpperCase('tr')", "use toUpperCase"),
         ("/(a)/.test('a') && RegExp.$1", "`match` or `exec`"),
+        ("new Intl.NumberFormat()", "no locales"),
+        ("JSON.parse('1234567890123456789') / 1e6", "Number(value)"),
         ("new Date().getYear()", "getFullYear"),
     ] {
         fails(&format!("event => ({{ body: {code} }})"), LIMITS, &["line 1: ", advice]);

@@ -321,14 +321,14 @@ async fn no_run_begins_beside_that_of_a_killed_gateway() {
 
 #[tokio::test]
 async fn a_scripts_header_of_several_lines_becomes_a_variable_or_is_refused_for_its_size() {
-    let script = r"transform = 'e => ({ headers: { Message: e.id == `evt_1` ? `Fix\n\nit` : `\n`.repeat(20000) } })'";
+    let script = r"transform = 'e => ({ headers: { a_Message: e.id == `evt_1` ? `Fix\n\nit` : `\n`.repeat(20000) } })'";
     let stage = Stage::<Script>::with(Fault::None, script).await.unwrap();
     stage.send("evt_1").await;
     stage.settle().await;
     let variables = stage.server.read(&format!("{}/env", stage.server.read("log").trim()));
-    assert!(variables.contains("HOOKGATE_HEADER_MESSAGE=Fix\n\nit\n"), "{variables}");
+    assert!(variables.contains("HOOKGATE_HEADER_A_MESSAGE=Fix\n\nit\n"), "{variables}");
     stage.send("evt_2").await;
     stage.settle().await;
-    assert!(last_error(&stage.pool).await.contains("`message` can't be a variable"));
+    assert!(last_error(&stage.pool).await.contains("`a_message` can't be a variable"));
     stage.gateway.shutdown().await;
 }

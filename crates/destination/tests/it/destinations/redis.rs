@@ -276,8 +276,8 @@ async fn a_certificates_fault_comes_with_its_remedy_for_every_kind() {
         "openssl req -x509 {key} -keyout ca.key -out ca.pem -subj /CN=ca; openssl req {key} -keyout key -out csr -subj /CN=localhost\n"
     );
     for (extension, remedy) in [
-        ("", "subjectAltName=DNS:HOST"),
         ("basicConstraints=CA:FALSE", "has only a common name"),
+        ("", "subjectAltName=DNS:HOST"),
         ("subjectAltName=DNS:other.test", "`tls.server_name`"),
     ] {
         let port = daemon.port();

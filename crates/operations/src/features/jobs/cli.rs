@@ -156,6 +156,9 @@ async fn cancel(screen: Screen, client: &Client, args: Cancel) -> Result<Exit, F
         line += &format!(" {} still running or waiting for a batch: --running cancels them too.", done.running);
     }
     screen.line(line);
+    if args.running && done.cancelled > 0 {
+        screen.line("What a running job has sent can arrive until its `timeout`, even behind its key's next event.");
+    }
     Ok(screen.done(&done))
 }
 

@@ -11,6 +11,7 @@ export function installGlobals() {
   fixClock();
   fixTimeZone();
   fixLocale();
+  fixSorting();
   addWebGlobals();
   refuseLastMatch();
   define(Math, { random: host.random });
@@ -127,6 +128,32 @@ function fixLocale() {
     return need('collation').compare(`${this}`, `${other}`, locales, options);
   };
   define(String.prototype, { localeCompare });
+}
+
+/**
+ * V8 asks only whether a later item belongs before an earlier one, which decides what `a > b ? 1 : -1` does with equal
+ * items: https://v8.dev/blog/array-sort
+ */
+function fixSorting() {
+  /** @type {any} */
+  const { sort, toSorted } = Array.prototype;
+  /** @type {(items: unknown[], compare: (a: unknown, b: unknown) => number) => unknown[]} */
+  const sorted = (items, compare) => {
+    /** @type {(a: number, b: number) => number} */
+    const byPlace = (a, b) => (a > b ? (compare(items[a], items[b]) < 0 ? -1 : 1) : compare(items[b], items[a]) < 0 ? 1 : -1);
+    return sort.call([...items.keys()], byPlace).map((/** @type {number} */ at) => items[at]);
+  };
+  for (const [name, native] of Object.entries({ sort, toSorted })) {
+    /** @type {(this: unknown, compare?: (a: unknown, b: unknown) => number) => unknown} */
+    const method = function (compare) {
+      if (typeof compare !== 'function' || !Array.isArray(this)) return native.call(this, compare);
+      // This only moves `undefined` and holes to the end.
+      const all = native.call(this, () => 0);
+      sorted(all.filter((/** @type {unknown} */ it) => it !== undefined), compare).forEach((it, at) => (all[at] = it));
+      return all;
+    };
+    define(Array.prototype, { [name]: method });
+  }
 }
 
 function addWebGlobals() {

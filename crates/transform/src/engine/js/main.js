@@ -5,7 +5,7 @@ import { freezeAll } from './freeze.js';
 import { installGlobals } from './globals.js';
 import { hasOddNumbers, installNumbers, resetNumbers, startMarking } from './numbers.js';
 import { Misfit, refuseOpaqueObjects, written } from './result.js';
-import { forgetRefusal, installRuntime, repeatRefusal } from './runtime.js';
+import { forgetRefusal, installRuntime, noteError, repeatRefusal } from './runtime.js';
 import { ALIASES, FOR_HANDLER, compareWithSvix } from './svix.js';
 
 /**
@@ -19,6 +19,7 @@ export default function install(host, topLevel, isShared) {
   refuseOpaqueObjects();
   const readJson = installNumbers();
   const setStackHook = Object.getOwnPropertyDescriptor(Error, 'prepareStackTrace')?.set?.bind(Error);
+  if (/catch|finally|then|Promise/.test(String(topLevel))) setStackHook?.(noteError);
   if (isShared) freezeAll(PARTS, Received, FOR_HANDLER);
   /** @type {Received | undefined} */
   let received;
@@ -69,7 +70,10 @@ export default function install(host, topLevel, isShared) {
     finish(result, twin) {
       mayBeForSvix &&= 'receivedAt' in Object(result);
       try {
-        return written(result, twin, /** @type {Received} */ (received));
+        const event = /** @type {Received} */ (received);
+        const parts = written(result, twin, event);
+        if (parts === null && mayBeForSvix) compareWithSvix(load(), event, null);
+        return parts;
       } catch (error) {
         if (error instanceof Misfit) return error.message.toWellFormed();
         throw error;

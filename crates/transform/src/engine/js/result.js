@@ -97,6 +97,8 @@ function parts(result, twin, received) {
     if (name === 'body') hasBody = true;
     else if (result[name] !== undefined) out[name] = field(name, result[name], twin?.[name], received);
   }
+  const bytes = received.given.get('bytes');
+  if (isEvent && bytes && !hasBody && bytes.toBase64() !== received.read('bytes').toBase64()) throw unknown('bytes', true);
   // Last, because the headers can ask for a form.
   const type = out.headers?.find(([name]) => name.toLowerCase() === 'content-type')?.[1] ?? undefined;
   if (hasBody || (type && isEvent && 'body' in result && /json|urlencoded/i.test(type))) {

@@ -42,6 +42,19 @@ export function refuse(message) {
   throw (refusal ??= new Error(message));
 }
 
+const LACKING = /^(Intl|WeakRef|FinalizationRegistry|SharedArrayBuffer|Atomics|WebAssembly) is not defined|bigint to number/i;
+const FROZEN = /read-only|not extensible|not configurable|could not delete/;
+
+/**
+ * As `Error.prepareStackTrace`, this sees each error before a `catch` does. One that V8 would not throw ends the run.
+ * @type {(error: unknown, frames: NodeJS.CallSite[]) => string}
+ */
+export function noteError(error, frames) {
+  const isOfEngine = error instanceof ReferenceError || error instanceof TypeError;
+  if (isOfEngine && (LACKING.test(error.message) || (isFrozen && FROZEN.test(error.message)))) refusal ??= error;
+  return frames.map(it => `    at (${it.getFileName()}:${it.getLineNumber()}:${it.getColumnNumber()})\n`).join('');
+}
+
 export function repeatRefusal() {
   if (refusal) throw refusal;
 }

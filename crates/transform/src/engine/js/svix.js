@@ -41,7 +41,7 @@ for (const [name, get] of Object.entries({ cancel: () => false, url: null, env: 
  * function as Svix does, and refuses it if it then holds back what it has just let through.
  * @param {(webhook: object) => any} handler
  * @param {import('./event.js').Received} received
- * @param {boolean} hasNewBody
+ * @param {boolean | null} hasNewBody `null` if it has cancelled the event, which it must then do again.
  */
 export function compareWithSvix(handler, received, hasNewBody) {
   let differs = false;
@@ -50,7 +50,8 @@ export function compareWithSvix(handler, received, hasNewBody) {
     const before = hasNewBody || stringify(payload);
     const result = handler({ payload, eventType: received.facts.type, method: 'POST', url: '', cancel: false });
     const isChangedOnlyThere = !hasNewBody && stringify(result.payload) !== before;
-    differs = 'eventType' in result && (result.cancel || result.url || isChangedOnlyThere);
+    const isOther = hasNewBody === null ? !result.cancel : result.cancel || result.url || isChangedOnlyThere;
+    differs = 'eventType' in result && isOther;
   } catch {
     // It is not written for Svix.
   }

@@ -113,7 +113,8 @@ async fn run(
     let compiled = tokio::task::spawn_blocking(move || definition.compile()).await.map_err(|why| fails(&why))?;
     let compiled = compiled.map_err(|why| fails(&why))?;
     // The attempt has got past this limit, or it would have sent nothing.
-    let output = compiled.run(hookgate_transform::Input { takes_variables: true, ..input }).await.map_err(|why| fails(&why))?;
+    let output =
+        compiled.run(hookgate_transform::Input { takes_variables: true, ..input }).await.map_err(|why| fails(&why))?;
     output.ok_or_else(|| "the script now skips the event".to_owned())
 }
 
