@@ -39,7 +39,6 @@ impl<S: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for S {}
 pub struct Dialed {
     pub stream: Box<dyn Stream>,
     pub reset: Reset,
-    pub peer: SocketAddr,
 }
 
 /// The forwards of one configuration share a dialer. A reload makes a new one, and so reads the system's certificates
@@ -97,15 +96,14 @@ impl Dialer {
         let deadline = Instant::now() + settings.connect_timeout;
         let connecting = async {
             let tcp = reach(self.addresses(host, port).await?, deadline).await?;
-            let peer = tcp.peer_addr()?;
             let (tcp, reset) = Socket::new(tcp)?;
             if !tls {
-                return Ok::<_, BoxError>(Dialed { stream: Box::new(tcp), reset, peer });
+                return Ok::<_, BoxError>(Dialed { stream: Box::new(tcp), reset });
             }
             let name = tls_name(self.server_name.as_deref().unwrap_or(host))?;
             let connector = TlsConnector::from(Arc::new(self.tls(settings.tls.as_ref())?));
             let failed = |error| format!("TLS failed: {}", certificate::explained(&error));
-            Ok(Dialed { stream: Box::new(connector.connect(name, tcp).await.map_err(failed)?), reset, peer })
+            Ok(Dialed { stream: Box::new(connector.connect(name, tcp).await.map_err(failed)?), reset })
         };
         timeout_at(deadline, connecting).await.map_err(|_| SILENT)?
     }

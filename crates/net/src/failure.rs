@@ -30,15 +30,9 @@ impl Failure {
         Self::Refused(Refusal { status, why, retry, proves_no_effect: true, is_by_rule: false })
     }
 
-    /// An outage, in which the message may have reached some of its places, or may still do so.
-    pub fn perhaps_taken(why: String) -> Self {
-        Self::Refused(Refusal {
-            status: 503,
-            why,
-            retry: Retry::Later(None),
-            proves_no_effect: false,
-            is_by_rule: false,
-        })
+    /// A failure after which the message may have reached some of its places, or may still do so.
+    pub fn perhaps_taken(status: u16, why: String) -> Self {
+        Self::Refused(Refusal { status, why, retry: Retry::Later(None), proves_no_effect: false, is_by_rule: false })
     }
 
     /// The message has `size` bytes, and `whose` limit, such as "the server's `max_payload`", is lower.

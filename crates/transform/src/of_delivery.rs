@@ -32,6 +32,7 @@ pub fn of(delivery: &Delivery, key: &str, env: ScriptEnv, provider: &Provider) -
         headers.insert(CONTENT_TYPE, HeaderValue::from_static(JSON));
     }
     let body = without_token(bytes(delivery)?, content_type.as_deref().unwrap_or_default(), provider);
+    refuse_unreadable_batch(delivery, &body, provider)?;
     let envelope = delivery.facts().envelope.clone();
     Ok(Input {
         document: claims(&body, provider).filter(|_| delivery.facts().element.is_none()),
@@ -60,6 +61,24 @@ pub fn of(delivery: &Delivery, key: &str, env: ScriptEnv, provider: &Provider) -
         start: Start::default(),
         takes_variables: false,
     })
+}
+
+/// A batch is split only as UTF-8. A script would get all of any other as one event, or an element that is damaged.
+fn refuse_unreadable_batch(delivery: &Delivery, body: &Bytes, provider: &Provider) -> Result<(), HandlerError> {
+    let is_unreadable = match delivery.facts().element {
+        None => {
+            matches!(provider.events, hookgate_providers::Events::Each(_))
+                && str::from_utf8(body).is_err()
+                && body.trim_ascii_start().first().is_some_and(|first| b"[{".contains(first))
+        }
+        Some(_) => {
+            let form = || crate::body::form::Form::of(delivery.facts().content_type.as_deref()?, delivery.body());
+            String::from_utf8_lossy(body).contains(char::REPLACEMENT_CHARACTER)
+                && form().is_some_and(|form| form.is_damaged())
+        }
+    };
+    let why = "the batch is not UTF-8, so a script can't get its events: forward it without `transform`, or correct the sender";
+    if is_unreadable { Err(HandlerError::permanently(why)) } else { Ok(()) }
 }
 
 /// The decompressed body, or the event's element of a batch.

@@ -186,6 +186,9 @@ impl WrittenForward {
         let mut addressed = Addressed::new(forward, address);
         addressed.spellings = spellings;
         addressed.server_name = super::transport::server_name(table);
+        if addressed.server_name.is_some() && rules.form == super::Form::Own {
+            errors.push(format!("`{prefix}.tls.server_name` is not for a table: write that name as the host in `{prefix}.to`, and the address in its `hostaddr`"));
+        }
         newer.extend(addressed.server_name.is_some().then(|| table.key("tls.server_name")));
         Some((addressed, rules))
     }

@@ -12,7 +12,7 @@ pub const RULES: Rules = Rules {
     tls_schemes: &[TLS_SCHEME],
     form: Form::Servers,
     address: broker,
-    check: |prefix, forward| topic(prefix, forward.topic.as_deref()).and_then(|()| login(prefix, forward)),
+    check,
 };
 
 pub const TLS_SCHEME: &str = "kafka+tls";
@@ -23,6 +23,13 @@ pub const PORT: u16 = 9092;
 fn broker(prefix: &str, text: &str) -> Result<Url, String> {
     let why = format!("is not a list of brokers: write kafka://a:9092,b:9092, and the topic into `{prefix}.topic`");
     super::bare_server(prefix, text, RULES.example, |_| PORT, &why)
+}
+
+fn check(prefix: &str, forward: &ForwardSettings) -> Result<(), String> {
+    if forward.max_request.is_some_and(|size| size.0 < 4096) {
+        return Err(format!("`{prefix}.max_request` leaves no room for a record with its headers: write at least 4kB"));
+    }
+    topic(prefix, forward.topic.as_deref()).and_then(|()| login(prefix, forward))
 }
 
 fn topic(prefix: &str, topic: Option<&str>) -> Result<(), String> {

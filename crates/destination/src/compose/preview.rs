@@ -65,7 +65,9 @@ impl Composer {
             let is_configured_secret = self.headers.get(name).is_some_and(HeaderValue::is_sensitive);
             let is_secret = is_configured_secret || *name != "idempotency-key" && is_credential(name.as_str(), signer);
             let text = if is_secret { "***".to_owned() } else { hide(&String::from_utf8_lossy(value.as_bytes())) };
-            (name.to_string(), text)
+            let is_broker = !forward.is_http() && forward.command.is_none() && forward.table.is_none();
+            let spelled = route.spellings.iter().find(|spelling| is_broker && name == spelling.as_str());
+            (spelled.cloned().unwrap_or_else(|| name.to_string()), text)
         };
         let mut headers: Vec<_> = headers.iter().map(line).collect();
         headers.extend(route.variables.iter().map(|(name, text)| (name.clone(), hide(text))));

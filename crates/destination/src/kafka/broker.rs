@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::connection::{Connection, Lost};
 use super::login::log_in;
-use super::protocol::{Address, Produce, Request, Verdict};
+use super::protocol::{Address, Code, Produce, Request, Verdict};
 use crate::http::Credentials;
 use crate::kept::until_moved;
 
@@ -34,9 +35,6 @@ const FRAMING: usize = 320;
 /// The most batches that are taken from the queue at once.
 const MOST_BATCHES: usize = 4096;
 
-/// How long a broker may wait for the replicas of batches that can be sent again. All its other partitions wait as long.
-const FOR_REPLICAS: Duration = Duration::from_secs(1);
-
 /// The longest pause for a quota. If a broker wants more, it lets the next request wait.
 const LONGEST_THROTTLE: Duration = Duration::from_secs(30);
 
@@ -46,8 +44,10 @@ pub(super) struct Parcel {
     pub(super) topic: String,
     pub(super) partition: usize,
     pub(super) batch: Bytes,
-    /// Whether the broker would recognise it if it came again.
-    pub(super) is_numbered: bool,
+    /// How long the broker may wait for its replicas. `None` if it is not numbered, and so has only this one try.
+    pub(super) for_replicas: Option<Duration>,
+    /// The only [`Broker::session`] in which its number counts.
+    pub(super) session: Option<u64>,
     pub(super) deadline: Instant,
 }
 
@@ -82,11 +82,22 @@ impl Broker {
     ) -> Self {
         let forward = Arc::clone(forward);
         let dialer = Arc::clone(dialer);
-        let link =
-            Arc::new(Link { address, forward, dialer, credentials: Arc::clone(credentials), kept: Mutex::default() });
+        let link = Arc::new(Link {
+            address,
+            forward,
+            dialer,
+            credentials: Arc::clone(credentials),
+            session: AtomicU64::default(),
+            kept: Mutex::default(),
+        });
         let (queue, batches) = batcher::queue(batcher::UNLIMITED, MOST_BATCHES);
         let sender = tokio::spawn(send_all(Arc::clone(&link), batches));
         Self { link, queue, _sender: AbortOnDropHandle::new(sender) }
+    }
+
+    /// Tells its latest connection from every other.
+    pub(super) fn session(&self) -> u64 {
+        self.link.session.load(Ordering::Relaxed)
     }
 
     /// Asks something that has no effect. `None` if the broker does not know such requests.
@@ -111,6 +122,7 @@ struct Link {
     forward: Arc<ForwardSettings>,
     dialer: Arc<Dialer>,
     credentials: Arc<Credentials>,
+    session: AtomicU64,
     /// The connection is taken out for each request, so that a failed or cancelled request closes it.
     kept: Mutex<Option<Open>>,
 }
@@ -144,12 +156,13 @@ impl Link {
             format!("{}: check the port, and {hint}", lost.why())
         })?;
         log_in(&mut connection, forward, &self.credentials).await?;
+        self.session.store(rand::random(), Ordering::Relaxed);
         let watch = tokio::spawn(until_moved(self.dialer.resolver.clone(), vec![host.clone()]));
         Ok(Open { connection, watch: AbortOnDropHandle::new(watch) })
     }
 
     /// Sends one request with as many of the waiting batches as fit. Returns the pause that the broker asks for.
-    async fn send_some(&self, waiting: &mut Vec<Waiting>) -> Option<Duration> {
+    async fn send_some(&self, waiting: &mut Vec<Waiting>, last_took: &mut Duration) -> Option<Duration> {
         let mut kept = self.kept.lock().await;
         let mut open = match self.usable(kept.take()).await {
             Ok(open) => open,
@@ -158,6 +171,10 @@ impl Link {
                 return None;
             }
         };
+        let session = self.session.load(Ordering::Relaxed);
+        for (_, reply) in waiting.extract_if(.., |(parcel, _)| parcel.session.is_some_and(|own| own != session)) {
+            reply.send(Ok(Code::UnknownProducerId.into())).ok();
+        }
         let (parcels, mut replies): (Vec<_>, Vec<_>) = choose(waiting, room(&self.forward)).into_iter().unzip();
         let Some(mut patience) = parcels.iter().map(|parcel| left(parcel.deadline)).min() else {
             *kept = Some(open);
@@ -165,11 +182,14 @@ impl Link {
         };
         // The broker gives up first, so that it tells which partitions have their batches.
         let mut request = Produce { batches: BTreeMap::new(), timeout: patience.mul_f64(0.8) };
-        if parcels.iter().all(|parcel| parcel.is_numbered) {
-            // The rest of the attempt is for another connection.
-            patience = patience.min(self.forward.policy.timeout / 2);
-            request.timeout = FOR_REPLICAS.min(patience / 2);
+        let half = self.forward.policy.timeout / 2;
+        if parcels.iter().all(|parcel| parcel.for_replicas.is_some()) {
+            // The rest of the attempt is for another connection, unless this broker has needed it before.
+            patience = if *last_took < half / 2 { patience.min(half) } else { patience };
+            request.timeout =
+                parcels.iter().filter_map(|parcel| parcel.for_replicas).max().unwrap_or(half).min(patience / 2);
         }
+        let began = Instant::now();
         for Parcel { topic, partition, batch, .. } in &parcels {
             request.batches.entry(topic).or_default().push((*partition, batch.clone()));
         }
@@ -178,6 +198,7 @@ impl Link {
             () = any_given_up(&mut replies) => None,
             answered = timeout(patience, open.connection.ask(&request)) => answered.ok(),
         };
+        *last_took = if matches!(answered, Some(Ok(_))) { began.elapsed() } else { began.elapsed().max(*last_took) };
         let mut produced =
             match answered.unwrap_or_else(|| Err(Lost::Unanswered("it did not answer in time".to_owned()))) {
                 Ok(produced) => produced,
@@ -197,10 +218,11 @@ impl Link {
 }
 
 async fn send_all(link: Arc<Link>, mut batches: Batches<Waiting>) {
+    let mut last_took = Duration::ZERO;
     while let Some(mut waiting) = batches.next().await {
         while !waiting.is_empty() {
             batches.top_up(&mut waiting).await;
-            if let Some(pause) = link.send_some(&mut waiting).await {
+            if let Some(pause) = link.send_some(&mut waiting, &mut last_took).await {
                 tokio::time::sleep(pause.min(LONGEST_THROTTLE)).await;
             }
         }

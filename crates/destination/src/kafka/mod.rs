@@ -121,7 +121,7 @@ impl Producer {
         let entry = |is_alone| Entry {
             record: Arc::clone(&sending.record),
             leader: leader.clone(),
-            cluster: Arc::clone(&topic.cluster),
+            topic_id: Arc::clone(&topic.id),
             is_alone,
             deadline: sending.deadline,
         };

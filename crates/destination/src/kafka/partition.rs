@@ -35,12 +35,15 @@ const MOST_RECORDS: usize = 4096;
 /// The first and the longest pause before a batch is sent again.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(500));
 
+/// How long a broker may wait for the replicas of a numbered batch: the first time, and later. Its other partitions wait
+/// as long.
+const FOR_REPLICAS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(5));
+
 /// A record on its way to the partition.
 pub(super) struct Entry {
     pub(super) record: Arc<Record>,
     pub(super) leader: Address,
-    /// The id of the leader's cluster.
-    pub(super) cluster: Arc<str>,
+    pub(super) topic_id: Arc<str>,
     /// Whether it needs a batch of its own.
     pub(super) is_alone: bool,
     pub(super) deadline: Instant,
@@ -107,8 +110,10 @@ struct Writer {
 
 /// Each partition has a producer id of its own, so that no trouble of one changes the numbers of another.
 struct Producer {
-    /// A cluster that was set up anew gives the same id to somebody else.
-    cluster: Arc<str>,
+    /// A cluster that is set up anew gives the same producer id to somebody else, and would take our batches for repeats
+    /// of theirs. So an id is for one topic, and outlasts its connection only to settle an unconfirmed batch.
+    topic_id: Arc<str>,
+    session: u64,
     /// `None` if the cluster gives no id.
     numbering: Option<Numbering>,
 }
@@ -174,7 +179,12 @@ impl Writer {
                     topic: self.topic.clone(),
                     partition: self.index,
                     batch,
-                    is_numbered: number.is_some(),
+                    for_replicas: number.map(|_| FOR_REPLICAS.0),
+                    session: self
+                        .producer
+                        .as_ref()
+                        .map(|it| it.session)
+                        .filter(|_| before.as_ref().is_some_and(|it| it.unconfirmed().is_empty())),
                     deadline,
                 };
                 self.send(parcel, &newest.leader, fate).await
@@ -187,7 +197,7 @@ impl Writer {
             (Fate::Lost(Lost::Unsent(_)), Some((numbering, before))) => *numbering = before,
             (Fate::Answered(Verdict { error: Some(error), .. }), Some(_)) if refusal::forbids_numbers(*error) => {
                 self.cluster.warn_of_repeats(&error.to_string());
-                self.producer = Some(Producer { cluster: Arc::clone(&newest.cluster), numbering: None });
+                self.producer.iter_mut().for_each(|producer| producer.numbering = None);
             }
             (Fate::Answered(Verdict { error: Some(error), .. }), _) if refusal::is_of_the_producer(*error) => {
                 self.producer = None
@@ -203,12 +213,14 @@ impl Writer {
     }
 
     /// Asks for a producer id, unless there is a usable one.
-    async fn identify(&mut self, Entry { leader, cluster, .. }: &Entry) -> Result<(), Fate> {
-        self.producer.take_if(|it| it.cluster != *cluster || it.numbering.as_ref().is_some_and(Numbering::is_used_up));
+    async fn identify(&mut self, Entry { leader, topic_id, .. }: &Entry) -> Result<(), Fate> {
+        self.producer
+            .take_if(|it| it.topic_id != *topic_id || it.numbering.as_ref().is_some_and(Numbering::is_used_up));
         if self.producer.is_some() {
             return Ok(());
         }
-        let given = self.cluster.broker(leader).ask_if_known(&InitProducer).await;
+        let broker = self.cluster.broker(leader);
+        let given = broker.ask_if_known(&InitProducer).await;
         let given = given.map_err(|lost| Fate::Lost(Lost::Unsent(lost.why())))?;
         let numbering = match given.unwrap_or(Err(Code::UnsupportedVersion)) {
             Ok(first) => Some(Numbering::from(first)),
@@ -218,7 +230,7 @@ impl Writer {
                 None
             }
         };
-        self.producer = Some(Producer { cluster: Arc::clone(cluster), numbering });
+        self.producer = Some(Producer { topic_id: Arc::clone(topic_id), session: broker.session(), numbering });
         Ok(())
     }
 
@@ -258,7 +270,9 @@ impl Writer {
             Fate::Answered(Verdict { error: Some(error), .. }) if refusal::is_too_large(*error) => {
                 Fate::TooLarge(size, self.limit_below(size, leader, parcel.deadline).await)
             }
-            _ if so_far.is_unknown() && parcel.is_numbered => Fate::Answered(self.insist(&parcel).await),
+            _ if so_far.is_unknown() && parcel.for_replicas.is_some() => Fate::Answered(
+                self.insist(&Parcel { for_replicas: Some(FOR_REPLICAS.1), session: None, ..parcel }).await,
+            ),
             _ => so_far.clone(),
         }
     }
@@ -270,7 +284,7 @@ impl Writer {
             tokio::time::sleep(pause).await;
             pause = PAUSES.1.min(2 * pause);
             let Ok(topic) = self.cluster.topic_anew(&self.topic).await else { continue };
-            let is_same = self.producer.as_ref().is_some_and(|producer| producer.cluster == topic.cluster);
+            let is_same = self.producer.as_ref().is_some_and(|producer| producer.topic_id == topic.id);
             let Some(Some(leader)) = topic.leaders.get(self.index).filter(|_| is_same) else { continue };
             if let Ok(verdict) = self.cluster.broker(leader).produce(parcel.clone()).await
                 && verdict.error.is_none_or(|error| !error.is_retriable())

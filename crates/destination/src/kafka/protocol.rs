@@ -1,7 +1,7 @@
 //! What a producer asks of a broker, and what it needs of each answer. `kafka-protocol` has their encodings, from
 //! <https://github.com/apache/kafka/tree/trunk/clients/src/main/resources/common/message>. This module does no I/O.
 //!
-//! The versions are those that every Kafka from 1.1 to 4 takes.
+//! Every Kafka from 1.1 to 4 takes one of the versions of each.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -166,8 +166,8 @@ impl std::fmt::Display for Address {
 
 pub(super) struct Topic {
     pub(super) error: Option<Code>,
-    /// The id of its cluster.
-    pub(super) cluster: Arc<str>,
+    /// The id of its cluster, and from Kafka 2.8 on its own.
+    pub(super) id: Arc<str>,
     /// The leader of each partition, if it has one.
     pub(super) leaders: Vec<Option<Address>>,
     /// All brokers that are alive.
@@ -176,7 +176,7 @@ pub(super) struct Topic {
 
 impl Request for Metadata<'_> {
     const KEY: ApiKey = ApiKey::Metadata;
-    const VERSIONS: RangeInclusive<i16> = 4..=4;
+    const VERSIONS: RangeInclusive<i16> = 4..=12;
     type Heard = wire::MetadataResponse;
     type Response = Topic;
 
@@ -195,7 +195,7 @@ impl Request for Metadata<'_> {
         topic.partitions.sort_by_key(|partition| partition.partition_index);
         Some(Topic {
             error: Code::try_from_code(topic.error_code),
-            cluster: heard.cluster_id.as_deref().unwrap_or_default().into(),
+            id: format!("{} {}", heard.cluster_id.unwrap_or_default(), topic.topic_id).into(),
             leaders: topic.partitions.iter().map(|partition| brokers.get(&partition.leader_id.0).cloned()).collect(),
             brokers: brokers.into_values().collect(),
         })

@@ -1,5 +1,6 @@
 //! Connects to one of a forward's NATS servers, and logs in.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use async_nats::connection::State;
@@ -56,10 +57,28 @@ impl Servers {
         Ok(connection)
     }
 
+    /// Each address gets its share of the time, because a frozen server still accepts connections.
     async fn connect_to(&self, server: &Url) -> Result<Connection, BoxError> {
+        let addresses = self
+            .dialer
+            .addresses(server.host_str().unwrap_or_default(), server.port().unwrap_or(settings::PORT))
+            .await?;
+        let share = self.forward.connection.connect_timeout / addresses.len().max(1) as u32;
+        let mut why = BoxError::from("it did not answer within `connect_timeout`");
+        for peer in addresses {
+            match tokio::time::timeout(share, self.connect_at(server, peer)).await {
+                Ok(Ok(connection)) => return Ok(connection),
+                Ok(Err(error)) => why = error,
+                Err(_) => {}
+            }
+        }
+        Err(why)
+    }
+
+    async fn connect_at(&self, server: &Url, peer: SocketAddr) -> Result<Connection, BoxError> {
         let host = server.host_str().unwrap_or_default();
-        let port = server.port().unwrap_or(settings::PORT);
-        let Dialed { stream, reset, peer } = self.dialer.connect(host, port, false, &self.forward.connection).await?;
+        let Dialed { stream, reset } =
+            self.dialer.connect(&peer.ip().to_string(), peer.port(), false, &self.forward.connection).await?;
         let relay = relay::to(stream).await?;
         let options = self
             .logged_in()?

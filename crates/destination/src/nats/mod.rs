@@ -43,6 +43,9 @@ const HEADERS_TOO_LARGE: u32 = 10097;
 /// How long to wait for a stream's settings. A user who may not read them gets no answer.
 const ASK: Duration = Duration::from_secs(2);
 
+/// How long the official clients wait for a stream's confirmation.
+const LATE: Duration = Duration::from_secs(5);
+
 struct Nats {
     forward: Arc<ForwardSettings>,
     servers: Servers,
@@ -80,14 +83,16 @@ impl Nats {
         let reply = tokio::select! {
             reply = client.send_request(subject.clone(), request) => reply,
             failure = denied(violations, &subject, permanent) => return Err(failure),
+            Some(true) = lacks_stream(client, &subject, LATE.min(left(message.deadline) / 2)) => {
+                let (status, why) = self.no_stream(&subject);
+                return Err(Failure::perhaps_taken(status, why + "; only a plain subscriber has got the event"));
+            }
         };
         let reply = reply.map_err(|error| match error.kind() {
             RequestErrorKind::NoResponders => {
-                let why = format!("no stream takes `{subject}`: create one on the server, with this subject");
-                // One subject of many must not open the breaker for the others. A stream that restarts gives the same
-                // answer, so it is never final.
-                let is_only = self.forward.subject.as_ref() == Some(&subject) && self.forward.transform.is_none();
-                Failure::refused(if is_only { 503 } else { 404 }, why, &Permanent::default())
+                let (status, why) = self.no_stream(&subject);
+                // A stream that restarts gives the same answer, so it is never final.
+                Failure::refused(status, why, &Permanent::default())
             }
             RequestErrorKind::MaxPayloadExceeded => {
                 Failure::too_large(size, client.max_payload(), "the server's `max_payload`")
@@ -114,6 +119,15 @@ impl Nats {
                 "the reply on `{subject}` did not come from a JetStream stream: choose another subject"
             ))),
         }
+    }
+
+    /// One subject of many must not open the breaker for the others.
+    fn no_stream(&self, subject: &str) -> (u16, String) {
+        let is_only = self.forward.subject.as_deref() == Some(subject) && self.forward.transform.is_none();
+        (
+            if is_only { 503 } else { 404 },
+            format!("no stream takes `{subject}`: create one on the server, with this subject"),
+        )
     }
 
     /// The message's headers, and its size with them, which is what the limits count.
@@ -146,6 +160,16 @@ async fn denied(mut violations: Receiver<String>, subject: &str, permanent: &Per
             Err(RecvError::Closed) => return std::future::pending().await,
         }
     }
+}
+
+/// If anybody subscribes to a subject, the server does not say by itself that no stream does. So this asks, `after` a while.
+async fn lacks_stream(client: &Client, subject: &str, after: Duration) -> Option<bool> {
+    tokio::time::sleep(after).await;
+    let request =
+        Request::new().payload(serde_json::json!({ "subject": subject }).to_string().into()).timeout(Some(ASK));
+    let reply = client.send_request("$JS.API.STREAM.NAMES", request).await.ok()?;
+    let reply: Value = serde_json::from_slice(&reply.payload).ok()?;
+    Some(reply["error"].is_null() && reply["total"] == 0)
 }
 
 /// Asks for a stream's limit.

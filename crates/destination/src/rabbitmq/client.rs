@@ -119,10 +119,13 @@ impl RabbitMq {
                      bind one"
                 ),
             ),
-            Confirmation::Nacked => Failure::perhaps_taken(format!(
-                "a queue for the routing key `{key}` refused the message (nack), because it is full or unavailable: \
+            Confirmation::Nacked => Failure::perhaps_taken(
+                503,
+                format!(
+                    "a queue for the routing key `{key}` refused the message (nack), because it is full or unavailable: \
                  see to its consumers, its length limit and its node"
-            )),
+                ),
+            ),
             Confirmation::Rejected(Reason { code, text }) => match (code, size_limit(&text)) {
                 (PRECONDITION_FAILED, Some(limit)) => {
                     Failure::too_large(size, limit, "the broker's `max_message_size`")
@@ -176,7 +179,7 @@ async fn publish(connection: &Connection, message: Publication, deadline: Instan
     };
     tokio::select! {
         outcome = connection.publish(message) => Ok(outcome),
-        Some(why) = alarm => Err(Failure::perhaps_taken(why)),
+        Some(why) = alarm => Err(Failure::perhaps_taken(503, why)),
     }
 }
 

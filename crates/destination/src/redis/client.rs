@@ -75,11 +75,11 @@ impl Destination for Redis {
             };
             let may_go_on = other_tries > 0 && left(deadline) > forward.policy.timeout / 4;
             other_tries = other_tries.saturating_sub(1);
-            if let (Some(node), Err(Failure::Unreachable(_) | Failure::Unanswered(_) | Failure::TimedOut(_))) =
-                (&node, &added)
-            {
-                self.homes.forget(node);
-            }
+            let is_doubted = match &added {
+                Ok(added) => added.as_ref().is_err_and(|it| is_wrong_server(it) && it.moved_to.is_none()),
+                Err(_) => true,
+            };
+            node.iter().filter(|_| is_doubted).for_each(|node| self.homes.forget(node));
             node = match added {
                 Ok(Ok(())) => return Ok(Accepted::PLAIN),
                 Ok(Err(Complaint { moved_to: Some(server), .. })) if may_go_on => {
@@ -107,7 +107,7 @@ impl Destination for Redis {
 
 /// Whether the server says that another one takes this entry.
 fn is_wrong_server(complaint: &Complaint) -> bool {
-    matches!(complaint.code.as_str(), "READONLY" | "MASTERDOWN" | "MOVED" | "REDIRECT")
+    matches!(complaint.code.as_str(), "READONLY" | "MASTERDOWN" | "MOVED" | "REDIRECT" | "CLUSTERDOWN" | "LOADING")
 }
 
 impl Redis {
@@ -233,8 +233,9 @@ impl Redis {
     }
 }
 
+/// The server itself takes entries, and consumers can read them, so this opens no breaker.
 fn unreplicated(why: &str) -> Failure {
-    Failure::perhaps_taken(format!("the server has the entry, but `min_replicas` is not met: {why}"))
+    Failure::perhaps_taken(424, format!("the server has the entry, but `min_replicas` is not met: {why}"))
 }
 
 /// Whether the server may take the same entry without the script: scripts are forbidden or unknown, or the marker is.

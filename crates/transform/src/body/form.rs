@@ -68,8 +68,12 @@ impl<'b> Form<'b> {
         Some((index, Text::of_document(&slot.value, slot.charset.as_deref()).into_owned()))
     }
 
+    pub(super) fn has_unreadable_value(&self) -> bool {
+        self.layout.slots.iter().any(|slot| !slot.is_file && self.text(slot).is_damaged())
+    }
+
     /// Another character set counts too, because `URLSearchParams` reads every form as UTF-8.
-    pub(super) fn is_damaged(&self) -> bool {
+    pub(crate) fn is_damaged(&self) -> bool {
         self.layout.slots.iter().any(|slot| {
             slot.filename.iter().chain([&slot.name]).any(|name| self.name(name).is_damaged())
                 || !slot.is_file && (str::from_utf8(&slot.value).is_err() || self.text(slot).is_damaged())
@@ -184,6 +188,13 @@ impl<'b> Form<'b> {
     }
 
     fn changed(&self, slot: &Slot, field: &Field<'_>, check: Check<'_>) -> Result<Cow<'b, [u8]>, Unfit> {
+        // A file that has only moved takes its headers along.
+        if matches!(field.1, Value::File { .. })
+            && let Some(own) =
+                self.layout.slots.iter().find(|other| other.name == slot.name && self.value(other) == field.1)
+        {
+            return Ok(self.kept(own));
+        }
         match (&field.1, self.value(slot)) {
             (Value::Text(new), Value::Text(_)) => {
                 let old = self.text(slot);

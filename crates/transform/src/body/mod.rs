@@ -55,6 +55,12 @@ impl Input {
         Form::of(self.declared(), &self.body)
     }
 
+    /// Whether a script sees replacement characters in the fields of `event.body`.
+    pub(crate) fn has_unreadable_value(&self) -> bool {
+        let is_damaged_json = || matches!(self.body.trim_ascii_start(), [b'{' | b'[', ..]) && self.text().is_damaged();
+        self.form().map_or_else(is_damaged_json, |form| form.has_unreadable_value())
+    }
+
     pub(crate) fn query_form(&self) -> Form<'_> {
         Form::encoded(self.query.as_deref().unwrap_or_default().as_bytes())
     }

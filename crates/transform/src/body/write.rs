@@ -3,6 +3,8 @@
 //! An edit of the received body keeps its wrapping, character set and type. Any other body is UTF-8, unless the script
 //! names another character set.
 
+use std::collections::HashSet;
+
 use super::form::{Field, Form, Value};
 use super::merge::merged;
 use super::text::{Escape, Text, damaged, declared_in_xml, named};
@@ -38,6 +40,14 @@ impl<'i> Writer<'i> {
         let received = self.is_derived.then(|| self.input.json()).filter(|(old, _)| json::is_valid(&old.text));
         let Some((old, wrapping)) = received else { return self.anew(&new, Escape::Json, JSON).map(Some) };
         let merged = merged(&old, &new);
+        if let Wrapping::Field(form, index) = &wrapping
+            && self.other_type().is_some_and(|other| media_type(other) == FORM)
+        {
+            let field = |(at, (name, value))| {
+                (name, if at == *index { Value::Text(merged.pieces.concat().into()) } else { value })
+            };
+            return self.form(form.fields().enumerate().map(field).collect());
+        }
         let only_renames =
             |chosen| matches!(wrapping, Wrapping::None) && old.is_utf8() && Text::empty(charset(chosen)).is_utf8();
         if !self.is_edit || !self.other_type().is_none_or(only_renames) {
@@ -102,7 +112,10 @@ impl<'i> Writer<'i> {
             _ if self.other_type().is_some() => false,
             "" => is_alike && (!old.is_utf8() || old.is_damaged()),
             _ if new == old.text => return Ok((self.input.body.to_vec(), self.received())),
-            _ if is_json => is_alike && json::is_valid(&old.text),
+            lines if lines.ends_with("ndjson") && new.lines().all(|line| line.is_empty() || json::is_valid(line)) => {
+                true
+            }
+            _ if is_json => (is_alike || shares_most_words(&old.text, &new)) && json::is_valid(&old.text),
             FORM => self.is_like_form(&new),
             MULTIPART => Form::of(self.input.declared(), new.as_bytes()).is_some(),
             // XML that a script has edited is still XML.
@@ -142,10 +155,19 @@ impl<'i> Writer<'i> {
         }
     }
 
-    pub(crate) fn bytes(&self, new: Vec<u8>) -> Written<'i> {
+    pub(crate) fn bytes(&self, new: Vec<u8>) -> Result<Written<'i>, Unfit> {
         let media_type = self.input.media_type();
         let keeps_type = new == self.input.body || !(media_type.ends_with("json") || media_type == FORM);
-        (new, self.received().filter(|_| keeps_type).or(Some("application/octet-stream")))
+        let is_utf8 = |bytes: &[u8]| !bytes.is_ascii() && str::from_utf8(bytes).is_ok();
+        if keeps_type
+            && self.chosen.is_none()
+            && named(charset(self.input.declared())).is_some()
+            && is_utf8(&new)
+            && !self.input.text().is_utf8()
+        {
+            return Err(Unfit("the bytes are UTF-8, and the received `content-type` says otherwise: return a string, or a `content-type`".into()));
+        }
+        Ok((new, self.received().filter(|_| keeps_type).or(Some("application/octet-stream"))))
     }
 
     fn other_type(&self) -> Option<&'i str> {
@@ -177,4 +199,10 @@ impl<'i> Writer<'i> {
     fn like(&self, model: &Text<'_>, pieces: &[&str], escape: Escape) -> Result<Vec<u8>, Unfit> {
         model.rewritten(pieces, escape, &|text| self.damage.refuse(text))
     }
+}
+
+/// Whether a text was edited in several places, rather than written anew.
+fn shares_most_words(old: &str, new: &str) -> bool {
+    let [old, new] = [old, new].map(|text| text.split('"').collect::<HashSet<_>>());
+    old.intersection(&new).count() * 3 >= 2 * old.len().max(new.len())
 }

@@ -26,6 +26,9 @@ use literals::Literals;
 use realm::Realm;
 pub(super) use threads::Threads;
 
+const UNREADABLE: &str = "[The event has bytes that are no text. Values that differ only in those were equal for the \
+                          script, so one that it put in the other's place was not changed.]";
+
 /// A script that is known to have a function.
 struct Compiled {
     source: ScriptSource,
@@ -50,6 +53,9 @@ impl Compiled {
         let input = Rc::new(input);
         let mut lines = is_logged.then(Vec::new);
         let result = self.run_in_any_way(shared, &input, &mut lines);
+        if let Some(lines) = lines.as_mut().filter(|_| input.has_unreadable_value()) {
+            lines.push(UNREADABLE.to_owned());
+        }
         let is_overdue = matches!(result, Err(Failure::Time { .. }));
         let result = result.map_err(|failure| failure.explained(&self.source, self.limits, &input.env));
         ((result, lines.unwrap_or_default()), is_overdue)

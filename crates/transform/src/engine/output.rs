@@ -59,7 +59,7 @@ pub(super) fn read(written: &Object<'_>, input: &Input, limit: usize) -> Result<
             "" => writer.relabelled()?,
             "json" => writer.json(get(written, "body")?)?,
             "form" => writer.form(fields(written, "body")?)?,
-            "base64" => Some(writer.bytes(bytes(written, "body")?)),
+            "base64" => Some(writer.bytes(bytes(written, "body")?)?),
             _ => Some(writer.text(get(written, "body")?)?),
         };
         if let Some((body, content_type)) = body {

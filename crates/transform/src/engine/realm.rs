@@ -76,14 +76,14 @@ impl Realm {
                 }
                 twin => twin.and_then(Result::ok),
             };
-            let written: Value<'_> = call(main, "finish", (result, twin))?;
+            let written: Value<'_> = call(main, "finish", (result.clone(), twin))?;
             let output = match written.as_object() {
                 Some(written) => output::read(written, input, self.limits.output)?,
                 None if written.is_null() => return Ok(None),
                 None => return Err(Failure::Misfit(written.get().unwrap_or_default())),
             };
             begin(None);
-            call::<()>(main, "end", (output.body.is_some(),))?;
+            call::<()>(main, "end", (output.body.is_some(), result))?;
             Ok(Some(output))
         });
         self.host.0.take();

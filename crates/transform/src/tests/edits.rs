@@ -35,6 +35,38 @@ fn json_keeps_its_order_its_repeated_names_and_its_spellings() {
 }
 
 #[test]
+fn no_value_comes_from_an_item_that_the_script_left_out() {
+    let (zero, five) =
+        (r#"{"id":"DE89370400440532013000","n":"007","a":0.00}"#, r#"{"id":"DE89370400440532013001","n":"7","a":5}"#);
+    let both = format!("[{zero},{five}]");
+    edits(JSON, both.as_bytes(), "e.body = b.filter(it => it.a !== 0)", format!("[{five}]").as_bytes());
+    edits(JSON, both.as_bytes(), "e.body = b.find(it => it.a)", five.as_bytes());
+    assert_eq!(
+        run("e.path = `/${b.find(it => it.a).id}`", json(&both)).unwrap().path.unwrap(),
+        "/DE89370400440532013001"
+    );
+    edits(
+        JSON,
+        b"[1234567890123456789.0]",
+        "b.push('#' + b[0])",
+        br##"[1234567890123456789.0,"#1234567890123456789"]"##,
+    );
+}
+
+#[test]
+fn an_edited_text_keeps_its_kind_of_json() {
+    edits("application/x-ndjson", b"[1]\n[2]\n", "e.body = e.text.replace(2, 3)", b"[1]\n[3]\n");
+    edits(
+        "a/b+json",
+        br#"{"a":"x","b":"y","c":"x"}"#,
+        "e.body = e.text.replaceAll('x', 'z')",
+        br#"{"a":"z","b":"y","c":"z"}"#,
+    );
+    let code = format!("b.push(2); e.headers['content-type'] = '{FORM}; charset=utf-8'");
+    assert_eq!(run(&code, typed(LATIN, b"a=%FC&payload=[1]")).unwrap().body.unwrap(), "a=%C3%BC&payload=%5B1%2C2%5D");
+}
+
+#[test]
 fn a_form_keeps_the_place_and_the_bytes_of_each_field() {
     edits(FORM, b"b=x+y&2=%7e&a[]=1&1&a[]=2&x=0", "delete b.x", b"b=x+y&2=%7e&a[]=1&1&a[]=2");
     edits(FORM, b"a=1&b=2&a=3&a=4", "b.a.shift()", b"b=2&a=3&a=4");

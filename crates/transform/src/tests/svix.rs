@@ -32,3 +32,10 @@ fn otherwise_it_is_refused() {
     }
     fails("w => w.eventType === 'a.b' ? null : w", LIMITS, &["has no type"]);
 }
+
+#[test]
+fn a_copy_decides_neither_the_body_nor_whether_to_cancel() {
+    for code in ["w.payload = { inner: { ...w }.payload }", "w.cancel = !{ ...w }.payload"] {
+        fails(&format!("function handler(w) {{ {code}; return w }}"), LIMITS, &["a script for Svix"]);
+    }
+}

@@ -126,6 +126,14 @@ class Apache:
         """How the first batch is compressed on the disk: https://kafka.apache.org/documentation/#recordbatch."""
         return next(self.folder.glob(f"1/{topic}-0/*.log")).read_bytes()[22] & 7
 
+    def producers(self, topic):
+        """The producer id of each batch."""
+        log, ids = next(self.folder.glob(f"1/{topic}-0/*.log")).read_bytes(), []
+        while log:
+            ids.append(int.from_bytes(log[43:51]))
+            log = log[12 + int.from_bytes(log[8:12]) :]
+        return ids
+
     def read(self, topic):
         with self.reading:
             pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "encoding": "utf-8"}

@@ -74,6 +74,8 @@ class Front:
     gives_ids: bool = False
     # A larger request ends its connection.
     largest_request: int = 1 << 30
+    # How many seconds each answer to a batch takes.
+    takes: float = 0
     throttle_ms: int = 0
     # Batches wait until this is false.
     holds: bool = False
@@ -105,7 +107,7 @@ class Front:
             getattr(self, name)
             setattr(self, name, value)
         for client in [client for client, broker in self.clients.items() if broker in self.down]:
-            client.close()
+            client.transport.abort() if self.real else client.close()
             await client.wait_closed()
 
     async def serve(self, broker: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -138,7 +140,7 @@ class Session:
         key, version, _number, _client = body.number(2), body.number(2), body.number(4), body.text()
         if len(request) > self.front.largest_request:
             raise sasl.Refused
-        if self.front.real and key not in (PRODUCE, METADATA):
+        if self.front.real and key not in (PRODUCE, METADATA, VERSIONS):
             return await self.ask(request)
         if key == VERSIONS:
             taken = [struct.pack(">hhh", key, *versions) for key, versions in TAKEN.items()]
@@ -222,6 +224,7 @@ class Session:
             front.kept.append((self, request))
             return None
         response = await self.ask(request)
+        await asyncio.sleep(front.takes)
         if front.hangs_up:
             front.hangs_up -= 1
             raise sasl.Refused

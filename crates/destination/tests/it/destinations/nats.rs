@@ -342,3 +342,14 @@ async fn a_script_chooses_the_subject_but_none_of_the_servers_own() {
     assert_eq!(deaths(&stage.pool).await.len(), 2);
     stage.gateway.shutdown().await;
 }
+
+#[tokio::test]
+async fn a_plain_subscriber_does_not_hide_that_a_subject_has_no_stream() {
+    let Some(stage) = Stage::<Stream>::with(Fault::Refusing, "timeout = '6s'").await else { return };
+    let monitor = stage.server.nats.client().await;
+    let _listening = monitor.subscribe("hooks.>").await.unwrap();
+    monitor.request("$JS.API.INFO", "".into()).await.unwrap();
+    stage.send("evt_1").await;
+    assert_eq!(stage.first_attempt().await, ("failed".to_owned(), Some(404)));
+    stage.gateway.shutdown().await;
+}

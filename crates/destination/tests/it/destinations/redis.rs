@@ -247,6 +247,12 @@ async fn in_a_cluster_the_marker_shares_the_streams_slot_and_one_address_finds_i
     stage.send("evt_2").await;
     stage.settle().await;
     assert_eq!((results(&stage).await.len(), empty.received().await.len()), (8, 2), "the slot has moved");
+    empty.run("FLUSHALL").await;
+    empty.run("CLUSTER RESET HARD").await;
+    stage.server.run(&format!("CLUSTER SETSLOT {slot} NODE {former}")).await;
+    stage.server.run(&format!("CLUSTER FORGET {id}")).await;
+    stage.send("evt_3").await;
+    eventually("a node that has left is passed over", 1, async || stage.server.received().await.len()).await;
     stage.gateway.shutdown().await;
 }
 
@@ -257,7 +263,7 @@ async fn a_job_is_done_only_when_a_replica_has_its_entry() {
     let stage = Stage::<Redis>::with(Fault::None, more).await.unwrap();
     stage.server.allow("hookgate", "+wait").await;
     stage.send("evt_1").await;
-    assert_eq!(stage.first_attempt().await, ("failed".to_owned(), Some(503)));
+    assert_eq!(stage.first_attempt().await, ("failed".to_owned(), Some(424)));
     assert!(last_error(&stage.pool).await.contains("`min_replicas` is not met"));
     stage.server.run("CONFIG SET repl-diskless-sync-delay 0").await;
     replica.run(&format!("CONFIG SET masterauth {SECRET}")).await;

@@ -83,10 +83,11 @@ export default function install(host, topLevel, isShared) {
     /**
      * Ends a run that has a result. An idle realm holds no payload.
      * @param {boolean} hasNewBody
+     * @param {any} result
      */
-    end(hasNewBody) {
+    end(hasNewBody, result) {
       resetNumbers();
-      if (mayBeForSvix && received) compareWithSvix(load(), received, hasNewBody);
+      if (mayBeForSvix && received) compareWithSvix(load(), received, hasNewBody, hasNewBody && result.body);
       reset();
     },
 

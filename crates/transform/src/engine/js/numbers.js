@@ -9,7 +9,7 @@ import { define } from './globals.js';
 import { host } from './runtime.js';
 
 const { parse, stringify, rawJSON, isRawJSON } = JSON;
-const NUMBER = /-?\d+(?:\.\d+)?(?:e[+-]?\d+)?/gi;
+const NUMBER = /(-?\d+(?:\.\d+)?(?:e[+-]?\d+)?)/i;
 // Converting a longer one would take too long.
 const INTEGER = /^-?\d{1,1000}$/;
 
@@ -17,9 +17,11 @@ let isMarking = false;
 /**
  * The odd numbers, for the parts of a result in which the twin differs. `places` has them by object and key. `values`
  * has those that no script is likely to make up, with `null` for a value that has two spellings.
- * @type {{ places: WeakMap<object, Map<string, string>>, values: Map<number, string | null> } | undefined}
+ * @type {{ places: WeakMap<object, Map<string, string>>, values: Map<number, string | null>, texts: Set<string> } | undefined}
  */
 let odd;
+/** The strings beside them, which stay as they are. @type {Set<string> | undefined} */
+let strings;
 
 export function installNumbers() {
   define(BigInt.prototype, {
@@ -44,14 +46,27 @@ export function installNumbers() {
   };
   /** @type {(value: unknown, replacer?: any, space?: string | number) => string | undefined} */
   const exact = (value, replacer, space) =>
-    odd && !isMarking && !replacer ? stringify(value, speller(), space) : stringify(value, replacer, space);
+    odd && !isMarking && !replacer ? stringify(value, speller(), space) : stringify(value, withBigInts(replacer), space);
   define(JSON, { parse: read, stringify: exact });
   return read;
 }
 
+/**
+ * In V8, a replacer gets a BigInt itself, and not what our `toJSON` makes of it.
+ * @param {any} replacer
+ */
+function withBigInts(replacer) {
+  if (typeof replacer !== 'function') return replacer;
+  /** @type {(this: any, key: string, value: unknown) => unknown} */
+  return function (key, value) {
+    const result = replacer.call(this, key, isRawJSON(value) && typeof this[key] === 'bigint' ? this[key] : value);
+    return typeof result === 'bigint' ? rawJSON(String(result)) : result;
+  };
+}
+
 export function resetNumbers() {
   isMarking = false;
-  odd = undefined;
+  odd = strings = undefined;
 }
 
 export function startMarking() {
@@ -69,14 +84,20 @@ export function hasOddNumbers() {
  * @param {{ source?: string }} context
  */
 function revive(key, value, context) {
+  if (typeof value === 'string') (strings ??= new Set()).add(value);
   if (typeof value !== 'number') return value;
   const text = context.source ?? String(value);
   const isWhole = Number.isSafeInteger(value);
   if (isBig(value, text)) return BigInt(text);
   if (String(value) === text) return value;
-  if (isMarking) return marker(value, text);
-  odd ??= { places: new WeakMap(), values: new Map() };
+  // An id that a sender writes with `.0` must not be rounded either.
+  const digits = text.replace(/\.0+$/, '');
+  const id = isBig(value, digits) && (value < BigInt(digits) || value > BigInt(digits)) ? BigInt(digits) : undefined;
+  if (isMarking) return id ?? marker(value, text);
+  odd ??= { places: new WeakMap(), values: new Map(), texts: new Set() };
   odd.places.set(this, (odd.places.get(this) ?? new Map()).set(key, text));
+  if (id) return id;
+  odd.texts.add(text);
   if (isWhole) return value;
   const other = odd.values.get(value);
   const isUnique = other === undefined || other === text;
@@ -169,9 +190,18 @@ function speller(rootTwin, asText) {
     }
     if (typeof value === 'string') return respelled(value, twin);
     if (asText && isRawJSON(value)) return value.rawJSON;
-    if (typeof value === 'object') twins.set(value, twin);
+    if (isRawJSON(value)) {
+      const text = odd?.places.get(this)?.get(key);
+      return text?.startsWith(`${value.rawJSON}.`) && !Number.isSafeInteger(Number(text)) ? rawJSON(text) : value;
+    }
+    if (typeof value === 'object') twins.set(value, hasShape(value, twin) ? twin : undefined);
     return value;
   };
+}
+
+/** Lists of different lengths don't have the same items in the same places. @type {(value: unknown, twin: any) => boolean} */
+function hasShape(value, twin) {
+  return !Array.isArray(value) || value.length === twin?.length;
 }
 
 /**
@@ -182,10 +212,12 @@ function speller(rootTwin, asText) {
  * @param {string} key
  */
 function spelling(value, twin, holder, key) {
+  const text = odd?.places.get(holder)?.get(key);
+  const isInPlace = text && Object.is(Number(text), value);
+  if (isInPlace && typeof twin === 'function' && !Array.isArray(holder)) return text;
   if (typeof twin === 'function' && Object.is(twin.value, value)) return String(twin.text);
   if (Object.is(twin, value)) return undefined;
-  const text = odd?.places.get(holder)?.get(key);
-  return text && Object.is(Number(text), value) ? text : odd?.values.get(value);
+  return isInPlace ? text : odd?.values.get(value);
 }
 
 /**
@@ -194,12 +226,16 @@ function spelling(value, twin, holder, key) {
  * @param {unknown} twin
  */
 export function respelled(text, twin) {
-  if (typeof twin === 'string' && twin !== text) {
+  if (!odd || typeof twin !== 'string' || twin === text || strings?.has(text)) return text;
+  // The twin may have taken another branch. It counts only if it differs in nothing but the spellings of odd numbers.
+  let at = 0;
+  for (const piece of twin.split(NUMBER)) {
+    const isOdd = odd.texts.has(piece) || odd.texts.has(piece.replace(/^-/, ''));
     // A number that is too large is `Infinity` in a template, and `null` in JSON.
-    for (const format of [String, stringify]) {
-      const [first, second] = [text, twin].map(it => it.replace(NUMBER, number => format(Number(number))));
-      if (first === second) text = twin;
-    }
+    const forms = isOdd ? [piece, String(Number(piece)), stringify(Number(piece))] : [piece];
+    const found = forms.find(form => text.startsWith(form, at));
+    if (found === undefined) return text;
+    at += found.length;
   }
-  return text;
+  return at === text.length ? twin : text;
 }

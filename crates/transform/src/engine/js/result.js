@@ -300,7 +300,8 @@ function body(value, twin, received, isEvent, type) {
   // `{ body: event.body }` makes JSON of a form. But JSON has no place for files.
   const isEdit = isDerived && (isEvent || hasItsType || (received.isForm && isOwn && host.isMultipart()));
   const keepsShape = isEdit && (!type || hasItsType || (received.isForm && !/json|urlencoded|multipart/i.test(type)));
-  if (isObject(value) && (keepsShape ? received.isForm : type?.toLowerCase().startsWith(FORM))) {
+  const isWrapped = isEdit && !received.isForm && host.contentType()?.toLowerCase().startsWith(FORM) && !/^\s*[[{]/.test(host.text());
+  if (isObject(value) && !isWrapped && (keepsShape ? received.isForm : type?.toLowerCase().startsWith(FORM))) {
     return { format: 'form', body: fields(value, twin, 'body'), isEdit: isEdit && received.isForm };
   }
   const json = write(value, twin);

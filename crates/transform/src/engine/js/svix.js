@@ -42,14 +42,16 @@ for (const [name, get] of Object.entries({ cancel: () => false, url: null, env: 
  * @param {(webhook: object) => any} handler
  * @param {import('./event.js').Received} received
  * @param {boolean | null} hasNewBody `null` if it has cancelled the event, which it must then do again.
+ * @param {unknown} [newBody]
  */
-export function compareWithSvix(handler, received, hasNewBody) {
+export function compareWithSvix(handler, received, hasNewBody, newBody) {
   let differs = false;
   try {
     const payload = received.read('body');
-    const before = hasNewBody || stringify(payload);
+    const before = stringify(payload);
     const result = handler({ payload, eventType: received.facts.type, method: 'POST', url: '', cancel: false });
-    const isChangedOnlyThere = !hasNewBody && stringify(result.payload) !== before;
+    const after = stringify(result.payload);
+    const isChangedOnlyThere = after !== before && (!hasNewBody || (!('body' in result) && after !== stringify(newBody)));
     const isOther = hasNewBody === null ? !result.cancel : result.cancel || result.url || isChangedOnlyThere;
     differs = 'eventType' in result && isOther;
   } catch {

@@ -223,6 +223,24 @@ async fn a_leader_that_fails_after_storing_causes_no_second_record() {
 }
 
 #[tokio::test]
+async fn a_new_connection_gets_a_new_producer_id_and_a_slow_broker_its_time() {
+    let Some(mut topic) = Topic::with(Fault::None).await else { return };
+    topic.name = created(1, json!({})).await;
+    let forward = forward(&topic, "app", "*", "attempts = 50\nretry = ['1h']\nbreaker = false\ntimeout = '6s'");
+    let stage = Stage::of(topic, database().await, &forward.replace("scram-sha-512", "plain")).await;
+    stage.send("evt_1").await;
+    stage.settle().await;
+    stage.server.front.change(json!({ "down": [1, 2, 3] })).await;
+    stage.server.front.change(json!({ "down": [], "takes": 3.2 })).await;
+    stage.send("evt_2").await;
+    stage.settle().await;
+    assert_eq!(ids(&stage.server).await, ["evt_1", "evt_2"]);
+    let producers = apache(json!(["producers", stage.server.name])).await;
+    assert_ne!(producers[0], producers[1]);
+    stage.gateway.shutdown().await;
+}
+
+#[tokio::test]
 #[ignore = "needs three brokers: .ci/long kafka"]
 async fn killed_leaders_lose_and_double_nothing_and_each_key_stays_in_order() {
     let topic = Topic::with(Fault::None).await.unwrap();
