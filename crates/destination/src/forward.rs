@@ -225,7 +225,19 @@ impl Forwarder {
         let id = Message::id_of(key, cx.job().run);
         let printed = &cx.notes().printed;
         let interruption = cx.notes().interruption.as_deref();
-        Message { delivery, key, id, headers, body, route, wants_answer, printed, interruption, deadline }
+        Message {
+            delivery,
+            key,
+            id,
+            attempt: cx.attempt(),
+            headers,
+            body,
+            route,
+            wants_answer,
+            printed,
+            interruption,
+            deadline,
+        }
     }
 
     /// Notes for the attempt's record what is known of a failure. Returns the error that decides the job's next state.

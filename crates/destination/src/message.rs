@@ -43,6 +43,7 @@ pub(super) struct Message<'a> {
     pub(super) key: &'a str,
     /// What a broker deduplicates by: see [`Message::id_of`].
     pub(super) id: String,
+    pub(super) attempt: u32,
     /// The sender's headers, the configured ones and hookgate's own, with the signature. Only for HTTP do they include
     /// the sender's credentials.
     pub(super) headers: HeaderMap,

@@ -14,6 +14,8 @@ use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
+pub(crate) const GIVEN_UP: &str = "a message on the connection was given up";
+
 /// It closes in the ordinary way only if the server has had the last word, or after a shutdown.
 pub(crate) struct Socket(Arc<Mutex<State>>);
 
@@ -48,18 +50,39 @@ impl Reset {
         waiting.into_iter().flatten().for_each(Waker::wake);
     }
 
-    /// For a connection on which others still wait for answers: it is reset when it closes, and on Linux it ends instead
-    /// of sending a lost packet again: `TCP_USER_TIMEOUT` in <https://man7.org/linux/man-pages/man7/tcp.7.html>.
+    /// For a connection on which others still wait for answers. Unless the kernel is known to get its bytes through, this
+    /// is [`Self::now`]. Otherwise it is reset when it closes, or would have to send a packet again: `TCP_USER_TIMEOUT`
+    /// in <https://man7.org/linux/man-pages/man7/tcp.7.html>.
     pub(crate) fn at_first_loss(&self) {
-        let Some(state) = self.0.upgrade() else { return };
-        let mut state = locked(&state);
-        state.is_given_up = true;
         #[cfg(target_os = "linux")]
-        if let Some(tcp) = &state.tcp {
-            // This fails only if the connection has ended.
-            let _ = SockRef::from(tcp).set_tcp_user_timeout(Some(std::time::Duration::from_millis(1)));
+        if let Some(state) = self.0.upgrade()
+            && let State { tcp: Some(tcp), is_given_up, .. } = &mut *locked(&state)
+            && is_stalled(tcp) == Some(false)
+            && SockRef::from(&*tcp).set_tcp_user_timeout(Some(std::time::Duration::from_millis(1))).is_ok()
+        {
+            *is_given_up = true;
+            return;
         }
+        self.now();
     }
+}
+
+/// Whether bytes wait to be sent again, or for a way out: <https://docs.kernel.org/networking/proc_net_tcp.html>. Asking
+/// the socket itself would take `unsafe`.
+#[cfg(target_os = "linux")]
+fn is_stalled(tcp: &TcpStream) -> Option<bool> {
+    use std::io::BufRead as _;
+    use std::os::fd::AsRawFd as _;
+    use std::os::unix::fs::MetadataExt as _;
+
+    let own = std::fs::metadata(format!("/proc/self/fd/{}", tcp.as_raw_fd())).ok()?.ino().to_string();
+    let table = if tcp.local_addr().ok()?.is_ipv4() { "/proc/self/net/tcp" } else { "/proc/self/net/tcp6" };
+    io::BufReader::new(std::fs::File::open(table).ok()?).lines().map_while(Result::ok).find_map(|line| {
+        let [_, _, _, _, _, timer, resends, _, _, inode, ..] = line.split_whitespace().collect::<Vec<_>>()[..] else {
+            return None;
+        };
+        (inode == own).then(|| timer.starts_with("04:") || resends != "00000000")
+    })
 }
 
 impl Socket {
@@ -78,7 +101,7 @@ impl Socket {
         operation: impl FnOnce(Pin<&mut TcpStream>, &mut Context<'_>) -> Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
         let mut state = locked(&self.0);
-        let given_up = || io::Error::new(io::ErrorKind::ConnectionAborted, "a message on the connection was given up");
+        let given_up = || io::Error::new(io::ErrorKind::ConnectionAborted, GIVEN_UP);
         let polled = operation(Pin::new(state.tcp.as_mut().ok_or_else(given_up)?), cx);
         match polled {
             Poll::Pending => state.waiting[side as usize] = Some(cx.waker().clone()),
@@ -137,6 +160,23 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn a_shared_connection_is_reset_at_once_only_if_its_bytes_are_stuck() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        for is_stuck in [false, true] {
+            let (mut near, reset) =
+                Socket::new(TcpStream::connect(listener.local_addr().unwrap()).await.unwrap()).unwrap();
+            let _far = listener.accept().await.unwrap();
+            while is_stuck
+                && tokio::time::timeout(std::time::Duration::from_secs(1), near.write(&[0; 65_536])).await.is_ok()
+            {
+            }
+            reset.at_first_loss();
+            assert_eq!(locked(&near.0).tcp.is_none(), is_stuck);
+        }
+    }
 
     #[tokio::test]
     async fn only_a_connection_that_has_its_answer_closes_in_the_ordinary_way() {

@@ -48,6 +48,7 @@ pub(super) struct Parcel {
     pub(super) for_replicas: Option<Duration>,
     /// The only [`Broker::session`] in which its number counts.
     pub(super) session: Option<u64>,
+    pub(super) is_retry: bool,
     pub(super) deadline: Instant,
 }
 
@@ -162,7 +163,7 @@ impl Link {
     }
 
     /// Sends one request with as many of the waiting batches as fit. Returns the pause that the broker asks for.
-    async fn send_some(&self, waiting: &mut Vec<Waiting>, last_took: &mut Duration) -> Option<Duration> {
+    async fn send_some(&self, waiting: &mut Vec<Waiting>) -> Option<Duration> {
         let mut kept = self.kept.lock().await;
         let mut open = match self.usable(kept.take()).await {
             Ok(open) => open,
@@ -173,7 +174,12 @@ impl Link {
         };
         let session = self.session.load(Ordering::Relaxed);
         for (_, reply) in waiting.extract_if(.., |(parcel, _)| parcel.session.is_some_and(|own| own != session)) {
-            reply.send(Ok(Code::UnknownProducerId.into())).ok();
+            reply
+                .send(Ok(Verdict {
+                    message: "said by hookgate, because the connection is a new one".to_owned(),
+                    ..Code::UnknownProducerId.into()
+                }))
+                .ok();
         }
         let (parcels, mut replies): (Vec<_>, Vec<_>) = choose(waiting, room(&self.forward)).into_iter().unzip();
         let Some(mut patience) = parcels.iter().map(|parcel| left(parcel.deadline)).min() else {
@@ -184,12 +190,11 @@ impl Link {
         let mut request = Produce { batches: BTreeMap::new(), timeout: patience.mul_f64(0.8) };
         let half = self.forward.policy.timeout / 2;
         if parcels.iter().all(|parcel| parcel.for_replicas.is_some()) {
-            // The rest of the attempt is for another connection, unless this broker has needed it before.
-            patience = if *last_took < half / 2 { patience.min(half) } else { patience };
+            // The rest of the attempt is for another connection, but a retry may need all of it for this one.
+            patience = if parcels.iter().any(|parcel| parcel.is_retry) { patience } else { patience.min(half) };
             request.timeout =
                 parcels.iter().filter_map(|parcel| parcel.for_replicas).max().unwrap_or(half).min(patience / 2);
         }
-        let began = Instant::now();
         for Parcel { topic, partition, batch, .. } in &parcels {
             request.batches.entry(topic).or_default().push((*partition, batch.clone()));
         }
@@ -198,7 +203,6 @@ impl Link {
             () = any_given_up(&mut replies) => None,
             answered = timeout(patience, open.connection.ask(&request)) => answered.ok(),
         };
-        *last_took = if matches!(answered, Some(Ok(_))) { began.elapsed() } else { began.elapsed().max(*last_took) };
         let mut produced =
             match answered.unwrap_or_else(|| Err(Lost::Unanswered("it did not answer in time".to_owned()))) {
                 Ok(produced) => produced,
@@ -218,11 +222,10 @@ impl Link {
 }
 
 async fn send_all(link: Arc<Link>, mut batches: Batches<Waiting>) {
-    let mut last_took = Duration::ZERO;
     while let Some(mut waiting) = batches.next().await {
         while !waiting.is_empty() {
             batches.top_up(&mut waiting).await;
-            if let Some(pause) = link.send_some(&mut waiting, &mut last_took).await {
+            if let Some(pause) = link.send_some(&mut waiting).await {
                 tokio::time::sleep(pause.min(LONGEST_THROTTLE)).await;
             }
         }

@@ -179,6 +179,7 @@ impl Writer {
                     topic: self.topic.clone(),
                     partition: self.index,
                     batch,
+                    is_retry: entries.iter().any(|entry| entry.record.is_retry),
                     for_replicas: number.map(|_| FOR_REPLICAS.0),
                     session: self
                         .producer
@@ -216,10 +217,13 @@ impl Writer {
     async fn identify(&mut self, Entry { leader, topic_id, .. }: &Entry) -> Result<(), Fate> {
         self.producer
             .take_if(|it| it.topic_id != *topic_id || it.numbering.as_ref().is_some_and(Numbering::is_used_up));
+        let broker = self.cluster.broker(leader);
+        self.producer.take_if(|it| {
+            it.session != broker.session() && it.numbering.as_ref().is_none_or(|it| it.unconfirmed().is_empty())
+        });
         if self.producer.is_some() {
             return Ok(());
         }
-        let broker = self.cluster.broker(leader);
         let given = broker.ask_if_known(&InitProducer).await;
         let given = given.map_err(|lost| Fate::Lost(Lost::Unsent(lost.why())))?;
         let numbering = match given.unwrap_or(Err(Code::UnsupportedVersion)) {
@@ -284,8 +288,11 @@ impl Writer {
             tokio::time::sleep(pause).await;
             pause = PAUSES.1.min(2 * pause);
             let Ok(topic) = self.cluster.topic_anew(&self.topic).await else { continue };
-            let is_same = self.producer.as_ref().is_some_and(|producer| producer.topic_id == topic.id);
-            let Some(Some(leader)) = topic.leaders.get(self.index).filter(|_| is_same) else { continue };
+            let Some(Some(leader)) = topic.leaders.get(self.index) else { continue };
+            if self.producer.as_ref().is_none_or(|producer| producer.topic_id != topic.id) {
+                let message = "said by hookgate, because the topic was made anew".to_owned();
+                return Verdict { is_appended: true, message, ..Code::UnknownProducerId.into() };
+            }
             if let Ok(verdict) = self.cluster.broker(leader).produce(parcel.clone()).await
                 && verdict.error.is_none_or(|error| !error.is_retriable())
             {

@@ -22,6 +22,7 @@ const UNNUMBERED: Number =
 pub(super) struct Record {
     /// The same in every attempt of its job.
     pub(super) id: String,
+    pub(super) is_retry: bool,
     key: Option<Bytes>,
     /// `None` is a tombstone, which deletes the key from a compacted topic.
     value: Option<Bytes>,
@@ -33,6 +34,7 @@ impl Record {
         let headers = joined(message.spelled_attributes()).into_iter();
         Self {
             id: message.id.clone(),
+            is_retry: message.attempt > 1,
             key: message.ordering_key().map(|key| key.to_owned().into()),
             value: (!message.route.is_null).then(|| message.body.clone()),
             headers: headers.map(|(name, value)| (name.to_owned().into(), value.into())).collect(),
@@ -134,7 +136,7 @@ mod tests {
     fn a_batch_is_no_larger_than_its_records_say() {
         for (count, length) in [(1, 0), (1, 3_000_000), (300, 60)] {
             let (value, headers) = (Some(vec![7; length].into()), vec![("a".into(), "b".into())]);
-            let record = Arc::new(Record { id: String::new(), key: Some("k".into()), value, headers });
+            let record = Arc::new(Record { id: String::new(), is_retry: false, key: Some("k".into()), value, headers });
             let size = batch(&vec![Arc::clone(&record); count], None, Compression::None).unwrap().len();
             assert!((count * length..=count * record.size()).contains(&size), "{count} of {length}");
         }

@@ -78,7 +78,9 @@ fn meaning(error: Code) -> (u16, &'static str) {
         Code::CoordinatorLoadInProgress => {
             (503, "the broker gives no producer id yet: check that the controllers are up")
         }
-        _ if is_passing(error) => (503, "the broker does not accept the producer: see its log"),
+        _ if is_passing(error) => {
+            (503, "each new producer id was outdated at once: check whether connections to the broker keep breaking")
+        }
         _ => (500, "see the broker's log"),
     }
 }

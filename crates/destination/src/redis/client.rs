@@ -184,7 +184,10 @@ impl Redis {
         match ask(link, &entry.add_once(repeats.key_ttl.unwrap_or(REDIS.key_ttl))).await? {
             Ok(Value::Int(0)) => self.warn_of_repeats("the user may not run SET"),
             Ok(Value::Int(2)) if self.min_replicas().is_some() => {
-                return Err(unreplicated("it takes no write now, which asking them needs: see its log"));
+                self.leave(link);
+                return Err(unreplicated(
+                    "it takes no write now, as if it were a replica, so the retry asks the next server",
+                ));
             }
             Ok(_) => {}
             Err(complaint) if is_against_script(&complaint) && !repeats.idempotent => {

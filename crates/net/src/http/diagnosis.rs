@@ -130,6 +130,9 @@ fn unanswered(chain: &[&DynError], host: &str, heard: &[u8], endpoint: &Endpoint
         Some(error) if error.is_parse() => {
             format!("{host} did not answer in valid HTTP{doubt}{}", other_protocol(heard, endpoint.wording))
         }
+        _ if chain.iter().any(|error| error.to_string().contains(crate::socket::GIVEN_UP)) => {
+            format!("hookgate reset the connection to {host}, because another request was stuck on it{doubt}")
+        }
         _ if !heard.is_empty() => format!("the connection to {host} broke before its answer was complete{doubt}"),
         _ => {
             let why = format!("the connection to {host} broke before an answer came{doubt}");

@@ -52,6 +52,10 @@ pub(super) fn named(label: Option<&[u8]>) -> Option<&'static Encoding> {
     label.and_then(Encoding::for_label_no_replacement)
 }
 
+fn is_between_words(c: char) -> bool {
+    !c.is_alphabetic() && c != char::REPLACEMENT_CHARACTER
+}
+
 fn is_wide(encoding: &'static Encoding) -> bool {
     encoding == UTF_16LE || encoding == UTF_16BE
 }
@@ -142,16 +146,27 @@ impl<'b> Text<'b> {
         let (start, old) = self.text.split_at(shared(self.text.chars().zip(new.chars())));
         let rest = &new[start.len()..];
         let end = shared(old.chars().rev().zip(rest.chars().rev()));
-        if old[..old.len() - end].contains(REPLACEMENT) && self.has_lookalikes() {
+        // A word that is shared only in part may be another, which begins or ends with other undecodable bytes.
+        let cuts = |shared: Option<&str>, next: [Option<char>; 2]| {
+            shared.is_some_and(|word| word.contains(REPLACEMENT))
+                && next.into_iter().flatten().any(|c| !is_between_words(c))
+        };
+        let middle = &rest[..rest.len() - end];
+        let [before_old, before_new] =
+            [&self.text[..self.text.len() - end], middle].map(|text| text.chars().next_back());
+        if cuts(start.rsplit(is_between_words).next(), [old.chars().next(), middle.chars().next()])
+            || cuts(old[old.len() - end..].split(is_between_words).next(), [before_old, before_new])
+            || old[..old.len() - end].contains(REPLACEMENT) && self.has_lookalikes()
+        {
             return ["", new, ""];
         }
-        [start, &rest[..rest.len() - end], &old[old.len() - end..]]
+        [start, middle, &old[old.len() - end..]]
     }
 
     /// Whether two words differ only in undecodable bytes, so that nothing tells which of them a script has kept.
     fn has_lookalikes(&self) -> bool {
         let mut seen = HashMap::new();
-        let words = self.text.split(|c: char| !c.is_alphabetic() && c != char::REPLACEMENT_CHARACTER);
+        let words = self.text.split(is_between_words);
         words.filter(|word| word.contains(REPLACEMENT)).any(|word| {
             let lost: Vec<_> = self.gaps_in(word).into_iter().flatten().collect();
             seen.insert(word, lost.clone()).is_some_and(|other| other != lost)

@@ -91,6 +91,16 @@ impl<'i> Writer<'i> {
             let bytes = form.edited(&fields, &check)?;
             return Ok((bytes != self.input.body).then_some((bytes, self.received())));
         }
+        // A received field that names the character set must name the new one.
+        let label = String::from_utf8_lossy(self.chosen.and_then(charset).unwrap_or(b"UTF-8"));
+        for field in
+            fields.iter_mut().filter(|field| matches!(&*field.0, "charset" | "_charset_") && is_received(field))
+        {
+            if matches!(&field.1, Value::Text(old) if named(Some(old.as_bytes())).is_some_and(|old| Some(old) != named(Some(label.as_bytes()))))
+            {
+                field.1 = Value::Text(label.to_string().into());
+            }
+        }
         let empty = self.chosen.and_then(|chosen| Form::of(chosen, b"")).unwrap_or_else(|| Form::encoded(b""));
         Ok(Some((empty.edited(&fields, &check)?, Some(FORM))))
     }

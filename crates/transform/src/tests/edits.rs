@@ -40,6 +40,17 @@ fn no_value_comes_from_an_item_that_the_script_left_out() {
         (r#"{"id":"DE89370400440532013000","n":"007","a":0.00}"#, r#"{"id":"DE89370400440532013001","n":"7","a":5}"#);
     let both = format!("[{zero},{five}]");
     edits(JSON, both.as_bytes(), "e.body = b.filter(it => it.a !== 0)", format!("[{five}]").as_bytes());
+    let close = r#"[{"n":0.100000000000000001,"a":0.0},{"n":0.1,"a":5}]"#;
+    edits(JSON, close.as_bytes(), "e.body = b.filter(it => it.a)", br#"[{"n":0.1,"a":5}]"#);
+    edits(JSON, close.as_bytes(), "e.body = [b.find(it => it.a).n]", b"[0.1]");
+    assert!(
+        run("e.body = [b.find(it => it.n === 0.1 && it.a < 1).n]", json(close))
+            .unwrap_err()
+            .text
+            .contains("more digits than 0.1")
+    );
+    edits(JSON, b"[1,1.000000000000000002,0.0]", "b[0] = b[1]", b"[1.000000000000000002,1.000000000000000002,0.0]");
+    edits(JSON, br#"[10.00,"10"]"#, "b.push(`${b[0]}`)", br#"[10.00,"10","10.00"]"#);
     edits(JSON, both.as_bytes(), "e.body = b.find(it => it.a)", five.as_bytes());
     assert_eq!(
         run("e.path = `/${b.find(it => it.a).id}`", json(&both)).unwrap().path.unwrap(),
@@ -136,6 +147,7 @@ fn what_can_not_be_kept_fails_with_advice() {
     for (input, code, advice) in [
         (typed(JSON, b"[\"\xfc\"]"), "return { body: { name: b[0] } }", "TextDecoder"),
         (typed(JSON, b"[\"\xfc\",\"\xe4\"]"), "b.shift()", "TextDecoder"),
+        (typed(FORM, b"a=M%FCller&b=M%F6bius"), "b.a = b.b", "TextDecoder"),
         (typed(FORM, b"a=%FC&a=%F6"), "b.a.shift()", "TextDecoder"),
         (typed("text/csv", b"M\xfc\nM\xf6"), "e.body = e.text.slice(3)", "TextDecoder"),
         (typed(FORM, b"i[][q]=1&i[][n]=a&i[][q]=1"), "b['i[][q]'].shift()", "URLSearchParams"),

@@ -32,6 +32,7 @@ fn what_the_engine_lacks_fails_even_inside_try() {
         ("/(a)/.test('a') && RegExp.$1", "`match` or `exec`"),
         ("new Intl.NumberFormat()", "no locales"),
         ("JSON.parse('1234567890123456789') / 1e6", "Number(value)"),
+        ("[3, NaN, 2, 1].sort((a, b) => a - b)", "gave NaN"),
         ("new Date().getYear()", "getFullYear"),
     ] {
         fails(&format!("event => ({{ body: {code} }})"), LIMITS, &["line 1: ", advice]);

@@ -191,7 +191,7 @@ pub(super) async fn what_was_given_up_does_not_arrive_behind_the_next_event<S: S
     }
     let healing =
         std::env::var("HOOKGATE_TEST_HEALING").ok().map(|seconds| Duration::from_secs(seconds.parse().unwrap()));
-    let more = "order = 'lane'\ntimeout = '4s'\nattempts = 50\nretry = ['1ms']\nbreaker = false";
+    let more = "order = 'lane'\ntimeout = '4s'\nattempts = 1000\nretry = ['1ms']\nbreaker = false";
     let Some(stage) = Stage::<S>::with(Fault::None, more).await else { return };
     let lines = || stage.server.lines().iter();
     stage.send("evt_1").await;
@@ -212,6 +212,7 @@ pub(super) async fn what_was_given_up_does_not_arrive_behind_the_next_event<S: S
     let id = |message: &Received| serde_json::from_slice::<Value>(&message.body).unwrap()["id"].clone();
     let mut ids: Vec<_> = stage.server.received().await.iter().map(id).collect();
     ids.dedup();
+    assert_eq!(deaths(&stage.pool).await.len(), 0, "{}", last_error(&stage.pool).await);
     assert_eq!(ids, ["evt_1", "evt_2", "evt_3"]);
     stage.gateway.shutdown().await;
 }

@@ -260,7 +260,10 @@ async fn in_a_cluster_the_marker_shares_the_streams_slot_and_one_address_finds_i
 async fn a_job_is_done_only_when_a_replica_has_its_entry() {
     let Some(replica) = Redis::with(Fault::None).await else { return };
     let more = "min_replicas = 1\ntimeout = '3s'\nattempts = 50\nretry = ['1h']\nbreaker = false";
-    let stage = Stage::<Redis>::with(Fault::None, more).await.unwrap();
+    let primary = Redis::with(Fault::None).await.unwrap();
+    let both = format!("{},{}", primary.line.addr, replica.line.addr);
+    let both = forward(&primary, "app", "*", more).replace(&primary.line.addr.to_string(), &both);
+    let stage = Stage::of(primary, database().await, &both).await;
     stage.server.allow("hookgate", "+wait").await;
     stage.send("evt_1").await;
     assert_eq!(stage.first_attempt().await, ("failed".to_owned(), Some(424)));
@@ -268,6 +271,11 @@ async fn a_job_is_done_only_when_a_replica_has_its_entry() {
     stage.server.run("CONFIG SET repl-diskless-sync-delay 0").await;
     replica.run(&format!("CONFIG SET masterauth {SECRET}")).await;
     replica.run(&format!("REPLICAOF 127.0.0.1 {}", stage.server.port)).await;
+    // The retry begins with the replica, which has the marker by then.
+    eventually("it is in sync", true, async || {
+        replica.ask::<String>(0, "INFO replication").await.contains("link_status:up")
+    })
+    .await;
     stage.settle().await;
     assert_eq!((replica.received().await.len(), deaths(&stage.pool).await.len()), (1, 0));
     stage.gateway.shutdown().await;

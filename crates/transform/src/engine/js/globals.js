@@ -139,9 +139,17 @@ function fixSorting() {
   const { sort, toSorted } = Array.prototype;
   /** @type {(items: unknown[], compare: (a: unknown, b: unknown) => number) => unknown[]} */
   const sorted = (items, compare) => {
+    let [hasMoved, hasNoOrder] = [false, false];
     /** @type {(a: number, b: number) => number} */
-    const byPlace = (a, b) => (a > b ? (compare(items[a], items[b]) < 0 ? -1 : 1) : compare(items[b], items[a]) < 0 ? 1 : -1);
-    return sort.call([...items.keys()], byPlace).map((/** @type {number} */ at) => items[at]);
+    const byPlace = (a, b) => {
+      const order = a > b ? compare(items[a], items[b]) : compare(items[b], items[a]);
+      if (order < 0) hasMoved = true;
+      else if (Number.isNaN(order)) hasNoOrder = true;
+      return order < 0 === a > b ? -1 : 1;
+    };
+    const places = sort.call([...items.keys()], byPlace);
+    if (hasMoved && hasNoOrder) refuse('the function for `sort` gave NaN for some items, so V8 may sort otherwise: give those a value');
+    return places.map((/** @type {number} */ at) => items[at]);
   };
   for (const [name, native] of Object.entries({ sort, toSorted })) {
     /** @type {(this: unknown, compare?: (a: unknown, b: unknown) => number) => unknown} */

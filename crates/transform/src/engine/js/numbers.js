@@ -6,7 +6,7 @@
 // place of each odd number. That run's result, the *twin*, only says how the numbers of the first result are spelled.
 
 import { define } from './globals.js';
-import { host } from './runtime.js';
+import { host, refuse } from './runtime.js';
 
 const { parse, stringify, rawJSON, isRawJSON } = JSON;
 const NUMBER = /(-?\d+(?:\.\d+)?(?:e[+-]?\d+)?)/i;
@@ -20,8 +20,18 @@ let isMarking = false;
  * @type {{ places: WeakMap<object, Map<string, string>>, values: Map<number, string | null>, texts: Set<string> } | undefined}
  */
 let odd;
-/** The strings beside them, which stay as they are. @type {Set<string> | undefined} */
-let strings;
+/**
+ * What is beside them: the strings, and each plain number as its value, object and key in turn.
+ * @type {{ strings: Set<string>, plain: unknown[] } | undefined}
+ */
+let seen;
+/**
+ * From the second run on: the values that don't tell their digits, each with the places where it is a plain number.
+ * @type {Map<number, Map<unknown, Set<unknown>>> | undefined}
+ */
+let unclear;
+/** Whether different decimals of the event have one value. */
+let hasRivals = false;
 
 export function installNumbers() {
   define(BigInt.prototype, {
@@ -65,12 +75,31 @@ function withBigInts(replacer) {
 }
 
 export function resetNumbers() {
-  isMarking = false;
-  odd = strings = undefined;
+  isMarking = hasRivals = false;
+  odd = seen = unclear = undefined;
 }
 
 export function startMarking() {
   isMarking = true;
+  unclear = new Map();
+  const decimals = new Map();
+  for (const text of odd?.texts ?? []) {
+    const value = Number(text);
+    if (value !== 0 && Number.isFinite(value)) decimals.set(value, (decimals.get(value) ?? new Set()).add(significant(text)));
+  }
+  for (const [value, all] of decimals) {
+    hasRivals ||= all.size > 1;
+    if (all.size === 1 && all.has(significant(String(value)))) decimals.delete(value);
+    else if (all.size > 1 || Number.isSafeInteger(value)) unclear.set(value, new Map());
+  }
+  const plain = decimals.size > 0 ? (seen?.plain ?? []) : [];
+  for (let at = 0; at < plain.length; at += 3) {
+    const value = Number(plain[at]);
+    if (!decimals.has(value)) continue;
+    hasRivals = true;
+    const places = unclear.get(value) ?? new Map();
+    unclear.set(value, places.set(plain[at + 1], (places.get(plain[at + 1]) ?? new Set()).add(plain[at + 2])));
+  }
 }
 
 export function hasOddNumbers() {
@@ -84,15 +113,21 @@ export function hasOddNumbers() {
  * @param {{ source?: string }} context
  */
 function revive(key, value, context) {
-  if (typeof value === 'string') (strings ??= new Set()).add(value);
+  seen ??= { strings: new Set(), plain: [] };
+  if (typeof value === 'string') seen.strings.add(value);
   if (typeof value !== 'number') return value;
   const text = context.source ?? String(value);
   const isWhole = Number.isSafeInteger(value);
   if (isBig(value, text)) return BigInt(text);
-  if (String(value) === text) return value;
+  if (String(value) === text) {
+    if (!isMarking) seen.plain.push(value, this, key);
+    return value;
+  }
+  // A marker is truthy, so the twin could take another item, whose number differs from the right one only in later digits.
+  if (isMarking && value === 0 && hasRivals) return value;
   // An id that a sender writes with `.0` must not be rounded either.
   const digits = text.replace(/\.0+$/, '');
-  const id = isBig(value, digits) && (value < BigInt(digits) || value > BigInt(digits)) ? BigInt(digits) : undefined;
+  const id = isBig(value, digits) && significant(text) !== significant(String(value)) ? BigInt(digits) : undefined;
   if (isMarking) return id ?? marker(value, text);
   odd ??= { places: new WeakMap(), values: new Map(), texts: new Set() };
   odd.places.set(this, (odd.places.get(this) ?? new Map()).set(key, text));
@@ -103,6 +138,11 @@ function revive(key, value, context) {
   const isUnique = other === undefined || other === text;
   odd.values.set(value, isUnique ? text : null);
   return value;
+}
+
+/** @param {string} number */
+function significant(number) {
+  return number.replace(/e.*|[-.]/gi, '').match(/[1-9](.*[1-9])?/)?.[0] ?? '';
 }
 
 /** @type {(value: unknown, text: string) => boolean} */
@@ -214,10 +254,17 @@ function hasShape(value, twin) {
 function spelling(value, twin, holder, key) {
   const text = odd?.places.get(holder)?.get(key);
   const isInPlace = text && Object.is(Number(text), value);
-  if (isInPlace && typeof twin === 'function' && !Array.isArray(holder)) return text;
+  if (isInPlace && value === 0 && hasRivals) return text;
   if (typeof twin === 'function' && Object.is(twin.value, value)) return String(twin.text);
   if (Object.is(twin, value)) return undefined;
-  return isInPlace ? text : odd?.values.get(value);
+  if (isInPlace) return text;
+  const plainPlaces = unclear?.get(value);
+  if (!plainPlaces) return odd?.values.get(value);
+  if (plainPlaces.get(holder)?.has(key)) return undefined;
+  return refuse(
+    `the event has a number with more digits than ${value}, and nothing tells whether \`${key}\` is that one: ` +
+      'leave it in its object, or test numbers with < and >',
+  );
 }
 
 /**
@@ -226,7 +273,7 @@ function spelling(value, twin, holder, key) {
  * @param {unknown} twin
  */
 export function respelled(text, twin) {
-  if (!odd || typeof twin !== 'string' || twin === text || strings?.has(text)) return text;
+  if (!odd || typeof twin !== 'string' || twin === text || (seen?.strings.has(text) && seen.strings.has(twin))) return text;
   // The twin may have taken another branch. It counts only if it differs in nothing but the spellings of odd numbers.
   let at = 0;
   for (const piece of twin.split(NUMBER)) {

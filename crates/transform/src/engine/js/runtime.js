@@ -42,7 +42,7 @@ export function refuse(message) {
   throw (refusal ??= new Error(message));
 }
 
-const LACKING = /^(Intl|WeakRef|FinalizationRegistry|SharedArrayBuffer|Atomics|WebAssembly) is not defined|bigint to number/i;
+const LACKING = /^(Intl|WeakRef|FinalizationRegistry|SharedArrayBuffer|Atomics|WebAssembly) is not defined|bigint (to number|argument|operands)/i;
 const FROZEN = /read-only|not extensible|not configurable|could not delete/;
 
 /**
