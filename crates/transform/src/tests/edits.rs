@@ -50,6 +50,13 @@ fn no_value_comes_from_an_item_that_the_script_left_out() {
             .contains("more digits than 0.1")
     );
     edits(JSON, b"[1,1.000000000000000002,0.0]", "b[0] = b[1]", b"[1.000000000000000002,1.000000000000000002,0.0]");
+    edits(
+        JSON,
+        b"[[1.0,2.000000000000000001],[3,2.000000000000000002]]",
+        "e.body = [b.find(it => it[0] !== 1)[1]]",
+        b"[2.000000000000000002]",
+    );
+    edits(JSON, br#"[0.0,1.10,"1.10","1.1"]"#, "e.body = [`v${b[0] ? b[2] : b[3]}`]", br#"["v1.1"]"#);
     edits(JSON, br#"[10.00,"10"]"#, "b.push(`${b[0]}`)", br#"[10.00,"10","10.00"]"#);
     edits(JSON, both.as_bytes(), "e.body = b.find(it => it.a)", five.as_bytes());
     assert_eq!(

@@ -39,8 +39,8 @@ class Apache:
         self.trust = ssl.create_default_context(cafile=self.folder / "ca.pem")
         users = [f"--add-scram=SCRAM-SHA-{bits}=[name={USER},password={PASSWORD}]" for bits in (256, 512)]
         for broker, port in enumerate(plain, 1):
-            (self.folder / f"{broker}.properties").write_text(self.settings(broker, port))
-            self.run(*self.java, "kafka.tools.StorageTool", "format", "-t", "tests", "-c", f"{broker}.properties", *users)
+            (file := self.folder / f"{broker}.properties").write_text(self.settings(broker, port))
+            self.run(*self.java, "kafka.tools.StorageTool", "format", "-t", "tests", "-c", file, *users)
             self.start(broker)
         self.admin = AdminClient({"bootstrap.servers": self.servers, "log_level": 0, "reconnect.backoff.max.ms": 200})
         self.until(lambda: len(self.admin.list_topics(timeout=2).brokers) == brokers)

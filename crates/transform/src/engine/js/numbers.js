@@ -123,8 +123,8 @@ function revive(key, value, context) {
     if (!isMarking) seen.plain.push(value, this, key);
     return value;
   }
-  // A marker is truthy, so the twin could take another item, whose number differs from the right one only in later digits.
-  if (isMarking && value === 0 && hasRivals) return value;
+  // A marker is truthy and equals nothing, so the twin could take another item, whose number differs from the right one only in later digits.
+  if (isMarking && hasRivals && significant(text) === significant(String(value))) return value;
   // An id that a sender writes with `.0` must not be rounded either.
   const digits = text.replace(/\.0+$/, '');
   const id = isBig(value, digits) && significant(text) !== significant(String(value)) ? BigInt(digits) : undefined;
@@ -254,9 +254,10 @@ function hasShape(value, twin) {
 function spelling(value, twin, holder, key) {
   const text = odd?.places.get(holder)?.get(key);
   const isInPlace = text && Object.is(Number(text), value);
-  if (isInPlace && value === 0 && hasRivals) return text;
   if (typeof twin === 'function' && Object.is(twin.value, value)) return String(twin.text);
-  if (Object.is(twin, value)) return undefined;
+  if (Object.is(twin, value) && (!hasRivals || unclear?.has(value))) {
+    return hasRivals && isInPlace && significant(text) === significant(String(value)) ? text : undefined;
+  }
   if (isInPlace) return text;
   const plainPlaces = unclear?.get(value);
   if (!plainPlaces) return odd?.values.get(value);
@@ -281,7 +282,7 @@ export function respelled(text, twin) {
     // A number that is too large is `Infinity` in a template, and `null` in JSON.
     const forms = isOdd ? [piece, String(Number(piece)), stringify(Number(piece))] : [piece];
     const found = forms.find(form => text.startsWith(form, at));
-    if (found === undefined) return text;
+    if (found === undefined || (found !== piece && seen?.strings.has(found) && seen.strings.has(piece))) return text;
     at += found.length;
   }
   return at === text.length ? twin : text;
