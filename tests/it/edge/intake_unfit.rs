@@ -45,6 +45,7 @@ async fn a_bucket_refuses(action: Action, code: &'static str, words: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/long slow"]
 async fn a_bucket_that_stops_writing_reading_or_deleting_causes_an_alert_before_any_outage() {
     tokio::join!(
         a_bucket_refuses(Action::Put, "QuotaExceeded", "QuotaExceeded"),
@@ -54,6 +55,7 @@ async fn a_bucket_that_stops_writing_reading_or_deleting_causes_an_alert_before_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/long slow"]
 async fn any_process_names_a_disk_that_fails_and_its_gateway_is_ready_only_with_the_database() {
     let site = Site::new().await;
     let disk = SmallDisk::at(&site.folder);

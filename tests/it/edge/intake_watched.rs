@@ -101,6 +101,7 @@ async fn a_process_that_receives_nothing_shows_the_backlog_while_the_database_is
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/long slow"]
 async fn a_gateway_is_ready_while_either_store_takes_requests() {
     let site = Site::with(Log::Bucket).await;
     let gateway = site.start("", Vec::new()).await;

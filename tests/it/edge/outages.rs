@@ -124,6 +124,7 @@ impl Scene {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/long slow"]
 async fn a_server_that_restarts_crashes_hangs_or_is_full_costs_503_in_time_and_nothing_else() {
     let folder = fresh_folder();
     let _watchdog = Watchdog::over(&folder);
@@ -202,6 +203,7 @@ impl Drop for SmallDisk {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/long slow"]
 async fn a_locked_table_a_slow_disk_and_one_that_refuses_cost_503_in_time_and_nothing_else() {
     let database = database().await;
     let mut scene = Scene::over(&database).await;
@@ -278,6 +280,7 @@ async fn connections_that_lead_to_a_standby_are_given_up_for_the_new_primary() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/long slow"]
 async fn an_outage_is_told_of_when_it_begins_and_when_it_is_over_and_not_at_every_failure() {
     let (database, _) = database_with_ledger().await;
     let (proxy, through) = Proxy::before(&database).await;

@@ -155,6 +155,7 @@ async fn a_backup_of_a_running_gateway_comes_back_with_its_receipts_keys_and_the
 }
 
 #[test]
+#[ignore = "slow: .ci/long slow"]
 fn without_a_database_of_its_own_nothing_is_created() {
     let place = Place::new();
     place.refused("backup b.dump", "holds no database");
@@ -167,6 +168,7 @@ fn without_a_database_of_its_own_nothing_is_created() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/long slow"]
 async fn neither_a_file_nor_a_database_is_lost_to_a_mistake() {
     let place = Place::with_a_row("select").await;
     fs::write(place.folder.join("b.dump"), "earlier").unwrap();
@@ -221,6 +223,7 @@ async fn an_older_schema_is_backed_up_as_it_is_and_migrated_by_the_restore() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/long slow"]
 async fn what_root_restores_into_a_users_folder_is_that_users() {
     if !is_root() {
         return skipped("only root can act for another user");

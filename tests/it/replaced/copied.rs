@@ -63,6 +63,7 @@ async fn a_drill_takes_nothing_until_a_person_says_that_it_is_none() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/long slow"]
 async fn a_promoted_standby_is_a_copy_while_the_primary_goes_on() {
     let (site, s3) = (Site::new().await, S3::start().await);
     let port = server(&site, "main");
@@ -75,6 +76,7 @@ async fn a_promoted_standby_is_a_copy_while_the_primary_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/long slow"]
 async fn a_restore_at_the_same_address_gets_the_log_once_the_former_gateways_are_gone() {
     let (site, s3) = (Site::new().await, S3::start().await);
     let port = server(&site, "main");
@@ -99,6 +101,7 @@ async fn a_restore_at_the_same_address_gets_the_log_once_the_former_gateways_are
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/long slow"]
 async fn a_gateway_that_starts_during_an_outage_keeps_the_log_from_a_snapshot() {
     let (site, s3) = (Site::new().await, S3::start().await);
     let port = server(&site, "main");
@@ -125,6 +128,7 @@ async fn a_gateway_that_starts_during_an_outage_keeps_the_log_from_a_snapshot() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/long slow"]
 async fn a_gateway_with_a_new_url_is_not_ready_beside_the_former_ones_and_spools_after_them() {
     let (site, s3) = (Site::new().await, S3::start().await);
     let port = server(&site, "main");
@@ -140,6 +144,7 @@ async fn a_gateway_with_a_new_url_is_not_ready_beside_the_former_ones_and_spools
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/long slow"]
 async fn a_snapshot_at_the_same_address_takes_nothing_while_a_real_gateway_runs() {
     let (site, s3) = (Site::new().await, S3::start().await);
     let port = server(&site, "main");
@@ -173,6 +178,7 @@ async fn a_snapshot_at_the_same_address_takes_nothing_while_a_real_gateway_runs(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/long slow"]
 async fn a_local_log_waits_for_its_own_database_unless_it_is_empty() {
     let site = Site::new().await;
     let port = server(&site, "main");

@@ -80,6 +80,7 @@ async fn a_new_database_gets_the_key_and_the_file_before_its_first_delivery() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/long slow"]
 async fn so_does_one_that_is_restored_in_place_with_all_connections_open() {
     let scene = Scene::direct(DUMP).await;
     // A deadlock with the gateway's statements may end a try.
@@ -104,6 +105,7 @@ async fn so_does_one_behind_a_pooler() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/long slow"]
 async fn so_does_a_base_backup_with_the_same_ids() {
     let scene = Scene::direct("pg_basebackup -D night -c fast --no-sync").await;
     scene.run("pg_ctl -D main -m immediate stop; pg_ctl -D night -l night.log -w start");
@@ -111,6 +113,7 @@ async fn so_does_a_base_backup_with_the_same_ids() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/long slow"]
 async fn nothing_is_written_until_the_restore_is_complete() {
     let scene = Scene::direct(DUMP).await;
     scene.run("dropdb --force live; createdb live; pg_restore -d live --section=pre-data --section=data night");
@@ -142,6 +145,7 @@ async fn a_restart_of_the_server_is_no_restore() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/long slow"]
 async fn a_gateway_that_starts_first_on_the_backup_takes_no_number_of_another_key() {
     let scene = Scene::direct(DUMP).await;
     scene.run("createdb new; pg_restore -d new night");
@@ -154,6 +158,7 @@ async fn a_gateway_that_starts_first_on_the_backup_takes_no_number_of_another_ke
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/long slow"]
 async fn a_worker_that_returns_late_gets_what_was_recorded_by_the_backups_handlers() {
     let scene = Scene::direct(DUMP).await;
     let forward = "[[forward]]\nname = 'app'\nfrom = 'github'\nsign = 'none'\nto = ";

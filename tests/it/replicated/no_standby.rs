@@ -198,6 +198,7 @@ async fn a_proxy_sends_nothing_under_a_key_that_only_the_primary_has() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/long slow"]
 async fn an_operators_change_says_that_it_waits_for_a_standby_and_status_misses_no_process() {
     let pair = Pair::new().await;
     let (handler, _calls) = puppet(on("stripe", &["*"]).name("all"));
