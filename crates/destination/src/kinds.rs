@@ -66,7 +66,7 @@ const SQS: Kind = Kind {
 
 const KAFKA: Kind = Kind {
     rules: kinds::kafka::RULES,
-    // Kafka drops no repeats. A consumer that does so by `webhook-id` is taken to remember as long as an HTTP endpoint.
+    // Kafka drops no repeat from another producer. A consumer that does so by `webhook-id` is taken to remember as long as an HTTP endpoint.
     key_ttl: Duration::from_secs(24 * 3600),
     routes: &["key", "subject"],
     feature: "kafka",

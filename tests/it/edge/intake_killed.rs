@@ -134,8 +134,11 @@ async fn killed_at_any_moment_while_it_appends_and_while_it_empties_the_log_it_l
             .collect();
         tokio::time::sleep(Duration::from_millis(20 + 30 * round)).await;
         gateway.kill();
+        // The port is free now, so a late request can reach another test's listener, which may never answer.
+        let deadline = tokio::time::Instant::now() + Duration::from_secs(20);
         for sent in sending {
-            let (is_acknowledged, id) = sent.await.expect("no panic");
+            let Ok(ended) = tokio::time::timeout_at(deadline, sent).await else { continue };
+            let (is_acknowledged, id) = ended.expect("no panic");
             acknowledged.extend(is_acknowledged.then_some(id));
         }
         // Kills the gateway again while it empties the log.
