@@ -22,7 +22,6 @@ mod openapi;
 mod probe;
 mod providers;
 mod rewrap;
-mod sample;
 mod send;
 mod serve;
 mod service_manager;

@@ -24,5 +24,6 @@ mod attention;
 pub mod features;
 pub mod in_force;
 pub mod maintenance;
+pub mod sample;
 mod sql;
 pub mod terminal;

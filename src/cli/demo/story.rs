@@ -7,6 +7,7 @@ use chrono::{DateTime, Utc};
 use hookgate_net::http::caller::Caller;
 use hookgate_operations::features::deliveries::api::{Attempt, AttemptOutcome, Delivery, DeliveryState};
 use hookgate_operations::features::quarantine::api::RecentRefusals;
+use hookgate_operations::sample::{Signed, Wish, signed};
 use hookgate_operations::terminal::format::text;
 use hookgate_operations::terminal::{Client, Failure, Screen, http_client};
 use hookgate_repair::report::Completeness;
@@ -19,7 +20,6 @@ use uuid::Uuid;
 use super::cast::{COPIED, LOST_EVENT, REPAIRED, Sender};
 use super::stand_in::StandIn;
 use super::verdict::{Repair, RequestKind, Sent};
-use crate::cli::sample::{Signed, Wish, signed};
 use crate::cli::send;
 
 /// How long to wait for the last jobs after everything was sent.

@@ -1,13 +1,12 @@
 //! Generates the notes that users should read before they enable a provider's webhooks. Each note is one sentence,
 //! derived from the provider's definition.
 
+use hookgate_operations::sample::token_parameter;
 use hookgate_providers::handshake::{Answer, Handshake, Proof};
 use hookgate_providers::scheme::jwt::{JwtAlgorithm, Signer};
 use hookgate_providers::scheme::standard_webhooks::SharedSecret;
 use hookgate_providers::scheme::{Algorithm, Jwt, KeyForm, Scheme, Signed, StandardWebhooks};
 use hookgate_providers::{Provider, Warning};
-
-use crate::cli::sample::token_parameter;
 
 /// The setup notes for a provider, most urgent first. `init` prints them and writes them as comments above the source.
 pub(super) fn notes(provider: &Provider) -> Vec<String> {

@@ -1,12 +1,11 @@
 //! Builds a provider's handshake requests, so that users can test the gateway's responses before they connect the
 //! provider.
 
+use hookgate_operations::sample::{Signed, put, query, unsignable};
 use hookgate_operations::terminal::Failure;
 use hookgate_providers::handshake::{Answer, Handshake, Member, Proof, When};
 use hookgate_providers::{Headers, Locate, Provider, Secret, Unsigned, sign};
 use serde_json::{Value, json};
-
-use crate::cli::sample::{Signed, put, query};
 
 /// The challenge to send. A string of 32 hex digits is a valid challenge for every provider.
 const CHALLENGE: &str = "0123456789abcdef0123456789abcdef";
@@ -69,7 +68,7 @@ fn request(handshake: &Handshake, wish: &Wish<'_>) -> Result<Signed, Failure> {
         let unsigned = Unsigned { method, url: &url, headers, body, id: "handshake", now: wish.now };
         let made = wish.secrets.iter().map(|secret| sign(wish.provider, &unsigned, secret));
         let added = made.reduce(Result::or).ok_or_else(|| Failure::no("the source has no secret"))?;
-        signed.headers.extend(added.map_err(|error| super::unsignable::failure(wish.provider, error))?.iter());
+        signed.headers.extend(added.map_err(|error| unsignable::failure(wish.provider, error))?.iter());
     }
     Ok(signed)
 }
@@ -154,7 +153,7 @@ mod tests {
     /// Whether the test can build this provider's handshakes: `secret` must have the right format, and signing must not
     /// need a private key.
     fn is_made(provider: &Provider, secret: &Secret) -> bool {
-        provider.check_secret(secret).is_ok() && super::super::unsignable::private_key(&provider.scheme).is_none()
+        provider.check_secret(secret).is_ok() && unsignable::private_key(&provider.scheme).is_none()
     }
 
     #[test]

@@ -1,7 +1,6 @@
 //! `send`: sends a signed sample event or a handshake to a source, as its provider would.
 
 mod handshake_requests;
-pub(super) mod unsignable;
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -10,6 +9,7 @@ use hookgate_base::with_causes;
 use hookgate_config::{Mode, Settings, SourceSettings, declared_name, is_endpoint};
 use hookgate_net::http::caller::{self, CallError, Caller};
 use hookgate_operations::features::endpoints::api::EndpointShown;
+use hookgate_operations::sample::{Signed, Wish, signed, unsignable};
 use hookgate_operations::terminal::{Api, Client, Exit, Failure, Invocation, Table, http_client, local_url, sanitize};
 use hookgate_providers::{Provider, Secret as Key, SignError};
 use http::{Method, StatusCode};
@@ -17,7 +17,6 @@ use reqwest::Url;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::sample::{Signed, Wish, signed};
 use super::{named_source, providers};
 
 #[derive(Debug, clap::Args)]

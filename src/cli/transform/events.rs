@@ -10,6 +10,7 @@ use hookgate_deliver::internal::*;
 use hookgate_operations::api::Page;
 use hookgate_operations::features::deliveries::api;
 use hookgate_operations::features::deliveries::events::DeliveryEvent;
+use hookgate_operations::sample::{Wish, unsigned};
 use hookgate_operations::terminal::{Api, Client, Failure, Id, Invocation};
 use hookgate_providers::{ALL, Headers, Provider, Request, find};
 use hookgate_store::envelope::Envelope;
@@ -17,7 +18,6 @@ use hookgate_store::registry::{Placement, RequestParts};
 use uuid::Uuid;
 
 use super::Args;
-use crate::cli::sample::{Wish, unsigned};
 use crate::cli::{file_or_stdin, listen, providers};
 
 /// A request and its events.

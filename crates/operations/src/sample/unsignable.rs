@@ -1,12 +1,13 @@
 //! Advice for testing a source when `hookgate send` can't produce the provider's signature.
 
-use hookgate_operations::terminal::Failure;
 use hookgate_providers::scheme::jwt::JwtAlgorithm;
 use hookgate_providers::scheme::{Algorithm, PublicKey, Scheme};
 use hookgate_providers::{Provider, SignError};
 
+use crate::terminal::Failure;
+
 /// Converts a signing error to a CLI failure. For some errors, adds advice on another way to test the source.
-pub(in crate::cli) fn failure(provider: &Provider, error: SignError) -> Failure {
+pub fn failure(provider: &Provider, error: SignError) -> Failure {
     let failure = Failure::no(format!("a request of {} cannot be signed: {error}", provider.title));
     match error {
         SignError::Secret(_) | SignError::PublicKey | SignError::UnusableId | SignError::SignedHeaderMissing => failure,
@@ -15,7 +16,7 @@ pub(in crate::cli) fn failure(provider: &Provider, error: SignError) -> Failure 
 }
 
 /// Returns advice on how to test a source when `hookgate send` can't sign requests for its provider.
-pub(in crate::cli) fn advice(provider: &Provider) -> String {
+pub fn advice(provider: &Provider) -> String {
     match private_key(&provider.scheme) {
         Some(command) => format!(
             "to try the source here, add a key of your own to its secrets until you are done: `{command} > own.pem`, and \
@@ -30,7 +31,7 @@ pub(in crate::cli) fn advice(provider: &Provider) -> String {
 }
 
 /// The command that makes a private key for this scheme, if the scheme verifies with public keys.
-pub(in crate::cli) fn private_key(scheme: &Scheme) -> Option<&'static str> {
+pub fn private_key(scheme: &Scheme) -> Option<&'static str> {
     const P256: &str = "openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256";
     const RSA: &str = "openssl genpkey -algorithm RSA -pkeyopt rsa_keygen_bits:2048";
     match scheme {

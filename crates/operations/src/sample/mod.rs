@@ -1,52 +1,53 @@
 //! Makes a signed request as a provider would send it, for `send` and for the demo.
 
-use hookgate_operations::terminal::Failure;
+pub mod unsignable;
+
 use hookgate_providers::scheme::{Scheme, Token};
 use hookgate_providers::{Headers, Locate, Provider, Secret, Unsigned, sign, signature_headers};
 use hookgate_transform::of_delivery::tokens;
 use serde_json::{Value, json};
 
-use super::send::unsignable;
+use crate::terminal::Failure;
 
 /// The parameters for building a sample webhook request.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Wish<'a> {
-    pub(super) provider: &'a Provider,
-    pub(super) event: &'a str,
+pub struct Wish<'a> {
+    pub provider: &'a Provider,
+    pub event: &'a str,
     /// The provider's id of the event, by which the gateway detects duplicates.
-    pub(super) id: &'a str,
+    pub id: &'a str,
     /// The body to send instead of the sample's.
-    pub(super) data: Option<&'a [u8]>,
+    pub data: Option<&'a [u8]>,
     /// The source's public URL, for the providers that sign it.
-    pub(super) url: &'a str,
+    pub url: &'a str,
     /// The secret in plain text, for providers that send it in the body or the URL.
-    pub(super) token: Option<&'a str>,
+    pub token: Option<&'a str>,
     /// The current time in Unix seconds.
-    pub(super) now: i64,
+    pub now: i64,
 }
 
 impl<'a> Wish<'a> {
     /// The event's sample as of now, without a token.
-    pub(super) fn new(provider: &'a Provider, event: &'a str, id: &'a str, url: &'a str) -> Self {
+    pub fn new(provider: &'a Provider, event: &'a str, id: &'a str, url: &'a str) -> Self {
         Self { provider, event, id, data: None, url, token: None, now: chrono::Utc::now().timestamp() }
     }
 }
 
 /// A signed request, ready to send.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Signed {
-    pub(super) method: &'static str,
+pub struct Signed {
+    pub method: &'static str,
     /// The URL's query string, including the `?`. Empty if there is no query.
-    pub(super) query: String,
-    pub(super) headers: Headers,
-    pub(super) body: Vec<u8>,
+    pub query: String,
+    pub headers: Headers,
+    pub body: Vec<u8>,
 }
 
 impl Signed {
     /// Changes the request after signing, as a forger would. If a signature covers the body, the body is changed.
     /// Otherwise the signature or the token is changed, whether it is in a header, the URL or the body.
     #[must_use]
-    pub(super) fn tampered(mut self, provider: &Provider) -> Self {
+    pub fn tampered(mut self, provider: &Provider) -> Self {
         let tokens = tokens(&provider.scheme);
         // Some providers authenticate a request either by a signature or by a plain token. A token does not protect the
         // body, so a changed body would still be accepted. If the request has a token, change the token instead.
@@ -91,7 +92,7 @@ fn with_wrong_token(body: &[u8], token: &Token) -> Option<Vec<u8>> {
 }
 
 /// Makes and signs the request.
-pub(super) fn signed(wish: &Wish<'_>, secret: &Secret) -> Result<Signed, Failure> {
+pub fn signed(wish: &Wish<'_>, secret: &Secret) -> Result<Signed, Failure> {
     let (mut headers, body) = unsigned(wish)?;
     let query = token_query(wish);
     let url = format!("{}{query}", wish.url);
@@ -115,7 +116,7 @@ fn token_query(wish: &Wish<'_>) -> String {
 }
 
 /// The query parameter in which senders with this scheme put the token.
-pub(super) fn token_parameter(scheme: &Scheme) -> Option<&'static str> {
+pub fn token_parameter(scheme: &Scheme) -> Option<&'static str> {
     tokens(scheme).into_iter().find_map(|token| match token.at {
         Locate::Query(name) => Some(name),
         _ => None,
@@ -123,12 +124,12 @@ pub(super) fn token_parameter(scheme: &Scheme) -> Option<&'static str> {
 }
 
 /// Encodes name-value pairs as a URL query string.
-pub(super) fn query(pairs: &[(&str, &str)]) -> String {
+pub fn query(pairs: &[(&str, &str)]) -> String {
     form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish()
 }
 
 /// The headers and the body of the request, before it is signed.
-pub(super) fn unsigned(wish: &Wish<'_>) -> Result<(Headers, Vec<u8>), Failure> {
+pub fn unsigned(wish: &Wish<'_>) -> Result<(Headers, Vec<u8>), Failure> {
     let provider = wish.provider;
     let (headers, body) = match provider.sample(wish.event) {
         Some(sample) => {
@@ -198,7 +199,7 @@ fn name_in_header(headers: &mut Headers, provider: &Provider, place: &Locate, ev
 }
 
 /// Writes `text` at a JSON pointer, creating missing parent objects and arrays. Does nothing if a parent is a scalar.
-pub(super) fn put(document: &mut Value, pointer: &str, text: &str) {
+pub fn put(document: &mut Value, pointer: &str, text: &str) {
     let mut place = document;
     for key in hookgate_providers::fields::steps(pointer) {
         let index = key.parse::<usize>().ok().filter(|index| *index < 16);
