@@ -5,6 +5,9 @@ use super::reference;
 use crate::declare::Declared;
 
 const ADDRESS: &str = "an address and a port in quotes, as in \"127.0.0.1:8080\",";
+const REFERENCE: &str = concat!(env!("CARGO_PKG_REPOSITORY"), "/blob/main/docs/reference/configuration.md");
+/// A longer list of keys would bury the error.
+const MOST_LISTED: usize = 25;
 
 /// Translates serde's name for an expected type, such as "a sequence", into a phrase for users.
 fn plain(wanted: &str) -> &str {
@@ -44,6 +47,9 @@ fn rephrase(message: &str, homes: fn(&str) -> Vec<String>) -> String {
     }
     if message.starts_with("data did not match any variant") {
         return "expected a string or a list of strings".to_owned();
+    }
+    if message == "wanted string or table" {
+        return "a word in quotes belongs here".to_owned();
     }
     if message == "invalid socket address syntax" {
         return format!("found a string, where {ADDRESS} belongs");
@@ -94,8 +100,19 @@ fn unknown(what: &str, rest: &str, homes: fn(&str) -> Vec<String>) -> String {
     match meant.or_else(|| nearest(found, &known)) {
         Some(near) => format!("unknown {what} `{found}`; did you mean `{near}`?"),
         None if known.is_empty() => format!("unknown {what} `{found}`"),
+        None if known.len() > MOST_LISTED => {
+            format!("unknown {what} `{found}`; {}all options are in {REFERENCE}", related(found, &known))
+        }
         None => format!("unknown {what} `{found}`; known here: {}", known.join(", ")),
     }
+}
+
+/// Names the first few keys that have a word of `found` in them, as a part of a sentence.
+fn related(found: &str, known: &[&str]) -> String {
+    let found = found.to_lowercase();
+    let shares_a_word = |key: &&str| key.split('_').any(|word| word.len() > 3 && found.contains(word));
+    let keys: Vec<&str> = known.iter().copied().filter(shares_a_word).take(4).collect();
+    if keys.is_empty() { String::new() } else { format!("similar: {}; ", keys.join(", ")) }
 }
 
 /// Returns the word in `known` that differs from `found` only in case, separators, a plural or the order of letters.
@@ -122,6 +139,10 @@ fn synonym<'k>(found: &str, known: &[&'k str]) -> Option<&'k str> {
         "event_type" | "event_types" | "types" | "topics" => &["events"],
         "signing_secret" | "webhook_secret" => &["secrets", "secret"],
         "var" | "variable" | "environment" => &["env"],
+        "filter" | "filters" | "condition" | "conditions" | "if" | "where" => &["when"],
+        "ordered" | "ordering" | "fifo" => &["order"],
+        "script" | "transformation" => &["transform"],
+        "rate_limit" | "throttle" => &["rate"],
         "path" => &["file"],
         _ => &[],
     };

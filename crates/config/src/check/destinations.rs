@@ -39,6 +39,12 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
                  other braces are published as they are: check the spelling"
             ));
         }
+        if let Some(word) = unreplaced_in_url(forward) {
+            found.warning(format!(
+                "`forward.{name}.to` has {{{word}}}, which is not replaced in a URL, so it is sent as it is: name a \
+                 field of the request, such as {{json:/type}} or {{header:x-github-event}}"
+            ));
+        }
         for setting in own(forward, config) {
             let advice = if forward.is_http() {
                 "so deliveries would be forwarded in a loop: point it at your application"
@@ -48,6 +54,14 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
             found.error(format!("`forward.{name}.to` is hookgate's own `{setting}`, {advice}"));
         }
     }
+}
+
+/// A word in braces that seems to name a part of the event, as it would in a topic. No other word is returned, because
+/// the URL may be secret.
+fn unreplaced_in_url(forward: &ForwardSettings) -> Option<&'static str> {
+    const OF_EVENTS: [&str; 8] = ["event", "source", "type", "event_type", "event.type", "tenant", "provider", "id"];
+    let to = forward.to.as_str().replace("%7B", "{").replace("%7D", "}");
+    OF_EVENTS.into_iter().find(|word| forward.is_http() && to.contains(&format!("{{{word}}}")))
 }
 
 /// In the key of a Redis stream, braces are usual: they choose the slot in a cluster. There, only those count that

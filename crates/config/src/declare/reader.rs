@@ -71,8 +71,10 @@ pub struct Entry<'t> {
 
 impl<'t> Entry<'t> {
     pub(crate) fn deserialize<T: DeserializeOwned>(&self) -> Result<T, Stop> {
-        T::deserialize(ValueDeserializer::from(self.value.clone()))
-            .map_err(|error| malformed(&error, self.value.span()))
+        T::deserialize(ValueDeserializer::from(self.value.clone())).map_err(|error| {
+            let words = if error.message().starts_with("wanted ") { words_of::<T>() } else { None };
+            words.map_or_else(|| malformed(&error, self.value.span()), |words| self.is_not(&words))
+        })
     }
 
     /// Reads what is written with serde, and makes a value of it. See [`checked!`](crate::declare::checked).
@@ -121,6 +123,13 @@ impl<'t> Entry<'t> {
         };
         Stop::Malformed { message: format!("invalid type: {found}, expected {expected}"), at: self.value.span().start }
     }
+}
+
+/// The words that an enum takes. Serde lists them only when it refuses another word.
+fn words_of<T: DeserializeOwned>() -> Option<String> {
+    let no_word = Spanned::new(0..0, DeValue::String("".into()));
+    let error = T::deserialize(ValueDeserializer::from(no_word)).err()?;
+    Some(error.message().strip_prefix("unknown variant ``, expected ")?.trim_end().replace('`', "\""))
 }
 
 fn malformed(error: &toml::de::Error, or_else: Range<usize>) -> Stop {

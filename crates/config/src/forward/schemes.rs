@@ -12,7 +12,10 @@ const MEANT: [(&[&str], &str); 11] = [
     (&["valkeys", "redis+ssl", "redis+tls"], "rediss"),
     (&["jetstream"], "nats"),
     (&["natss", "nats+ssl", "nats+tls"], "tls"),
-    (&["pg", "pgsql", "psql", "jdbc:postgresql", "postgresql+psycopg", "postgresql+asyncpg"], "postgres"),
+    (
+        &["pg", "pgsql", "psql", "jdbc:postgresql", "postgresql+psycopg", "postgresql+psycopg2", "postgresql+asyncpg"],
+        "postgres",
+    ),
     (&["aws-sqs", "awssqs", "sqs+https"], "sqs"),
     (&["htp", "htps", "htttps", "httpss"], "https"),
 ];

@@ -9,6 +9,8 @@ use percent_encoding::percent_decode_str;
 use super::parameters::is_known;
 
 const ESCAPE: &str = "in a user name or password write @ as %40, : as %3A, / as %2F, ? as %3F, # as %23 and % as %25";
+/// <https://docs.sqlalchemy.org/en/20/dialects/postgresql.html>
+const DRIVERS: [&str; 6] = ["psycopg", "psycopg_async", "psycopg2", "psycopg2cffi", "asyncpg", "pg8000"];
 
 /// The parameters of a connection string, in their order. The parts of a URL have the names of their keywords.
 #[derive(Debug, PartialEq, Eq)]
@@ -20,11 +22,17 @@ pub(super) struct Written {
 /// An error continues a sentence that begins with the option's name.
 pub(super) fn split(text: &str) -> Result<Written, String> {
     let text = text.trim_start();
-    let is_postgres = |scheme: &str| ["postgres", "postgresql"].iter().any(|ours| scheme.eq_ignore_ascii_case(ours));
     let is_keyword = |word: &str| !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+    // SQLAlchemy's URLs name its driver. Any other suffix, such as `+ssl`, may ask for something.
+    let is_postgres = |scheme: &str| {
+        let scheme = scheme.to_ascii_lowercase();
+        let plain = scheme.split_once('+').filter(|(_, driver)| DRIVERS.contains(driver));
+        matches!(plain.map_or(scheme.as_str(), |(plain, _)| plain), "postgres" | "postgresql")
+    };
     let written = match (text.split_once("://"), text.split_once('=')) {
         (Some((scheme, rest)), _) if is_postgres(scheme) => Written { pairs: url(rest.trim_end())?, is_url: true },
         (_, Some((word, _))) if is_keyword(word.trim_end()) => Written { pairs: keywords(text)?, is_url: false },
+        (Some(_), _) => return Err("is not a Postgres URL: write postgres:// in place of its scheme".into()),
         _ => {
             return Err(format!(
                 "is not a Postgres URL: write postgres://user:password@host:5432/database, or `host=… dbname=…`; {ESCAPE}"
@@ -123,6 +131,7 @@ mod tests {
     fn both_forms_are_split_as_libpq_splits_them() {
         for (text, expected) in [
             ("postgresql://", ""),
+            ("postgresql+psycopg2://u@h/d", "user=u|host=h|dbname=d"),
             ("postgres://u:p%40@h:1/d%2Fb", "user=u|password=p@|host=h|port=1|dbname=d/b"),
             ("postgres://u:a#b@c+50%@h", "user=u|password=a#b@c+50%|host=h"),
             ("postgres://[::1]:1,h,[fe80::1%25eth0]/d", "host=::1,h,fe80::1%eth0|port=1,,|dbname=d"),

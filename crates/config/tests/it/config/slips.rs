@@ -49,6 +49,11 @@ fn a_value_of_another_form_is_told_what_to_write() {
         (with("concurrency = \"5\""), "found a string, where a whole number belongs: remove the quotes"),
         (with("hold = \"true\""), "remove the quotes"),
         (with("[worker.shares]\nlive = \"5\""), "remove the quotes"),
+        (with("order = true"), "found a boolean, where one of \"none\", \"lane\", \"latest\" belongs"),
+        (with("[log]\nformat = 1"), "\"json\""),
+        (with("retry = 5"), "write `attempts`"),
+        (changed("from = \"stripe\"", "from = [\"a\", \"b\"]"), "for several sources, write a pattern"),
+        (with("[database]\nurl = \"postgres+ssl://u:hunter2@h/d\""), "postgres:// in place of its scheme"),
         (with("hold = 1"), "write true or false"),
         (with("hold = yes"), "write true or false"),
         (with("concurrency = -1"), "negative or too large"),
@@ -72,6 +77,8 @@ fn a_key_that_is_nearly_right_is_corrected() {
         (with("secrets = []"), "unknown key `secrets`; did you mean `secret`?"),
         (changed("to =", "url ="), "did you mean `to`?"),
         (changed("from =", "form ="), "did you mean `from`?"),
+        (with("max_concurrency_limit = 3"), "; similar: concurrency; all options are in https://"),
+        (with("colour = 3"), "unknown key `colour`; all options are in https://"),
         (with("retries = 3"), "did you mean `attempts`?"),
         (with("giveUpAfter = \"1h\""), "did you mean `give_up_after`?"),
         (with("[server]\nport = 8080"), "did you mean `ingest`?"),
@@ -145,5 +152,14 @@ fn what_may_be_meant_as_written_is_accepted_with_a_note() {
             problems.iter().any(|it| it.severity == Severity::Note && it.sentence.contains(expected)),
             "{problems:?}"
         );
+    }
+}
+
+#[test]
+fn a_placeholder_of_topics_in_a_url_gets_a_warning() {
+    for (path, is_warned) in [("/{event}", true), ("/x?from={source}", true), ("/{json:/event}", false)] {
+        let settings = Settings::from_toml(&changed("/x", path), &env(&[SECRET]), Mode::Serve).unwrap();
+        let problems = settings.refuse_contradictions().unwrap();
+        assert_eq!(problems.iter().any(|it| it.sentence.contains("not replaced in a URL")), is_warned, "{path}");
     }
 }
