@@ -46,6 +46,18 @@ pub(super) const PROVIDER: Provider = Provider {
             body: include_str!("../samples/clerk_organization_created.json"),
             object: "org_7Yk2Nn5",
         },
+        Sample {
+            event: "user.deleted",
+            headers: &[("content-type", "application/json")],
+            body: include_str!("../samples/clerk_user_deleted.json"),
+            object: "user_29w83sxmDNGwOuEthce5gg56FcC",
+        },
+        Sample {
+            event: "organizationMembership.created",
+            headers: &[("content-type", "application/json")],
+            body: include_str!("../samples/clerk_organizationmembership_created.json"),
+            object: "orgmem_7Yk2Nn5",
+        },
     ],
     ..super::STANDARD_WEBHOOKS
 };

@@ -113,6 +113,30 @@ pub(super) const PROVIDER: Provider = Provider {
             body: include_str!("../samples/github_release_published.json"),
             object: "118027",
         },
+        Sample {
+            event: "pull_request.closed",
+            headers: &headers("pull_request"),
+            body: include_str!("../samples/github_pull_request_closed.json"),
+            object: "1893345",
+        },
+        Sample {
+            event: "pull_request_review.submitted",
+            headers: &headers("pull_request_review"),
+            body: include_str!("../samples/github_pull_request_review_submitted.json"),
+            object: "1893345",
+        },
+        Sample {
+            event: "issues.closed",
+            headers: &headers("issues"),
+            body: include_str!("../samples/github_issues_closed.json"),
+            object: "2417001",
+        },
+        Sample {
+            event: "installation.created",
+            headers: &headers("installation"),
+            body: include_str!("../samples/github_installation_created.json"),
+            object: "5501118",
+        },
     ],
     ..super::BUILT_IN
 };

@@ -46,6 +46,30 @@ pub(super) const PROVIDER: Provider = Provider {
             body: include_str!("../samples/lemonsqueezy_subscription_payment_success.json"),
             object: "441180",
         },
+        Sample {
+            event: "subscription_created",
+            headers: &[("content-type", "application/json"), ("x-event-name", "subscription_created")],
+            body: include_str!("../samples/lemonsqueezy_subscription_created.json"),
+            object: "28451",
+        },
+        Sample {
+            event: "subscription_cancelled",
+            headers: &[("content-type", "application/json"), ("x-event-name", "subscription_cancelled")],
+            body: include_str!("../samples/lemonsqueezy_subscription_cancelled.json"),
+            object: "28451",
+        },
+        Sample {
+            event: "subscription_expired",
+            headers: &[("content-type", "application/json"), ("x-event-name", "subscription_expired")],
+            body: include_str!("../samples/lemonsqueezy_subscription_expired.json"),
+            object: "28451",
+        },
+        Sample {
+            event: "order_refunded",
+            headers: &[("content-type", "application/json"), ("x-event-name", "order_refunded")],
+            body: include_str!("../samples/lemonsqueezy_order_refunded.json"),
+            object: "1180271",
+        },
     ],
     ..super::BUILT_IN
 };

@@ -56,6 +56,24 @@ pub(super) const PROVIDER: Provider = Provider {
             body: include_str!("../samples/paddle_subscription_updated.json"),
             object: "sub_01h7yk2nn5",
         },
+        Sample {
+            event: "subscription.activated",
+            headers: &[("content-type", "application/json")],
+            body: include_str!("../samples/paddle_subscription_activated.json"),
+            object: "sub_01h7yk2nn5",
+        },
+        Sample {
+            event: "subscription.canceled",
+            headers: &[("content-type", "application/json")],
+            body: include_str!("../samples/paddle_subscription_canceled.json"),
+            object: "sub_01h7yk2nn5",
+        },
+        Sample {
+            event: "transaction.payment_failed",
+            headers: &[("content-type", "application/json")],
+            body: include_str!("../samples/paddle_transaction_payment_failed.json"),
+            object: "txn_01h7yk2nn5",
+        },
     ],
     ..super::BUILT_IN
 };

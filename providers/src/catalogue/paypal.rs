@@ -30,14 +30,42 @@ pub(super) const PROVIDER: Provider = Provider {
              another body with the same checksum, so fetch the event from PayPal by its id before you act on it. \
              PayPal makes up to 25 delivery attempts in 3 days. hookgate cannot verify events from PayPal's webhook \
              simulator.",
-    samples: &[Sample {
-        event: "PAYMENT.CAPTURE.COMPLETED",
-        headers: &[
-            ("content-type", "application/json"),
-            ("paypal-cert-url", "https://api.sandbox.paypal.com/v1/notifications/certs/CERT-hookgate"),
-        ],
-        body: r#"{"id":"{{id}}","event_version":"1.0","create_time":"{{now_rfc3339}}","resource_type":"capture","event_type":"PAYMENT.CAPTURE.COMPLETED","resource":{"id":"{{object}}","status":"COMPLETED","amount":{"currency_code":"EUR","value":"19.99"},"update_time":"{{now_rfc3339}}"}}"#,
-        object: "7LJ12345AB678901C",
-    }],
+    samples: &[
+        Sample {
+            event: "PAYMENT.CAPTURE.COMPLETED",
+            headers: HEADERS,
+            body: r#"{"id":"{{id}}","event_version":"1.0","create_time":"{{now_rfc3339}}","resource_type":"capture","event_type":"PAYMENT.CAPTURE.COMPLETED","resource":{"id":"{{object}}","status":"COMPLETED","amount":{"currency_code":"EUR","value":"19.99"},"update_time":"{{now_rfc3339}}"}}"#,
+            object: "7LJ12345AB678901C",
+        },
+        Sample {
+            event: "CHECKOUT.ORDER.APPROVED",
+            headers: HEADERS,
+            body: include_str!("../samples/paypal_checkout_order_approved.json"),
+            object: "5HG12345AB678901C",
+        },
+        Sample {
+            event: "PAYMENT.CAPTURE.REFUNDED",
+            headers: HEADERS,
+            body: include_str!("../samples/paypal_payment_capture_refunded.json"),
+            object: "1HG12345AB678901C",
+        },
+        Sample {
+            event: "BILLING.SUBSCRIPTION.ACTIVATED",
+            headers: HEADERS,
+            body: include_str!("../samples/paypal_billing_subscription_activated.json"),
+            object: "I-HGATE7YK2NN5",
+        },
+        Sample {
+            event: "BILLING.SUBSCRIPTION.CANCELLED",
+            headers: HEADERS,
+            body: include_str!("../samples/paypal_billing_subscription_cancelled.json"),
+            object: "I-HGATE7YK2NN5",
+        },
+    ],
     ..super::BUILT_IN
 };
+
+const HEADERS: &[(&str, &str)] = &[
+    ("content-type", "application/json"),
+    ("paypal-cert-url", "https://api.sandbox.paypal.com/v1/notifications/certs/CERT-hookgate"),
+];

@@ -39,6 +39,24 @@ pub(super) const PROVIDER: Provider = Provider {
             body: include_str!("../samples/resend_email_opened.json"),
             object: "56761188-7520-42d8",
         },
+        Sample {
+            event: "email.sent",
+            headers: &[("content-type", "application/json")],
+            body: include_str!("../samples/resend_email_sent.json"),
+            object: "56761188-7520-42d8",
+        },
+        Sample {
+            event: "email.complained",
+            headers: &[("content-type", "application/json")],
+            body: include_str!("../samples/resend_email_complained.json"),
+            object: "56761188-7520-42d8",
+        },
+        Sample {
+            event: "email.clicked",
+            headers: &[("content-type", "application/json")],
+            body: include_str!("../samples/resend_email_clicked.json"),
+            object: "56761188-7520-42d8",
+        },
     ],
     ..super::STANDARD_WEBHOOKS
 };

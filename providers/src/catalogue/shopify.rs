@@ -93,6 +93,66 @@ pub(super) const PROVIDER: Provider = Provider {
             body: include_str!("../samples/shopify_refunds_create.json"),
             object: "890088186047",
         },
+        Sample {
+            event: "orders/paid",
+            headers: &headers("orders/paid"),
+            body: include_str!("../samples/shopify_orders_paid.json"),
+            object: "5823019417842",
+        },
+        Sample {
+            event: "orders/updated",
+            headers: &headers("orders/updated"),
+            body: include_str!("../samples/shopify_orders_updated.json"),
+            object: "5823019417842",
+        },
+        Sample {
+            event: "orders/cancelled",
+            headers: &headers("orders/cancelled"),
+            body: include_str!("../samples/shopify_orders_cancelled.json"),
+            object: "5823019417842",
+        },
+        Sample {
+            event: "orders/fulfilled",
+            headers: &headers("orders/fulfilled"),
+            body: include_str!("../samples/shopify_orders_fulfilled.json"),
+            object: "5823019417842",
+        },
+        Sample {
+            event: "products/create",
+            headers: &headers("products/create"),
+            body: include_str!("../samples/shopify_products_create.json"),
+            object: "8121440272626",
+        },
+        Sample {
+            event: "products/delete",
+            headers: &headers("products/delete"),
+            body: include_str!("../samples/shopify_products_delete.json"),
+            object: "8121440272626",
+        },
+        Sample {
+            event: "customers/create",
+            headers: &headers("customers/create"),
+            body: include_str!("../samples/shopify_customers_create.json"),
+            object: "7301155226866",
+        },
+        Sample {
+            event: "customers/data_request",
+            headers: &headers("customers/data_request"),
+            body: include_str!("../samples/shopify_customers_data_request.json"),
+            object: "",
+        },
+        Sample {
+            event: "customers/redact",
+            headers: &headers("customers/redact"),
+            body: include_str!("../samples/shopify_customers_redact.json"),
+            object: "",
+        },
+        Sample {
+            event: "shop/redact",
+            headers: &headers("shop/redact"),
+            body: include_str!("../samples/shopify_shop_redact.json"),
+            object: "",
+        },
     ],
     ..super::BUILT_IN
 };

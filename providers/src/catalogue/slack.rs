@@ -101,6 +101,18 @@ pub(super) const PROVIDER: Provider = Provider {
             body: include_str!("../samples/slack_reaction_added.json"),
             object: "C07HOOKGATE",
         },
+        Sample {
+            event: "app_home_opened",
+            headers: JSON,
+            body: include_str!("../samples/slack_app_home_opened.json"),
+            object: "D07HOOKGATE",
+        },
+        Sample {
+            event: "member_joined_channel",
+            headers: JSON,
+            body: include_str!("../samples/slack_member_joined_channel.json"),
+            object: "C07HOOKGATE",
+        },
     ],
     ..super::BUILT_IN
 };

@@ -116,6 +116,54 @@ pub(super) const PROVIDER: Provider = Provider {
             body: include_str!("../samples/stripe_customer_created.json"),
             object: "cus_HookgateDemo01",
         },
+        Sample {
+            event: "customer.subscription.created",
+            headers: HEADERS,
+            body: include_str!("../samples/stripe_subscription_created.json"),
+            object: "sub_1QhGate7Yk2Nn5",
+        },
+        Sample {
+            event: "customer.subscription.deleted",
+            headers: HEADERS,
+            body: include_str!("../samples/stripe_subscription_deleted.json"),
+            object: "sub_1QhGate7Yk2Nn5",
+        },
+        Sample {
+            event: "customer.subscription.trial_will_end",
+            headers: HEADERS,
+            body: include_str!("../samples/stripe_subscription_trial_will_end.json"),
+            object: "sub_1QhGate7Yk2Nn5",
+        },
+        Sample {
+            event: "invoice.payment_succeeded",
+            headers: HEADERS,
+            body: include_str!("../samples/stripe_invoice_payment_succeeded.json"),
+            object: "in_1QhGate7Yk2Nn5",
+        },
+        Sample {
+            event: "payment_intent.payment_failed",
+            headers: HEADERS,
+            body: include_str!("../samples/stripe_payment_intent_payment_failed.json"),
+            object: "pi_3QhGate7Yk2Nn5",
+        },
+        Sample {
+            event: "checkout.session.expired",
+            headers: HEADERS,
+            body: include_str!("../samples/stripe_checkout_session_expired.json"),
+            object: "cs_test_7Yk2Nn5",
+        },
+        Sample {
+            event: "checkout.session.async_payment_succeeded",
+            headers: HEADERS,
+            body: include_str!("../samples/stripe_checkout_session_async_payment_succeeded.json"),
+            object: "cs_test_7Yk2Nn5",
+        },
+        Sample {
+            event: "customer.updated",
+            headers: HEADERS,
+            body: include_str!("../samples/stripe_customer_updated.json"),
+            object: "cus_HookgateDemo01",
+        },
     ],
     ..super::BUILT_IN
 };

@@ -77,6 +77,18 @@ pub(super) const PROVIDER: Provider = Provider {
             body: include_str!("../samples/twilio_call_completed.form"),
             object: "CA00000000000000000000000007yk2nn5",
         },
+        Sample {
+            event: "undelivered",
+            headers: &[("content-type", "application/x-www-form-urlencoded")],
+            body: include_str!("../samples/twilio_undelivered.form"),
+            object: "SM00000000000000000000000007yk2nn5",
+        },
+        Sample {
+            event: "failed",
+            headers: &[("content-type", "application/x-www-form-urlencoded")],
+            body: include_str!("../samples/twilio_failed.form"),
+            object: "SM00000000000000000000000007yk2nn5",
+        },
     ],
     ..super::BUILT_IN
 };
