@@ -1,6 +1,6 @@
 //! `check`: prints the options that are set, and reports what is wrong with them.
 
-use hookgate_config::{ConfigError, LoadOptions, Mode, Problem, ProcessRole, Settings, Severity};
+use hookgate_config::{ConfigError, LoadOptions, Mode, Problem, ProcessRole, Settings, Severity, env_file};
 use hookgate_operations::terminal::{Exit, Failure, Invocation};
 use serde_json::json;
 
@@ -35,7 +35,10 @@ pub(super) fn run(invocation: &Invocation, builder: Builder, args: &Args) -> Res
     } else if !args.roles.is_empty() {
         config.server.roles = args.roles.iter().copied().collect();
     }
-    let problems = builder.environment(&invocation.options).running_on(config.clone()).check();
+    let mut problems = builder.environment(&invocation.options).running_on(config.clone()).check();
+    if !args.dev {
+        problems.extend(unread_by_serve(invocation));
+    }
     let exit = verdict(&problems, args.strict);
     if args.all {
         screen.line(config.to_toml());
@@ -58,6 +61,16 @@ pub(super) fn run(invocation: &Invocation, builder: Builder, args: &Args) -> Res
         "config": config.to_json(),
     }));
     Ok(exit)
+}
+
+/// Warns if the configuration loads only with the `.env` that this command has found.
+fn unread_by_serve(invocation: &Invocation) -> Option<Problem> {
+    let file = env_file::found::path(&invocation.options.env).filter(|file| file.is_file())?;
+    Settings::load(&LoadOptions::of_process(invocation.options.file.clone(), Mode::Serve)).err()?;
+    let file = file.display();
+    let sentence =
+        format!("secrets come from {file}: `dev` finds it, but `serve` starts only with `--env-file {file}`");
+    Some(Problem { severity: Severity::Warning, sentence })
 }
 
 /// Reports that the configuration or the env file can't be loaded.

@@ -41,6 +41,9 @@ use hookgate_operations::terminal::{Exit, Failure, Invocation, print_stderr};
 
 use crate::gateway::Builder;
 
+/// These run in production or open a database, where a stray `.env` must not stand in for a forgotten variable.
+const WITHOUT_FOUND_ENV_FILE: [&str; 6] = ["serve", "health", "migrate", "rewrap", "backup", "restore"];
+
 /// Receives webhooks: verified, deduplicated, durably queued, processed in order, replayed.
 #[derive(Debug, Parser)]
 #[command(name = "hookgate", version, next_help_heading = "Global options")]
@@ -49,7 +52,7 @@ struct Cli {
     /// The configuration file [default: $HOOKGATE_CONFIG, else hookgate.toml if there is one]
     #[arg(long, global = true, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Also read environment variables from this file, such as .env
+    /// Read all environment variables in this file; `serve` finds no .env by itself
     #[arg(long, global = true, value_name = "FILE")]
     env_file: Option<PathBuf>,
     /// Print one JSON value instead of text
@@ -159,6 +162,9 @@ async fn dispatch(cli: Cli, builder: Builder, matches: &ArgMatches) -> Result<Ex
         && let Err(error) = invocation.read_env_file(file)
     {
         return if name == Some("check") { check::not_loaded(&invocation, error) } else { Err(error.into()) };
+    }
+    if env_file.is_none() && name.is_some_and(|name| !WITHOUT_FOUND_ENV_FILE.contains(&name)) {
+        invocation.find_env_file();
     }
     let invocation = &invocation;
     if let Some((name, arguments)) = matches.subcommand()

@@ -51,8 +51,21 @@ fn a_file_that_other_programs_share_is_read_wherever_the_option_stands() {
         }
         folder.expect("hookgate providers list --env-file .env", 0, "stripe");
         folder.expect("hookgate send stripe --env-file .env", 0, "invoice.paid");
-        folder.expect("hookgate check", 1, ".env has it, but is read only if you add `--env-file .env`");
+        folder.expect("hookgate serve", 1, ".env has it, but is read only if you add `--env-file .env`");
     }
+}
+
+#[test]
+fn a_file_that_nobody_named_supplies_missing_secrets_and_nothing_else() {
+    let others = "DATABASE_URL=postgres://127.0.0.1:1/app\nHOOKGATE_CONFIG=gone\nHOOKGATE__LOG__FORMAT=$(odd)\n";
+    let folder = Folder::with(SOURCE, format!("{others}STRIPE={SECRET}\n"));
+    folder.expect("hookgate check", 0, "`serve` starts only with `--env-file .env`");
+    folder.expect("hookgate check --strict", 1, "`serve` starts only");
+    folder.expect("mkdir in; cd in; hookgate check --config ../hookgate.toml", 0, "(set, 25 bytes)");
+    folder.expect("hookgate migrate", 1, "STRIPE, which is not set");
+    let line = format!("STRIPE={SECRET}dd hookgate check");
+    assert_eq!(folder.run(&line), Folder::with(SOURCE, "").run(&line));
+    folder.expect("hookgate init github", 0, "hookgate dev\n");
 }
 
 #[test]
@@ -88,14 +101,21 @@ fn a_line_that_cannot_be_read_stops_only_the_commands_that_need_it() {
 async fn an_operators_command_takes_address_and_token_from_the_file() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    for line in [
-        "HOOKGATE_CONFIG=other.toml".to_owned(),
-        format!("HOOKGATE__SERVER__OPERATOR={address}"),
-        format!("HOOKGATE_API=http://{address}"),
+    let elsewhere = format!("--config guarded.toml --api http://{address}");
+    for (line, flags, has_token) in [
+        ("HOOKGATE_CONFIG=other.toml".to_owned(), "--env-file .env", true),
+        (format!("HOOKGATE__SERVER__OPERATOR={address}"), "--env-file .env", true),
+        (format!("HOOKGATE_API=http://{address}"), "--env-file .env", true),
+        ("HOOKGATE_API=none".to_owned(), "--config guarded.toml", true),
+        (String::new(), "--config other.toml", false),
+        (String::new(), elsewhere.as_str(), false),
     ] {
         let folder = Folder::with("[server]\noperator = 'none'", format!("{line}\nHOOKGATE_TOKEN=hunter2 # ours"));
         std::fs::write(folder.0.path().join("other.toml"), format!("[server]\noperator = '{address}'")).unwrap();
-        let mut asking = tokio::task::spawn_blocking(move || folder.run("hookgate handlers list --env-file .env"));
+        let guarded = format!("[server]\noperator = '{address}'\n[[operator.token]]\nname = 'me'");
+        std::fs::write(folder.0.path().join("guarded.toml"), guarded).unwrap();
+        let command = format!("hookgate handlers list {flags}");
+        let mut asking = tokio::task::spawn_blocking(move || folder.run(&command));
         let (mut connection, _) = tokio::select! {
             accepted = listener.accept() => accepted.unwrap(),
             said = &mut asking => panic!("{line}: {said:?}"),
@@ -104,7 +124,7 @@ async fn an_operators_command_takes_address_and_token_from_the_file() {
         while !request.ends_with(b"\r\n\r\n") {
             request.push(connection.read_u8().await.unwrap());
         }
-        assert!(String::from_utf8(request).unwrap().contains("Bearer hunter2\r\n"), "{line}");
+        assert_eq!(String::from_utf8(request).unwrap().contains("Bearer hunter2\r\n"), has_token, "{line} {flags}");
         connection.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 12\r\n\r\n{\"items\":[]}").await.unwrap();
         asking.await.unwrap();
     }

@@ -1,11 +1,12 @@
-//! Adds the variables of the file named by `--env-file` to the environment. Other `.env` files are scanned only for
-//! names, so that the error for an unset variable can point to the file.
+//! Adds the variables of the file named by `--env-file` to the environment. A `.env` that nobody named counts for less:
+//! see `found.rs`. Commands that do not read it scan it for names, so that the error for an unset variable can point to it.
 //!
 //! The file is often shared with other programs, so a line that can't be read is an error only for code that needs its
 //! variable. Such code asks [`variable`]. [`LoadOptions`](super::LoadOptions) can't get another field, so the
 //! error travels in its `env`, under the key `=NAME`, which no real variable has.
 
 mod filling;
+pub mod found;
 #[cfg(test)]
 mod tests;
 mod values;
@@ -44,7 +45,8 @@ pub fn advice(env: &Env, elsewhere: &Env, name: &str) -> Option<String> {
     if let Some(file) = elsewhere.get(name) {
         return Some(format!("{file} has it, but is read only if you add `--env-file {file}`"));
     }
-    let set: Vec<&str> = env.keys().map(String::as_str).filter(|name| !name.starts_with(UNREADABLE)).collect();
+    let set = env.keys().map(String::as_str).filter(|name| !name.starts_with(UNREADABLE));
+    let set: Vec<&str> = set.chain(found::variables(env).map(|(name, _)| name)).collect();
     let same = set.iter().copied().find(|set| set.eq_ignore_ascii_case(name));
     let near = same.or_else(|| nearest(name, &set).filter(|_| name.len() > 3))?;
     Some(format!("set it, or did you mean {near}?"))

@@ -60,6 +60,11 @@ where
         env_file::add(&mut self.env, &file.display().to_string(), &read_env_file(file)?);
         Ok(self)
     }
+
+    /// Where the configuration file is looked for, unless a variable holds its text.
+    fn config_path(&self) -> PathBuf {
+        named_file(self).ok().flatten().map_or_else(|| PathBuf::from(DEFAULT_FILE), |(path, _)| path)
+    }
 }
 
 fn read_env_file(file: &Path) -> Result<Vec<u8>, ConfigError> {
@@ -82,6 +87,15 @@ impl Settings {
     /// Reads only the operator listener's address, so that CLI commands work without the gateway's secrets.
     pub fn operator_address(options: &LoadOptions) -> Result<SocketAddr, ConfigError> {
         Ok(Self::server_of(options)?.operator_address())
+    }
+
+    /// Whether there is an `[[operator.token]]`. No secret is fetched.
+    pub fn has_tokens(options: &LoadOptions) -> bool {
+        let count = from_file(options, |root, _| match root.table("operator")?.entry("token") {
+            Some(tokens) => Ok(tokens.list()?.len()),
+            None => Ok(0),
+        });
+        count.is_ok_and(|count| count > 0)
     }
 
     /// Reads only `[server]`, which needs no secrets.
@@ -168,16 +182,21 @@ fn read_layers<T>(
     }
 }
 
+/// The file that the user has named, and with what.
+fn named_file(options: &LoadOptions) -> Result<Option<(PathBuf, &'static str)>, ConfigError> {
+    Ok(match &options.file {
+        Some(path) => Some((path.clone(), "--config")),
+        None => env_file::variable(&options.env, "HOOKGATE_CONFIG")?.map(|path| (path.into(), "HOOKGATE_CONFIG")),
+    })
+}
+
 fn find_file(options: &LoadOptions) -> Result<Option<(String, String)>, ConfigError> {
     if options.file.is_none()
         && let Some(text) = document(&options.env)?
     {
         return Ok(Some((DOCUMENT.to_owned(), text.to_owned())));
     }
-    let named = match &options.file {
-        Some(path) => Some((path.clone(), "--config")),
-        None => env_file::variable(&options.env, "HOOKGATE_CONFIG")?.map(|path| (path.into(), "HOOKGATE_CONFIG")),
-    };
+    let named = named_file(options)?;
     let path = named.as_ref().map_or(Path::new(DEFAULT_FILE), |(path, _)| path);
     match (read_utf8(path), named.as_ref()) {
         (Ok(text), _) => Ok(Some((path.display().to_string(), text))),

@@ -195,7 +195,7 @@ impl Keyring<'_> {
     pub(super) fn fetch_any(&self, setting: &str, written: WrittenSecret) -> Result<Secret, String> {
         let (reference, value) = match written.place {
             SecretLocation::Env(variable) => {
-                let value = env_file::variable(self.env, &variable).map_err(|error| error.to_string())?;
+                let value = env_file::found::named(self.env, &variable).map_err(|error| error.to_string())?;
                 let value = value.ok_or_else(|| self.unset(setting, &variable))?;
                 (Reference::Env(variable), SecretString::from(value))
             }
@@ -231,7 +231,10 @@ impl Keyring<'_> {
                  `env` takes the name of the variable that holds the secret"
             );
         }
-        let advice = advice.unwrap_or_else(|| "set it, or change the reference".to_owned());
+        let advice = advice.unwrap_or_else(|| match env_file::found::path(self.env) {
+            Some(file) => format!("set it in {}, or change the reference", file.display()),
+            None => "set it, or change the reference".to_owned(),
+        });
         format!("`{setting}` refers to the environment variable {variable}, which is not set: {advice}")
     }
 }

@@ -150,12 +150,12 @@ fn print_next_steps(invocation: &Invocation, existing: &Existing, name: &str, pr
         screen.line("\nWith --register, this command creates the endpoint at the provider and stores its secret.");
     }
     let options = run_options(invocation, env_file);
-    screen.line(format!("\nThen\n  hookgate dev {options}"));
+    screen.line(format!("\nThen\n  hookgate dev{options}"));
     if let Some(sample) = find(provider).and_then(|provider| provider.samples.first()) {
-        screen.line(format!("  hookgate send {name} {} {options}", sample.event));
+        screen.line(format!("  hookgate send {name} {}{options}", sample.event));
     }
     if existing.has_sources() {
-        screen.line("\nRestart a running gateway to apply the new source.");
+        screen.line("\nA running `hookgate dev` applies the new source by itself. For `serve`, run `hookgate reload`.");
     }
 }
 
@@ -193,10 +193,12 @@ fn config_file(invocation: &Invocation) -> Result<PathBuf, Failure> {
     }
 }
 
-/// The flags with which other commands find the files.
+/// The flags with which other commands find the files, each after a space.
 fn run_options(invocation: &Invocation, env_file: &Path) -> String {
     let config = invocation.options.file.as_deref().map(|file| format!(" --config {}", shell_word(file)));
-    format!("--env-file {}{}", shell_word(env_file), config.unwrap_or_default())
+    let is_found = env_file == invocation.usual_env_file();
+    let env_file = (!is_found).then(|| format!(" --env-file {}", shell_word(env_file)));
+    env_file.into_iter().chain(config).collect()
 }
 
 /// Writes a path so that a shell takes it as one word.

@@ -9,8 +9,7 @@ fn a_variable_that_only_stands_in_env_is_told_with_the_command_that_loads_it() {
     let folder = folder();
     std::fs::write(folder.path().join(".env"), "GITHUB_SECRET='p4$$w0rd'\n").expect("written");
     assert_eq!(code(&run(folder.path(), "init github")), 0);
-    let mut check = hookgate(folder.path());
-    let checked = check.arg("check").env_remove("GITHUB_SECRET").output().expect("runs");
+    let checked = hookgate(folder.path()).arg("migrate").env_remove("GITHUB_SECRET").output().expect("runs");
     assert!(
         err(&checked).contains("GITHUB_SECRET") && err(&checked).contains("`--env-file .env`"),
         "{}",

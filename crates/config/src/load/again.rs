@@ -31,6 +31,8 @@ impl Rereader {
             refuse_loss(&self.had_variables, !env_file::names(&bytes).is_empty(), &name, "has no variables any more")?;
             options = LoadOptions::of_process(options.file, options.mode);
             env_file::add(&mut options.env, &name, &bytes);
+        } else if let Some(path) = env_file::found::path(&options.env) {
+            env_file::found::read(&mut options.env, &path);
         }
         let file = find_file(&options)?;
         match &file {

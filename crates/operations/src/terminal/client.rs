@@ -107,7 +107,7 @@ impl Client {
         let variable = api.token_env.as_deref().unwrap_or(TOKEN);
         let token = match &api.token_env {
             Some(variable) => Some(invocation.variable_named_by("--token-env", variable)?),
-            None => invocation.needed_variable(TOKEN)?,
+            None => invocation.needed_variable(TOKEN)?.or_else(|| found_token(invocation, api)),
         };
         if let Some(fault) = token.and_then(|token| fault(token, Some(variable))) {
             return Err(Failure::usage(format!("{variable} {fault}")));
@@ -257,6 +257,14 @@ fn default_address(invocation: &Invocation) -> Result<Url, Failure> {
     let address = Settings::operator_address(&invocation.options)
         .map_err(|refused| Failure::from(refused).advise("correct it, or give the gateway's address with --api URL"))?;
     Ok(super::local_url(address))
+}
+
+/// The token in a `.env` that nobody named. It goes only to the gateway of the configuration beside it, and only if
+/// that needs one.
+fn found_token<'i>(invocation: &'i Invocation, api: &Api) -> Option<&'i str> {
+    let token = env_file::found::named(&invocation.options.env, TOKEN).ok()??;
+    let is_own = api.api.is_none() && invocation.variable(ADDRESS).is_none_or(str::is_empty);
+    (is_own && Settings::has_tokens(&invocation.options)).then_some(token)
 }
 
 /// A command's client for the server of `url`. It follows no redirects, so that a token reaches only the gateway it was

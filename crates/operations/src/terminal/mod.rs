@@ -83,6 +83,22 @@ impl Invocation {
         Ok(())
     }
 
+    /// Where commands look for `.env` by themselves: beside the configuration.
+    pub fn usual_env_file(&self) -> PathBuf {
+        self.options.config_path().with_file_name(".env")
+    }
+
+    /// Lets that file supply the variables that are asked for by name and are not set.
+    pub fn find_env_file(&mut self) {
+        let file = self.usual_env_file();
+        env_file::found::read(&mut self.options.env, &file);
+    }
+
+    /// The env file that a reload reads.
+    pub fn env_file(&self) -> Option<PathBuf> {
+        self.env_file.clone().or_else(|| env_file::found::path(&self.options.env))
+    }
+
     /// Returns a function that loads the configuration, and reads the env file anew each time.
     pub fn reloader(&self, mode: Mode) -> impl Fn() -> Result<Settings, ConfigError> + Send + Sync + use<> {
         let reader = Rereader::new(LoadOptions { mode, ..self.options.clone() }, self.env_file.clone());
@@ -104,7 +120,8 @@ impl Invocation {
 
     /// The value of the variable that an option such as `--token-env` names.
     pub fn variable_named_by(&self, option: &str, name: &str) -> Result<&str, Failure> {
-        self.needed_variable(name)?.ok_or_else(|| {
+        let value = env_file::found::named(&self.options.env, name).map_err(|error| Failure::no(error.to_string()))?;
+        value.ok_or_else(|| {
             let unset = Failure::usage(format!("{option} names {name}, which is not set"));
             match env_file::advice(&self.options.env, &env_file::beside(None), name) {
                 Some(advice) => unset.advise(advice),

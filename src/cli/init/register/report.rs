@@ -58,7 +58,7 @@ impl Report<'_> {
             screen.line(format!("  note     {note}"));
         }
         if has_written {
-            screen.line(format!("\nThen\n  hookgate dev {}", run_options(invocation, env_file)));
+            screen.line(format!("\nThen\n  hookgate dev{}", run_options(invocation, env_file)));
             screen.line(format!("\n{title} sends to that URL from now on, so start or restart the gateway soon."));
         }
         screen.value(&json!({
