@@ -3,6 +3,7 @@
 use hookgate_config::{LogFormat, Mode, ProcessRole};
 use hookgate_operations::terminal::{Exit, Failure, Invocation};
 
+use super::saved::Watched;
 use super::{demo, serve};
 use crate::gateway::Builder;
 
@@ -10,6 +11,8 @@ use crate::gateway::Builder;
 #[command(after_help = "\
 Unlike `serve`, this command accepts secrets written in the configuration, runs every role, logs as text, and
 prints what happens to each event.
+It takes secrets from the .env beside the configuration, and applies that file, the configuration and its
+scripts when you save them. Removing a source or a handler needs `hookgate reload`.
 Without database.url, it starts its own Postgres in ./hookgate-data.")]
 pub(super) struct Args {
     /// Run a demo with its own sources and secrets, at the addresses of your configuration
@@ -28,6 +31,8 @@ pub(super) async fn run(invocation: &Invocation, builder: Builder, args: &Args) 
     if args.demo {
         return demo::run(invocation, args.exit, args.database.as_deref()).await;
     }
+    // Before the first load, so that a file which is saved during the start is noticed.
+    let watched = Watched::of(invocation);
     let load = invocation.reloader(Mode::Dev);
     let read = move || {
         let mut config = load()?;
@@ -43,5 +48,5 @@ pub(super) async fn run(invocation: &Invocation, builder: Builder, args: &Args) 
         eprintln!("note: there is no source yet; add one with `hookgate init PROVIDER`");
     }
     let builder = builder.environment(&invocation.options).wait_for_database(false);
-    serve::run_until_signal(invocation, builder, read, serve::EventOutput::Events).await
+    serve::run_until_signal(invocation, builder, read, Some(watched)).await
 }

@@ -22,6 +22,7 @@ mod openapi;
 mod probe;
 mod providers;
 mod rewrap;
+mod saved;
 mod send;
 mod serve;
 mod service_manager;

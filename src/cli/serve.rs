@@ -13,6 +13,7 @@ use hookgate_telemetry as telemetry;
 use serde_json::json;
 use tokio::signal::unix::{Signal, SignalKind};
 
+use super::saved::Watched;
 use super::service_manager::ServiceManager;
 use super::watch;
 use crate::gateway::{Builder, Running};
@@ -39,24 +40,17 @@ pub(super) async fn run(invocation: &Invocation, builder: Builder, args: &Args) 
         Ok(config)
     };
     let builder = builder.environment(&invocation.options).waiting_by_default(true);
-    run_until_signal(invocation, builder, read, EventOutput::Nothing).await
-}
-
-/// Whether a running gateway prints its events, besides the log.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum EventOutput {
-    Nothing,
-    /// Print a line when an event is received, refused or handled, or fails.
-    Events,
+    run_until_signal(invocation, builder, read, None).await
 }
 
 /// Starts the gateway, prints its addresses, and stops it gracefully on SIGTERM, ctrl-C or when its terminal closes.
-/// The callback `read` loads the configuration at startup and at each reload.
+/// The callback `read` loads the configuration at startup and at each reload. With `watched`, as for `dev`, those
+/// files are applied when they are saved, and each event gets a line.
 pub(super) async fn run_until_signal(
     invocation: &Invocation,
     builder: Builder,
     read: impl Fn() -> Result<Settings, ConfigError> + Send + Sync + 'static,
-    output: EventOutput,
+    watched: Option<Watched>,
 ) -> Result<Exit, Failure> {
     let config = read()?;
     // Starting the gateway would refuse conflicting settings too, but this call gives more readable errors. The
@@ -82,11 +76,17 @@ pub(super) async fn run_until_signal(
         () = Stop::listen()?.overdue() => return Err(Failure::no("stopped before the start was complete")),
     };
     announce(invocation, &running);
-    let prints_events = output == EventOutput::Events && !invocation.screen.json && may_ask;
+    let prints_events = watched.is_some() && !invocation.screen.json && may_ask;
     let api = running.operator_addr().filter(|_| prints_events).and_then(|at| Client::new(local_url(at), token).ok());
     let watch = async {
         match api {
             Some(api) => watch::print_events(invocation.screen, &api, begun).await,
+            None => std::future::pending().await,
+        }
+    };
+    let apply_saved = async {
+        match watched {
+            Some(watched) => watched.apply_when_saved(invocation, &running).await,
             None => std::future::pending().await,
         }
     };
@@ -96,6 +96,7 @@ pub(super) async fn run_until_signal(
         fault = follow_start(&running, &manager) => Some(fault),
         () = stop.signalled() => None,
         () = watch => None,
+        () = apply_saved => None,
         () = reload(&running, hangups, &manager) => None,
     };
     manager.stopping();

@@ -56,7 +56,7 @@ impl Reload {
     pub(super) async fn run(self: Arc<Self>, actor: String, asked: ReloadRequest) -> Result<Reloaded, Error> {
         // Spawn a task, so that the reload is not cancelled halfway if the requesting client disconnects.
         let applied = tokio::spawn(async move {
-            let applied = self.apply(&actor, asked).await;
+            let applied = self.apply(&actor, asked, |_| Ok(())).await;
             match &applied {
                 Ok(done) if done.changes.is_empty() && !asked.force => {
                     tracing::info!(by = actor, "config.reloaded: nothing had changed")
@@ -69,7 +69,18 @@ impl Reload {
         applied.await.unwrap_or_else(|panicked| resume_unwind(panicked.into_panic()))
     }
 
-    async fn apply(self: &Arc<Self>, actor: &str, asked: ReloadRequest) -> Result<Reloaded, Error> {
+    /// Like [`Self::run`], for a file that was only saved, and may be incomplete. The caller reports the result.
+    pub(super) async fn run_unasked(self: Arc<Self>, actor: &'static str) -> Result<Reloaded, Error> {
+        let applied = tokio::spawn(async move { self.apply(actor, ReloadRequest::default(), refuse_removals).await });
+        applied.await.unwrap_or_else(|panicked| resume_unwind(panicked.into_panic()))
+    }
+
+    async fn apply(
+        self: &Arc<Self>,
+        actor: &str,
+        asked: ReloadRequest,
+        permit: fn(&Changes) -> Result<(), Error>,
+    ) -> Result<Reloaded, Error> {
         let mut config = self.config.lock().await;
         self.loader()?;
         if !self.process.startup.is_complete() {
@@ -84,6 +95,7 @@ impl Reload {
             Ok(prepared) => prepared?,
             Err(ended) => resume_unwind(ended.into_panic()),
         };
+        permit(&prepared.changes)?;
         prepared.accepted.log_remarks();
         let mut warnings = self.consequences(&config, &prepared.accepted.config, asked.yes).await?;
         let mut own = self.process.own.lock().await;
@@ -210,4 +222,16 @@ impl Reload {
         self.process.repair.follow(config, &resolver, &changes.sources);
         self.process.api_settings.store(Arc::new(admin::Settings::of(config)));
     }
+}
+
+/// The first half of a file is often a valid file, without its last sources and handlers.
+fn refuse_removals(changes: &Changes) -> Result<(), Error> {
+    let removed: Vec<&str> = changes.lines.iter().filter_map(|line| line.strip_prefix("- ")).collect();
+    if removed.is_empty() {
+        return Ok(());
+    }
+    Err(Error::contradiction(format!(
+        "it would remove {}: if that is intended, run `hookgate reload --yes`",
+        removed.join(", ")
+    )))
 }

@@ -255,6 +255,13 @@ impl Running {
         self.reload_as(ReloadRequest::default()).await
     }
 
+    /// Like [`Running::reload_if_harmless`], but also refuses to remove anything.
+    pub(crate) async fn reload_saved(&self) -> Result<admin::Reloaded, Error> {
+        let reload =
+            self.reload.clone().ok_or_else(|| Error::contradiction("this gateway can't reload: restart it"))?;
+        reload.run_unasked(SELF).await
+    }
+
     async fn reload_as(&self, asked: ReloadRequest) -> Result<Vec<String>, Error> {
         match &self.reload {
             Some(reload) => Ok(Arc::clone(reload).run(SELF.to_owned(), asked).await?.changes),

@@ -63,15 +63,20 @@ impl Gateway {
     /// Starts the gateway. `hangup` sets its reaction to SIGHUP: [`HEEDED`] or [`IGNORED`]. If `terminal` is `None`,
     /// the gateway runs without a terminal, like a system service.
     fn start(database: &TestDatabase, more: &str, hangup: &str, terminal: Option<&Terminal>) -> Self {
+        Self::run("dev", database, more, hangup, terminal)
+    }
+
+    fn run(line: &str, database: &TestDatabase, more: &str, hangup: &str, terminal: Option<&Terminal>) -> Self {
         let folder = super::folder();
         std::fs::write(folder.path().join("hookgate.toml"), toml(database, more)).expect("written");
-        std::fs::write(folder.path().join("variables"), "SHOP='the first one'\n").expect("written");
+        std::fs::write(folder.path().join(".env"), "SHOP='the first one'\n").expect("written");
         let mut command = Command::new("setsid");
         if let Some(terminal) = terminal {
             command.arg("--ctty").stdin(terminal.inside());
         }
         command
-            .args(["env", hangup, env!("CARGO_BIN_EXE_hookgate"), "dev", "--env-file", "variables"])
+            .args(["env", hangup, env!("CARGO_BIN_EXE_hookgate")])
+            .args(line.split(' '))
             .current_dir(folder.path())
             .env_remove("HOOKGATE_CONFIG");
         let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it starts");
@@ -152,6 +157,32 @@ async fn dev_tells_what_becomes_of_each_event() {
     assert_eq!(gateway.end(), Some(0));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn dev_applies_what_is_saved_and_keeps_what_a_broken_file_lacks() {
+    let database = database().await;
+    let destination = Destination::answering(&[200]).await;
+    let shop = "[source.shop]\nprovider = 'github'\nsecrets = [{ env = 'SHOP' }]\n";
+    let gateway = Gateway::start(&database, shop, HEEDED, None);
+    gateway.line("reads     .env, hookgate.toml");
+    let folder = gateway.folder.path();
+    let half = std::fs::read_to_string(folder.join("hookgate.toml")).expect("readable");
+    let whole = format!("{half}\n{}", forward(&destination.url()));
+    let needs_restart = format!("{whole}[proxy.pay]\nlisten = '127.0.0.1:0'\nto = '{}'\n", destination.url());
+    for (file, text, said) in [
+        ("hookgate.toml", whole.as_str(), "hookgate.toml is applied: + forward app"),
+        (".env", "\u{feff}SHOP='another one'\r\n", ".env is applied: ~ source shop: 1 secret new"),
+        ("hookgate.toml", needs_restart.as_str(), "needs a restart"),
+        ("hookgate.toml", "", "has no settings any more"),
+        ("hookgate.toml", half.as_str(), "it would remove forward app"),
+    ] {
+        std::fs::write(folder.join("draft"), text).expect("written");
+        std::fs::rename(folder.join("draft"), folder.join(file)).expect("renamed");
+        gateway.line(said);
+    }
+    Signed::github("1", "issues", r#"{"action":"opened"}"#).send(gateway.ingest).await;
+    gateway.line("app: handled");
+}
+
 /// Reads the head of one request and returns the connection, so that the test can respond later.
 async fn held(listener: TcpListener) -> TcpStream {
     let (mut stream, _) = listener.accept().await.expect("a connection");
@@ -202,7 +233,7 @@ async fn one_that_was_started_to_outlive_its_terminal_does() {
 async fn a_service_without_a_terminal_reloads_on_sighup() {
     let database = database().await;
     let shop = "[source.shop]\nprovider = 'github'\nsecrets = [{ env = 'SHOP' }]\n";
-    let mut gateway = Gateway::start(&database, shop, HEEDED, None);
+    let mut gateway = Gateway::run("dev --env-file .env", &database, shop, HEEDED, None);
     let ingest = gateway.ingest;
     let status = async |secret: &str| {
         let mut headers = Headers::new();
@@ -211,7 +242,7 @@ async fn a_service_without_a_terminal_reloads_on_sighup() {
     };
     assert_eq!((status("the first one").await, status("another one").await), (202, 401));
     let write = |file: &str, text: &str| std::fs::write(gateway.folder.path().join(file), text).expect("written");
-    write("variables", "SHOP='another one'\n");
+    write(".env", "SHOP='another one'\n");
     gateway.signal(Signal::HUP);
     eventually("the new secret is in force", 202, async || status("another one").await).await;
     assert_eq!(status("the first one").await, 401);
