@@ -34,17 +34,13 @@ pub(super) fn source(name: &str, provider: &str, docs: &str, notes: &[String], v
                   #on_conflict = \"park\"\n";
     }
     block += &format!(
-        "\n# Forward events to your application. `order = \"lane\"` sends one at a time per object.\n\
+        "\n# A handler: your application, which gets each event as a POST. Each handler needs a name of its own.\n\
+         # To make its secret: echo \"APP_SECRET=whsec_$(openssl rand -hex 24)\" >> .env\n\
          #[[forward]]\n\
-         #name = \"{name}-app\"\n\
-         #from = \"{name}\"\n\
-         #events = [\"*\"]\n\
-         #to = \"http://127.0.0.1:3000/hooks/{name}\"\n\
-         # \"provider\" signs as the provider does, so your existing verification code still works.\n\
-         #sign = \"standard-webhooks\"\n\
-         #secret = {{ env = \"{}\" }}\n\
-         #order = \"lane\"\n",
-        variable_for(&format!("{name}-app"))
+         #name   = \"app\"\n\
+         #from   = \"{name}\"\n\
+         #to     = \"http://127.0.0.1:3000/hooks/{name}\"\n\
+         #secret = {{ env = \"APP_SECRET\" }}\n"
     );
     if provider == "api" {
         block += "# Your application honours the header Idempotency-Key. If it does not: see `method`, `lookup` and `hold`.\n\
@@ -157,10 +153,11 @@ mod tests {
                 })
                 .collect();
             let whsec = "whsec_aG9va2dhdGUgdGVzdCBrZXksIDI0IGJ5dGVz".to_owned();
-            let env = ["SHOP_SECRET", "SHOP_APP_SECRET"].map(|variable| (variable.to_owned(), whsec.clone()));
+            let env = ["SHOP_SECRET", "APP_SECRET"].map(|variable| (variable.to_owned(), whsec.clone()));
             let config =
                 Config::from_toml(&text, &env.into(), Mode::Serve).unwrap_or_else(|error| panic!("{error}\n{text}"));
-            assert_eq!(config.forwards.len(), 1);
+            let forwards: Vec<_> = config.forwards.iter().map(|it| (it.name.as_str(), it.to.as_str())).collect();
+            assert_eq!(forwards, [("app", "http://127.0.0.1:3000/hooks/shop")]);
         }
     }
 
