@@ -53,7 +53,7 @@ struct Cli {
     /// The configuration file [default: $HOOKGATE_CONFIG, else hookgate.toml if there is one]
     #[arg(long, global = true, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Read all environment variables in this file; `serve` finds no .env by itself
+    /// Read all variables in this file; `serve` finds no .env by itself
     #[arg(long, global = true, value_name = "FILE")]
     env_file: Option<PathBuf>,
     /// Print one JSON value instead of text
@@ -215,11 +215,12 @@ fn operator_commands() -> impl Iterator<Item = &'static operations::Command> {
 /// The whole command line.
 fn definition() -> clap::Command {
     let command = Cli::command().subcommands(operator_commands().map(|command| (command.define)()));
-    help::grouped(Command::augment_subcommands(command))
+    Command::augment_subcommands(command)
 }
 
 fn parse(version: &'static str, args: impl IntoIterator<Item = OsString>) -> Result<(Cli, ArgMatches), clap::Error> {
-    let matches = definition().version(version).try_get_matches_from(args)?;
+    let mut args: Vec<OsString> = args.into_iter().collect();
+    let matches = help::as_asked(definition(), &mut args).version(version).try_get_matches_from(args)?;
     Ok((Cli::from_arg_matches(&matches)?, matches))
 }
 

@@ -48,7 +48,7 @@ class Section:
 
 
 def sections(ask: Ask, command: list[str]) -> list[Section]:
-    text = BROKEN_SENTENCE.sub(r"\1 ", ask([*command, "--help"]))
+    text = BROKEN_SENTENCE.sub(r"\1 ", ask([*command, "--help"] if command else ["help", "--all"]))
     return [Section(title.removesuffix(":"), body.rstrip()) for title, body in SECTION.findall(text)]
 
 

@@ -44,7 +44,7 @@ use sqlx::PgConnection;
 use crate::api::{ApiError, Routes};
 use crate::terminal::{Api, Client, Context, Exit, Failure, Invocation, Run};
 
-/// Every feature, in the order of `hookgate --help` and of the API's index page.
+/// Every feature, in the order of `hookgate help --all` and of the API's index page.
 pub const FEATURES: &[Feature] = &[
     status::FEATURE,
     intake::FEATURE,
