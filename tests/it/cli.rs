@@ -196,6 +196,24 @@ async fn what_send_sends_is_listed_shown_and_its_body_comes_back_byte_for_byte()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_file_is_stored_under_the_id_that_send_prints() {
+    let source = "[source.paddle]\nprovider = 'paddle'\nsecrets = ['a secret of paddle']\n";
+    let database = database().await;
+    let served = Served::start(&database, source).await;
+    let file = served.folder.path().join("hookgate.toml");
+    std::fs::write(&file, std::fs::read_to_string(&file).expect("readable") + source).expect("written");
+    std::fs::write(served.folder.path().join("data"), r#"{"event_id": "own", "event_type": "a.b"}"#).expect("written");
+    for (flags, id) in [("", "own"), ("--id other", "other")] {
+        let sent = json(&served.run(&format!("send paddle --data data --json {flags}")).await);
+        let stored = json(&served.run(&format!("deliveries show {id} --json")).await);
+        assert_eq!(sent["sent"][0]["id"], id);
+        assert_eq!(sent["sent"][0]["delivery"], stored["id"]);
+    }
+    assert!(err(&served.run("send github --data data").await).contains("names the event in a header"));
+    served.running.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn copies_are_told_from_deliveries_and_forgeries_are_refused() {
     let database = database().await;
     let served = Served::start(&database, "").await;

@@ -9,9 +9,9 @@ use hookgate_base::with_causes;
 use hookgate_config::{Mode, Settings, SourceSettings, declared_name, is_endpoint};
 use hookgate_net::http::caller::{self, CallError, Caller};
 use hookgate_operations::features::endpoints::api::EndpointShown;
-use hookgate_operations::sample::{Signed, Wish, signed, unsignable};
+use hookgate_operations::sample::{Signed, Wish, signed, signed_as_written, unsignable};
 use hookgate_operations::terminal::{Api, Client, Exit, Failure, Invocation, Table, http_client, local_url, sanitize};
-use hookgate_providers::{Provider, Secret as Key, SignError};
+use hookgate_providers::{Locate, Provider, Secret as Key, SignError};
 use http::{Method, StatusCode};
 use reqwest::Url;
 use serde_json::{Value, json};
@@ -26,7 +26,7 @@ use super::{named_source, providers};
 pub(super) struct Args {
     /// The provider, "hmac", or the name of a source or endpoint
     provider: String,
-    /// The event; without it, the provider's samples are listed
+    /// The event; without it or --data, the provider's samples are listed
     event: Option<String>,
     /// The source or endpoint to post to [default: the first source with that provider]
     #[arg(long, value_name = "NAME")]
@@ -43,13 +43,13 @@ pub(super) struct Args {
     /// Give every request the same event id, so that all but the first are duplicates
     #[arg(long)]
     same_id: bool,
-    /// The event id to send, instead of a generated one
+    /// The event id to send, instead of a generated one or the one in --data
     #[arg(long, value_name = "ID", conflicts_with = "same_id")]
     id: Option<String>,
     /// Change the body, the signature or the token after signing; the request must then be refused
     #[arg(long)]
     tamper: bool,
-    /// Send this file as the body
+    /// Send this file as the body, with the event id that is in it; - is standard input
     #[arg(long, value_name = "FILE")]
     data: Option<PathBuf>,
     /// Send the provider's handshakes instead, and show the answers
@@ -86,7 +86,7 @@ impl GatewayResponse {
 pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure> {
     let event = match &args.event {
         Some(event) => event.as_str(),
-        None if args.handshake => "",
+        None if args.handshake || args.data.is_some() => "",
         None => return list(invocation, args),
     };
     let config = invocation.config(Mode::Dev)?;
@@ -100,7 +100,7 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
         Some(url) => url.clone(),
         None => below(&local_url(config.server.ingest), &path)?,
     };
-    let data = args.data.as_ref().map(std::fs::read).transpose();
+    let data = args.data.as_deref().map(super::file_or_stdin).transpose();
     let data = data.map_err(|error| Failure::usage(format!("--data cannot be read: {error}")))?;
     let public = match source.public_url.as_ref().or(config.server.public_url.as_ref()).map(|url| Url::parse(url)) {
         Some(Ok(base)) => below(&base, &path)?,
@@ -124,19 +124,31 @@ impl Plan<'_> {
         let http = http_client(&self.to)?;
         let mut shown = Vec::new();
         let mut as_told = true;
-        let (mut id, mut request) = self.request()?;
+        let provider = &self.source.provider;
+        let event = &self.event()?;
+        let mut request = self.request(event, self.args.id.as_deref())?;
+        self.check_id(event, &request)?;
         for n in 0..self.args.times {
             // With `--same-id` or `--id`, resend the same bytes. A rebuilt body would contain a new timestamp. The
             // gateway treats a known id with a different body as a conflict, not as a duplicate.
             if n > 0 && !self.args.same_id && self.args.id.is_none() {
-                (id, request) = self.request()?;
+                request = self.request(event, Some(&Uuid::now_v7().to_string()))?;
             }
-            let answer = post(&http, &self.to, request.clone()).await?;
+            let id = request.id(provider);
+            let named = id.as_deref().map_or_else(|| "no id".to_owned(), |id| format!("event {}", sanitize(id)));
+            let sent = if self.args.tamper { request.clone().tampered(provider) } else { request.clone() };
+            let answer = post(&http, &self.to, sent).await?;
+            if n == 0 && self.data.is_some() && self.args.id.is_none() && answer.status.is_success() {
+                let word = answer.word();
+                if word == "duplicate" || word == "conflict" {
+                    eprintln!("note: the id in the file was received before; give the event another with --id ID");
+                }
+            }
             as_told &= answer.status.is_success() != self.args.tamper;
             let took = answer.took.as_secs_f64() * 1000.0;
             let delivery = answer.delivery.as_ref().map(|id| format!("delivery {id}  ")).unwrap_or_default();
             let said = sanitize(answer.body.trim());
-            invocation.screen.line(format!("{}  {took:7.1} ms  {delivery}event {id}  {said}", answer.status.as_u16()));
+            invocation.screen.line(format!("{}  {took:7.1} ms  {delivery}{named}  {said}", answer.status.as_u16()));
             shown.push(json!({"id": id, "delivery": answer.delivery, "status": answer.status.as_u16(), "ms": took, "body": answer.body}));
         }
         let exit = self.conclude(invocation, as_told, &shown);
@@ -147,19 +159,62 @@ impl Plan<'_> {
         Ok(exit)
     }
 
-    fn request(&self) -> Result<(String, Signed), Failure> {
-        let id = self.args.id.clone().unwrap_or_else(|| Uuid::now_v7().to_string());
+    /// The type of the event: the one that the gateway will find in `--data`, or else the one that is named.
+    fn event(&self) -> Result<String, Failure> {
+        let (provider, named) = (&self.source.provider, self.event);
+        if self.data.is_none() {
+            return Ok(named.to_owned());
+        }
+        match self.request(named, None)?.events(provider).into_iter().next().and_then(|event| event.event_type) {
+            Some(found) if named.is_empty() => return Ok(found),
+            Some(found) if found != named => eprintln!("note: the file makes it the event {}", sanitize(&found)),
+            None if named.is_empty() && provider.event_type.iter().any(is_in_header) => {
+                let example = provider.samples.first().map_or("EVENT", |sample| sample.event);
+                return Err(Failure::usage(format!(
+                    "{} names the event in a header, which the file lacks",
+                    provider.title
+                ))
+                .advise(format!("name it, as in `hookgate send {} {example} --data FILE`", self.args.provider)));
+            }
+            None if !provider.event_type.is_empty() => {
+                eprintln!(
+                    "note: no event type is found in the file: is it a whole and valid webhook of {}?",
+                    provider.title
+                );
+            }
+            _ => {}
+        }
+        Ok(named.to_owned())
+    }
+
+    /// Refuses an `--id` that has no effect on a file, which would be dropped as a duplicate the second time.
+    fn check_id(&self, event: &str, request: &Signed) -> Result<(), Failure> {
+        let provider = &self.source.provider;
+        let Some(wanted) = self.args.id.as_deref().filter(|_| self.data.is_some()) else { return Ok(()) };
+        let Some(sent) = request.id(provider).filter(|sent| sent != wanted) else { return Ok(()) };
+        if self.request(event, None)?.id(provider).as_ref() != Some(&sent) {
+            return Ok(());
+        }
+        Err(Failure::usage(format!(
+            "--id can't replace the id {}: it is not one field of a UTF-8 file",
+            sanitize(&sent)
+        ))
+        .advise(format!("change it in the file; `hookgate providers show {}` says where it is", provider.name)))
+    }
+
+    /// Without `id`, a file keeps its own, and anything else gets a new one.
+    fn request(&self, event: &str, id: Option<&str>) -> Result<Signed, Failure> {
+        let sign = if id.is_some() { signed } else { signed_as_written };
+        let id = id.map_or_else(|| Uuid::now_v7().to_string(), str::to_owned);
         let provider = &self.source.provider;
         let made = self.source.keys.iter().zip(&self.source.secrets).map(|(key, secret)| {
-            let sample = Wish::new(provider, self.event, &id, self.public.as_str());
-            signed(&Wish { data: self.data.as_deref(), token: Some(secret.expose()), ..sample }, key)
+            let sample = Wish::new(provider, event, &id, self.public.as_str());
+            sign(&Wish { data: self.data.as_deref(), token: Some(secret.expose()), ..sample }, key)
         });
         // Take the first success, or the first error if all failed. Several secrets are tried because some, such as
         // public keys, can verify but not sign.
         let made = made.reduce(|first, other| if first.is_ok() || other.is_err() { first } else { other });
-        let request = made.ok_or_else(|| Failure::no(format!("source {} has no secret", self.source.name)))??;
-        let request = if self.args.tamper { request.tampered(provider) } else { request };
-        Ok((id, request))
+        made.ok_or_else(|| Failure::no(format!("source {} has no secret", self.source.name)))?
     }
 
     async fn shake_hands(&self, invocation: &Invocation) -> Result<Exit, Failure> {
@@ -190,6 +245,13 @@ impl Plan<'_> {
         let result = json!({"to": host(&self.to), "source": self.source.name, "as_told": as_told, "sent": sent});
         invocation.screen.value(&result);
         if as_told { Exit::Done } else { Exit::No }
+    }
+}
+
+fn is_in_header(place: &Locate) -> bool {
+    match place {
+        Locate::Join(_, parts) => parts.iter().any(is_in_header),
+        other => matches!(other, Locate::Header(_) | Locate::Family(_)),
     }
 }
 

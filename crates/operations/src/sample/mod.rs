@@ -1,9 +1,10 @@
 //! Makes a signed request as a provider would send it, for `send` and for the demo.
 
+mod own_body;
 pub mod unsignable;
 
 use hookgate_providers::scheme::{Scheme, Token};
-use hookgate_providers::{Headers, Locate, Provider, Secret, Unsigned, sign, signature_headers};
+use hookgate_providers::{Event, Headers, Locate, Provider, Request, Secret, Unsigned, sign, signature_headers};
 use hookgate_transform::of_delivery::tokens;
 use serde_json::{Value, json};
 
@@ -44,6 +45,17 @@ pub struct Signed {
 }
 
 impl Signed {
+    /// The events that a gateway finds in this request.
+    pub fn events(&self, provider: &Provider) -> Vec<Event> {
+        let url = format!("/{}", self.query);
+        provider.claimed_events(&Request { method: self.method, url: &url, headers: &self.headers, body: &self.body })
+    }
+
+    /// The id of the first of them.
+    pub fn id(&self, provider: &Provider) -> Option<String> {
+        self.events(provider).into_iter().next()?.delivery_id
+    }
+
     /// Changes the request after signing, as a forger would. If a signature covers the body, the body is changed.
     /// Otherwise the signature or the token is changed, whether it is in a header, the URL or the body.
     #[must_use]
@@ -91,8 +103,24 @@ fn with_wrong_token(body: &[u8], token: &Token) -> Option<Vec<u8>> {
     Some(document.to_string().into_bytes())
 }
 
-/// Makes and signs the request.
+/// Makes and signs the request. The id in `wish.data` is replaced, unless the provider has no single place for one:
+/// [`Signed::id`] has the result.
 pub fn signed(wish: &Wish<'_>, secret: &Secret) -> Result<Signed, Failure> {
+    let provider = wish.provider;
+    let has_id = |request: &Signed| request.id(provider).as_deref() == Some(wish.id);
+    let written = signed_as_written(wish, secret)?;
+    if wish.data.is_none() || has_id(&written) {
+        return Ok(written);
+    }
+    let bodies = provider.delivery_id.iter().filter_map(|place| own_body::with_id(provider, &written, place, wish.id));
+    let requests = bodies.filter_map(|body| signed_as_written(&Wish { data: Some(&body), ..*wish }, secret).ok());
+    // The shortest has replaced an id, where others have added a second.
+    let changed = requests.filter(has_id).min_by_key(|request| request.body.len());
+    Ok(changed.unwrap_or(written))
+}
+
+/// Like [`signed`], but `wish.data` is sent byte for byte, and so keeps an id that is in it.
+pub fn signed_as_written(wish: &Wish<'_>, secret: &Secret) -> Result<Signed, Failure> {
     let (mut headers, body) = unsigned(wish)?;
     let query = token_query(wish);
     let url = format!("{}{query}", wish.url);
@@ -143,7 +171,10 @@ pub fn unsigned(wish: &Wish<'_>) -> Result<(Headers, Vec<u8>), Failure> {
                 .advise(format!("use one of {}, or give the body with --data FILE", known.join(", "))));
         }
     };
-    Ok((headers, wish.data.map_or(body, <[u8]>::to_vec)))
+    Ok(match wish.data {
+        Some(data) => (own_body::headers(provider, headers, data), data.to_vec()),
+        None => (headers, body),
+    })
 }
 
 /// Puts the secret into the body, for providers that write it there.
@@ -220,7 +251,7 @@ pub fn put(document: &mut Value, pointer: &str, text: &str) {
 
 #[cfg(test)]
 mod tests {
-    use hookgate_providers::{CustomHmac, Request, Verdict, custom, find, verify};
+    use hookgate_providers::{CustomHmac, Verdict, custom, find, verify};
 
     use super::*;
 

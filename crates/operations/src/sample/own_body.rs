@@ -1,0 +1,124 @@
+//! Fits a request to a body that the user gives. Only the id in that body is ever changed: all other bytes stay.
+
+use std::ops::Range;
+
+use hookgate_providers::fields::layout::{document_field, range};
+use hookgate_providers::{Headers, Locate, Provider, Sample, element};
+use serde_json::Value;
+
+use super::Signed;
+
+const CONTENT_TYPE: &str = "content-type";
+const FORM: &str = "application/x-www-form-urlencoded";
+
+/// Adds the headers that the provider sends with every event, and says whether the body is JSON or a form.
+pub(super) fn headers(provider: &Provider, mut headers: Headers, body: &[u8]) -> Headers {
+    if let [first, _, ..] = provider.samples {
+        for line @ (name, value) in first.headers {
+            let is_constant = !value.contains("{{") && provider.samples.iter().all(|it| it.headers.contains(line));
+            if is_constant && headers.single(name) == Ok(None) {
+                headers.push(name, *value);
+            }
+        }
+    }
+    let is_form = |sample: &Sample| sample.headers.iter().any(|(_, value)| value.starts_with(FORM));
+    let sends_forms = document_field(provider).is_some() || provider.samples.iter().any(is_form);
+    let content_type = match body.trim_ascii_start().first() {
+        Some(b'{' | b'[') if sends_forms => Some("application/json"),
+        Some(first) if sends_forms && first.is_ascii_alphabetic() && body.contains(&b'=') => Some(FORM),
+        _ => None,
+    };
+    let lines = headers.iter().filter(|(_, value)| !value.is_empty());
+    lines
+        .map(|(name, value)| (name, content_type.filter(|_| name == CONTENT_TYPE).map_or(value, str::as_bytes)))
+        .collect()
+}
+
+/// The body with `id` at `place`. Further events of a batch get `ID-2` and so on. `None` if the body has no such place.
+pub(super) fn with_id(provider: &Provider, request: &Signed, place: &Locate, id: &str) -> Option<Vec<u8>> {
+    let pointers: Vec<String> = match *place {
+        Locate::If(_, place) => return with_id(provider, request, place, id),
+        Locate::Form(name) => return in_form(&request.body, name, |_| Some(id.into())),
+        Locate::Root(pointer) => vec![pointer.to_owned()],
+        Locate::Json(pointer) => {
+            request.events(provider).into_iter().map(|event| event.pointer.unwrap_or_default() + pointer).collect()
+        }
+        _ => return None,
+    };
+    let in_document = |document: &[u8]| {
+        pointers.iter().zip(1_usize..).try_fold(document.to_vec(), |document, (pointer, number)| {
+            in_json(&document, pointer, &if number == 1 { id.to_owned() } else { format!("{id}-{number}") })
+        })
+    };
+    in_document(&request.body).or_else(|| in_form(&request.body, document_field(provider)?, in_document))
+}
+
+/// Replaces the value at a pointer, or adds it to its object. A number stays one if `id` allows that.
+fn in_json(document: &[u8], pointer: &str, id: &str) -> Option<Vec<u8>> {
+    let quoted = Value::from(id).to_string();
+    if let Some(old) = element(document, pointer) {
+        let is_number = |text: &str| text.parse::<u64>().is_ok_and(|number| number.to_string() == text);
+        let new = if is_number(old) && is_number(id) { id } else { &quoted };
+        return Some(spliced(document, range(document, old.as_bytes()), new));
+    }
+    let (parent, name) = pointer.rsplit_once('/')?;
+    let members = element(document, parent)?.strip_prefix('{')?;
+    let at = range(document, members.as_bytes()).start;
+    let comma = if members.trim_start().starts_with('}') { "" } else { "," };
+    Some(spliced(document, at..at, &format!("{}:{quoted}{comma}", Value::from(name))))
+}
+
+fn in_form(body: &[u8], name: &str, change: impl Fn(&[u8]) -> Option<Vec<u8>>) -> Option<Vec<u8>> {
+    body.rsplit(|byte| *byte == b'&').find_map(|field| {
+        let (_, value) = form_urlencoded::parse(field).find(|(found, _)| found == name)?;
+        let value = String::from_utf8(change(value.as_bytes())?).ok()?;
+        Some(spliced(body, range(body, field), &super::query(&[(name, &value)])))
+    })
+}
+
+fn spliced(bytes: &[u8], old: Range<usize>, new: &str) -> Vec<u8> {
+    [&bytes[..old.start], new.as_bytes(), &bytes[old.end..]].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use hookgate_providers::{ALL, Secret, find};
+
+    use crate::sample::{Wish, signed};
+
+    fn secret() -> Secret {
+        Secret::new("whsec_aG9va2dhdGUgdGVzdCBrZXksIDI0IGJ5dGVz").unwrap()
+    }
+
+    #[test]
+    fn a_saved_sample_of_any_provider_with_plain_ids_is_sent_under_another() {
+        let mut tried = 0;
+        for (provider, sample) in ALL.iter().flat_map(|provider| provider.samples.iter().map(move |it| (*provider, it)))
+        {
+            let wish = Wish::new(provider, sample.event, "1001", "http://127.0.0.1/in/x");
+            let Ok(saved) = signed(&wish, &secret()) else { continue };
+            if saved.id(provider).as_deref() == Some("1001") {
+                let again = signed(&Wish { id: "2002", data: Some(&saved.body), ..wish }, &secret()).unwrap();
+                assert_eq!(again.id(provider).as_deref(), Some("2002"), "{} {}", provider.name, sample.event);
+                tried += 1;
+            }
+        }
+        assert!(tried > 150, "{tried}");
+    }
+
+    #[test]
+    fn nothing_but_the_id_is_changed() {
+        for (provider, body, sent) in [
+            ("stripe", "\u{feff}{\"n\": 1e2,\r\n \"id\": \"a\"}", "\u{feff}{\"n\": 1e2,\r\n \"id\": \"7\"}"),
+            ("stripe", r#" {"data":{"id":"a"}}"#, r#" {"id":"7","data":{"id":"a"}}"#),
+            ("github", r#"{"id":"a"}"#, r#"{"id":"a"}"#),
+            ("telegram", r#"{"update_id":1}"#, r#"{"update_id":7}"#),
+            ("slack", "command=%2fx&trigger_id=a&b=c", "command=%2fx&trigger_id=7&b=c"),
+            ("slack", r#"{"trigger_id":"a"}"#, r#"{"trigger_id":"7"}"#),
+            ("line", r#"{"events":[{},{}]}"#, r#"{"events":[{"webhookEventId":"7"},{"webhookEventId":"7-2"}]}"#),
+        ] {
+            let wish = Wish { data: Some(body.as_bytes()), ..Wish::new(find(provider).unwrap(), "x", "7", "") };
+            assert_eq!(String::from_utf8(signed(&wish, &secret()).unwrap().body).unwrap(), sent);
+        }
+    }
+}
