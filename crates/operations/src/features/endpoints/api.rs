@@ -146,7 +146,7 @@ pub(super) struct EndpointsChanged {
 }
 
 /// Has either `endpoint` or `problem`.
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub(super) struct EndpointOutcome {
     pub(super) name: String,
     pub(super) endpoint: Option<EndpointChanged>,

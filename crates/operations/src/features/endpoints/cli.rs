@@ -1,5 +1,6 @@
 //! `endpoints`: creates, changes, lists and deletes endpoints. No secret is ever an argument.
 
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use hookgate_store::endpoint::{EndpointName, EndpointState, Hidden};
@@ -18,7 +19,7 @@ pub(super) enum Command {
     Put(Put),
     /// Create or change the endpoints in a file
     Import {
-        /// One JSON object a line, such as {"name": "shopify.acme", "secret": "…"}; - is standard input
+        /// CSV, a JSON array or JSON lines, with `name` and any of `secret`, `tenant` and `metadata`; - is standard input
         file: PathBuf,
     },
     /// List endpoints by name
@@ -113,7 +114,7 @@ pub(super) struct List {
 impl Run for Command {
     async fn run(self, Context { invocation, screen, client }: Context<'_>) -> Result<Exit, Failure> {
         let (one, action, body) = match &self {
-            Self::Import { file } => return import::run(screen, client, &read(file)?).await,
+            Self::Import { file } => return import::run(screen, client, &bytes(file)?).await,
             Self::List(list) => return list.run(screen, client).await,
             Self::Show(one) => {
                 let endpoint = client.get::<EndpointShown>(&format!("endpoints/{}", one.name), &[]).await?;
@@ -203,8 +204,16 @@ fn object(json: &str) -> Result<Map<String, Value>, String> {
 }
 
 fn read(file: &Path) -> Result<String, Failure> {
-    let content =
-        if file == Path::new("-") { std::io::read_to_string(std::io::stdin()) } else { std::fs::read_to_string(file) };
+    String::from_utf8(bytes(file)?).map_err(|_| Failure::usage(format!("{} is not UTF-8 text", file.display())))
+}
+
+fn bytes(file: &Path) -> Result<Vec<u8>, Failure> {
+    let mut input = Vec::new();
+    let content = if file == Path::new("-") {
+        std::io::stdin().read_to_end(&mut input).map(|_| input)
+    } else {
+        std::fs::read(file)
+    };
     content.map_err(|error| Failure::usage(format!("{} can't be read: {error}", file.display())))
 }
 

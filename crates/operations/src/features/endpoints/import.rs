@@ -1,67 +1,95 @@
-//! `endpoints import`: sends the lines of a file in batches. A line that is refused does not stop the others.
+//! `endpoints import`: sends the endpoints of a file in batches. One that is refused does not stop the others.
+
+mod csv;
+mod file;
+mod sheet;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
 
 use serde_json::json;
 
-use super::api::{Effect, EndpointOutcome, EndpointRequest, EndpointsChanged, EndpointsRequest, MOST_AT_ONCE};
+use super::api::{Effect, EndpointOutcome, EndpointsChanged, EndpointsRequest, MOST_AT_ONCE};
 use crate::api::LARGEST_BULK_BODY;
 use crate::terminal::format::text;
-use crate::terminal::{Client, Exit, Failure, Screen};
+use crate::terminal::{Client, Exit, Failure, Screen, print_stderr};
+use file::{Listing, Row};
 
-pub(super) async fn run(screen: Screen, client: &Client, content: &str) -> Result<Exit, Failure> {
-    let numbered = (1_usize..).zip(content.trim_start_matches('\u{feff}').lines());
-    let mut lines = numbered.filter(|(_, line)| !line.trim().is_empty()).peekable();
-    let mut outcomes: Vec<(usize, serde_json::Value)> = Vec::new();
-    let (mut created, mut changed, mut unchanged, mut refused) = (0, 0, 0, 0);
-    let mut note = |number: usize, outcome: &EndpointOutcome| {
-        match outcome.endpoint.as_ref().map(|endpoint| &endpoint.result) {
-            Some(Effect::Created) => created += 1,
-            Some(Effect::Unchanged) => unchanged += 1,
-            Some(Effect::Changed | Effect::Unknown(_)) => changed += 1,
-            None => {
-                refused += 1;
-                screen.line(format!("Line {number} is refused: {}", text(&outcome.problem)));
-            }
-        }
-        if screen.json {
-            outcomes.push((number, json!(outcome)));
-        }
-    };
-    while lines.peek().is_some() {
+/// By the number of the line or item.
+type Outcomes = BTreeMap<usize, EndpointOutcome>;
+
+pub(super) async fn run(screen: Screen, client: &Client, content: &[u8]) -> Result<Exit, Failure> {
+    let Listing { unit, rows, notes } =
+        file::read(content).map_err(|why| Failure::no(format!("nothing is imported, because {}", text(&why))))?;
+    notes.iter().for_each(|note| print_stderr(format!("note: {note}")));
+    let mut outcomes = Outcomes::new();
+    let sent = send(client, rows, &mut outcomes).await;
+    screen.lines(&refusals(unit, &outcomes));
+    sent?;
+    let done = || outcomes.values().filter_map(|outcome| outcome.endpoint.as_ref());
+    let created = done().filter(|it| matches!(it.result, Effect::Created)).count();
+    let unchanged = done().filter(|it| matches!(it.result, Effect::Unchanged)).count();
+    let (changed, refused) = (done().count() - created - unchanged, outcomes.len() - done().count());
+    screen.line(format!("Endpoints: {created} created, {changed} changed, {unchanged} unchanged, {refused} refused."));
+    let mut bare = done().filter(|it| it.endpoint.secrets.is_empty());
+    if let Some(first) = bare.next() {
+        screen.line(format!(
+            "No secret is set for {} of them, such as {}.",
+            bare.count() + 1,
+            text(&first.endpoint.name)
+        ));
+    }
+    if screen.json {
+        screen.value(&json!({ "items": outcomes.values().collect::<Vec<_>>(), "refused": refused }));
+    }
+    Ok(if refused == 0 { Exit::Done } else { Exit::No })
+}
+
+async fn send(client: &Client, rows: Vec<Row>, outcomes: &mut Outcomes) -> Result<(), Failure> {
+    let mut rows = rows.into_iter().peekable();
+    while rows.peek().is_some() {
         let mut numbers = Vec::new();
         let mut endpoints = Vec::new();
         let mut bytes = 0;
         while endpoints.len() < MOST_AT_ONCE
             && bytes < LARGEST_BULK_BODY / 2
-            && let Some((number, line)) = lines.next()
+            && let Some((number, row)) = rows.next()
         {
-            match parse(line) {
+            match row {
                 Ok(request) => {
-                    bytes += line.len();
+                    bytes += json!(request).to_string().len();
                     numbers.push(number);
                     endpoints.push(request);
                 }
-                Err(why) => note(number, &EndpointOutcome { name: String::new(), endpoint: None, problem: Some(why) }),
+                Err(why) => {
+                    outcomes
+                        .insert(number, EndpointOutcome { name: String::new(), endpoint: None, problem: Some(why) });
+                }
             }
         }
         let answer = client.post::<EndpointsChanged>("endpoints/bulk", &EndpointsRequest { endpoints }).await?;
-        for (number, outcome) in numbers.into_iter().zip(&answer.items) {
-            note(number, outcome);
-        }
+        outcomes.extend(numbers.into_iter().zip(answer.items.iter().cloned()));
     }
-    screen.line(format!("Endpoints: {created} created, {changed} changed, {unchanged} unchanged, {refused} refused."));
-    outcomes.sort_by_key(|(number, _)| *number);
-    let items: Vec<_> = outcomes.into_iter().map(|(_, outcome)| outcome).collect();
-    screen.value(&json!({ "items": items, "refused": refused }));
-    Ok(if refused == 0 { Exit::Done } else { Exit::No })
+    Ok(())
 }
 
-/// Serde's own error could quote a secret.
-fn parse(line: &str) -> Result<EndpointRequest, String> {
-    serde_json::from_str(line).map_err(|error| {
-        format!(
-            "it is wrong at column {}: write a JSON object with `name`, and any of `tenant`, `metadata`, `secret`, \
-             `overlap` and `repair`",
-            error.column()
-        )
-    })
+/// A line for each cause, with the first places that have it.
+fn refusals(unit: &str, outcomes: &Outcomes) -> Vec<String> {
+    const NAMED: usize = 10;
+    let mut by_cause = BTreeMap::<String, Vec<usize>>::new();
+    for (number, outcome) in outcomes.iter().filter(|(_, outcome)| outcome.endpoint.is_none()) {
+        by_cause.entry(text(&outcome.problem)).or_default().push(*number);
+    }
+    let mut causes: Vec<_> = by_cause.into_iter().map(|(cause, numbers)| (numbers, cause)).collect();
+    causes.sort();
+    let line = |(numbers, cause): (Vec<usize>, String)| {
+        let named = numbers.iter().take(NAMED).map(usize::to_string).collect::<Vec<_>>().join(", ");
+        match numbers.len() {
+            1 => format!("{unit} {named} is refused: {cause}"),
+            count if count > NAMED => format!("{unit}s {named} and {} more are refused: {cause}", count - NAMED),
+            _ => format!("{unit}s {named} are refused: {cause}"),
+        }
+    };
+    causes.into_iter().map(line).collect()
 }

@@ -1,0 +1,150 @@
+//! Reads the endpoints of CSV as spreadsheets save it. A tenant never changes, and a wrong secret refuses every
+//! webhook, so a value that a spreadsheet has damaged is refused.
+
+use serde_json::{Map, Value};
+
+use super::super::api::EndpointRequest;
+use super::csv::record;
+use super::file::{Listing, MEMBERS, request};
+
+const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
+/// How many lines may stand above the header, such as a title.
+const ABOVE_HEADER: usize = 20;
+/// The digits of a number that a spreadsheet keeps. It replaces the others with zeros.
+const KEPT_DIGITS: usize = 15;
+const AS_TEXT: &str = "load the original data again with that column formatted as text, or import JSON";
+
+pub(super) fn read(text: &str) -> Result<Listing, String> {
+    let (header, separator, titles) = header(text).ok_or(
+        "the file is neither JSON nor CSV with a column `name`: begin it with a header such as name,tenant,secret",
+    )?;
+    let columns = columns(&titles)?;
+    let is_title = |line: &str| line.contains(char::is_alphanumeric) && declared_separator(line).is_none();
+    let has_title = text.lines().take(header - 1).any(is_title);
+    let notes = has_title.then(|| format!("the lines above the header in line {header} are skipped"));
+
+    let mut rest = text.splitn(header + 1, '\n').nth(header).unwrap_or_default();
+    let mut records = Vec::new();
+    let mut line = header + 1;
+    while !rest.is_empty() {
+        let before = rest;
+        let cells = record(&mut rest, separator).map_err(|why| format!("line {line} {why}"))?;
+        if cells != titles && cells.iter().any(|cell| !cell.is_empty()) {
+            records.push((line, cells));
+        }
+        line += before[..before.len() - rest.len()].matches('\n').count();
+    }
+    for (index, column) in columns.iter().enumerate() {
+        if is_rounded(records.iter().filter_map(|(_, cells)| Some(id_in(column, cells.get(index)?)))) {
+            return Err(format!(
+                "the long numbers in `{column}` all end in zeros, as a spreadsheet rounds them: {AS_TEXT}"
+            ));
+        }
+    }
+    let rows = records.into_iter().map(|(line, cells)| (line, endpoint(&columns, cells))).collect();
+    Ok(Listing { unit: "Line", rows, notes: notes.into_iter().collect() })
+}
+
+/// Excel takes the separator from a first line such as `sep=;`.
+fn declared_separator(line: &str) -> Option<char> {
+    line.trim_start_matches('"').to_ascii_lowercase().strip_prefix("sep=")?.chars().next()
+}
+
+/// The number of the first line with a cell `name`, the separator that reveals it, and the line's cells.
+fn header(text: &str) -> Option<(usize, char, Vec<String>)> {
+    let declared = declared_separator(text.lines().next()?);
+    (1..=ABOVE_HEADER + 1).zip(text.lines()).find_map(|(number, line)| {
+        declared.into_iter().chain(SEPARATORS).find_map(|separator| {
+            let mut rest = line;
+            let cells = record(&mut rest, separator).ok()?;
+            cells.iter().any(|cell| cell.eq_ignore_ascii_case("name")).then_some((number, separator, cells))
+        })
+    })
+}
+
+/// Each column as `MEMBER` or `MEMBER.KEY`. An unknown one is not skipped, because it may be the secret's.
+fn columns(titles: &[String]) -> Result<Vec<String>, String> {
+    let (mut columns, mut unknown) = (Vec::<String>::new(), Vec::new());
+    for title in titles {
+        let (member, key) = title.split_at(title.find('.').unwrap_or(title.len()));
+        let member = member.to_ascii_lowercase();
+        let column = format!("{member}{key}");
+        let overlaps =
+            |other: &String| *other == column || *other == member || other.starts_with(&format!("{column}."));
+        let is_known = if key.is_empty() { MEMBERS.contains(&member.as_str()) } else { is_object(&member) };
+        if is_known && columns.iter().any(overlaps) {
+            return Err(format!("two columns set `{column}`: remove one"));
+        } else if !is_known && !title.is_empty() {
+            unknown.push(format!("`{title}`"));
+        }
+        columns.push(column);
+    }
+    if unknown.is_empty() {
+        return Ok(columns);
+    }
+    Err(format!(
+        "the header has {}: name each column one of {}, or metadata.KEY for what handlers should get; remove the others",
+        unknown.join(", "),
+        MEMBERS.join(", ")
+    ))
+}
+
+fn is_object(member: &str) -> bool {
+    matches!(member, "metadata" | "repair")
+}
+
+/// An empty cell counts as left out.
+fn endpoint(columns: &[String], cells: Vec<String>) -> Result<EndpointRequest, String> {
+    // The missing cell may be any, and a secret must not move into another column.
+    if columns.iter().skip(cells.len()).any(|column| !column.is_empty()) {
+        return Err("it has fewer cells than the header: keep the separators of empty cells".into());
+    }
+    let mut members = Map::new();
+    for (index, cell) in cells.into_iter().enumerate().filter(|(_, cell)| !cell.is_empty()) {
+        let column = columns.get(index).filter(|column| !column.is_empty());
+        let column = column
+            .ok_or("it has a cell without a header: name the column, or put a value with a separator in quotes")?;
+        if let Some(damage) = damage(column, id_in(column, &cell)) {
+            return Err(format!("`{column}` has {damage}: {AS_TEXT}"));
+        }
+        if let Some((member, key)) = column.split_once('.') {
+            members.entry(member).or_insert(Value::Null)[key] = cell.into();
+        } else {
+            let object = serde_json::from_str::<Value>(&cell).ok().filter(|_| is_object(column));
+            members.insert(column.clone(), object.unwrap_or(Value::String(cell)));
+        }
+    }
+    request(members)
+}
+
+/// A name is often made by a formula, of the template and a column of numbers.
+fn id_in<'c>(column: &str, cell: &'c str) -> &'c str {
+    cell.split_once('.').filter(|_| column == "name").map_or(cell, |(_, id)| id)
+}
+
+fn is_digits(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+fn damage(column: &str, cell: &str) -> Option<&'static str> {
+    let is_power = |(base, power): (&str, &str)| {
+        let is_marked = power.starts_with('+') || base.contains(['.', ',']);
+        is_marked && base.splitn(2, ['.', ',']).all(is_digits) && is_digits(power.trim_start_matches('+'))
+    };
+    let is_id = matches!(column, "name" | "tenant" | "secret");
+    if cell.split_once(['E', 'e']).is_some_and(is_power) {
+        Some("a number of the form 1.2E+15, which has lost digits")
+    } else if ["#NAME?", "#REF!", "#VALUE!", "#N/A", "#ERROR!", "#NUM!", "#DIV/0!"].contains(&cell) {
+        Some("the error of a formula, such as #NAME?")
+    } else if is_id && [".0", ".00"].iter().filter_map(|end| cell.strip_suffix(end)).any(is_digits) {
+        Some("a whole number that was given decimals, as in 42.0")
+    } else {
+        None
+    }
+}
+
+/// Whether a column has only zeros beyond the digits that spreadsheets keep, and too many for chance.
+fn is_rounded<'c>(cells: impl Iterator<Item = &'c str>) -> bool {
+    let ends: String = cells.filter(|cell| is_digits(cell)).filter_map(|cell| cell.get(KEPT_DIGITS..)).collect();
+    ends.len() >= 3 && ends.bytes().all(|digit| digit == b'0')
+}

@@ -1,0 +1,66 @@
+//! Files as people and their programs save them.
+
+use serde_json::{Value, json};
+
+use super::{EndpointOutcome, file, refusals};
+
+/// The endpoints, or all that is said against them.
+fn read(bytes: &[u8]) -> Result<Vec<Value>, String> {
+    let listing = file::read(bytes)?;
+    let refused = listing.rows.iter().filter_map(|(number, row)| {
+        let problem = Some(row.as_ref().err()?.clone());
+        Some((*number, EndpointOutcome { name: String::new(), endpoint: None, problem }))
+    });
+    let said = refusals(listing.unit, &refused.collect()).join("\n");
+    if said.is_empty() { Ok(listing.rows.into_iter().map(|(_, row)| json!(row.ok())).collect()) } else { Err(said) }
+}
+
+#[test]
+fn every_format_and_encoding_gives_the_same_endpoint() {
+    let tenant = "123456789012345678901";
+    let expected =
+        json!({"name": "s.a", "tenant": tenant, "secret": "a,\"b", "metadata": {"City": "Köln"}, "overlap": null});
+    let object = r#"{"name": "s.a", "tenant": ID, "secret": "a,\"b", "metadata": {"City": "Köln"}}"#;
+    for text in [
+        object,
+        &format!("[\n{object}\n]"),
+        &format!("{{\"endpoints\": [\n{object}\n]}}"),
+        &format!("{expected:#}"),
+        "name,tenant,secret,metadata.City\ns.a,ID,\"a,\"\"b\",Köln",
+        "sep=;\r\nName;TENANT;Secret;Metadata.City;\r\n;;;;\r\ns.a;=\"ID\";a,\"b;Köln;\r\n\r\n",
+        "Customers\r\rsecret\t name\toverlap\ttenant\tmetadata\ra,\"b\ts.a \t\tID\t\"{\"\"City\"\":\r\"\"Köln\"\"}\"\r",
+    ] {
+        let text = text.replace("ID", tenant);
+        let marked = format!("\u{feff}{text}");
+        let utf16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let windows: Vec<u8> = text.chars().map(|c| u8::try_from(c).unwrap()).collect();
+        for bytes in [text.as_bytes(), marked.as_bytes(), &utf16, &windows] {
+            assert_eq!(read(bytes), Ok(vec![expected.clone()]), "{text}");
+        }
+    }
+}
+
+#[test]
+fn a_cause_is_named_once_and_without_the_secret() {
+    let cases: [(&[u8], &str); 15] = [
+        (b"name;tenant\ns.a;1,2E+15\n\ns.b;1.3E+15", "Lines 2, 4 are refused: `tenant` has a number of the form"),
+        (b"name,tenant\ns.a,1234567890123450000", "all end in zeros"),
+        (b"name,tenant\ns.a,42.0", "decimals"),
+        (b"name,secret\ns.a,#NAME?", "formula"),
+        (b"name,secret\ns.a,hunter2\xe4", "encoding"),
+        (b"name,secret\ns.a,hunter2,3", "without a header"),
+        (b"name,tenant,secret\ns.a,hunter2", "fewer cells"),
+        (b"name,secret\ns.a,\"hunter2\ns.b,x", "line 2 has a quote"),
+        (b"name,secrett\ns.a,hunter2", "the header has `secrett`"),
+        (b"name,metadata,metadata.a\ns.a,1,2", "two columns"),
+        (b"s.a,hunter2\ns.b,hunter2", "begin it with a header"),
+        (b"PK\x03\x04", "workbook"),
+        (b"[\n{\"name\": \"s.a\"},\nhunter2]", "at line 3"),
+        (br#"[{"name": "s.a", "key": "hunter2"}, {"name": "s.b", "key": 1}]"#, "Items 1, 2 are refused: `key`"),
+        (br#"{"name": "s.a", "tenant": 1.2e15}"#, "Line 1 is refused: `tenant` must be"),
+    ];
+    for (bytes, cause) in cases {
+        let said = read(bytes).unwrap_err();
+        assert!(said.contains(cause) && said.lines().count() == 1 && !said.contains("hunter2"), "{cause}: {said}");
+    }
+}
