@@ -110,6 +110,8 @@ fn a_multipart_form_keeps_its_files() {
     };
     edits(PARTS, &named("a"), "b.f.filename = 'b'", &named("b"));
     assert_eq!(run("return { body: b }", typed(PARTS, &body)).unwrap().body, None);
+    let flattened = run("e.body = JSON.parse(JSON.stringify(b))", typed(PARTS, &body));
+    assert!(flattened.unwrap_err().text.contains("structuredClone"));
 }
 
 #[test]

@@ -99,6 +99,7 @@ fn a_result_that_can_not_be_sent_is_told_what_to_write() {
         ("{ query: { a: new Set() } }", "a set at `a`"),
         ("{ ...event, type: 'other' }", "changed event.type"),
         ("{ headers: { a: 'b\\r\\nc: d' } }", "line break"),
+        ("{ headers: { Twice: 1, twice: 2 } }", "`Twice` and `twice` are one header"),
         ("{ headers: { 'a b': 1 } }", "not a header name"),
         ("{ method: 'GET /' }", "not a method"),
         ("{ args: ['a', event.body.misspelled] }", "`args[1]` is undefined"),
@@ -111,8 +112,9 @@ fn a_result_that_can_not_be_sent_is_told_what_to_write() {
 #[test]
 fn a_result_tells_how_its_headers_are_spelled_and_whether_its_body_is_null() {
     let of = |result: &str| output(&script(&format!("event => ({result})")), json("{}"));
-    let spelled = of("{ headers: { ...event.headers, eventType: 1, __TypeId__: 2, Gone: null, Twice: 1, twice: 2 } }");
+    let spelled = of("{ headers: { ...event.headers, eventType: 1, __TypeId__: 2, Gone: null } }");
     assert_eq!(spelled.spellings, ["eventType", "__TypeId__"]);
+    assert_eq!(headers(&of("{ headers: { ...event.headers, 'X-Team': 'b' } }")), [("x-team", Some("b"))]);
     let results = ["{ body: null }", "{ ...event, body: null }", "{ body: '' }", "{}"];
     assert_eq!(results.map(|result| of(result).is_null), [true, true, false, false]);
 }

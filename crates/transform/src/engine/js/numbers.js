@@ -9,7 +9,6 @@ import { define } from './globals.js';
 import { host, refuse } from './runtime.js';
 
 const { parse, stringify, rawJSON, isRawJSON } = JSON;
-const NUMBER = /(-?\d+(?:\.\d+)?(?:e[+-]?\d+)?)/i;
 // Converting a longer one would take too long.
 const INTEGER = /^-?\d{1,1000}$/;
 
@@ -17,7 +16,7 @@ let isMarking = false;
 /**
  * The odd numbers, for the parts of a result in which the twin differs. `places` has them by object and key. `values`
  * has those that no script is likely to make up, with `null` for a value that has two spellings.
- * @type {{ places: WeakMap<object, Map<string, string>>, values: Map<number, string | null>, texts: Set<string> } | undefined}
+ * @type {{ places: WeakMap<object, Map<string, string>>, values: Map<number, string | null>, texts: Set<string>, lengths: Set<number> } | undefined}
  */
 let odd;
 /**
@@ -129,10 +128,11 @@ function revive(key, value, context) {
   const digits = text.replace(/\.0+$/, '');
   const id = isBig(value, digits) && significant(text) !== significant(String(value)) ? BigInt(digits) : undefined;
   if (isMarking) return id ?? marker(value, text);
-  odd ??= { places: new WeakMap(), values: new Map(), texts: new Set() };
+  odd ??= { places: new WeakMap(), values: new Map(), texts: new Set(), lengths: new Set() };
   odd.places.set(this, (odd.places.get(this) ?? new Map()).set(key, text));
   if (id) return id;
   odd.texts.add(text);
+  odd.lengths.add(text.length);
   if (isWhole) return value;
   const other = odd.values.get(value);
   const isUnique = other === undefined || other === text;
@@ -276,14 +276,37 @@ function spelling(value, twin, holder, key) {
 export function respelled(text, twin) {
   if (!odd || typeof twin !== 'string' || twin === text || (seen?.strings.has(text) && seen.strings.has(twin))) return text;
   // The twin may have taken another branch. It counts only if it differs in nothing but the spellings of odd numbers.
-  let at = 0;
-  for (const piece of twin.split(NUMBER)) {
-    const isOdd = odd.texts.has(piece) || odd.texts.has(piece.replace(/^-/, ''));
-    // A number that is too large is `Infinity` in a template, and `null` in JSON.
-    const forms = isOdd ? [piece, String(Number(piece)), stringify(Number(piece))] : [piece];
-    const found = forms.find(form => text.startsWith(form, at));
-    if (found === undefined || (found !== piece && seen?.strings.has(found) && seen.strings.has(piece))) return text;
-    at += found.length;
+  const lengths = [...odd.lengths].sort((a, b) => b - a);
+  let [at, twinAt] = [0, 0];
+  for (;;) {
+    let same = 0;
+    while (at + same < text.length && text[at + same] === twin[twinAt + same]) same++;
+    [at, twinAt] = [at + same, twinAt + same];
+    if (at === text.length && twinAt === twin.length) return twin;
+    const ends = endsOfNumber([text, at], [twin, twinAt], same, lengths);
+    if (!ends) return text;
+    [at, twinAt] = ends;
   }
-  return at === text.length ? twin : text;
+}
+
+/**
+ * Finds the odd number at which two strings part, and returns where it ends in each. Digits and dots may stand around it.
+ * @param {[string, number]} ours
+ * @param {[string, number]} theirs
+ * @param {number} same How many characters before that place may belong to it.
+ * @param {number[]} lengths Those of the odd numbers, longest first.
+ * @returns {[number, number] | undefined}
+ */
+function endsOfNumber([text, at], [twin, twinAt], same, lengths) {
+  for (const length of lengths) {
+    for (let back = Math.min(same, length); back >= 0; back--) {
+      const piece = twin.substr(twinAt - back, length);
+      if (!odd?.texts.has(piece)) continue;
+      // A number that is too large is `Infinity` in a template, and `null` in JSON.
+      const found = [String(Number(piece)), stringify(Number(piece))].find(form => text.startsWith(form, at - back));
+      if (found === undefined || (seen?.strings.has(found) && seen.strings.has(piece))) continue;
+      return [at - back + found.length, twinAt - back + piece.length];
+    }
+  }
+  return undefined;
 }

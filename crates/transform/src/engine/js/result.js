@@ -186,7 +186,7 @@ function field(name, value, twin, received) {
   if (isTable && !isObject(value)) throw new Misfit(`\`${name}\` is ${kind(value)}: write { name: "value" }`);
   if (isTable && name === 'query') return { fields: fields(value, twin, name), isEdit: value[RECEIVED] === name };
   const plain = withTexts(value, twin);
-  if (name === 'headers') return headers(plain, value[RECEIVED] === name ? received.read('headers') : {});
+  if (name === 'headers') return headers(plain, received.read('headers'), value[RECEIVED] === name);
   if (name !== 'args') return text(plain, name);
   if (!Array.isArray(plain)) throw new Misfit(`\`args\` is ${kind(value)}: write a list, such as ["--ref", ref]`);
   return plain.map((argument, index) => text(argument ?? value[index], `args[${index}]`));
@@ -213,13 +213,24 @@ function text(value, name) {
 
 /**
  * @param {Record<string, unknown>} given
- * @param {Record<string, string>} original The event's headers, if `given` is made from them.
+ * @param {Record<string, string>} received
+ * @param {boolean} isEdit Whether `given` is made from the received headers.
  */
-function headers(given, original) {
+function headers(given, received, isEdit) {
+  const original = isEdit ? received : {};
   /** @type {Map<string, [string, string | null]>} */
   const all = new Map(Object.keys(original).map(name => [name, [name, null]]));
+  const written = new Set();
   for (const [name, value] of Object.entries(given)) {
     const line = value === null ? null : [value].flat().map(it => text(it, `headers.${name}`)).join(', ');
+    // A header that the script sets replaces the received one, however it is spelled.
+    const isReceived = line === received[name];
+    const [rival, other] = (written.has(name.toLowerCase()) && all.get(name.toLowerCase())) || [];
+    if (rival && line === null) continue;
+    if (rival && !isReceived && other !== null && other !== line) {
+      throw new Misfit(`the headers \`${rival}\` and \`${name}\` are one header: give it once, with a list for several values`);
+    }
+    if (!isReceived) written.add(name.toLowerCase());
     all.set(name.toLowerCase(), [name.toWellFormed(), line]);
   }
   // It describes the old body.
@@ -230,6 +241,11 @@ function headers(given, original) {
 /** @param {any} value */
 function isFile(value) {
   return isObject(value) && value.bytes instanceof Uint8Array;
+}
+
+/** @param {any} value */
+function isFlattenedFile(value) {
+  return isObject(value) && 'filename' in value && isObject(value.bytes);
 }
 
 /**
@@ -294,6 +310,9 @@ function body(value, twin, received, isEvent, type) {
   if (isParameters(value)) {
     const twins = isParameters(twin) ? [...twin.values()] : [];
     return { format: 'form', body: [...value].map(([name, it], at) => ({ name, text: respelled(it, twins[at]) })) };
+  }
+  if (received.isForm && isObject(value) && host.isMultipart() && Object.values(value).flat().some(isFlattenedFile)) {
+    throw new Misfit('a file of the form has lost its bytes in a copy through JSON: copy with structuredClone(event.body)');
   }
   const isDerived = isOwn || (host.isDeclaredJson() ? isEvent : isCopy(value, received));
   const hasItsType = type !== undefined && type === host.contentType() && !host.isDeclaredJson();
