@@ -15,6 +15,7 @@ use crate::handler_protocol::Stated;
 use crate::unpack;
 pub use redirect::{are_namesakes, is_of_a_login};
 pub use rules::{AnswerRules, WrittenRules};
+pub use signs::is_web_page;
 
 /// What an answer proves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -23,7 +23,7 @@ pub(super) fn json(heard: &Heard<'_>) -> Option<Value> {
 }
 
 /// By its content, because Express and Flask declare every text as HTML.
-pub(super) fn is_web_page(body: &[u8]) -> bool {
+pub fn is_web_page(body: &[u8]) -> bool {
     let text = start(body);
     text.starts_with('<')
         && ["<!doctype html", "<html", "<head>", "<h1>", "<b>fatal error"].iter().any(|tag| text.contains(tag))

@@ -10,4 +10,5 @@ pub(crate) mod pool;
 pub mod response;
 pub mod service;
 pub mod upstream;
+mod web_page;
 pub(crate) mod wire;

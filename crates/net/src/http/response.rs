@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use chrono::{DateTime, Utc};
-use hookgate_base::judge::Extent;
+use hookgate_base::judge::{Extent, is_web_page};
 use hookgate_base::{hops, misleads, retry_after};
 use hookgate_config::Permanent;
 use http::StatusCode;
@@ -14,6 +14,7 @@ use reqwest::Url;
 use tokio::time::{Instant, timeout_at};
 
 use super::echoed_secrets::MaskedSecrets;
+use super::web_page;
 use crate::{Refusal, Retry};
 
 /// The maximum number of bytes to read from a response body. Reading the whole body allows the connection to be reused.
@@ -22,6 +23,10 @@ pub const LONGEST_READ: usize = 64 * 1024;
 
 /// The maximum number of bytes of a response's body that are kept for the operator.
 pub(super) const LONGEST_KEPT: usize = 1024;
+
+const ANSWERED: &str = "the destination answered";
+const CUT_OFF: &str = " … (cut off here)";
+const NOT_RETRIED: &str = " (not retried: ";
 
 /// Adds a body to `read`, until it ends or that is longer than `longest`. Returns `None` if it is still coming at `end`.
 pub async fn gather(body: &mut Incoming, read: &mut Vec<u8>, longest: usize, end: Instant) -> Option<Extent> {
@@ -45,8 +50,11 @@ pub struct Excerpt {
 }
 
 impl Excerpt {
-    /// Adds a part of the body. Returns `Break` when enough has been read.
+    /// Adds a part of the body. Returns `Break` when enough has been read. A web page must come in one part, and counts as
+    /// its text.
     pub fn take(&mut self, chunk: &[u8]) -> ControlFlow<()> {
+        let page = (self.read == 0 && is_web_page(chunk)).then(|| web_page::text(chunk));
+        let chunk = page.as_ref().map_or(chunk, String::as_bytes);
         let room = LONGEST_KEPT - self.kept.len();
         self.kept.extend_from_slice(&chunk[..chunk.len().min(room)]);
         self.read += chunk.len();
@@ -72,7 +80,7 @@ impl Excerpt {
             .collect::<Vec<_>>()
             .join(" ");
         if !text.is_empty() && (!self.ended || self.read > LONGEST_KEPT) {
-            text.push_str(" … (cut off here)");
+            text.push_str(CUT_OFF);
         }
         text
     }
@@ -96,7 +104,7 @@ pub fn refusal(
         let why = "the destination is a gateway that already had this event, so it refuses it (508): check the destinations of both gateways' forwards";
         return refusal(why.to_owned(), Retry::Never);
     }
-    let mut why = format!("the destination answered {status}");
+    let mut why = format!("{ANSWERED} {status}");
     if REDIRECTS.contains(&status.as_u16()) {
         why.push_str(&redirected(headers, asked));
     }
@@ -105,10 +113,19 @@ pub fn refusal(
         why.push_str(&format!(": {text}"));
     }
     if permanent.holds(status.as_u16()) {
-        return refusal(format!("{why} (not retried: `permanent` holds {})", status.as_u16()), Retry::Never);
+        return refusal(format!("{why}{NOT_RETRIED}`permanent` holds {})", status.as_u16()), Retry::Never);
     }
     let retry = if status == StatusCode::TOO_MANY_REQUESTS { Retry::AfterPause } else { Retry::Later };
     refusal(why, retry(retry_after(headers, now)))
+}
+
+/// Earlier releases stored the start of a web page as it came. Returns such an error with the page's text instead.
+pub fn without_markup(error: &str) -> Option<String> {
+    let start = error.find(ANSWERED)?;
+    let (said, rest) = error.split_at(start + error[start..].find(": ")? + 2);
+    let (page, remark) = rest.split_at(rest.rfind(CUT_OFF).or(rest.rfind(NOT_RETRIED)).unwrap_or(rest.len()));
+    is_web_page(page.as_bytes())
+        .then(|| format!("{said}{}{remark}", web_page::text(page.as_bytes()).replace(misleads, " ")))
 }
 
 /// Describes a redirect. Shows only the target's host, since paths and queries may hold tokens.
@@ -216,6 +233,16 @@ mod tests {
         assert!(why.ends_with(": paid ton"), "{why:?}");
         let (why, _) = refused(judged(500, &[], &[b'x'; 70_000]));
         assert!(why.len() < 1200 && why.ends_with("x … (cut off here)"), "{why}");
+    }
+
+    #[test]
+    fn a_web_page_is_quoted_as_its_text_however_long_its_styles_are() {
+        let page = format!("<!DOCTYPE html><style>{}</style><pre>TypeError: a &lt; b", "p {} ".repeat(5_000));
+        let (why, _) = refused(judged(500, &[], page.as_bytes()));
+        assert_eq!(why, "the destination answered 500 Internal Server Error: TypeError: a < b");
+        assert_eq!(without_markup(&why), None);
+        let stored = "the destination answered 502: <html><title>Down</title><style>p { … (cut off here)";
+        assert_eq!(without_markup(stored).unwrap(), "the destination answered 502: Down … (cut off here)");
     }
 
     #[test]
