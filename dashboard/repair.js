@@ -67,7 +67,7 @@ export function repairSection({ name, repair: state }, { latest, found, missing 
       fact('Endpoint at the provider', state.endpoints.join(', ')),
     ),
     troubles.length > 0 && h('ul', { class: 'troubles' }, troubles),
-    events('Events that never arrived', missing, `hookgate repairs missing ${name} --all`),
+    events('Events that never arrived', missing, `hookgate repair missing ${name} --all`),
     mayOperate() && planner(name),
     latest && result(latest, found),
   );
@@ -182,7 +182,7 @@ function result(repair, found) {
     since && until && h('p', null, 'From ', minute(since), ' to ', minute(until), `: ${counts}`, recovered, '.'),
     cut && h('p', { class: 'faint' }, withCode(`${since ? 'It begins later than was asked' : 'Nothing was compared'}, because ${cut}.`)),
     failure && h('p', { class: 'bad' }, withCode(sentence(failure))),
-    events('Events that the plan found', found, `hookgate repairs show ${id} --all`),
+    events('Events that the plan found', found, `hookgate repair show ${id} --all`),
     h(
       'div',
       { class: 'row' },

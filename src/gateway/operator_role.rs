@@ -11,7 +11,6 @@ use hookgate_receive::readiness::Recording;
 use hookgate_receive::refusal_log::Refusals;
 use hookgate_receive::release::Receiving;
 use hookgate_receive::serve;
-use hookgate_store::hashes::receipt_key;
 use hookgate_telemetry as telemetry;
 use tokio::net::TcpListener;
 
@@ -78,7 +77,6 @@ fn operator(
         recording,
         lease: config.worker.lease,
         expects_worker: config.server.roles.contains(&ProcessRole::Worker),
-        receipt_key,
         data_keys: Arc::clone(data_keys),
         work_queued: Box::new(move || wake.notify()),
         pulls: Pulls(reload.worker.clone()),

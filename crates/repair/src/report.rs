@@ -90,11 +90,11 @@ impl Gap {
         match self.in_doubt {
             true => format!(
                 "`hookgate repair {source} --gap {id} --plan` lists them, and without `--plan` runs them. If they must not \
-                 run, use `hookgate repairs dismiss {source} --gap {id}`"
+                 run, use `hookgate repair dismiss {source} --gap {id}`"
             ),
             false => format!(
                 "See `hookgate sources show {source}`, and check your data against the provider's. Then run `hookgate \
-                 repairs dismiss {source}`"
+                 repair dismiss {source}`"
             ),
         }
     }

@@ -78,6 +78,7 @@ pub(crate) static ACTIONS: &[Action] = &[
     action("unhold", 1, &[], erasing::unhold),
     action("replay", 4, &[WHICH, &["unfinished", "force"]], steering::replay),
     action("replay-dead", 2, &[], steering::replay_dead),
+    action("replay-found", 1, &[&["error", "search"]], steering::replay_found),
     action(
         "pause",
         2,

@@ -47,7 +47,16 @@ pub(super) fn replay_missing(world: &mut World) -> Checked {
 }
 
 pub(super) fn replay_dead(world: &mut World, _: Values) -> Checked {
-    let asked = |plan: bool| json!({"filter": {"state": "dead"}, "plan": plan});
+    replay_all(world, &json!({"state": "dead"}))
+}
+
+/// Replays dead deliveries by something that the gateway has to read, and perhaps to decrypt.
+pub(super) fn replay_found(world: &mut World, values: Values) -> Checked {
+    replay_all(world, &json!({"state": "dead", values[0]: "d"}))
+}
+
+fn replay_all(world: &mut World, filter: &Value) -> Checked {
+    let asked = |plan: bool| json!({"filter": filter, "plan": plan});
     let plan = world.gateway.post("replays", &asked(true));
     Rule::Plan.forbid(!plan.is_2xx(), "a replay has no plan", &plan)?;
     if plan.json["deliveries"] == 0 {

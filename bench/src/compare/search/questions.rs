@@ -48,6 +48,8 @@ pub(super) async fn ask(operator: &Operator, history: History, outcome: &mut Out
         ),
         ("list_id".into(), list(format!("id=event-{n}")), Some(1)),
         ("list_key".into(), list(format!("key=key-{key}")), Some(PER_KEY)),
+        ("list_dead_by_error".into(), list("state=dead&error=nothing".into()), Some(0)),
+        ("list_newest".into(), list("errors=true".into()), Some(SHOWN)),
         ("list_tenant".into(), list("tenant=tenant-0".into()), Some(of_tenant)),
         ("search_event_id".into(), list(format!("exact=event-{n}")), Some(1)),
         ("search_event_id_in_batch".into(), list(format!("exact=second-{n}")), Some(1)),

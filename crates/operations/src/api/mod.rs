@@ -80,9 +80,6 @@ pub struct Operator {
     pub lease: Duration,
     /// Whether `/readyz` should fail if no worker is alive.
     pub expects_worker: bool,
-    /// The hash function that ingest applies to a provider's event id for deduplication. The API uses the same function
-    /// to find deliveries by event id.
-    pub receipt_key: fn(&str) -> [u8; 16],
     /// The keys that decrypt stored payloads.
     pub data_keys: Arc<DataKeys>,
     /// Wakes the workers after an operator has queued, paused or unblocked jobs, so that the change takes effect before

@@ -83,10 +83,10 @@ pub(super) async fn missed_events(conn: &mut PgConnection) -> sqlx::Result<Vec<F
                 "; {doubtful} may repeat an effect, as a command, a conflict, or an event that went to a handler which was \
                  added or changed meanwhile"
             );
-            run = format!("Check them with `{command} --dry-run`, then run them with `{command} --yes`");
+            run = format!("Check them with `{command} --plan`, then run them with `{command} --yes`");
         }
         if dropped == events {
-            run = format!("List them with `{command} --dry-run` and replay them");
+            run = format!("List them with `{command} --plan` and replay them");
         }
         let mut advice = format!("{run}, or dismiss them with `{command} --dismiss`");
         if dropped > 0 {

@@ -44,7 +44,7 @@ fn missing(state: &Completeness) -> Option<Finding> {
     let events = counted(missing, "event", "events");
     let outlook = why.as_ref().map_or(", and repair is at work".to_owned(), |why| format!(": {why}"));
     let summary = format!("{events} of source {source} never arrived{outlook}");
-    let finding = Finding::new("repair.missing", source, summary, format!("See `hookgate repairs missing {source}`"));
+    let finding = Finding::new("repair.missing", source, summary, format!("See `hookgate repair missing {source}`"));
     let finding = finding.count(*missing).detail(json!({ "events": missing, "since": since, "reason": why }));
     Some(if why.is_some() || is_older(state, *since, PATIENCE) { finding } else { finding.notice() })
 }

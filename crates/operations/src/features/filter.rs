@@ -1,10 +1,10 @@
-//! Selects the deliveries of a bulk replay, an erasure or a legal hold: the filter of a request, its checks, and its
-//! options on the command line.
+//! Selects the deliveries of a list, a bulk replay, an erasure or a legal hold: the filter of a request, and its checks.
+
+pub(super) mod cli;
 
 use std::time::{Duration, Instant};
 
 use chrono::TimeDelta;
-use hookgate_config::parse_duration;
 use hookgate_receive::stored_keys;
 use hookgate_store::hashes::{NO_KEY, storable_key};
 use hookgate_store::sql::partitions::{first_id_at, now};
@@ -19,12 +19,22 @@ use sqlx::PgConnection;
 use uuid::Uuid;
 
 use super::deliveries::api::DeliveryState;
-use crate::api::{ApiError, Operator, bound};
-use crate::terminal::format::ago;
+use crate::api::{ApiError, Operator, Parameter, Parameters, bound};
 
 /// The time limit for counting the deliveries that a filter selects, and for reading their keys.
 pub(super) const COUNTING: Duration = Duration::from_secs(20);
 const MOST_IDS: usize = 1_000;
+
+pub(super) const EVENT: Parameter = Parameter::text("event", "An event type; `*` matches any characters");
+pub(super) const KEY: Parameter = Parameter::text("key", "Exactly this ordering key, the source's or a handler's own");
+pub(super) const STATUS: Parameter =
+    Parameter::text("status", "An attempt was answered with this status, such as `502` or `5xx`");
+pub(super) const ERROR: Parameter =
+    Parameter::text("error", "An attempt's error contains this text, in upper or lower case");
+pub(super) const POINTER: Parameter =
+    Parameter::text("pointer", "The payload has this field, such as `/data/id` or `data.id`");
+pub(super) const EQUALS: Parameter =
+    Parameter::text("equals", "The value to match at `pointer`, written without quotes");
 
 /// Selects deliveries.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -49,6 +59,37 @@ pub(super) struct DeliveryFilter {
     /// Selects deliveries by id. The list must have 1 to 1,000 entries.
     #[serde(deserialize_with = "ids")]
     pub(super) ids: Option<Vec<Uuid>>,
+    // An older gateway can't read a stored filter that has one of the following, so it leaves that replay alone.
+    /// For a replay: as in `GET /deliveries`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) retrying: Option<bool>,
+    /// For a replay: as in `GET /deliveries`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) held: Option<bool>,
+    /// For a replay: as in `GET /deliveries`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) status: Option<String>,
+    /// For a replay: as in `GET /deliveries`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) error: Option<String>,
+    /// For a replay: as in `GET /deliveries`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) pointer: Option<String>,
+    /// For a replay: as in `GET /deliveries`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) equals: Option<String>,
+    /// For a replay: as in `GET /deliveries`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) id: Option<String>,
+    /// For a replay: as in `GET /deliveries`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) exact: Option<String>,
+    /// For a replay: as in `GET /deliveries`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) search: Option<String>,
+    /// For a replay: as in `GET /deliveries`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) operation: Option<String>,
 }
 
 /// Parses a list of delivery ids. The error message quotes the invalid id.
@@ -60,6 +101,45 @@ fn ids<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Vec<Uuid>>, D::Erro
 }
 
 impl DeliveryFilter {
+    /// Reads the parameters above, which the lists of deliveries and of jobs share.
+    pub(super) fn shared(parameters: &Parameters) -> Self {
+        let [event, ordering_key, status, error, pointer, equals] =
+            [EVENT, KEY, STATUS, ERROR, POINTER, EQUALS].map(|one| parameters.get(one.name).map(str::to_owned));
+        Self { event, ordering_key, status, error, pointer, equals, ..Self::default() }
+    }
+
+    /// The fields that hold a text, with their names.
+    fn texts(&self) -> [(&'static str, &Option<String>); 15] {
+        [
+            ("source", &self.source),
+            ("tenant", &self.tenant),
+            ("event", &self.event),
+            ("handler", &self.handler),
+            ("after", &self.after),
+            ("before", &self.before),
+            ("ordering_key", &self.ordering_key),
+            ("status", &self.status),
+            ("error", &self.error),
+            ("pointer", &self.pointer),
+            ("equals", &self.equals),
+            ("id", &self.id),
+            ("exact", &self.exact),
+            ("search", &self.search),
+            ("operation", &self.operation),
+        ]
+    }
+
+    /// Whether it asks how attempts ended, or why a job waits.
+    pub(super) fn asks_about_attempts(&self) -> bool {
+        self.retrying.or(self.held).is_some() || self.status.is_some() || self.error.is_some()
+    }
+
+    /// Whether it has a field that only `deliveries/selection.rs` can decide.
+    pub(super) fn is_a_search(&self) -> bool {
+        let texts = [&self.pointer, &self.equals, &self.id, &self.exact, &self.search, &self.operation];
+        self.asks_about_attempts() || texts.iter().any(|text| text.is_some())
+    }
+
     pub(super) fn check_ids(&self) -> Result<(), ApiError> {
         if self.ids.as_ref().is_some_and(|ids| !(1..=MOST_IDS).contains(&ids.len())) {
             return Err(ApiError::Invalid(format!("filter.ids must have 1 to {MOST_IDS} delivery ids")));
@@ -82,16 +162,7 @@ impl DeliveryFilter {
     ///
     /// Every filter passes through here, so this also refuses empty values.
     pub(super) fn range(&self, end: Uuid) -> Result<Range, ApiError> {
-        let values = [
-            ("source", &self.source),
-            ("tenant", &self.tenant),
-            ("event", &self.event),
-            ("handler", &self.handler),
-            ("after", &self.after),
-            ("before", &self.before),
-            ("ordering_key", &self.ordering_key),
-        ];
-        if let Some((name, _)) = values.iter().find(|(_, value)| value.as_deref() == Some("")) {
+        if let Some((name, _)) = self.texts().iter().find(|(_, value)| value.as_deref() == Some("")) {
             return Err(ApiError::Invalid(format!("filter.{name} is empty: give it a value, or leave it out")));
         }
         let from = self.after.as_deref().map(|text| bound("filter.after", text)).transpose()?;
@@ -109,6 +180,12 @@ impl DeliveryFilter {
         }
         if self.handler.is_some() || self.state.is_some() {
             return invalid("filter: handler and state select jobs, not deliveries: leave them out");
+        }
+        if self.is_a_search() {
+            return invalid(
+                "filter: only source, tenant, event, after, before, ordering_key and ids select here, because the \
+                 archive can't be searched: find the deliveries with GET /api/v1/deliveries, and give their ids",
+            );
         }
         self.check_ids()?;
         let source = self.source_id(conn).await?;
@@ -178,75 +255,4 @@ pub(super) async fn read_keys(operator: &Operator, range: Range) -> Result<(), A
     Err(ApiError::invalid(
         "the handlers' ordering keys of older deliveries could not all be read in 20 s: ask again to continue",
     ))
-}
-
-/// The options that every command with a [`DeliveryFilter`] has.
-#[derive(Debug, clap::Args)]
-pub(super) struct FilterArgs {
-    /// Deliveries of this source or endpoint, or of all endpoints of this template
-    #[arg(long)]
-    source: Option<String>,
-    /// Deliveries of this tenant
-    #[arg(long)]
-    tenant: Option<String>,
-    /// Event types that match this pattern, such as "invoice.*"
-    #[arg(long)]
-    event: Option<String>,
-    /// Deliveries received within this period before now, such as 30m, 1h or 2d
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration, conflicts_with = "after")]
-    since: Option<Duration>,
-    /// Deliveries received from this time on (2026-01-31T12:00:00Z, or a delivery's id)
-    #[arg(long, value_name = "TIME")]
-    after: Option<String>,
-    /// Deliveries received before this time
-    #[arg(long, value_name = "TIME")]
-    before: Option<String>,
-    /// Deliveries with exactly this ordering key, the source's or a handler's own
-    #[arg(long, value_name = "KEY")]
-    key: Option<String>,
-}
-
-impl FilterArgs {
-    /// `start` converts the duration of `--since` to a time.
-    pub(super) fn filter(&self, start: impl FnOnce(Duration) -> Option<String>) -> DeliveryFilter {
-        DeliveryFilter {
-            source: self.source.clone(),
-            tenant: self.tenant.clone(),
-            event: self.event.clone(),
-            after: self.since.and_then(start).or_else(|| self.after.clone()),
-            before: self.before.clone(),
-            ordering_key: self.key.clone(),
-            ..DeliveryFilter::default()
-        }
-    }
-}
-
-/// The options that choose the deliveries of an erasure or a legal hold. At least one is required.
-#[derive(Debug, clap::Args)]
-#[command(group(
-    clap::ArgGroup::new("which")
-        .required(true)
-        .multiple(true)
-        .args(["source", "tenant", "event", "since", "after", "before", "key", "ids"])
-))]
-pub(super) struct ScopeArgs {
-    #[command(flatten)]
-    filter: FilterArgs,
-    /// The delivery with this id; may be given several times
-    #[arg(long = "id", value_name = "ID", value_parser = delivery_id)]
-    ids: Vec<Uuid>,
-}
-
-fn delivery_id(text: &str) -> Result<Uuid, &'static str> {
-    Uuid::parse_str(text).map_err(|_| {
-        "write hookgate's id of the delivery, not the provider's: `hookgate deliveries list --id PROVIDER_ID` shows it"
-    })
-}
-
-impl ScopeArgs {
-    /// A replay rounds `--since` down to the minute, but this filter does not. Rounding would select extra deliveries,
-    /// and erased content can't be restored.
-    pub(super) fn filter(&self) -> DeliveryFilter {
-        DeliveryFilter { ids: (!self.ids.is_empty()).then(|| self.ids.clone()), ..self.filter.filter(ago) }
-    }
 }

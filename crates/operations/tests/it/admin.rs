@@ -18,11 +18,11 @@ use arc_swap::ArcSwap;
 use axum::Router;
 use axum::body::Body;
 use hookgate::admin::{Operator, OperatorToken, Refusals, Role, Searches, Settings, router};
+use hookgate_store::hashes::receipt_key;
 use http::{HeaderMap, Request, StatusCode};
 use http_body_util::BodyExt;
 use metrics_exporter_prometheus::PrometheusBuilder;
 use serde_json::Value;
-use sha2::{Digest, Sha256};
 use sqlx::PgPool;
 use tower::ServiceExt;
 
@@ -89,7 +89,6 @@ impl Api {
             recording: Arc::default(),
             lease: Duration::from_secs(20),
             expects_worker: false,
-            receipt_key,
             data_keys: Arc::default(),
             work_queued: Box::new(|| ()),
             pulls: hookgate::admin::Pulls::default(),
@@ -133,11 +132,4 @@ fn local(method: &str, target: &str) -> http::request::Builder {
 
 fn token(name: &str, role: Role) -> OperatorToken {
     OperatorToken { name: name.to_owned(), role, secret: format!("{name}-secret").into() }
-}
-
-/// Hashes an event id into a dedup key for these tests. The result differs from the key that a real gateway computes.
-fn receipt_key(id: &str) -> [u8; 16] {
-    let mut key = [0; 16];
-    key.copy_from_slice(&Sha256::digest(id)[..16]);
-    key
 }

@@ -13,14 +13,14 @@ use crate::support::gateway::{STANDARD_SECRET, STRIPE_SECRET, Signed, client, st
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::rows::count;
 
-const SEALED: &str =
+pub(crate) const SEALED: &str =
     "[secrets]\nsealing_key = \"AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=\"\nseal_payloads = true\n";
 
 fn credit() -> Handler {
     on("stripe", &["*"]).name("credit").run(async |_: Raw, _: &mut Context| Ok::<_, HandlerError>(()))
 }
 
-async fn get(running: &Running, path: &str, query: &[(&str, &str)]) -> (u16, Value) {
+pub(crate) async fn get(running: &Running, path: &str, query: &[(&str, &str)]) -> (u16, Value) {
     let url = format!("http://{}/api/v1/{path}", running.operator_addr().expect("it has an API"));
     let url = reqwest::Url::parse_with_params(&url, query).expect("a URL");
     let answer = client().get(url).send().await.expect("an answer");
@@ -28,7 +28,7 @@ async fn get(running: &Running, path: &str, query: &[(&str, &str)]) -> (u16, Val
 }
 
 /// Searches deliveries. Returns the provider's event id for each match, and whether there may be more results.
-async fn found(running: &Running, query: &[(&str, &str)]) -> (Vec<String>, bool) {
+pub(crate) async fn found(running: &Running, query: &[(&str, &str)]) -> (Vec<String>, bool) {
     let limit = query.iter().find(|(name, _)| *name == "limit").map_or(usize::MAX, |(_, limit)| limit.parse().unwrap());
     let (mut ids, mut next) = (Vec::new(), None::<String>);
     // A page also ends when its time is over.
@@ -78,14 +78,14 @@ async fn a_value_in_the_json_is_found_also_in_sealed_bodies_and_batches() {
 }
 
 #[tokio::test]
-async fn a_search_in_bodies_needs_a_range_and_says_what_is_wrong_with_it() {
+async fn a_search_says_what_is_wrong_with_it() {
     let gateway = start(&database().await, "", Vec::new()).await;
     let after = ("after", "2020-01-01T00:00:00Z");
     for (query, part) in [
-        (vec![("pointer", "/id")], "after"),
-        (vec![("pointer", "id"), after], "/data/object/id"),
+        (vec![("status", "5x")], "5xx"),
+        (vec![("pointer", "items[*].id")], "wildcards"),
         (vec![("equals", "x"), after], "pointer"),
-        (vec![("pointer", "/id"), ("id", "evt_1"), after], "leave pointer out"),
+        (vec![("exact", "a"), ("id", "evt_1")], "one of them"),
     ] {
         let (status, problem) = get(&gateway, "deliveries", &query).await;
         assert!(status == 400 && problem["detail"].as_str().unwrap().contains(part), "{query:?}: {problem}");

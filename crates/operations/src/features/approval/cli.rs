@@ -8,7 +8,8 @@ use super::api::{
     DecisionMade, DecisionRequest, DecisionsMade, DecisionsRequest, FreeRequest, Freed, HeldJob, HeldRequest, HeldState,
 };
 use crate::features::deliveries::api::Delivery;
-use crate::terminal::format::{query, text};
+use crate::features::filter::cli::SharedArgs;
+use crate::terminal::format::{ago, query, text};
 use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, Run, Screen, Table};
 
 /// See what waits for a person, and approve, confirm or reject it
@@ -16,7 +17,7 @@ use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, Run,
 #[command(name = "held")]
 pub(crate) enum Command {
     /// List held jobs, newest first, or jobs that were already decided
-    List(List),
+    List(Box<List>),
     /// Show one held job or proxied request, with what it would send
     Show {
         /// The number that `list` shows
@@ -44,7 +45,7 @@ pub(crate) struct Free {
     #[arg(long)]
     id: Option<uuid::Uuid>,
     /// Only show what the key was used for
-    #[arg(long)]
+    #[arg(long, alias = "dry-run")]
     plan: bool,
     /// The reason; it is stored together with your token's name
     #[arg(long, value_name = "TEXT", required_unless_present = "plan")]
@@ -52,6 +53,7 @@ pub(crate) struct Free {
 }
 
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("source", |source| source.help("Jobs of this source, or requests of this proxy")))]
 pub(crate) struct List {
     /// Only jobs in this state
     #[arg(long, value_parser = HeldState::NAMES.to_vec(), default_value = "waiting")]
@@ -59,12 +61,8 @@ pub(crate) struct List {
     /// Only jobs of this handler, or requests of this route
     #[arg(long)]
     handler: Option<Name>,
-    /// Only jobs of this source, or requests of this proxy
-    #[arg(long)]
-    source: Option<String>,
-    /// Only jobs of this tenant
-    #[arg(long)]
-    tenant: Option<String>,
+    #[command(flatten)]
+    shared: SharedArgs,
     /// How many jobs to show
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
@@ -105,7 +103,7 @@ fn result(text: &str) -> Result<Box<RawValue>, String> {
 impl Run for Command {
     async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
         let (verb, Decision { id, reason }, result) = match self {
-            Command::List(args) => return list(screen, client, args).await,
+            Command::List(args) => return list(screen, client, *args).await,
             Command::Show { id } => return show(screen, client, id).await,
             Command::Free(args) => return free(screen, client, args).await,
             Command::Approve(decision) => ("approve", decision, None),
@@ -165,7 +163,7 @@ async fn free(screen: Screen, client: &Client, Free { proxy, key, id, plan, reas
 async fn list(screen: Screen, client: &Client, args: List) -> Result<Exit, Failure> {
     let handler = args.handler.as_ref().map(Name::to_string);
     let filters =
-        query([("state", Some(args.state)), ("handler", handler), ("source", args.source), ("tenant", args.tenant)]);
+        [args.shared.filter(ago).query(), query([("state", Some(args.state)), ("handler", handler)])].concat();
     let (items, next) = client.list::<HeldJob>("held", &filters, args.limit as usize).await?;
     if args.ids {
         let is_asked = |job: &HeldJob| (job.why.is_some() || job.caution.is_some()) == args.uncertain;

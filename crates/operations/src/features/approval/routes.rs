@@ -5,6 +5,7 @@ use hookgate_deliver::handler::pull;
 use hookgate_proxy::sql::proxy_holds;
 use hookgate_store::database::query;
 use hookgate_store::database::single;
+use hookgate_store::sql::partitions::first_id_at;
 use serde_json::{Value, json};
 
 use super::api::{DecisionMade, DecisionRequest, DecisionsMade, DecisionsRequest, HeldJob, HeldState, Undecided};
@@ -12,9 +13,11 @@ use super::sql::{self, Search};
 use super::{CONFIRMED, Decision, HeldError, freeing, proxied};
 use crate::api::confirmation::reason;
 use crate::api::{
-    ActionPath, ApiError, Body, CURSOR, Caller, HANDLER, Json, JsonResult, LIMIT, Number, OperatorState, Page,
-    Parameter, Parameters, Role, Routes, SOURCE, Segment, TENANT, cursor,
+    AFTER, ActionPath, ApiError, BEFORE, Body, CURSOR, Caller, HANDLER, Json, JsonResult, LIMIT, Number, OperatorState,
+    Page, Parameter, Parameters, Role, Routes, SOURCE, Segment, TENANT, cursor,
 };
+use crate::features::deliveries::ByDelivery;
+use crate::features::filter::{EQUALS, ERROR, EVENT, KEY, POINTER, STATUS};
 
 #[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {
@@ -31,6 +34,14 @@ const SEARCH: &[Parameter] = &[
     HANDLER,
     SOURCE,
     TENANT,
+    EVENT,
+    KEY,
+    STATUS,
+    ERROR,
+    POINTER,
+    EQUALS,
+    AFTER,
+    BEFORE,
     LIMIT,
     CURSOR,
 ];
@@ -49,7 +60,14 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
     let mut items = sql::list(&mut reading, &operator.data_keys, search).await?;
     items.extend(sql::proxied(&mut reading, &operator.data_keys, search).await?);
     items.sort_by_key(|hold| std::cmp::Reverse(hold.id));
-    Ok(Json(Page::cut(items, limit, |last| cursor::of_number(last.id))))
+    drop(reading);
+    let page = Page::cut(items, limit, |last| cursor::of_number(last.id));
+    ByDelivery::of(&parameters)?.keep(&operator, page, owner).await.map(Json)
+}
+
+/// A proxied request is no delivery, so only its time can select it.
+fn owner(job: &HeldJob) -> (uuid::Uuid, (&str, i32)) {
+    (if job.request.is_some() { first_id_at(job.held_at.0) } else { job.delivery }, (&job.handler, job.event))
 }
 
 /// What a person says about a held job.

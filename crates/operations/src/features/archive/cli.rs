@@ -81,7 +81,7 @@ pub(super) struct RestoreArgs {
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
     /// Only count what would be restored
-    #[arg(long, visible_alias = "plan")]
+    #[arg(long = "plan", alias = "dry-run")]
     dry_run: bool,
 }
 
@@ -94,7 +94,7 @@ pub(super) struct AdoptArgs {
     #[arg(long)]
     trust_bucket: bool,
     /// Only count what would be taken over
-    #[arg(long, visible_alias = "plan")]
+    #[arg(long = "plan", alias = "dry-run")]
     dry_run: bool,
 }
 
@@ -215,7 +215,7 @@ impl RestoreArgs {
 
 fn summary(plan: &RestorePlan) -> String {
     let mut said = format!(
-        "{} with {} on {}, {} bytes in the archive. Run it without --dry-run to restore them for {}.",
+        "{} with {} on {}, {} bytes in the archive. Run it without --plan to restore them for {}.",
         counted(plan.deliveries, "delivery", "deliveries"),
         counted(plan.attempts, "attempt", "attempts"),
         counted(plan.days, "day", "days"),

@@ -21,7 +21,8 @@ const NAMED: usize = 5;
 /// caller must hold no connection.
 pub(super) async fn objects_with(operator: &Operator, id: &str) -> sqlx::Result<Vec<Object>> {
     let own = Uuid::parse_str(id).ok();
-    let (by_receipt, mut around) = listed(&mut *operator.read().await?, own, &(operator.receipt_key)(id)).await?;
+    let (by_receipt, mut around) =
+        listed(&mut *operator.read().await?, own, &hookgate_store::hashes::receipt_key(id)).await?;
     // The catalog has only the range of an object's ids, and those of other sources overlap with it.
     let settings = operator.settings();
     let deadline = Instant::now() + READING;

@@ -13,7 +13,7 @@ use crate::features::filter::DeliveryFilter;
 use crate::features::replay::PartState;
 use crate::features::replay::api::Only;
 
-#[derive(Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct BulkReplayRequest {
     /// Selects the deliveries. Set at least one field.

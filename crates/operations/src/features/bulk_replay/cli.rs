@@ -1,5 +1,5 @@
-//! `replay` with a filter, which starts a bulk replay and shows its progress, and `replays`, which lists and controls
-//! bulk replays.
+//! `replay` with a filter, which starts a bulk replay and shows its progress, and its commands, which list and
+//! control bulk replays.
 
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
@@ -11,16 +11,28 @@ use hookgate_base::counted;
 use super::api::{BulkReplay, BulkReplayRequest, ReplayPlan};
 use crate::api::confirmation::UNCONFIRMED;
 use crate::features::bulk::{self, BulkOperation, BulkState, Control};
-use crate::features::deliveries::api::DeliveryState;
-use crate::features::filter::{DeliveryFilter, FilterArgs};
+use crate::features::filter::DeliveryFilter;
+use crate::features::filter::cli::DeliveryArgs;
 use crate::features::replay::api::{Only, ReplayRequest};
 use crate::terminal::format::{query, text};
 use crate::terminal::{Client, Columns, Context, Exit, Failure, Run, Screen, Table, archived_days};
 
 /// See bulk replays, and pause, resume or cancel one
 #[derive(Debug, clap::Parser)]
-#[command(name = "replays")]
-pub(super) enum Command {
+#[command(name = "replays", hide = true)]
+pub(super) struct Plural {
+    #[command(subcommand)]
+    command: Command,
+}
+
+impl Run for Plural {
+    async fn run(self, context: Context<'_>) -> Result<Exit, Failure> {
+        self.command.run(context).await
+    }
+}
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Command {
     /// List the newest replays of many deliveries, with their progress
     List,
     /// Pause a replay; jobs that it queued already still run
@@ -32,13 +44,13 @@ pub(super) enum Command {
 }
 
 #[derive(Debug, clap::Args)]
-pub(super) struct ReplayArgs {
+pub(crate) struct ReplayArgs {
     /// The replay's number
     number: u32,
 }
 
-impl Run for Command {
-    async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
+impl Command {
+    pub(crate) async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
         let (one, control) = match self {
             Command::List => return bulk::list_command(screen, client, table).await,
             Command::Pause(one) => (one, Control::Pause),
@@ -63,17 +75,10 @@ fn table(replays: &[BulkReplay]) -> Table {
 }
 
 #[derive(Debug, clap::Args)]
-#[command(
-    next_help_heading = "Many deliveries",
-    mut_arg("key", |key| key.help("Deliveries with this ordering key"))
-)]
+#[command(next_help_heading = "Many deliveries")]
 pub(crate) struct StartArgs {
     #[command(flatten)]
-    filter: FilterArgs,
-    // `--help` lists it after `--event`.
-    /// Deliveries in this state
-    #[arg(long, value_parser = PossibleValuesParser::new(DeliveryState::NAMES.iter().copied()), display_order = 3)]
-    state: Option<String>,
+    filter: DeliveryArgs,
     /// Which jobs to run: "failed" runs dead jobs; "unfinished" runs dead and waiting jobs; "unhandled" creates jobs
     /// for handlers that never got the event
     #[arg(long, value_parser = only(), conflicts_with = "id")]
@@ -88,15 +93,12 @@ pub(crate) struct StartArgs {
     #[arg(long, value_name = "TEXT", conflicts_with = "id")]
     reason: Option<String>,
     /// Only count what would be done
-    #[arg(long, conflicts_with = "id")]
+    #[arg(long, alias = "dry-run", conflicts_with = "id")]
     plan: bool,
     /// The number of deliveries that you expect; required with --force or --run-uncertain, or if more than 1,000 match
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..), conflicts_with_all = ["id", "plan"])]
     count: Option<i64>,
 }
-
-/// The options that select deliveries. Without an id, at least one of them is required.
-pub(crate) const FILTERS: [&str; 8] = ["source", "tenant", "event", "state", "since", "after", "before", "key"];
 
 fn only() -> impl TypedValueParser<Value = Only> {
     PossibleValuesParser::new(["failed", "unfinished", "unhandled", "all"])
@@ -104,10 +106,19 @@ fn only() -> impl TypedValueParser<Value = Only> {
 }
 
 impl StartArgs {
-    fn request(&self, each: ReplayRequest, now: DateTime<Utc>) -> BulkReplayRequest {
-        let state = self.state.clone().map(DeliveryState::from);
-        BulkReplayRequest {
-            filter: DeliveryFilter { state, ..self.filter.filter(|ago| whole_minute(now, ago)) },
+    fn request(&self, each: ReplayRequest) -> Result<BulkReplayRequest, Failure> {
+        let mut filter = self.filter.filter(|ago| whole_minute(Utc::now(), ago));
+        // As in a list, another handler's failure must not select the delivery.
+        match each.handlers.as_deref().filter(|_| filter.asks_about_attempts()) {
+            None => {}
+            Some([handler]) => filter.handler = Some(handler.clone()),
+            Some(_) => {
+                let why = "--status, --error and the states retrying and held ask about one handler's jobs";
+                return Err(Failure::usage(why).advise("replay for one --handler at a time"));
+            }
+        }
+        Ok(BulkReplayRequest {
+            filter,
             only: self.only.unwrap_or_default(),
             handlers: each.handlers,
             force: each.force,
@@ -116,7 +127,7 @@ impl StartArgs {
             rate: self.rate,
             plan: self.plan,
             count: self.count,
-        }
+        })
     }
 
     /// Warns of dead jobs that may have had their effect, and lists those deliveries that the plan names.
@@ -142,9 +153,7 @@ impl StartArgs {
 
     /// Plans a replay, or starts one and shows the progress until it ends or is paused.
     pub(crate) async fn run(&self, screen: Screen, client: &Client, each: ReplayRequest) -> Result<Exit, Failure> {
-        let now = Utc::now();
-        let handlers = each.handlers.clone();
-        let request = self.request(each, now);
+        let request = self.request(each)?;
         let DeliveryFilter { source, after, before, .. } = request.filter.clone();
         archived_days::mention(client, &query([("source", source), ("after", after), ("before", before)])).await;
         if self.plan {
@@ -158,8 +167,7 @@ impl StartArgs {
         screen.line(format!("Replay {} continues in the gateway if this command exits.", replay.id));
         let named = if replay.uncertain > 0 && !self.run_uncertain {
             // The replay leaves them as they are, so its plan still names them. Without the ids, the number is enough.
-            let request = BulkReplayRequest { plan: true, count: None, ..self.request(ReplayRequest::default(), now) };
-            let request = BulkReplayRequest { handlers, ..request };
+            let request = BulkReplayRequest { plan: true, count: None, force: false, ..request.clone() };
             client.post::<ReplayPlan>(BulkReplay::PATH, &request).await.ok()
         } else {
             None
@@ -241,18 +249,12 @@ fn summary(plan: &ReplayPlan, force: bool) -> String {
 
 #[cfg(test)]
 mod tests {
-    use clap::{Args, FromArgMatches};
-
     use super::*;
 
     #[test]
     fn the_same_command_within_a_minute_asks_for_the_same() {
-        let command = StartArgs::augment_args(clap::Command::new("replay").arg(clap::Arg::new("id")));
-        let given = command.get_matches_from(["replay", "--since", "1h", "--only", "failed"]);
-        let start = StartArgs::from_arg_matches(&given).unwrap();
-        let request = |now: &str| start.request(ReplayRequest::default(), now.parse().expect("a time"));
-        assert_eq!(request("2026-11-30T12:00:01Z"), request("2026-11-30T12:00:59Z"));
-        assert_eq!(request("2026-11-30T12:00:01Z").filter.after.as_deref(), Some("2026-11-30T11:00:00Z"));
-        assert_eq!(request("2026-11-30T12:00:01Z").only, Only::Failed);
+        for now in ["2026-11-30T12:00:01Z", "2026-11-30T12:00:59Z"] {
+            assert_eq!(whole_minute(now.parse().unwrap(), Duration::from_secs(3600)).unwrap(), "2026-11-30T11:00:00Z");
+        }
     }
 }

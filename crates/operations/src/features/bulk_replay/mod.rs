@@ -27,6 +27,7 @@ use uuid::Uuid;
 
 use super::bulk::{self, BulkOperation, BulkState, EXAMINED};
 use super::deliveries::api::DeliveryState;
+use super::deliveries::sql::Filter;
 use super::filter::DeliveryFilter;
 use super::replay::api::{Only, ReplayRequest};
 use super::replay::{ReplayError, replay_in_transaction, states_to_run};
@@ -35,7 +36,7 @@ use crate::api::ApiError;
 use api::BulkReplay;
 use sql::{Criteria, NewBulkReplay, RunningReplay};
 
-pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Command>()] };
+pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Plural>()] };
 
 /// The pause between two rounds while a replay is running.
 const TICK: Duration = Duration::from_millis(100);
@@ -110,7 +111,14 @@ impl ReplaySelection {
             Some(name) => Some(scope::source_id(conn, name, None).await?.unwrap_or(0)),
             None => None,
         };
+        let search = match filter.is_a_search().then(|| Filter::of(filter)) {
+            Some(search) => {
+                Some(search.map_err(|error| sqlx::Error::Protocol(error.to_string()))?.resolve(conn).await?)
+            }
+            None => None,
+        };
         Ok(Criteria {
+            search,
             source,
             tenant: filter.tenant.clone(),
             event: filter.event.as_deref().map(like),
@@ -157,7 +165,7 @@ async fn advance(pool: &PgPool, keys: &DataKeys, wake: &Wake, running: RunningRe
     let selection: ReplaySelection =
         serde_json::from_value(running.request.clone()).map_err(|error| sqlx::Error::Decode(error.into()))?;
     let range = Range { after: running.cursor, last: running.last };
-    let (ids, end) = search(pool, &selection, range, limit).await?;
+    let (ids, end) = search(pool, keys, &selection, range, limit).await?;
     let request = selection.of_each();
     let mut cursor = running.cursor;
     for batch in batches(&ids) {
@@ -198,6 +206,7 @@ fn batches(deliveries: &[(Uuid, i32)]) -> Vec<Vec<Uuid>> {
 /// reached the end of the range. Transaction: reads only.
 async fn search(
     pool: &PgPool,
+    keys: &DataKeys,
     selection: &ReplaySelection,
     range: Range,
     limit: i64,
@@ -207,7 +216,7 @@ async fn search(
     let mut found = (Vec::new(), None);
     for most in [limit, EXAMINED] {
         let mut tx = begin(pool).await?;
-        let window = criteria.window(&mut tx, range, most).await?;
+        let window = criteria.window(&mut tx, keys, range, most).await?;
         // Only now, because these settings rule out the index of terms.
         session::plan_by_index(&mut tx).await?;
         found = (sql::next(&mut tx, &window, &criteria, limit).await?, window.end);

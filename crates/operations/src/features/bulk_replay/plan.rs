@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
+use hookgate_base::sealing::DataKeys;
 use hookgate_store::sql::ordering_keys::without_jit;
 use hookgate_store::sql::search::scan::Range;
 use sqlx::PgConnection;
@@ -16,6 +17,7 @@ use crate::features::replay::PartState;
 /// Counts the deliveries that a bulk replay would cover. Returns `None` if counting times out.
 pub(super) async fn plan(
     conn: &mut PgConnection,
+    keys: &DataKeys,
     selection: &ReplaySelection,
     mut range: Range,
     rate: i32,
@@ -27,7 +29,7 @@ pub(super) async fn plan(
     let mut plan = ReplayPlan::default();
     let mut parts = BTreeMap::new();
     loop {
-        let window = criteria.window(&mut *conn, range, EXAMINED).await?;
+        let window = criteria.window(&mut *conn, keys, range, EXAMINED).await?;
         for count in sql::count(&mut *conn, &window, &criteria).await? {
             match (count.handler, count.state) {
                 (Some(handler), Some(state)) => {

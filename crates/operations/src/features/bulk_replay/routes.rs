@@ -17,6 +17,7 @@ use crate::api::{
 };
 use crate::features::bulk::{self, Control, Started};
 use crate::features::deliveries::api::DeliveryState;
+use crate::features::deliveries::sql::Filter;
 use crate::features::filter::{DeliveryFilter, end_of_arrived, read_keys, stored_key};
 use crate::features::numbered;
 use crate::features::replay::api::Only;
@@ -59,15 +60,16 @@ async fn start(
     selection.check_names(&mut reading).await?;
     let range = selection.filter.range(end_of_arrived(&mut reading).await?)?;
     if selection.filter.ordering_key.is_some()
+        || selection.filter.exact.is_some()
         || selection.filter.tenant.is_some() && tenants::are_read(&mut reading).await?
     {
         drop(reading);
         read_keys(&operator, range).await?;
         reading = operator.read().await?;
     }
-    let Some(plan) = plan(&mut reading, &selection, range, rate).await? else {
+    let Some(plan) = plan(&mut reading, &operator.data_keys, &selection, range, rate).await? else {
         return Err(ApiError::invalid(
-            "filter: it matches too many deliveries to count in 20 s; narrow it with after and before",
+            "filter: its deliveries could not all be read and counted in 20 s; narrow it with after and before",
         ));
     };
     drop(reading);
@@ -118,6 +120,7 @@ impl BulkReplayRequest {
             return Err(ApiError::Invalid(format!("filter.state must be one of: {}", DeliveryState::NAMES.join(", "))));
         }
         self.filter.check_ids()?;
+        Filter::of(&self.filter)?;
         if self.handlers.as_ref().is_some_and(Vec::is_empty) {
             return invalid("handlers must name at least one; without it, all handlers run");
         }

@@ -1,6 +1,9 @@
 //! Queries for the table `bulk_replays`, which stores each bulk replay and its progress, and the search for the
 //! deliveries that a bulk replay selects.
 
+use std::time::{Duration, Instant};
+
+use hookgate_base::sealing::DataKeys;
 use hookgate_store::sql::attempts::SKIPPED;
 use hookgate_store::sql::dead::is_uncertain;
 use hookgate_store::sql::ordering_keys::has_key;
@@ -18,9 +21,13 @@ use uuid::Uuid;
 
 use super::api::BulkReplay;
 use crate::api::ApiError;
+use crate::features::deliveries::sql::Filter;
 use crate::features::numbered::Numbered;
 use crate::features::replay::PartState;
 use crate::features::replay::api::Replayed;
+
+/// How long errors and bodies are read for one window.
+const READING: Duration = Duration::from_millis(500);
 
 const COLUMNS: &str =
     "id, state, asked_at, asked_by, reason, request, rate, expected, replayed, queued, redriven, hastened,
@@ -137,11 +144,25 @@ pub(super) struct Criteria {
     pub(super) replayed: Vec<String>,
     /// Whether restored deliveries are replayed although their guards have expired.
     pub(super) force: bool,
+    /// The filter of a list, if the fields above do not say all.
+    pub(super) search: Option<Filter>,
 }
 
 impl Criteria {
     /// The first window of the range, with up to `most` deliveries. The plan and the replay both go by these.
-    pub(super) async fn window(&self, conn: &mut PgConnection, range: Range, most: i64) -> sqlx::Result<Window> {
+    pub(super) async fn window(
+        &self,
+        conn: &mut PgConnection,
+        keys: &DataKeys,
+        range: Range,
+        most: i64,
+    ) -> sqlx::Result<Window> {
+        if let Some(search) = &self.search {
+            let lead = search.lead(conn).await?;
+            let mut window = lookup::window(conn, &lead, (range, Order::OldestFirst), most).await?;
+            search.narrow(conn, keys, &mut window, (usize::MAX, Instant::now() + READING)).await?;
+            return Ok(window);
+        }
         let state =
             self.states.as_deref().and_then(|states| if let [only] = states { Some(only.as_str()) } else { None });
         let clue = Clue::of(self.ids.as_deref(), self.ordering_key.as_deref(), state);
@@ -231,7 +252,7 @@ fn matching(window: &Window, criteria: &Criteria) -> String {
 
 /// Binds the parameters of [`matching`] in their order.
 fn search(query: String, window: &Window, criteria: &Criteria) -> Statement {
-    let Criteria { source, tenant, event, ordering_key, ids, states, of, handlers, replayed, force } = criteria;
+    let Criteria { source, tenant, event, ordering_key, ids, states, of, handlers, replayed, force, .. } = criteria;
     sql!(AssertSqlSafe(query), window, source, event, ordering_key, ids, states, of)
         .bind(handlers)
         .bind(replayed)

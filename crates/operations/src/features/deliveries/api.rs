@@ -121,6 +121,29 @@ pub struct DeliverySummary {
     pub(crate) error_handler: Option<String>,
 }
 
+/// A page of deliveries. If `next` is set there may be more, even if this page is short or empty.
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(inline)]
+pub(super) struct DeliveryPage {
+    pub(super) items: Vec<DeliverySummary>,
+    pub(super) next: Option<String>,
+    /// With `next`: the time of receipt back to which the search has looked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) reached: Option<Stamp>,
+}
+
+/// The number of matching deliveries in a part of the range.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(super) struct DeliveryCount {
+    pub(super) count: i64,
+    /// If this is set, pass it as `cursor`, and add the counts.
+    pub(super) next: Option<String>,
+    /// With `next`: the time of receipt back to which deliveries are counted.
+    pub(super) reached: Option<Stamp>,
+    /// With `next`: the time of receipt at which the count will end.
+    pub(super) oldest: Option<Stamp>,
+}
+
 /// A delivery with all its details.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct Delivery {

@@ -4,15 +4,16 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use hookgate_config::parse_duration;
 use hookgate_store::sql::search::Stamp;
 use serde_json::json;
 
 use super::api::{Attempt, Delivery, DeliveryState, DeliverySummary, Job, JobState, LaneStop, Moment, Occurrence};
 use super::export::{self, Export};
 use super::sent;
+use crate::features::filter::DeliveryFilter;
+use crate::features::filter::cli::Filters;
 use crate::features::sources::api::secret_name;
-use crate::terminal::format::{ago, at_least_one, query, text, time};
+use crate::terminal::format::{at_least_one, text, time};
 use crate::terminal::{
     ApiResponse, Client, Columns, Context, Exit, Failure, Id, Run, Screen, Table, archived_days, refuse_unknown_source,
 };
@@ -61,56 +62,6 @@ pub(super) struct List {
     errors: bool,
 }
 
-/// The options that select deliveries.
-#[derive(Debug, clap::Args)]
-pub(super) struct Filters {
-    /// Only deliveries of this source or endpoint, or of all endpoints of this template
-    #[arg(long)]
-    source: Option<String>,
-    /// Only deliveries of this tenant
-    #[arg(long)]
-    tenant: Option<String>,
-    /// Only deliveries that this handler got; the state is then that of its jobs
-    #[arg(long)]
-    handler: Option<String>,
-    /// Only event types that match this pattern, such as "invoice.*"
-    #[arg(long)]
-    event: Option<String>,
-    /// Only deliveries in this state
-    #[arg(long, value_parser = ["unhandled", "filtered", "conflict", "pending", "retrying", "dead", "done"])]
-    state: Option<String>,
-    /// Only deliveries with a failed attempt that will be tried again
-    #[arg(long)]
-    retrying: bool,
-    /// Only deliveries with a job that waits for approval
-    #[arg(long)]
-    held: bool,
-    /// Only deliveries with this id, the provider's or hookgate's
-    #[arg(long)]
-    id: Option<String>,
-    /// Only deliveries with exactly this ordering key, the source's or a handler's own
-    #[arg(long, value_name = "KEY", conflicts_with_all = ["id", "operation", "pointer"])]
-    key: Option<String>,
-    /// Only the webhook or command with this hookgate-operation-id, and its messages and compensations
-    #[arg(long, value_name = "ID", conflicts_with_all = ["id", "pointer"])]
-    operation: Option<String>,
-    /// Only deliveries with a value at this JSON pointer, such as /data/object/id; needs --since or --after
-    #[arg(long, value_name = "JSON POINTER")]
-    pointer: Option<String>,
-    /// Only deliveries whose value at --pointer is this one
-    #[arg(long, value_name = "VALUE", requires = "pointer")]
-    equals: Option<String>,
-    /// Only deliveries received within this period before now, such as 30m, 1h or 2d
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration, conflicts_with = "after")]
-    since: Option<Duration>,
-    /// Only deliveries received from this time on (2026-01-31T12:00:00Z, or a delivery's id)
-    #[arg(long, value_name = "TIME")]
-    after: Option<String>,
-    /// Only deliveries received before this time
-    #[arg(long, value_name = "TIME")]
-    before: Option<String>,
-}
-
 impl Run for Command {
     async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
         match self {
@@ -134,23 +85,25 @@ impl Run for Command {
 async fn list(screen: Screen, client: &Client, args: &List) -> Result<Exit, Failure> {
     let most = if args.all { usize::MAX } else { args.limit };
     let began = Instant::now();
-    let is_slow = args.filters.pointer.is_some() || args.filters.operation.is_some();
+    let filter = args.filters.filter();
+    let is_slow = filter.pointer.is_some() || filter.operation.is_some();
     let goes_on = || !is_slow || args.all || began.elapsed() < TIME_LIMIT;
-    let mut asked = args.filters.query();
+    let mut asked = filter.query();
     asked.extend(args.errors.then(|| ("errors", "true".to_owned())));
     let (mut items, next) = client.list_while("deliveries", &asked, most, goes_on).await?;
     if items.is_empty() {
-        refuse_unknown_source(client, args.filters.source.as_deref()).await?;
+        refuse_unknown_source(client, filter.source.as_deref()).await?;
     }
     if args.oldest_first {
         items.reverse();
     }
-    let advice = match args.filters.id.as_ref().filter(|_| items.is_empty() && !screen.json) {
+    let advice = match filter.id.as_ref().filter(|_| items.is_empty() && !screen.json) {
         Some(id) => archived_days::how_to_restore(client, id).await,
         None => None,
     };
     let nothing = advice.map(|advice| format!("The archive has a delivery with this id: {advice}."));
-    screen.table_or(&table(&items), nothing.as_deref().unwrap_or("There is no such delivery."));
+    let none = if next.is_some() { "None is found so far." } else { "There is no such delivery." };
+    screen.table_or(&table(&items), nothing.as_deref().unwrap_or(none));
     if next.is_some() && items.len() < most {
         screen.line(format!(
             "\nThe search ended after {} s. Narrow it with --source, --event, --since or --before, or let --all search everything.",
@@ -161,36 +114,11 @@ async fn list(screen: Screen, client: &Client, args: &List) -> Result<Exit, Fail
         screen.line(format!("\nThere may be more than these {shown}: --limit N or --all shows them."));
     }
     // Archived days are the oldest, so a list that stops early would not have reached them unless it asks for old times.
-    let Filters { id, since, after, before, .. } = &args.filters;
-    if id.is_none() && (next.is_none() || since.is_some() || after.is_some() || before.is_some()) {
-        archived_days::mention(client, &args.filters.query()).await;
+    let DeliveryFilter { id, after, before, .. } = &filter;
+    if id.is_none() && (next.is_none() || after.is_some() || before.is_some()) {
+        archived_days::mention(client, &asked).await;
     }
     Ok(screen.done(&json!({"items": items, "more": next.is_some()})))
-}
-
-impl Filters {
-    /// These options as query parameters of the API.
-    pub(super) fn query(&self) -> Vec<(&'static str, String)> {
-        // `--state retrying` becomes the parameter `retrying`. The API has no such state: it lists these deliveries as
-        // `pending`.
-        let is_retrying = self.retrying || self.state.as_deref() == Some("retrying");
-        query([
-            ("source", self.source.clone()),
-            ("tenant", self.tenant.clone()),
-            ("handler", self.handler.clone()),
-            ("event", self.event.clone()),
-            ("state", self.state.clone().filter(|state| state != "retrying")),
-            ("id", self.id.clone()),
-            ("key", self.key.clone()),
-            ("operation", self.operation.clone()),
-            ("pointer", self.pointer.clone()),
-            ("equals", self.equals.clone()),
-            ("after", self.since.and_then(ago).or_else(|| self.after.clone())),
-            ("retrying", is_retrying.then(|| "true".to_owned())),
-            ("held", self.held.then(|| "true".to_owned())),
-            ("before", self.before.clone()),
-        ])
-    }
 }
 
 pub(crate) fn table(items: &[ApiResponse<DeliverySummary>]) -> Table {
@@ -243,7 +171,7 @@ async fn show(screen: Screen, client: &Client, id: &Id) -> Result<Exit, Failure>
     for (title, table) in [
         ("Jobs", jobs(&delivery.jobs, delivery.summary.events > 1)),
         ("Attempts", attempts(&delivery.attempts, delivery.summary.events > 1)),
-        ("Timeline", timeline(&delivery.timeline)),
+        ("Timeline", timeline(&delivery.timeline, delivery.summary.events > 1)),
     ] {
         screen.line(format!("\n{title}"));
         screen.table(&table);
@@ -320,12 +248,17 @@ fn attempts(attempts: &[Attempt], is_batch: bool) -> Table {
         .table()
 }
 
-fn timeline(moments: &[Moment]) -> Table {
+fn timeline(moments: &[Moment], is_batch: bool) -> Table {
     let mut table = Table::new(["AT", "WHAT", "WHO", "DETAILS"]);
     for moment in moments {
         let (what, who, details) = describe(&moment.what);
-        let details = details.iter().filter(|(_, value)| !value.is_empty());
-        let details: Vec<String> = details.map(|(name, value)| format!("{name} {value}")).collect();
+        let details = details.iter().filter(|(name, value)| match *name {
+            "event" => is_batch,
+            "run" => value != "0",
+            _ => !value.is_empty(),
+        });
+        let details: Vec<String> =
+            details.map(|(name, value)| format!("{name} {value}").trim_start().to_owned()).collect();
         table.row([time(moment.at), what.to_owned(), who.to_owned(), details.join(", ")]);
     }
     table
@@ -338,11 +271,19 @@ fn describe(what: &Occurrence) -> (&'static str, &str, Vec<(&'static str, String
     };
     match what {
         Occurrence::Received { source, secret_index } => {
-            ("received", source, vec![("secret", secret_name(*secret_index))])
+            let which =
+                (*secret_index > 0).then(|| ("verified with", format!("the {} secret", secret_name(*secret_index))));
+            ("received", source, which.into_iter().collect())
         }
         Occurrence::Recorded => ("recorded", "", Vec::new()),
         Occurrence::ReceivedAgain { event, act } => {
-            ("received again", "", vec![("event", text(event)), ("act", text(act))])
+            let effect = match text(act).as_str() {
+                "noted" => "a duplicate, so nothing ran again".to_owned(),
+                "requeued" => "its dead jobs were queued again".to_owned(),
+                "hastened" => "its waiting jobs were retried at once".to_owned(),
+                other => other.to_owned(),
+            };
+            ("received again", "", vec![("event", text(event)), ("", effect)])
         }
         Occurrence::Replayed { run, by, .. } => ("replayed", by, vec![("run", text(run))]),
         Occurrence::AttemptStarted { handler, event, run, attempt } => {
@@ -407,8 +348,8 @@ mod tests {
             {"at": at, "what": "attempt_ended", "handler": "a", "event": 0, "run": 1, "attempt": 2, "outcome": "ok"},
             {"at": at, "what": "archived", "bucket": "b"},
         ]}));
-        let lines = timeline(&delivery.timeline).lines(None);
-        assert!(lines[1].ends_with("attempt ended  a    event 0, run 1, attempt 2, outcome ok"), "{lines:?}");
+        let lines = timeline(&delivery.timeline, false).lines(None);
+        assert!(lines[1].ends_with("attempt ended  a    run 1, attempt 2, outcome ok"), "{lines:?}");
         assert!(lines[2].ends_with("see --json"), "{lines:?}");
     }
 }

@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::api::{Body, Delivery, DeliverySummary};
-use super::cli::Filters;
 use crate::api::Page;
+use crate::features::filter::cli::Filters;
 use crate::terminal::{Client, Exit, Failure, archived_days, print_stderr};
 
 /// How many deliveries are read at once.
@@ -42,7 +42,7 @@ pub(super) async fn run(client: &Client, args: &Export) -> Result<Exit, Failure>
     }
     // Build the filters once, because `--since` is relative to the current time. If they were rebuilt for each page,
     // the start of the time range would move forward, and the export would miss the oldest deliveries.
-    let filters = args.filters.query();
+    let filters = args.filters.filter().query();
     let mut cursor = None;
     let mut count = 0;
     loop {

@@ -91,7 +91,7 @@ pub(super) async fn jobs(
     );
     let mut jobs: Vec<Job> = sql!(AssertSqlSafe(query), delivery, limit).all(conn).await?;
     for one in &mut jobs {
-        data_keys::open_text(&mut *conn, keys, delivery, &mut one.error).await;
+        super::open_error(&mut *conn, keys, delivery, &mut one.error).await;
     }
     Ok(jobs)
 }
@@ -117,7 +117,7 @@ pub(super) async fn attempts(
           limit $2";
     let mut attempts: Vec<Attempt> = sql!(query, delivery, limit).all(conn).await?;
     for one in &mut attempts {
-        data_keys::open_text(&mut *conn, keys, delivery, &mut one.error).await;
+        super::open_error(&mut *conn, keys, delivery, &mut one.error).await;
         data_keys::open_text(&mut *conn, keys, delivery, &mut one.output).await;
     }
     Ok(attempts)

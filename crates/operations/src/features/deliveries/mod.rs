@@ -4,12 +4,15 @@ pub mod api;
 mod body;
 mod cli;
 mod contents;
+mod error_text;
 pub mod events;
 mod export;
 mod filtered;
 mod jobs_sql;
+mod listing;
 mod routes;
 pub mod samples;
+mod selection;
 mod sent;
 pub(crate) mod sql;
 mod timeline;
@@ -21,26 +24,21 @@ use sqlx::PgConnection;
 use uuid::Uuid;
 
 use super::{Command, Feature, approval};
-use crate::api::{ApiError, Caller, Operator, Page, Parameters, Segment, cursor, masking};
-use api::{Body, Delivery, DeliverySummary};
+use crate::api::{ApiError, Caller, Operator, Parameters, Segment, cursor, masking};
+use api::{Body, Delivery};
 pub(super) use cli::table;
+pub(crate) use error_text::open_error;
 use hookgate_base::headers;
 use hookgate_store::envelope::Envelope;
-use hookgate_store::sql::search::lookup::{self, Clue};
-use hookgate_store::sql::search::scan::{self, Order};
+use hookgate_store::hashes::receipt_key;
+use hookgate_store::sql::search::scan;
 use hookgate_store::sql::{deliveries, replays};
-use sql::{Detail, Filter};
+pub(super) use listing::ByDelivery;
+use sql::Detail;
 pub(crate) use visible::Visible;
 
 pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Command>()] };
 
-/// How many deliveries a filtered search examines for one page.
-const EXAMINED: i64 = 5_000;
-/// How many deliveries one page examines if they are chosen by state, key, id or source, so that most of them match.
-const CANDIDATES: i64 = 1_000;
-/// How many deliveries one page examines if the parameter `search` is given. The limit is lower than `EXAMINED`,
-/// because this search also reads the bodies.
-const EXAMINED_BODIES: i64 = 1_000;
 /// The maximum number of rows of each kind (jobs, attempts, …) in a delivery's details.
 const ROWS: i64 = 1_000;
 
@@ -65,28 +63,6 @@ impl Range {
     }
 }
 
-/// Returns a page of the newest matching deliveries. Only one window is examined, so the page may be short even if more
-/// deliveries match. The next page then starts where the window ended.
-async fn page(
-    operator: &Operator,
-    reading: &mut PgConnection,
-    range: Range,
-    filter: &Filter,
-    limit: i64,
-) -> Result<Page<DeliverySummary>, ApiError> {
-    let lead = filter.lead(reading).await?;
-    let most = match lead.clue {
-        _ if filter.is_open() => limit + 1,
-        _ if filter.search.is_some() => EXAMINED_BODIES,
-        Clue::None if lead.sources.is_none() => EXAMINED,
-        _ => CANDIDATES.max(limit + 1),
-    };
-    let window = lookup::window(reading, &lead, (range.scanned(), Order::NewestFirst), most).await?;
-    let found = sql::list(reading, &operator.data_keys, &window, filter, limit + 1).await?;
-    let page = Page::cut(found, limit, |last| cursor::of_delivery(last.id));
-    Ok(Page { next: page.next.or(window.end.map(cursor::of_delivery)), ..page })
-}
-
 /// Reads a delivery with all its details, and masks its credentials.
 async fn read(operator: &Operator, caller: &Caller, id: Uuid) -> Result<Delivery, ApiError> {
     let mut reading = operator.read().await?;
@@ -95,7 +71,7 @@ async fn read(operator: &Operator, caller: &Caller, id: Uuid) -> Result<Delivery
     let stored = deliveries::load(&mut reading, &operator.data_keys, id, None).await?.ok_or(NO_DELIVERY)?;
     let provider = operator.settings().configured.provider(&summary.source, &summary.provider);
     let conflicts = match &summary.provider_id {
-        Some(provider_id) => sql::conflicts(&mut reading, id, &(operator.receipt_key)(provider_id)).await?,
+        Some(provider_id) => sql::conflicts(&mut reading, id, &receipt_key(provider_id)).await?,
         None => Vec::new(),
     };
     let headers = headers::decode(&stored.headers);

@@ -2,6 +2,8 @@
 //!
 //! A page examines one window of deliveries (`store/sql/search/lookup.rs`), and the caller resumes from the window's end.
 
+use std::ops::RangeInclusive;
+
 use chrono::{DateTime, Utc};
 use hookgate_base::sealing::DataKeys;
 use hookgate_config::OUTBOX;
@@ -11,18 +13,19 @@ use hookgate_store::sql::search::lookup::{self, Clue, Lead};
 use hookgate_store::sql::search::scan::{Window, just_before};
 use hookgate_store::sql::search::{like, state};
 use hookgate_store::sql::tenants::OF_DELIVERY;
-use hookgate_store::sql::{data_keys, scope, sql};
+use hookgate_store::sql::{Statement, scope, sql};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::api::{DeliverySummary, Duplicate};
+use super::contents::BodyCondition;
 
 /// The most characters of an error that a summary shows.
 const ERROR: usize = 500;
 
 /// Selects the deliveries to list.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Filter {
+pub(in crate::features) struct Filter {
     /// A source, or a template for all of its endpoints.
     pub(super) source: Option<String>,
     pub(super) tenant: Option<String>,
@@ -30,7 +33,7 @@ pub(super) struct Filter {
     pub(super) handler: Option<String>,
     /// A LIKE pattern for the event type.
     pub(super) event: Option<String>,
-    pub(super) state: Option<&'static str>,
+    pub(super) state: Option<String>,
     pub(super) ids: Option<Vec<Uuid>>,
     pub(super) provider_id: Option<String>,
     /// An ordering key in its stored form.
@@ -45,6 +48,12 @@ pub(super) struct Filter {
     /// Selects deliveries that may have this operation id. The filter lets all outbox messages through: their operation
     /// id is in their headers, which may be encrypted, so SQL can't check it.
     pub(super) operation: Option<String>,
+    pub(super) statuses: Option<RangeInclusive<i16>>,
+    /// A part of an error, in lower case.
+    pub(super) error: Option<String>,
+    pub(super) field: Option<BodyCondition>,
+    /// Of a request with several events, only the one with this index counts.
+    pub(super) only_event: Option<i32>,
     pub(super) conflicts_only: bool,
     pub(super) retrying: Option<bool>,
     pub(super) held: Option<bool>,
@@ -60,7 +69,7 @@ impl Filter {
     }
 
     /// What all matches have in common.
-    pub(super) async fn lead(&self, conn: &mut PgConnection) -> sqlx::Result<Lead> {
+    pub(in crate::features) async fn lead(&self, conn: &mut PgConnection) -> sqlx::Result<Lead> {
         let source = match &self.source {
             // No source has the id 0.
             Some(name) => Some(scope::source_id(conn, name, self.tenant.as_deref()).await?.unwrap_or(0)),
@@ -73,7 +82,12 @@ impl Filter {
             }
             (_, None, None) if self.retrying == Some(true) => Clue::Retrying,
             (_, None, None) if self.held == Some(true) => Clue::Held,
-            (_, ids, key) => Clue::of(ids.as_deref(), key.as_deref(), self.state),
+            (_, ids, key) => Clue::of(ids.as_deref(), key.as_deref(), self.state.as_deref()),
+        };
+        let clue = match (clue, &self.statuses) {
+            (Clue::None, Some(statuses)) => Clue::Answered(statuses.clone()),
+            (Clue::None, None) if self.error.is_some() => Clue::Failed,
+            (clue, _) => clue,
         };
         let mut lead = Lead::of(conn, clue, source, self.tenant.as_deref()).await?;
         if let (None, Some(handler)) = (&lead.sources, &self.handler) {
@@ -128,7 +142,7 @@ fn with_errors(summaries: &str, handler: &str) -> String {
 
 /// Decrypts and shortens the error.
 async fn open_error(conn: &mut PgConnection, keys: &DataKeys, summary: &mut DeliverySummary) {
-    data_keys::open_text(conn, keys, summary.id, &mut summary.error).await;
+    super::open_error(conn, keys, summary.id, &mut summary.error).await;
     summary.error = summary.error.take().map(|error| error.chars().take(ERROR).collect());
 }
 
@@ -138,11 +152,9 @@ const EVENT_LIKE: &str = "(d.event_type like $5
     or exists (select from jsonb_array_elements(d.batch) e where e ->> 'type' like $5))";
 
 /// SQL condition for free-text search. `$11` is the search text, and `$12` is that text as a lower-case LIKE pattern.
-/// Bodies are checked last, because searching them is the most expensive.
 const SEARCHED: &str = "($11 = d.provider_id or lower(d.event_type) like $12
     or exists (select from jsonb_array_elements(d.batch) e
-                where $11 = e ->> 'id' or lower(e ->> 'type') like $12)
-    or (d.data_key is null and octet_length(d.body) <= 65536 and position(convert_to($11, 'UTF8') in d.body) > 0))";
+                where $11 = e ->> 'id' or lower(e ->> 'type') like $12))";
 
 /// The SQL columns of a `DeliverySummary`. The body size is cheap to get, because `octet_length` reads it from the TOAST
 /// pointer. An encrypted body is stored with 40 extra bytes, for the nonce and tag.
@@ -156,7 +168,7 @@ const SUMMARY: &str =
     d.repeats, d.erased_at, d.restored_at, coalesce(d.sender ? 'fetched', false) as fetched";
 
 /// Returns up to `limit` deliveries of the window that match the filter, newest first. The window must come from the
-/// filter's [`Filter::lead`].
+/// filter's [`Filter::lead`], and from [`Filter::narrow`] if the filter reads contents.
 pub(super) async fn list(
     conn: &mut PgConnection,
     keys: &DataKeys,
@@ -167,20 +179,99 @@ pub(super) async fn list(
     if window.is_empty() {
         return Ok(Vec::new());
     }
+    let summaries = format!("select {SUMMARY} {} order by d.id desc limit $9", matching(window, filter));
+    let query = if filter.shows_errors { with_errors(&summaries, "$17::text") } else { summaries };
+    let mut found: Vec<DeliverySummary> = search(query, window, filter, limit).all(conn).await?;
+    for summary in &mut found {
+        open_error(conn, keys, summary).await;
+    }
+    Ok(found)
+}
+
+/// A delivery that matches as far as SQL can tell.
+#[derive(Debug, Clone, Copy, FromRow)]
+pub(super) struct Candidate {
+    pub(super) id: Uuid,
+    /// The bytes of its stored body.
+    pub(super) size: i32,
+    /// Whether the filter has no `search`, or that text is found outside the body.
+    pub(super) has_text: bool,
+}
+
+/// Returns the window's candidates in its order.
+pub(super) async fn candidates(
+    conn: &mut PgConnection,
+    window: &Window,
+    filter: &Filter,
+) -> sqlx::Result<Vec<Candidate>> {
+    if window.is_empty() {
+        return Ok(Vec::new());
+    }
+    let query = format!(
+        "select d.id, octet_length(d.body) as size,
+                ($11::text is null or d.id = any($19) or {} or {SEARCHED}) is true as has_text
+           {} order by d.id {}",
+        has_key("$11"),
+        matching(window, filter),
+        window.order.sql()
+    );
+    search(query, window, filter, 0).all(conn).await
+}
+
+/// Returns the errors of the deliveries that the window lists, as they are stored.
+pub(super) async fn errors(
+    conn: &mut PgConnection,
+    window: &Window,
+    filter: &Filter,
+) -> sqlx::Result<Vec<(Uuid, Option<String>)>> {
+    let query = format!(
+        "select n.id, x.error from unnest($3::uuid[]) as n(id)
+          cross join lateral (
+                select distinct x.error from {} x
+                 where x.delivery > $1 and x.delivery <= $2 and x.delivery = n.id and x.error is not null
+                   and x.event = coalesce($5, x.event)
+                   and ($4::text is null or (select u.handler from hookgate.subscriptions u where u.id = x.subscription)
+                                          = (select id from hookgate.handlers where name = $4))) x",
+        lookup::errors()
+    );
+    sql!(AssertSqlSafe(query), window, &filter.handler, filter.only_event).all(conn).await
+}
+
+/// SQL from `from` to the end of `where`: the deliveries `d` of the window that match the filter, apart from their contents.
+fn matching(window: &Window, filter: &Filter) -> String {
     let subscription = "array(select u.id from hookgate.subscriptions u
                                where u.source = d.source and u.handler = (select id from hookgate.handlers where name = $17))";
     let of = filter.handler.as_ref().map(|_| subscription);
     // As in a bulk replay, a handler without a state selects the deliveries that it got.
-    let of_handler = match (of, filter.state) {
+    let of_handler = match (of, &filter.state) {
         (None, _) => "true".to_owned(),
         (Some(_), None) => "v.state in ('dead', 'pending', 'done')".to_owned(),
         (Some(of), Some(_)) => format!("cardinality({of}) > 0"),
     };
     let has_id =
         |id: &str| format!("d.provider_id = {id} or d.batch @> jsonb_build_array(jsonb_build_object('id', {id}))");
-    let summaries = format!(
-        "select {SUMMARY}
-           from ({}) d
+    let of_event = match filter.only_event {
+        None => "true".to_owned(),
+        Some(_) => format!(
+            "(d.batch is null
+              or ($5 is null or d.batch -> $22 ->> 'type' like $5)
+                 and ($15 is null or d.batch -> $22 ->> 'key' = $15
+                      or exists (select from hookgate.jobs x join hookgate.lanes l on l.lane = x.lane
+                                  where x.delivery = d.id and x.event = $22 and l.label = $15 and {})))",
+            counts(of)
+        ),
+    };
+    let answered = match filter.statuses {
+        None => "true".to_owned(),
+        Some(_) => format!(
+            "exists (select from hookgate.attempts x
+                      where x.retention = d.retention and x.delivery = d.id and x.delivery > $1 and x.delivery <= $2
+                        and x.status between $20 and $21 and x.event = coalesce($22, x.event) and {} offset 0)",
+            counts(of)
+        ),
+    };
+    format!(
+        "from ({}) d
           cross join lateral (select name, provider, {OF_DELIVERY} as tenant from hookgate.sources s where id = d.source offset 0) s
           cross join lateral (select {}) v
           where {} and {of_handler} and ($16::text is null or s.tenant = $16)
@@ -189,31 +280,31 @@ pub(super) async fn list(
             and (not $7 or d.conflict_with is not null)
             and ($8::text is null or v.state = $8)
             and ($10::bool is null or v.retrying = $10)
-            and ($11::text is null or d.id = any($19) or {} or {SEARCHED})
+            and {answered} and {of_event}
             and ($15::text is null or {})
             and ($18::text is null or d.id = any($19) or s.tenant = $18 or {} or {})
             and ($13::bool is null or v.held = $13)
-            and ($14::text is null or s.name = '{OUTBOX}' or $14 in (d.id::text, d.provider_id))
-          order by d.id desc
-          limit $9",
+            and ($14::text is null or s.name = '{OUTBOX}' or $14 in (d.id::text, d.provider_id))",
         window.rows("*"),
         states(of),
         scope::selects_by_name("d.source", "$4::text", "null::text"),
         has_id("$6"),
-        has_key("$11"),
         has_key("$15"),
         has_id("$18"),
         has_key("$18")
-    );
-    let query = if filter.shows_errors { with_errors(&summaries, "$17::text") } else { summaries };
-    let mut found: Vec<DeliverySummary> = sql!(
+    )
+}
+
+/// Binds the parameters of [`matching`] in their order.
+fn search(query: String, window: &Window, filter: &Filter, limit: i64) -> Statement {
+    sql!(
         AssertSqlSafe(query),
         window,
         &filter.source,
         &filter.event,
         &filter.provider_id,
         filter.conflicts_only,
-        filter.state,
+        &filter.state,
         limit,
         filter.retrying,
         &filter.search,
@@ -224,14 +315,11 @@ pub(super) async fn list(
         &filter.tenant,
         &filter.handler,
         &filter.exact,
-        &filter.or_ids
+        &filter.or_ids,
+        filter.statuses.as_ref().map(|statuses| *statuses.start()),
+        filter.statuses.as_ref().map(|statuses| *statuses.end()),
+        filter.only_event
     )
-    .all(conn)
-    .await?;
-    for summary in &mut found {
-        open_error(conn, keys, summary).await;
-    }
-    Ok(found)
 }
 
 /// Finds deliveries by an id that may be either a hookgate delivery id or a provider's event id. `own` is the id parsed

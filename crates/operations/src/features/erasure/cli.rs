@@ -5,7 +5,7 @@ use hookgate_base::counted;
 use super::api::{Erasure, ErasurePlan, ErasureRequest};
 use crate::api::confirmation::UNCONFIRMED;
 use crate::features::bulk::{self, BulkOperation, BulkState, Control};
-use crate::features::filter::ScopeArgs;
+use crate::features::filter::cli::ScopeArgs;
 use crate::terminal::format::{text, time};
 use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, Run, Screen, Table};
 
@@ -29,7 +29,7 @@ pub(super) struct Args {
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
     /// Only count what would be erased
-    #[arg(long)]
+    #[arg(long, alias = "dry-run")]
     plan: bool,
     /// The number of deliveries that you expect; required if more than 1,000 match
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..), conflicts_with = "plan")]

@@ -1,17 +1,17 @@
 //! `failures`: lists the events whose handlers fail, with the causes.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use hookgate_config::parse_duration;
 use hookgate_store::sql::search::Stamp;
 use serde::Serialize;
 use serde_json::json;
 use uuid::Uuid;
 
-use crate::features::deliveries::api::{Delivery, DeliverySummary, JobState, LaneStop};
-use crate::terminal::format::{ago, query, text, time};
+use crate::features::deliveries::api::{Delivery, DeliveryState, DeliverySummary, JobState, LaneStop};
+use crate::features::filter::DeliveryFilter;
+use crate::features::filter::cli::Filters;
+use crate::terminal::format::{text, time};
 use crate::terminal::{Columns, Context, Exit, Failure, Run, Table, refuse_unknown_source};
 
 /// How many deliveries are fetched concurrently.
@@ -25,18 +25,8 @@ const TOGETHER: usize = 8;
                   and after the handler has given up."
 )]
 pub(super) struct Args {
-    /// Only events of this source
-    #[arg(long)]
-    source: Option<String>,
-    /// Only events of this tenant
-    #[arg(long)]
-    tenant: Option<String>,
-    /// Only event types that match this pattern, such as "invoice.*"
-    #[arg(long)]
-    event: Option<String>,
-    /// Only events received within this period before now, such as 30m, 1h or 2d
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
-    since: Option<Duration>,
+    #[command(flatten)]
+    filters: Filters,
     /// How many deliveries to show, newest first
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
@@ -46,27 +36,36 @@ impl Run for Args {
     async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
         let mut ids = BTreeSet::new();
         let mut more = false;
-        for (name, value) in [("retrying", "true"), ("state", "dead")] {
-            let filters = query([
-                ("source", self.source.clone()),
-                ("tenant", self.tenant.clone()),
-                ("event", self.event.clone()),
-                ("after", self.since.and_then(ago)),
-                (name, Some(value.to_owned())),
-            ]);
+        let asked = self.filters.filter();
+        let retrying = DeliveryFilter { retrying: Some(true), ..asked.clone() };
+        let dead = DeliveryFilter { state: Some(DeliveryState::Dead), ..asked.clone() };
+        let searches = match (&asked.state, asked.retrying.or(asked.held)) {
+            (None, None) => vec![retrying, dead],
+            (Some(DeliveryState::Dead), _) => vec![dead],
+            (None | Some(DeliveryState::Pending), _) => vec![retrying],
+            (Some(state), _) => {
+                let advice = format!("`hookgate deliveries list --state {state}` lists those");
+                return Err(Failure::usage(format!("a delivery in the state {state} is no failure")).advise(advice));
+            }
+        };
+        for filters in searches.iter().map(DeliveryFilter::query) {
             let (items, next) = client.list::<DeliverySummary>("deliveries", &filters, self.limit as usize).await?;
             ids.extend(items.iter().map(|delivery| delivery.id));
             more |= next.is_some();
         }
         if ids.is_empty() {
-            refuse_unknown_source(client, self.source.as_deref()).await?;
+            refuse_unknown_source(client, asked.source.as_deref()).await?;
         }
         more |= ids.len() > self.limit as usize;
         // Ids begin with the arrival time, so the highest are the newest.
         let newest = ids.into_iter().rev().take(self.limit as usize);
         let read = |id| async move { client.get::<Delivery>(&format!("deliveries/{id}"), &[]).await };
         let found: Vec<_> = stream::iter(newest).map(read).buffered(TOGETHER).try_collect().await?;
-        let items: Vec<_> = found.iter().flat_map(|delivery| failing_jobs(delivery)).collect();
+        let mut items: Vec<_> = found.iter().flat_map(|delivery| failing_jobs(delivery)).collect();
+        items.retain(|job| asked.handler.as_ref().is_none_or(|handler| handler == job.handler));
+        if let [only] = &searches[..] {
+            items.retain(|job| (job.state == "dead") == (only.state == Some(DeliveryState::Dead)));
+        }
         if items.is_empty() {
             screen.line("No matching failures.");
         } else {

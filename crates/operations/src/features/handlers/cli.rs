@@ -38,7 +38,7 @@ pub(crate) enum Command {
         #[arg(long, value_name = "NEW")]
         to: Name,
         /// Only show how many jobs would move
-        #[arg(long)]
+        #[arg(long = "plan", alias = "dry-run")]
         dry_run: bool,
         #[command(flatten)]
         count: JobCount,
@@ -54,7 +54,7 @@ pub(crate) enum Command {
         #[arg(long)]
         yes: bool,
         /// Only show the events
-        #[arg(long)]
+        #[arg(long = "plan", alias = "dry-run")]
         dry_run: bool,
     },
 }

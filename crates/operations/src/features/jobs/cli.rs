@@ -2,11 +2,13 @@
 
 use hookgate_base::counted;
 use hookgate_config::Name;
-use hookgate_config::internal::*;
 use serde_json::json;
 
 use super::api::{CancelRequest, CancelResult, QueuedJob, QueuedState};
-use crate::terminal::format::{query, text};
+use crate::api::confirmation::confirm_jobs;
+use crate::features::filter::DeliveryFilter;
+use crate::features::filter::cli::SharedArgs;
+use crate::terminal::format::{ago, query, text};
 use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, Id, JobCount, Run, Screen, Table};
 
 /// See unfinished jobs, and cancel them
@@ -27,12 +29,8 @@ pub(crate) struct List {
     /// Only jobs of this handler
     #[arg(long)]
     handler: Option<Name>,
-    /// Only jobs of this source
-    #[arg(long, value_parser = Name::of_source)]
-    source: Option<Name>,
-    /// Only jobs of this tenant
-    #[arg(long)]
-    tenant: Option<String>,
+    #[command(flatten)]
+    shared: SharedArgs,
     /// Only jobs with this ordering key; applies only to handlers that run their jobs in order
     #[arg(long, value_name = "KEY")]
     lane: Option<String>,
@@ -46,17 +44,22 @@ pub(crate) struct List {
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Either --dry-run or --yes is needed. Running jobs are counted but not cancelled, unless you add \
+    group(clap::ArgGroup::new("which").required(true).multiple(true).args(["delivery", "handler"]).args(SharedArgs::IDS)),
+    override_usage = "hookgate jobs cancel [OPTIONS] <FILTERS>",
+    after_help = "Either --plan or --yes is needed. Running jobs are counted but not cancelled, unless you add \
                   --running. Then their results are refused and their writes through cx.tx() are rolled back. \
                   A local command is stopped within seconds; other handlers run to their end. \
                   Their effects in other systems are not undone."
 )]
 pub(crate) struct Cancel {
+    /// Jobs of this delivery: its id, or the provider's id of the event. --event then takes an event's index, from 0
+    #[arg(long = "id", alias = "delivery", value_name = "ID", conflicts_with_all = ["key", "since", "after", "before", "status", "error", "field", "pointer"])]
+    delivery: Option<Id>,
+    /// Jobs of this handler
+    #[arg(long)]
+    handler: Option<Name>,
     #[command(flatten)]
-    which: Which,
-    /// Only the delivery's event with this index, counted from 0
-    #[arg(long, value_name = "N", requires = "delivery")]
-    event: Option<u32>,
+    shared: SharedArgs,
     /// Only this run of the delivery: 0 is the original run, higher numbers are replays
     #[arg(long, value_name = "N", requires = "delivery")]
     run: Option<u32>,
@@ -67,30 +70,13 @@ pub(crate) struct Cancel {
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
     /// Only show how many jobs would be cancelled
-    #[arg(long, conflicts_with = "yes")]
+    #[arg(long = "plan", alias = "dry-run", conflicts_with = "yes")]
     dry_run: bool,
     /// Cancel the jobs
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
     count: JobCount,
-}
-
-#[derive(Debug, clap::Args)]
-#[group(required = true, multiple = true)]
-struct Which {
-    /// Jobs of this delivery: its id, or the provider's id of the event
-    #[arg(long, value_name = "ID")]
-    delivery: Option<Id>,
-    /// Jobs of this handler
-    #[arg(long)]
-    handler: Option<Name>,
-    /// Jobs of this source
-    #[arg(long, value_parser = Name::of_source)]
-    source: Option<Name>,
-    /// Jobs of this tenant
-    #[arg(long)]
-    tenant: Option<String>,
 }
 
 impl Run for Command {
@@ -106,11 +92,10 @@ async fn list(screen: Screen, client: &Client, args: List) -> Result<Exit, Failu
     let filters = query([
         ("state", args.state),
         ("handler", args.handler.as_ref().map(Name::to_string)),
-        ("source", args.source.as_ref().map(Name::to_string)),
-        ("tenant", args.tenant),
         ("lane", args.lane),
         ("due", args.due),
     ]);
+    let filters = [filters, args.shared.filter(ago).query()].concat();
     let (items, next) = client.list("jobs", &filters, args.limit as usize).await?;
     screen.table(&table(&items));
     if next.is_some() {
@@ -120,29 +105,33 @@ async fn list(screen: Screen, client: &Client, args: List) -> Result<Exit, Failu
 }
 
 async fn cancel(screen: Screen, client: &Client, args: Cancel) -> Result<Exit, Failure> {
-    let delivery = match &args.which.delivery {
+    let mut filter = DeliveryFilter { handler: args.handler.as_ref().map(Name::to_string), ..args.shared.filter(ago) };
+    if let Some((name, _)) = filter.query().iter().find(|(_, value)| value.is_empty()) {
+        return Err(Failure::usage(format!("--{name} is empty: give it a value, or leave it out")));
+    }
+    let index = filter.event.take_if(|_| args.delivery.is_some()).map(|event| event.parse()).transpose();
+    let index = index.map_err(|_| Failure::usage("with --id, --event takes the index of an event, such as 0"))?;
+    let delivery = match &args.delivery {
         Some(id) => Some(id.delivery(client).await?),
         None => None,
     };
     let number = |number: Option<u32>| number.map(|number| i32::try_from(number).unwrap_or(i32::MAX));
-    let mut request = CancelRequest {
+    let request = CancelRequest {
         delivery: delivery.map(|delivery| delivery.to_string()),
-        event: number(args.event),
+        event: number(index),
         run: number(args.run),
-        handler: args.which.handler.as_ref().map(Name::to_string),
-        source: args.which.source.as_ref().map(Name::to_string),
-        tenant: args.which.tenant,
+        handler: filter.handler.clone(),
+        source: filter.source.clone(),
+        tenant: filter.tenant.clone(),
         running: args.running,
         dry_run: !args.yes,
         count: args.count.expected(),
         reason: args.reason,
     };
-    let mut done = CancelResult::clone(&*client.post("jobs/cancel", &request).await?);
-    request.count = None;
-    while args.yes && done.more {
-        let next = client.post::<CancelResult>("jobs/cancel", &request).await?;
-        done = CancelResult { cancelled: done.cancelled + next.cancelled, ..*next };
-    }
+    let done = match filter.query().iter().all(|(name, _)| ["handler", "source", "tenant"].contains(name)) {
+        true => cancel_all(client, request).await?,
+        false => cancel_listed(client, &filter, request).await?,
+    };
     let jobs = counted(done.cancelled, "job", "jobs");
     let mut line = match (args.yes, args.dry_run) {
         (true, _) => format!("{} cancelled.", counted(done.cancelled, "job is", "jobs are")),
@@ -160,6 +149,42 @@ async fn cancel(screen: Screen, client: &Client, args: Cancel) -> Result<Exit, F
         screen.line("What a running job has sent can arrive until its `timeout`, even behind its key's next event.");
     }
     Ok(screen.done(&done))
+}
+
+async fn cancel_all(client: &Client, mut request: CancelRequest) -> Result<CancelResult, Failure> {
+    let mut done = CancelResult::clone(&*client.post("jobs/cancel", &request).await?);
+    request.count = None;
+    while !request.dry_run && done.more {
+        let next = client.post::<CancelResult>("jobs/cancel", &request).await?;
+        done = CancelResult { cancelled: done.cancelled + next.cancelled, ..*next };
+    }
+    Ok(done)
+}
+
+/// Cancels what `jobs list` shows. That begins with the newest, so no lane moves on to a job that is about to be cancelled.
+async fn cancel_listed(
+    client: &Client,
+    filter: &DeliveryFilter,
+    mut request: CancelRequest,
+) -> Result<CancelResult, Failure> {
+    let (jobs, _) = client.list::<QueuedJob>("jobs", &filter.query(), usize::MAX).await?;
+    let running = jobs.iter().filter(|job| job.state == QueuedState::Running && !request.running).count() as i64;
+    let planned = CancelResult { dry_run: true, cancelled: jobs.len() as i64 - running, running, more: false };
+    if let Some(count) = request.count.take() {
+        confirm_jobs(planned.cancelled, count).map_err(|error| Failure::no(error.to_string()))?;
+    }
+    if request.dry_run {
+        return Ok(planned);
+    }
+    let mut done = CancelResult { dry_run: false, cancelled: 0, running: 0, more: false };
+    for job in jobs {
+        (request.delivery, request.handler) = (Some(job.delivery.to_string()), Some(job.handler.clone()));
+        (request.event, request.run) = (Some(job.event), Some(job.run));
+        let one = client.post::<CancelResult>("jobs/cancel", &request).await?;
+        done.cancelled += one.cancelled;
+        done.running += one.running;
+    }
+    Ok(done)
 }
 
 fn table(items: &[ApiResponse<QueuedJob>]) -> Table {

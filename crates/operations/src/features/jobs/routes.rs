@@ -10,10 +10,11 @@ use super::api::{CancelRequest, CancelResult, DeadJob, QueuedJob, QueuedState};
 use super::sql::{self, Filter};
 use crate::api::confirmation::{confirm_jobs, reason};
 use crate::api::{
-    ApiError, Body, CURSOR, Caller, HANDLER, Json, JsonResult, LIMIT, OperatorState, Page, Parameter, Parameters, Role,
-    Routes, SOURCE, TENANT, cursor,
+    AFTER, ApiError, BEFORE, Body, CURSOR, Caller, HANDLER, Json, JsonResult, LIMIT, OperatorState, Page, Parameter,
+    Parameters, Role, Routes, SOURCE, TENANT, cursor,
 };
-use crate::features::deliveries::{delivery_id, must_exist};
+use crate::features::deliveries::{ByDelivery, delivery_id, must_exist};
+use crate::features::filter::{EQUALS, ERROR, EVENT, KEY, POINTER, STATUS};
 
 #[rustfmt::skip]
 pub(super) fn table(routes: Routes) -> Routes {
@@ -35,6 +36,14 @@ const SEARCH: &[Parameter] = &[
     TENANT,
     Parameter::text("lane", "An ordering key"),
     Parameter::word("due", &["now", "later"], "Jobs that are due now, or later"),
+    EVENT,
+    KEY,
+    STATUS,
+    ERROR,
+    POINTER,
+    EQUALS,
+    AFTER,
+    BEFORE,
     LIMIT,
     CURSOR,
 ];
@@ -52,7 +61,9 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
     };
     let items = sql::list(&mut reading, below, examined, &filter, limit + 1).await?;
     let Page { items, next } = Page::cut(items, limit, |last| cursor::of_job(last.key()));
-    Ok(Json(Page { items, next: next.or(end.map(cursor::of_job)) }))
+    drop(reading);
+    let page = Page { items, next: next.or(end.map(cursor::of_job)) };
+    ByDelivery::of(&parameters)?.keep(&operator, page, |job| (job.delivery, (&job.handler, job.event))).await.map(Json)
 }
 
 async fn dead(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<DeadJob>> {

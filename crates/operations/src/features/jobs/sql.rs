@@ -3,7 +3,7 @@
 use hookgate_base::sealing::DataKeys;
 use hookgate_store::sql::scope::{selects_by_name, serves};
 use hookgate_store::sql::tenants;
-use hookgate_store::sql::{JobKey, data_keys, sql};
+use hookgate_store::sql::{JobKey, sql};
 use sqlx::{AssertSqlSafe, PgConnection};
 
 use super::api::{DeadJob, QueuedJob};
@@ -108,7 +108,7 @@ pub(crate) async fn dead(
     );
     let mut dead: Vec<DeadJob> = sql!(AssertSqlSafe(query), below, handler, limit, source, tenant).all(conn).await?;
     for one in &mut dead {
-        data_keys::open_text(&mut *conn, keys, one.delivery, &mut one.error).await;
+        crate::features::deliveries::open_error(&mut *conn, keys, one.delivery, &mut one.error).await;
     }
     Ok(dead)
 }

@@ -9,7 +9,7 @@ use hookgate_store::sql::dead::is_uncertain;
 use hookgate_store::sql::lane_actions::DEAD_HEAD;
 use hookgate_store::sql::scope::serves;
 use hookgate_store::sql::tenants;
-use hookgate_store::sql::{LaneKey, data_keys, ordering_keys, sql};
+use hookgate_store::sql::{LaneKey, ordering_keys, sql};
 use sqlx::postgres::PgRow;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection, Row};
 use uuid::Uuid;
@@ -175,7 +175,7 @@ async fn decode(conn: &mut PgConnection, keys: &DataKeys, row: &PgRow) -> sqlx::
     lane.id = hex::encode(&lane.lane);
     if row.try_get::<Option<Uuid>, _>("delivery")?.is_some() {
         let head = lane.head.insert(LaneHead::from_row(row)?);
-        data_keys::open_text(conn, keys, head.delivery, &mut head.error).await;
+        crate::features::deliveries::open_error(conn, keys, head.delivery, &mut head.error).await;
     }
     Ok(lane)
 }

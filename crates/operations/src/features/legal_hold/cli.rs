@@ -4,7 +4,7 @@ use hookgate_base::counted;
 use serde_json::json;
 
 use super::api::{LegalHold, LegalHoldRequest, NewLegalHold};
-use crate::features::filter::ScopeArgs;
+use crate::features::filter::cli::ScopeArgs;
 use crate::terminal::format::{text, time};
 use crate::terminal::{Context, Exit, Failure, Run, Table};
 

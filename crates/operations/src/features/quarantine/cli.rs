@@ -1,8 +1,5 @@
 //! `refusals`: shows the requests that a gateway refused and what to do about them, and releases those that are kept.
 
-use std::time::Duration;
-
-use hookgate_config::parse_duration;
 use hookgate_receive::refusal_log::Refusal;
 use hookgate_receive::strays::StrayPath;
 use serde_json::json;
@@ -13,6 +10,8 @@ use super::api::{
     Explanation, KeptRefusal, RecentRefusals, RefusalFilter, RefusalSummary, ReleaseRequest, ReleaseStatus, Released,
     ReleasedItem,
 };
+use crate::features::filter::DeliveryFilter;
+use crate::features::filter::cli::Period;
 use crate::terminal::format::{ago, query, text, time};
 use crate::terminal::{
     ApiResponse, Client, Columns, Context, Exit, Failure, Run, Screen, Table, refuse_unknown_source,
@@ -59,9 +58,8 @@ struct FilterArgs {
     /// Only requests that were refused for this reason, such as signature_mismatch
     #[arg(long)]
     reason: Option<String>,
-    /// Only requests received within this period before now, such as 30m, 1h or 2d
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
-    since: Option<Duration>,
+    #[command(flatten)]
+    period: Period,
 }
 
 #[derive(Debug, clap::Args)]
@@ -75,12 +73,12 @@ struct List {
 
 #[derive(Debug, clap::Args)]
 #[command(
-    group(clap::ArgGroup::new("which").required(true).multiple(true).args(["ids", "source", "tenant", "reason", "since"])),
+    group(clap::ArgGroup::new("which").required(true).multiple(true).args(["ids", "source", "tenant", "reason", "since", "after", "before"])),
     after_help = "Requests are verified with the current secrets, as of the time at which they came. Those that are still refused stay."
 )]
 struct Release {
     /// The ids of the refused requests
-    #[arg(value_name = "ID", conflicts_with_all = ["source", "tenant", "reason", "since"])]
+    #[arg(value_name = "ID", conflicts_with_all = ["source", "tenant", "reason", "since", "after", "before"])]
     ids: Vec<Uuid>,
     #[command(flatten)]
     filter: FilterArgs,
@@ -91,12 +89,13 @@ struct Release {
 
 impl FilterArgs {
     fn filter(&self) -> RefusalFilter {
-        let after = self.since.and_then(ago);
+        let DeliveryFilter { after, before, .. } = self.period.filter(ago);
         RefusalFilter {
             source: self.source.clone(),
             tenant: self.tenant.clone(),
             reason: self.reason.clone(),
             after,
+            before,
             ..RefusalFilter::default()
         }
     }
@@ -160,8 +159,9 @@ fn table(items: &[Refusal]) -> Table {
 }
 
 async fn list(screen: Screen, client: &Client, args: &List) -> Result<Exit, Failure> {
-    let RefusalFilter { source, tenant, reason, after, .. } = args.filter.filter();
-    let filters = query([("source", source), ("tenant", tenant), ("reason", reason), ("after", after)]);
+    let RefusalFilter { source, tenant, reason, after, before, .. } = args.filter.filter();
+    let filters =
+        query([("source", source), ("tenant", tenant), ("reason", reason), ("after", after), ("before", before)]);
     let (items, next) = client.list::<RefusalSummary>("refusals/kept", &filters, args.limit as usize).await?;
     if items.is_empty() {
         refuse_unknown_source(client, args.filter.source.as_deref()).await?;

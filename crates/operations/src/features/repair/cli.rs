@@ -28,19 +28,23 @@ const FIRST: usize = 20;
 #[derive(Debug, clap::Parser)]
 #[command(
     name = "repair",
+    args_conflicts_with_subcommands = true,
+    disable_help_subcommand = true,
     after_help = "The source needs `repair` in its configuration. A gateway does the work, and goes on if this command \
                   exits.\n\nExits with 1 if events stay missing or in doubt, or if the comparison fails. Finding missing events is \
                   no failure for --plan."
 )]
 pub(super) struct Start {
+    #[command(subcommand)]
+    command: Option<Command>,
     /// The source to compare with its provider's events. Without it, the state of every source is shown
     #[arg(value_parser = Name::of_source)]
     source: Option<Name>,
     /// From this long ago, such as 12h or 2d, or from this time [default: where a regular comparison would begin]
-    #[arg(long, value_name = "WHEN", value_parser = moment, requires = "source")]
+    #[arg(long, alias = "after", value_name = "WHEN", value_parser = moment, requires = "source")]
     since: Option<String>,
     /// Up to this long ago, or up to this time, such as 2026-01-31T12:00:00Z [default: now]
-    #[arg(long, value_name = "WHEN", value_parser = moment, requires = "since")]
+    #[arg(long = "before", alias = "until", value_name = "WHEN", value_parser = moment, requires = "since")]
     until: Option<String>,
     /// Also take events from before a webhook led to the source, as after moving in or the loss of its database. Events
     /// that were handled back then run again
@@ -50,7 +54,7 @@ pub(super) struct Start {
     #[arg(long, value_name = "NUMBER", requires = "source", conflicts_with = "since")]
     gap: Option<u32>,
     /// Only list the missing events
-    #[arg(long, requires = "source")]
+    #[arg(long, alias = "dry-run", requires = "source")]
     plan: bool,
     /// Return once the repair is queued
     #[arg(long, requires = "source")]
@@ -64,8 +68,20 @@ fn moment(text: &str) -> Result<String, &'static str> {
 
 /// See repairs and missing events, cancel a repair, or dismiss a gap
 #[derive(Debug, clap::Parser)]
-#[command(name = "repairs")]
-pub(super) enum Command {
+#[command(name = "repairs", hide = true)]
+pub(super) struct Plural {
+    #[command(subcommand)]
+    command: Command,
+}
+
+impl Run for Plural {
+    async fn run(self, context: Context<'_>) -> Result<Exit, Failure> {
+        self.command.run(context).await
+    }
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Command {
     /// List the newest repairs that were asked for
     List {
         /// Only those of this source
@@ -109,14 +125,25 @@ pub(super) enum Command {
 }
 
 impl Run for Start {
-    async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
-        let Self { source, since, until, before_source, gap, plan, no_wait } = self;
+    async fn run(self, context: Context<'_>) -> Result<Exit, Failure> {
+        let Context { screen, client, .. } = context;
+        let Self { command, source, since, until, before_source, gap, plan, no_wait } = self;
+        let source = match command {
+            // A script that repairs a source of this name must not succeed by listing.
+            Some(Command::List { source: None })
+                if client.get::<serde_json::Value>("sources/list", &[]).await.is_ok() =>
+            {
+                Name::of_source("list").ok()
+            }
+            Some(command) => return command.run(context).await,
+            None => source,
+        };
         let Some(source) = source else { return overview(screen, client).await };
         let request = RepairRequest { since, until, before_source, gap: gap.map(i64::from), plan };
         let queued = client.post::<Repair>(&format!("sources/{source}/repair"), &request).await?;
         let id = queued.id;
         if no_wait {
-            screen.line(format!("Repair {id} is queued. `hookgate repairs show {id}` shows its progress."));
+            screen.line(format!("Repair {id} is queued. `hookgate repair show {id}` shows its progress."));
             return Ok(screen.done(&queued));
         }
         screen.line(format!("Repair {id} continues in the gateway if this command exits."));
@@ -139,7 +166,7 @@ impl Run for Start {
     }
 }
 
-impl Run for Command {
+impl Command {
     async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
         let most = |all: bool| if all { usize::MAX } else { FIRST };
         match self {
@@ -226,7 +253,7 @@ async fn follow(screen: Screen, client: &Client, id: i64) -> Result<ApiResponse<
             taken_at = Instant::now();
         } else if taken_at.elapsed() > UNTAKEN {
             let advice = format!(
-                "start a process that has the role `ingest` and the source's `repair`, or run `hookgate repairs cancel {id}`"
+                "start a process that has the role `ingest` and the source's `repair`, or run `hookgate repair cancel {id}`"
             );
             return Err(Failure::no(format!("no gateway works on repair {id}, so it stays queued")).advise(advice));
         }
@@ -249,7 +276,7 @@ async fn show(screen: Screen, client: &Client, shown: &ApiResponse<RepairDetail>
     if next.is_some() {
         let types = Columns::of(types).column("TYPE", |one| text(&one.event_type));
         screen.table(&types.column("MISSING", |one| text(&one.events)).table());
-        screen.line(format!("\n`hookgate repairs show {} --all` lists every event.", repair.id));
+        screen.line(format!("\n`hookgate repair show {} --all` lists every event.", repair.id));
     }
     screen.lines(&words::result(repair));
     let mut value = json!(shown);

@@ -18,7 +18,7 @@ use hookgate_store::database::begin;
 use hookgate_store::sql::audit::audit;
 
 pub(super) const FEATURE: Feature =
-    Feature { routes: routes::table, commands: &[Command::of::<cli::Start>(), Command::of::<cli::Command>()] };
+    Feature { routes: routes::table, commands: &[Command::of::<cli::Start>(), Command::of::<cli::Plural>()] };
 
 /// The most repairs of one source that may be unfinished. They share the provider's rate limit.
 const UNFINISHED: i64 = 10;
@@ -31,7 +31,7 @@ async fn start(pool: &PgPool, request: Request<'_>, gap: Option<i64>) -> Result<
     // Asking has locked the source, so concurrent requests are counted too.
     if sql::unfinished(&mut tx, request.source).await? > UNFINISHED {
         return Err(ApiError::Conflict(format!(
-            "{UNFINISHED} repairs of this source are unfinished: wait for them, or cancel one (`hookgate repairs list`)"
+            "{UNFINISHED} repairs of this source are unfinished: wait for them, or cancel one (`hookgate repair list`)"
         )));
     }
     let taken = sql::gaps(&mut tx, gap.as_slice()).await?;

@@ -9,8 +9,9 @@ use uuid::Uuid;
 use super::OTHER_TYPE;
 use super::api::{ReplayRequest, Replayed};
 use crate::features::breakers::api::{Breaker, BreakerState};
-use crate::features::bulk_replay::cli::{FILTERS, StartArgs};
+use crate::features::bulk_replay::cli::{Command, StartArgs};
 use crate::features::deliveries::api::{DeliverySummary, Job};
+use crate::features::filter::cli::DeliveryArgs;
 use crate::features::handlers::api::Handler;
 use crate::terminal::format::text;
 use crate::terminal::{ApiResponse, Client, Context, Exit, Failure, Id, Run, Table};
@@ -19,14 +20,20 @@ use crate::terminal::{ApiResponse, Client, Context, Exit, Failure, Id, Run, Tabl
 #[derive(Debug, clap::Parser)]
 #[command(
     name = "replay",
-    group(clap::ArgGroup::new("which").required(true).multiple(true).arg("id").args(FILTERS)),
+    group(clap::ArgGroup::new("which").required(true).multiple(true).arg("id").args(DeliveryArgs::ids())),
+    args_conflicts_with_subcommands = true,
+    subcommand_negates_reqs = true,
+    disable_help_subcommand = true,
+    override_usage = "hookgate replay [OPTIONS] <ID|FILTERS>\n       hookgate replay <COMMAND>",
     after_help = "By default, only unfinished handlers run. Finished handlers run again only with --force. Events \
                   that a condition filtered out or a script skipped run with --handler or --force. Deliveries that \
                   were restored from the archive after their guards expired run only with --force."
 )]
 pub(super) struct Args {
+    #[command(subcommand)]
+    command: Option<Command>,
     /// The delivery's id, or the provider's id of the event
-    #[arg(conflicts_with_all = FILTERS)]
+    #[arg(conflicts_with_all = DeliveryArgs::ids())]
     id: Option<Id>,
     /// Only this handler; may be given several times
     #[arg(long = "handler", value_name = "HANDLER")]
@@ -50,7 +57,11 @@ struct Output<'a> {
 }
 
 impl Run for Args {
-    async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
+    async fn run(self, context: Context<'_>) -> Result<Exit, Failure> {
+        if let Some(command) = self.command {
+            return command.run(context).await;
+        }
+        let Context { screen, client, .. } = context;
         let handlers = (!self.handlers.is_empty()).then_some(self.handlers);
         let request = ReplayRequest { handlers, force: self.force, ..ReplayRequest::default() };
         let Some(id) = &self.id else {

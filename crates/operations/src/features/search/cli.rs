@@ -2,13 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use hookgate_config::parse_duration;
 use serde_json::json;
 
 use crate::features::deliveries::api::DeliverySummary;
+use crate::features::filter::DeliveryFilter;
+use crate::features::filter::cli::Filters;
 use crate::features::quarantine::api::RefusalSummary;
 use crate::features::{deliveries, quarantine};
-use crate::terminal::format::{ago, at_least_one, query};
+use crate::terminal::format::at_least_one;
 use crate::terminal::{Context, Exit, Failure, Run, archived_days, refuse_unknown_source};
 
 /// The time limit for reading bodies, unless `--all` is given.
@@ -18,22 +19,15 @@ const TIME_LIMIT: Duration = Duration::from_secs(10);
 #[derive(Debug, clap::Parser)]
 #[command(
     name = "search",
-    after_help = "If no delivery has exactly this id, ordering key or tenant, event types and unencrypted bodies are \
+    after_help = "If no delivery has exactly this id, ordering key or tenant, event types and bodies are \
                   searched for the text, newest first."
 )]
 pub(super) struct Args {
     /// hookgate's id, the provider's id of an event, an ordering key, a tenant, or text in a request
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     text: String,
-    /// Only this source or endpoint, or all endpoints of this template
-    #[arg(long)]
-    source: Option<String>,
-    /// Only this tenant
-    #[arg(long)]
-    tenant: Option<String>,
-    /// Only what was received within this period before now, such as 30m, 1h or 2d
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
-    since: Option<Duration>,
+    #[command(flatten)]
+    filters: Filters,
     /// Search event types and bodies even if something matches exactly
     #[arg(long)]
     bodies: bool,
@@ -45,24 +39,18 @@ pub(super) struct Args {
     limit: usize,
 }
 
-impl Args {
-    /// The query that passes the text in this parameter.
-    fn query(&self, parameter: &'static str) -> Vec<(&'static str, String)> {
-        query([
-            (parameter, Some(self.text.clone())),
-            ("source", self.source.clone()),
-            ("tenant", self.tenant.clone()),
-            ("after", self.since.and_then(ago)),
-        ])
-    }
-}
-
 impl Run for Args {
     async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
-        let exact = self.query("exact");
-        let text = self.query("search");
+        let asked = self.filters.filter();
+        let exact = DeliveryFilter { exact: Some(self.text.clone()), ..asked.clone() }.query();
+        let text = DeliveryFilter { search: Some(self.text.clone()), ..asked.clone() }.query();
         let limit = self.limit;
-        let (refusals, more_refusals) = client.list::<RefusalSummary>("refusals/kept", &text, limit).await?;
+        // A refused request has no event, no key and no job.
+        let (refusals, more_refusals) =
+            match text.iter().all(|(name, _)| ["search", "source", "tenant", "after", "before"].contains(name)) {
+                true => client.list::<RefusalSummary>("refusals/kept", &text, limit).await?,
+                false => (Vec::new(), None),
+            };
         let (mut found, next) = client.list::<DeliverySummary>("deliveries", &exact, limit).await?;
         let mut more = next.is_some() || more_refusals.is_some();
         let mut is_cut = false;
@@ -79,8 +67,12 @@ impl Run for Args {
             found.truncate(limit);
         }
         if found.is_empty() && refusals.is_empty() {
-            refuse_unknown_source(client, self.source.as_deref()).await?;
-            screen.line("No delivery and no stored refused request matches.");
+            refuse_unknown_source(client, asked.source.as_deref()).await?;
+            screen.line(if is_cut {
+                "Nothing is found so far."
+            } else {
+                "No delivery and no stored refused request matches."
+            });
         }
         if !found.is_empty() {
             screen.table(&deliveries::table(&found));
@@ -103,7 +95,6 @@ impl Run for Args {
             screen.line("\nThere may be more: --limit N shows them.");
         }
         if found.is_empty() {
-            screen.line("Deliveries' bodies are not searched if encrypted or above 64 kB: `deliveries list --pointer` reads those.");
             archived_days::mention(client, &exact).await;
         }
         screen

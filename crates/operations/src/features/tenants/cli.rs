@@ -45,7 +45,7 @@ pub(super) struct Delete {
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
     /// Only count what would be deleted and erased
-    #[arg(long)]
+    #[arg(long, alias = "dry-run")]
     plan: bool,
     /// The number of deliveries that you expect to erase; required if there are more than 1,000
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..), conflicts_with = "plan", requires = "erase")]

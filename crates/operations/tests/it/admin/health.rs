@@ -9,7 +9,7 @@ use metrics_exporter_prometheus::PrometheusBuilder;
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
-use super::{Api, receipt_key, rows};
+use super::{Api, rows};
 
 impl Api {
     /// Returns another operator API on the same database, with `change` applied to its settings.
@@ -25,7 +25,6 @@ impl Api {
             recording: self.operator.recording.clone(),
             lease: self.operator.lease,
             expects_worker: false,
-            receipt_key,
             pulls: hookgate::admin::Pulls::default(),
             reload: Box::new(|_| Box::pin(async { Ok(Vec::new()) })),
             data_keys: Arc::default(),

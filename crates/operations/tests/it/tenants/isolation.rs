@@ -90,6 +90,8 @@ async fn no_route_shows_or_changes_anything_of_another_tenant() {
             if path == "/api/v1/traffic" {
                 let each = said["sources"].as_array().unwrap().iter().map(|row| row["deliveries"].as_i64().unwrap());
                 assert_eq!(each.sum::<i64>(), 2, "{said}");
+            } else if path == "/api/v1/delivery-count" {
+                assert_eq!(said["count"], 2, "{said}");
             } else {
                 assert!(!is_clean(&call(ADMIN, path, &[]).await.1), "{path} has nothing to hide in this test");
             }

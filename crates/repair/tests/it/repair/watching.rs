@@ -85,7 +85,7 @@ async fn a_plan_lists_what_the_command_then_recovers() {
         says(&gateway, line, 0, &["complete up to ", " UTC, 3 recovered"]).await;
     }
     assert_eq!(value(&gateway, "status", 0).await["repair"][0]["recovered"], 3);
-    says(&gateway, "repairs list", 0, &["(plan)", "anna"]).await;
+    says(&gateway, "repair list", 0, &["(plan)", "anna"]).await;
     assert_eq!(scene.texts(AUDITED).await, ["anna repair.start shop"], "a plan changes nothing");
 }
 
@@ -152,7 +152,7 @@ async fn missing_events_gaps_and_failures_are_shown_and_raise_alerts() {
     scene.fake.disable_endpoint();
     says(&gateway, "repair shop", 1, &["0 recovered, 3 still missing", "except for 1 gap", "is disabled"]).await;
     says(&gateway, "status", 1, &["3 events of source shop never arrived", "events may be lost from"]).await;
-    says(&gateway, "repairs missing shop", 0, &[&missed[2].id]).await;
+    says(&gateway, "repair missing shop", 0, &[&missed[2].id]).await;
 
     let (_, first) = ask(&gateway, READER, "sources/shop/missing?limit=2", None).await;
     let rest = format!("sources/shop/missing?limit=2&cursor={}", first["next"].as_str().unwrap());
@@ -181,7 +181,7 @@ async fn missing_events_gaps_and_failures_are_shown_and_raise_alerts() {
     scene.rested().await;
     says(&gateway, "status", 1, &["except for 1 gap, 3 recovered"]).await;
     says(&gateway, "repairs dismiss shop --gap 999", 5, &["no gap of this number"]).await;
-    says(&gateway, "repairs dismiss shop --reason checked", 0, &["Dismissed 1 gap"]).await;
+    says(&gateway, "repair dismiss shop --reason checked", 0, &["Dismissed 1 gap"]).await;
     says(&gateway, "status", 0, &[" UTC, 3 recovered\n"]).await;
     let noted = "audit where action = 'repair.dismiss' and detail ->> 'reason' = 'checked'
                     and detail #>> '{gaps,0,since}' is not null";

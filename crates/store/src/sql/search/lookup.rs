@@ -3,6 +3,8 @@
 //! Promise: a [`Window`] has every delivery of its range that meets the [`Lead`], and may have others. The caller applies
 //! its whole filter to the window, so an index never decides what is selected, and a missing index only costs time.
 
+use std::ops::RangeInclusive;
+
 use sqlx::{AssertSqlSafe, PgConnection};
 use uuid::Uuid;
 
@@ -20,6 +22,8 @@ const SCANNED: i64 = 500_000;
 const FEW_ROWS: i64 = SCANNED * 100;
 /// A window ends with the day in which this many bytes without an index have been scanned.
 const SCANNED_BYTES: i64 = 1 << 30;
+/// The most deliveries whose attempts one statement scans.
+const ATTEMPTED: i64 = 100_000;
 /// The most sources that are looked up in an index one by one.
 const SOURCES: usize = 1_000;
 
@@ -69,6 +73,10 @@ pub enum Clue {
     Retrying,
     /// They have a job that awaits approval.
     Held,
+    /// They have an attempt that was answered with one of these statuses.
+    Answered(RangeInclusive<i16>),
+    /// They have an attempt or a dead job with an error.
+    Failed,
     /// They have `text` as an event id, an ordering key or a tenant, or are among `or_ids`, or are of `or_sources`.
     Term { text: String, or_ids: Vec<Uuid>, or_sources: Vec<i32> },
 }
@@ -143,6 +151,11 @@ pub async fn window(
         Clue::Unfinished => search.jobs(conn, range, "hookgate.jobs", "true").await?,
         Clue::Retrying => search.some_jobs(conn, range, "failures > 0").await?,
         Clue::Held => search.some_jobs(conn, range, "state = 'held'").await?,
+        Clue::Answered(statuses) => {
+            let condition = format!("status between {} and {}", statuses.start(), statuses.end());
+            search.attempts(conn, range, "hookgate.attempts", &condition).await?;
+        }
+        Clue::Failed => search.attempts(conn, range, &errors(), "error is not null").await?,
         Clue::Term { or_ids, .. } => {
             search.deliveries(conn, range).await?;
             search.ids.extend(or_ids);
@@ -151,6 +164,12 @@ pub async fn window(
     search.tidy(range);
     let Search { ids, end, .. } = search;
     Ok(Window { range: range.up_to(end, order), order, ids: Some(ids), end })
+}
+
+/// SQL: a table of the errors of attempts and dead jobs. An error may be null.
+pub fn errors() -> String {
+    let columns = "delivery, event, subscription, error";
+    format!("(select {columns} from hookgate.attempts union all select {columns} from {} x)", all_dead())
 }
 
 /// SQL condition: the delivery is of the lead's sources.
@@ -224,6 +243,18 @@ impl Search<'_> {
             sql!(AssertSqlSafe(query), range.after, range.last, SCANNED).optional_value(conn).await?;
         self.end = last.and_then(|id| range.border(id, self.order));
         self.jobs(conn, range.up_to(self.end, self.order), "hookgate.jobs", condition).await
+    }
+
+    /// Like [`Search::jobs`], for a table that has rows of every delivery.
+    async fn attempts(
+        &mut self,
+        conn: &mut PgConnection,
+        range: Range,
+        table: &str,
+        condition: &str,
+    ) -> sqlx::Result<()> {
+        self.end = scan::border(conn, range, self.order, ATTEMPTED).await?;
+        self.jobs(conn, range.up_to(self.end, self.order), table, condition).await
     }
 
     /// Searches the nearest deliveries, and then day by day.

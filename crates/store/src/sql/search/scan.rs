@@ -26,7 +26,7 @@ pub enum Order {
 }
 
 impl Order {
-    pub(super) fn sql(self) -> &'static str {
+    pub fn sql(self) -> &'static str {
         if self == Self::OldestFirst { "asc" } else { "desc" }
     }
 
@@ -50,7 +50,7 @@ impl Range {
         self.after >= self.last
     }
 
-    pub(super) fn contains(self, id: Uuid) -> bool {
+    pub fn contains(self, id: Uuid) -> bool {
         self.after < id && id <= self.last
     }
 
@@ -100,7 +100,7 @@ impl Range {
 #[derive(Debug, Clone)]
 pub struct Window {
     pub range: Range,
-    pub(super) order: Order,
+    pub order: Order,
     /// The deliveries of the range that may match, or `None` for all.
     pub(crate) ids: Option<Vec<Uuid>>,
     /// The last id of the window, or `None` if nothing is left to search.
@@ -114,6 +114,19 @@ impl Window {
             *ids = crate::sql::tenants::own(conn, ids, tenant).await?;
         }
         Ok(())
+    }
+
+    /// Leaves only these deliveries in the window. With `end`, the rest of the window is left to the next one.
+    pub fn keep(&mut self, mut ids: Vec<Uuid>, end: Option<Uuid>) {
+        ids.sort_unstable_by(|a, b| self.order.compare(*a, *b));
+        ids.dedup();
+        self.range = self.range.up_to(end, self.order);
+        (self.ids, self.end) = (Some(ids), end.or(self.end));
+    }
+
+    /// The deliveries that were given to [`Window::keep`].
+    pub fn listed(&self) -> &[Uuid] {
+        self.ids.as_deref().unwrap_or_default()
     }
 
     /// All deliveries of a range, which the caller keeps small.

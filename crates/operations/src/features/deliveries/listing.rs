@@ -1,0 +1,156 @@
+//! Goes through the deliveries that a filter selects, newest first: a page of them, their number, or their jobs.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use hookgate_receive::stored_keys;
+use hookgate_store::sql::partitions::stamped_at;
+use hookgate_store::sql::search::Stamp;
+use hookgate_store::sql::search::lookup::{self, Clue};
+use hookgate_store::sql::search::scan::{self, Order, Window};
+use hookgate_store::sql::{ordering_keys, tenants};
+use sqlx::PgConnection;
+use uuid::Uuid;
+
+use super::Range;
+use super::api::{DeliveryCount, DeliveryPage};
+use super::sql::{self, Filter};
+use crate::api::{ApiError, Operator, Page, Parameters, cursor};
+use crate::features::filter::{self, DeliveryFilter};
+
+/// How many deliveries a filtered search examines for one page.
+const EXAMINED: i64 = 5_000;
+/// How many deliveries one page examines if they are chosen by state, key, id or source, so that most of them match.
+const CANDIDATES: i64 = 1_000;
+/// After this time, a request returns what it has found in errors and bodies, or counted, and the next one goes on.
+const TIME: Duration = Duration::from_millis(500);
+
+/// Returns a page of the newest matching deliveries. Only one window is examined, so the page may be short even if more
+/// deliveries match. The next page then starts where the window ended.
+pub(super) async fn page(
+    operator: &Operator,
+    range: Range,
+    filter: Filter,
+    limit: i64,
+) -> Result<DeliveryPage, ApiError> {
+    let (range, reach) = with_keys(operator, range, &filter).await?;
+    let mut reading = operator.read().await?;
+    let filter = filter.resolve(&mut reading).await?;
+    let lead = filter.lead(&mut reading).await?;
+    let most = match lead.clue {
+        _ if filter.is_open() => limit + 1,
+        Clue::None if lead.sources.is_none() => EXAMINED,
+        _ => CANDIDATES.max(limit + 1),
+    };
+    let mut window = lookup::window(&mut reading, &lead, (range.scanned(), Order::NewestFirst), most).await?;
+    if filter.reads_contents() {
+        let limits = (limit as usize + 1, Instant::now() + TIME);
+        filter.narrow(&mut reading, &operator.data_keys, &mut window, limits).await?;
+    }
+    let mut items = sql::list(&mut reading, &operator.data_keys, &window, &filter, limit + 1).await?;
+    let is_full = items.len() as i64 > limit;
+    items.truncate(limit as usize);
+    let end = items.last().filter(|_| is_full).map(|last| last.id).or(window.end).or(reach);
+    Ok(DeliveryPage { items, next: end.map(cursor::of_delivery), reached: time_of(end) })
+}
+
+/// Counts the matches in the newest part of the range.
+pub(super) async fn count(operator: &Operator, whole: Range, filter: Filter) -> Result<DeliveryCount, ApiError> {
+    let until = Instant::now() + TIME;
+    let (mut range, reach) = with_keys(operator, whole, &filter).await?;
+    let mut reading = operator.read().await?;
+    ordering_keys::without_jit(&mut reading).await?;
+    let filter = filter.resolve(&mut reading).await?;
+    let lead = filter.lead(&mut reading).await?;
+    let mut count = 0;
+    let end = loop {
+        let mut window = lookup::window(&mut reading, &lead, (range.scanned(), Order::NewestFirst), EXAMINED).await?;
+        filter.narrow(&mut reading, &operator.data_keys, &mut window, (usize::MAX, until)).await?;
+        count += window.listed().len() as i64;
+        match window.end {
+            Some(end) if Instant::now() < until => range.below = end,
+            end => break end.or(reach),
+        }
+    };
+    let oldest = if end.is_some() { oldest(&mut reading, whole).await? } else { None };
+    Ok(DeliveryCount { count, next: end.map(cursor::of_delivery), reached: time_of(end), oldest })
+}
+
+async fn oldest(conn: &mut PgConnection, range: Range) -> sqlx::Result<Option<Stamp>> {
+    scan::nth(conn, range.scanned(), Order::OldestFirst, 1).await.map(time_of)
+}
+
+fn time_of(id: Option<Uuid>) -> Option<Stamp> {
+    id.and_then(stamped_at).map(Stamp)
+}
+
+/// For a search by key or tenant, reads the missing keys of the newest deliveries. Returns the part of the range that
+/// can be searched, and its start if it is not the whole.
+async fn with_keys(operator: &Operator, range: Range, filter: &Filter) -> Result<(Range, Option<Uuid>), ApiError> {
+    let needs_keys = filter.key.is_some()
+        || filter.exact.is_some()
+        || filter.tenant.is_some() && tenants::are_read(&mut *operator.read().await?).await?;
+    if !needs_keys {
+        return Ok((range, None));
+    }
+    // Clients read only the first page of a search by id.
+    let reach = match filter.provider_id {
+        Some(_) => None,
+        None => stored_keys::reach(&mut *operator.read().await?, range.scanned(), Order::NewestFirst).await?,
+    };
+    let range = Range { from: reach.unwrap_or(range.from), ..range };
+    filter::read_keys(operator, range.scanned()).await?;
+    Ok((range, reach))
+}
+
+/// Selects the rows of another list, such as jobs, by their deliveries.
+pub(in crate::features) struct ByDelivery {
+    filter: Filter,
+    range: scan::Range,
+}
+
+impl ByDelivery {
+    pub(in crate::features) fn of(parameters: &Parameters) -> Result<Self, ApiError> {
+        let (after, before) = (parameters.bound("after")?, parameters.bound("before")?);
+        Ok(Self {
+            filter: Filter::of(&DeliveryFilter::shared(parameters))?,
+            range: scan::Range::below(after.unwrap_or_default(), before.unwrap_or(Uuid::max())),
+        })
+    }
+
+    /// Drops the other rows from a page. `of` gives a row's delivery, handler and event. The caller must hold no connection.
+    pub(in crate::features) async fn keep<T>(
+        self,
+        operator: &Operator,
+        mut page: Page<T>,
+        of: fn(&T) -> (Uuid, (&str, i32)),
+    ) -> Result<Page<T>, ApiError> {
+        page.items.retain(|row| self.range.contains(of(row).0));
+        let ids = page.items.iter().map(|row| of(row).0);
+        let Some((first, last)) = ids.clone().min().zip(ids.max()).filter(|_| !self.filter.is_open()) else {
+            return Ok(page);
+        };
+        let range = scan::Range { after: scan::just_before(first), last };
+        if self.filter.key.is_some() {
+            filter::read_keys(operator, range).await?;
+        }
+        let kinds: BTreeSet<_> =
+            page.items.iter().map(of).map(|(_, (handler, event))| (handler.to_owned(), event)).collect();
+        let mut reading = operator.read().await?;
+        let until = Instant::now() + filter::COUNTING;
+        // Another handler's failure, or another event of the request, says nothing of this job.
+        for (handler, event) in kinds {
+            let kind = (handler.as_str(), event);
+            let mut window = Window::whole(range, Order::NewestFirst);
+            window
+                .keep(page.items.iter().map(of).filter(|(_, other)| *other == kind).map(|(id, _)| id).collect(), None);
+            let filter = Filter { handler: Some(handler.clone()), only_event: Some(event), ..self.filter.clone() };
+            filter.narrow(&mut reading, &operator.data_keys, &mut window, (usize::MAX, until)).await?;
+            if window.end.is_some() {
+                return Err(ApiError::invalid("the bodies of this page could not be read in 20 s: lower limit"));
+            }
+            page.items.retain(|row| of(row).1 != kind || window.listed().contains(&of(row).0));
+        }
+        Ok(page)
+    }
+}

@@ -1,0 +1,217 @@
+//! The options that select deliveries. Every command takes them from here, so they mean the same in each.
+
+use std::time::Duration;
+
+use clap::builder::NonEmptyStringValueParser as Filled;
+use hookgate_config::parse_duration;
+use uuid::Uuid;
+
+use super::DeliveryFilter;
+use crate::features::deliveries::api::DeliveryState;
+use crate::terminal::format::{ago, query};
+
+const FILTERS: &str = "Filters";
+
+// When it was received.
+#[derive(Debug, clap::Args)]
+pub(in crate::features) struct Period {
+    /// Received within this period before now, such as 30m, 1h or 2d
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, conflicts_with = "after", help_heading = FILTERS)]
+    since: Option<Duration>,
+    /// Received from this time on (2026-01-31T12:00:00Z, or a delivery's id)
+    #[arg(long, value_name = "TIME", help_heading = FILTERS)]
+    after: Option<String>,
+    /// Received before this time
+    #[arg(long, value_name = "TIME", help_heading = FILTERS)]
+    before: Option<String>,
+}
+
+impl Period {
+    /// `start` converts the duration of `--since` to a time.
+    pub(in crate::features) fn filter(&self, start: fn(Duration) -> Option<String>) -> DeliveryFilter {
+        DeliveryFilter {
+            after: self.since.and_then(start).or_else(|| self.after.clone()),
+            before: self.before.clone(),
+            ..DeliveryFilter::default()
+        }
+    }
+}
+
+// What is known of a delivery wherever it is kept, also in the archive or an intake log.
+#[derive(Debug, clap::Args)]
+struct Origin {
+    /// Of this source or endpoint, or of all endpoints of this template
+    #[arg(long, help_heading = FILTERS)]
+    source: Option<String>,
+    /// Of this tenant
+    #[arg(long, help_heading = FILTERS)]
+    tenant: Option<String>,
+    /// With an event type that matches this pattern, such as "invoice.*"
+    #[arg(long, help_heading = FILTERS)]
+    event: Option<String>,
+    /// With exactly this ordering key, the source's or a handler's own
+    #[arg(long, value_name = "KEY", help_heading = FILTERS)]
+    key: Option<String>,
+    #[command(flatten)]
+    period: Period,
+}
+
+impl Origin {
+    fn filter(&self, start: fn(Duration) -> Option<String>) -> DeliveryFilter {
+        DeliveryFilter {
+            source: self.source.clone(),
+            tenant: self.tenant.clone(),
+            event: self.event.clone(),
+            ordering_key: self.key.clone(),
+            ..self.period.filter(start)
+        }
+    }
+}
+
+// What selects deliveries and jobs alike.
+#[derive(Debug, clap::Args)]
+pub(in crate::features) struct SharedArgs {
+    #[command(flatten)]
+    origin: Origin,
+    /// An attempt was answered with this HTTP status, such as 502 or 5xx
+    #[arg(long, value_parser = Filled::new(), help_heading = FILTERS)]
+    status: Option<String>,
+    /// An attempt's error contains this text, in upper or lower case
+    #[arg(long, value_name = "TEXT", value_parser = Filled::new(), help_heading = FILTERS)]
+    error: Option<String>,
+    /// The payload has this field, with this value if one is given, such as data.object.id=in_1
+    #[arg(long, value_name = "PATH[=VALUE]", value_parser = field, help_heading = FILTERS)]
+    field: Option<(String, Option<String>)>,
+    /// The path of --field
+    #[arg(long, hide = true, conflicts_with = "field")]
+    pointer: Option<String>,
+    /// The value of --field
+    #[arg(long, hide = true, requires = "pointer")]
+    equals: Option<String>,
+}
+
+fn field(text: &str) -> Result<(String, Option<String>), &'static str> {
+    match text.split_once('=').map_or((text, None), |(path, value)| (path, Some(value))) {
+        ("", _) => Err("begin with the field's path, as in data.object.id=in_1"),
+        (_, Some("")) => Err(r#"the value is missing: for an empty text, write 'PATH=""'"#),
+        (path, value) => Ok((path.to_owned(), value.map(str::to_owned))),
+    }
+}
+
+impl SharedArgs {
+    /// The ids of these options, for a command that needs one of them.
+    pub(in crate::features) const IDS: [&str; 11] =
+        ["source", "tenant", "event", "key", "since", "after", "before", "status", "error", "field", "pointer"];
+
+    pub(in crate::features) fn filter(&self, start: fn(Duration) -> Option<String>) -> DeliveryFilter {
+        let (pointer, equals) = self.field.clone().unzip();
+        DeliveryFilter {
+            status: self.status.clone(),
+            error: self.error.clone(),
+            pointer: pointer.or_else(|| self.pointer.clone()),
+            equals: equals.flatten().or_else(|| self.equals.clone()),
+            ..self.origin.filter(start)
+        }
+    }
+}
+
+// All that selects deliveries but `--handler`, which a replay takes several times.
+#[derive(Debug, clap::Args)]
+pub(in crate::features) struct DeliveryArgs {
+    #[command(flatten)]
+    shared: SharedArgs,
+    /// In this state; `retrying` and `held` are kinds of `pending`
+    #[arg(long, value_parser = [DeliveryState::NAMES, &["retrying", "held"]].concat(), help_heading = FILTERS)]
+    state: Option<String>,
+    /// The same as --state retrying
+    #[arg(long, hide = true)]
+    retrying: bool,
+    /// The same as --state held
+    #[arg(long, hide = true)]
+    held: bool,
+    /// With this id, the provider's or hookgate's
+    #[arg(long = "id", value_name = "ID", help_heading = FILTERS)]
+    with_id: Option<String>,
+    /// The webhook or command with this hookgate-operation-id, and its messages and compensations
+    #[arg(long, value_name = "ID", conflicts_with = "with_id", help_heading = FILTERS)]
+    operation: Option<String>,
+}
+
+impl DeliveryArgs {
+    /// The ids of these options, for a command that needs one of them.
+    pub(in crate::features) fn ids() -> impl Iterator<Item = &'static str> {
+        SharedArgs::IDS.into_iter().chain(["state", "retrying", "held", "with_id", "operation"])
+    }
+
+    pub(in crate::features) fn filter(&self, start: fn(Duration) -> Option<String>) -> DeliveryFilter {
+        let is = |state| self.state.as_deref() == Some(state);
+        DeliveryFilter {
+            state: self.state.clone().filter(|_| !is("retrying") && !is("held")).map(DeliveryState::from),
+            retrying: (self.retrying || is("retrying")).then_some(true),
+            held: (self.held || is("held")).then_some(true),
+            id: self.with_id.clone(),
+            operation: self.operation.clone(),
+            ..self.shared.filter(start)
+        }
+    }
+}
+
+// The options of a command that lists deliveries.
+#[derive(Debug, clap::Args)]
+pub(in crate::features) struct Filters {
+    #[command(flatten)]
+    deliveries: DeliveryArgs,
+    /// Given to this handler; only its jobs then decide the state, the status and the error
+    #[arg(long, help_heading = FILTERS)]
+    handler: Option<String>,
+}
+
+impl Filters {
+    pub(in crate::features) fn filter(&self) -> DeliveryFilter {
+        DeliveryFilter { handler: self.handler.clone(), ..self.deliveries.filter(ago) }
+    }
+}
+
+impl DeliveryFilter {
+    /// The filter as the query of a list.
+    pub(in crate::features) fn query(&self) -> Vec<(&'static str, String)> {
+        let mut all =
+            query(self.texts().map(|(name, text)| (if name == "ordering_key" { "key" } else { name }, text.clone())));
+        all.extend(query([
+            ("state", self.state.as_ref().map(ToString::to_string)),
+            ("retrying", self.retrying.map(|is| is.to_string())),
+            ("held", self.held.map(|is| is.to_string())),
+        ]));
+        all
+    }
+}
+
+/// The options that choose the deliveries of an erasure or a legal hold. At least one is required.
+#[derive(Debug, clap::Args)]
+#[command(group(
+    clap::ArgGroup::new("which")
+        .required(true)
+        .multiple(true)
+        .args(["source", "tenant", "event", "since", "after", "before", "key", "ids"])
+))]
+pub(in crate::features) struct ScopeArgs {
+    #[command(flatten)]
+    filter: Origin,
+    /// The delivery with this id; may be given several times
+    #[arg(long = "id", value_name = "ID", value_parser = delivery_id, help_heading = FILTERS)]
+    ids: Vec<Uuid>,
+}
+
+fn delivery_id(text: &str) -> Result<Uuid, &'static str> {
+    Uuid::parse_str(text).map_err(|_| {
+        "write hookgate's id of the delivery, not the provider's: `hookgate deliveries list --id PROVIDER_ID` shows it"
+    })
+}
+
+impl ScopeArgs {
+    /// A replay rounds `--since` down to the minute, but this filter does not. Rounding would select extra deliveries,
+    /// and erased content can't be restored.
+    pub(in crate::features) fn filter(&self) -> DeliveryFilter {
+        DeliveryFilter { ids: (!self.ids.is_empty()).then(|| self.ids.clone()), ..self.filter.filter(ago) }
+    }
+}
