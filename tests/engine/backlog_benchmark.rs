@@ -1,4 +1,4 @@
-//! Measures how much a large backlog slows other jobs. `docs/RELIABILITY.md` has the limits. To run it:
+//! Measures how much a large backlog slows other jobs. `docs/reliability/faults.md` has the limits. To run it:
 //! `cargo test --release --test engine backlog_benchmark -- --ignored --nocapture`.
 
 use std::sync::Arc;

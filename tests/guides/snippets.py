@@ -52,8 +52,8 @@ def check_toml(hookgate: Path, folder: Path) -> int:
             if "dependencies" in settings:
                 check_dependencies(settings["dependencies"])
                 continue
-            # A scenario of the probe is no configuration.
-            if "state" in settings:
+            # The files of the probe and the mock are no configuration.
+            if settings.keys() & {"state", "client", "route"}:
                 continue
             text = re.sub(r'file = "([^"]+)"', stand_in, block.text).replace("sha256:…", "sha256:" + "ab" * 32)
             for program in re.findall(r'command = \["(\./[^"]+)"', text):

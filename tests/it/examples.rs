@@ -15,10 +15,13 @@ use crate::support::postgres::{database, fresh_folder};
 use crate::support::work::{execute, number};
 
 #[test]
-fn the_readme_shows_the_quickstart_as_it_is() {
+fn the_tutorial_shows_the_quickstart_as_it_is() {
     let code = include_str!("../../examples/quickstart.rs");
     let code = code.split_once("\n\n").expect("code after the head").1;
-    assert!(include_str!("../../README.md").contains(code), "copy examples/quickstart.rs into README.md");
+    assert!(
+        include_str!("../../docs/tutorials/rust.md").contains(code),
+        "copy examples/quickstart.rs into the tutorial"
+    );
 }
 
 #[test]
@@ -27,11 +30,14 @@ fn every_test_that_a_page_names_is_there() {
     let crates = fs::read_dir(root.join("crates")).unwrap().map(|folder| folder.unwrap().path());
     let packages: Vec<_> = crates.chain([root.to_owned()]).collect();
     let mut named = 0;
-    for page in ["README.md", "docs/CASES.md", "docs/RELIABILITY.md"] {
+    for page in
+        ["docs/CASES.md", "docs/RELIABILITY.md", "docs/reliability/promises.md", "docs/reliability/failure-modes.md"]
+    {
         let text = fs::read_to_string(root.join(page)).unwrap();
         for word in
             text.lines().filter(|line| line.starts_with('|')).flat_map(|line| line.split([' ', ',', ';', '(', ')']))
         {
+            let word = word.trim_start_matches("../");
             if word.starts_with("tests/") || word.starts_with("crates/") {
                 assert!(packages.iter().any(|package| package.join(word).exists()), "{page}: {word}");
             } else if let Some((file, name)) = word.split_once("::") {
@@ -52,14 +58,15 @@ fn every_test_that_a_page_names_is_there() {
 #[test]
 fn every_file_that_the_architecture_and_design_pages_name_exists() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    for page in ["docs/ARCHITECTURE.md", "docs/DESIGN.md"] {
-        let text = fs::read_to_string(root.join(page)).unwrap();
+    let design = fs::read_dir(root.join("docs/design")).unwrap().map(|page| page.unwrap().path());
+    for page in design.chain(["docs/ARCHITECTURE.md", "docs/DESIGN.md"].map(|page| root.join(page))) {
+        let text = fs::read_to_string(&page).unwrap();
         let words = text.split(|c: char| !c.is_alphanumeric() && !"_/.".contains(c));
         let files = words.filter(|word| word.contains('/') && (word.ends_with(".rs") || word.ends_with(".sql")));
         let places =
             |file: &str| [file.to_owned(), format!("src/{file}"), format!("crates/{}", file.replacen('/', "/src/", 1))];
         let missing = files.filter(|file| !places(file).iter().any(|place| root.join(place).exists()));
-        assert_eq!(missing.collect::<Vec<_>>(), [""; 0], "{page}");
+        assert_eq!(missing.collect::<Vec<_>>(), [""; 0], "{}", page.display());
     }
 }
 

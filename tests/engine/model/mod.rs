@@ -2,8 +2,8 @@
 //! code and a real Postgres, and compares each operation's result with a short reference implementation.
 //!
 //! [`operation`] generates random operations. [`world`] and [`races`] execute them with the production code.
-//! [`reference`] computes the expected results. `docs/RELIABILITY.md` lists what is covered, and `tests/mutants/run`
-//! checks that the model detects deliberately added bugs.
+//! [`reference`] computes the expected results. `docs/reliability/model.md` lists what is covered, and
+//! `tests/mutants/run` checks that the model detects deliberately added bugs.
 //!
 //! `HOOKGATE_MODEL_HISTORIES` and `HOOKGATE_MODEL_SECONDS` set the test's length, and `HOOKGATE_MODEL_SEED` sets the
 //! first seed. To reproduce a failure, set the failing seed and run one history. The test stops at the first failure,

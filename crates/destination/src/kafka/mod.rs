@@ -7,7 +7,8 @@
 //! - An attempt sends a record again only if a broker has answered that it did not store it, or would recognise it.
 //! - Every broker, also one that the cluster advertises, is reached only at addresses that `outbound` allows.
 //!
-//! A record goes to its `partition`, whose batches go to their `broker`. docs/DESIGN.md says why no library does this.
+//! A record goes to its `partition`, whose batches go to their `broker`.
+//! docs/design/libraries.md says why no library does this.
 
 mod broker;
 mod cluster;
