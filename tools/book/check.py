@@ -1,7 +1,7 @@
 """Builds the book, and prints what is wrong with the documentation. `run` starts this.
 
 - Every page under docs/ is in SUMMARY.md, and a guide is short.
-- Links lead to files and anchors that exist: in all Markdown files, and in the built book.
+- Links lead to files and anchors that exist: in all Markdown files, and in the built book with its llms.txt.
 - So do the paths of pages that other files name, in comments and messages for example.
 """
 
@@ -15,13 +15,16 @@ import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 
+import llms
+
 ROOT = Path.cwd()
 SETTINGS = tomllib.loads(Path("book.toml").read_text(encoding="utf-8"))
 BOOK = Path(os.environ.get("CARGO_TARGET_DIR", "target"), "book")
-WEBSITE = SETTINGS["output"]["html"]["git-repository-url"] + "/blob/main/"
+REPOSITORY = SETTINGS["output"]["html"]["git-repository-url"]
+WEBSITE = REPOSITORY + "/blob/main/"
 SUMMARY = Path("docs/SUMMARY.md")
 
-GUIDES = ("docs/tutorials", "docs/how-to", "docs/concepts")
+GUIDES = ("docs/tutorials", "docs/how-to", "docs/concepts", "docs/design", "docs/reliability")
 # A guide should have at most 1,200 words. The rest is tolerance, so that a correction does not force a split.
 MOST_WORDS = 1300
 
@@ -36,7 +39,7 @@ def read(path: Path) -> str:
 def unlisted(pages: list[Path]) -> Iterator[str]:
     listed = {SUMMARY.parent / name for name in re.findall(r"\]\((.+?)\)", read(SUMMARY))}
     for page in pages:
-        if page.is_relative_to(SUMMARY.parent) and page != SUMMARY and page not in listed:
+        if page.is_relative_to(SUMMARY.parent) and page not in listed:
             yield f"{page}: add it to {SUMMARY}"
 
 
@@ -55,6 +58,7 @@ def build() -> Iterator[str]:
     result = subprocess.run(command, stderr=subprocess.PIPE, text=True, check=False)
     if result.returncode != 0:
         sys.exit(result.stderr)
+    llms.write(BOOK, REPOSITORY)
     yield from (f"mdbook: {line.strip()}" for line in result.stderr.splitlines() if "WARN" in line or "ERROR" in line)
 
 
@@ -83,6 +87,16 @@ def broken_names(files: list[Path]) -> Iterator[tuple[Path, str]]:
         yield from ((origins[links], error) for links, error in broken_links(list(origins)))
 
 
+def broken_in_book() -> list[tuple[Path, str]]:
+    # print.html repeats every page, and 404.html links from the root of a server.
+    pages = [path for path in BOOK.rglob("*.html") if path.name not in ("print.html", "404.html")]
+    # lychee finds no relative links in a .txt file.
+    with tempfile.NamedTemporaryFile(dir=BOOK, prefix="llms.txt.", suffix=".md") as copy:
+        copy.write((BOOK / "llms.txt").read_bytes())
+        copy.flush()
+        return list(broken_links([*pages, *BOOK.rglob("*.md")]))
+
+
 def main() -> int:
     names = subprocess.check_output(["git", "ls-files", "-z", "-co", "--exclude-standard"], text=True).split("\0")
     files = [path for path in map(Path, names) if path.is_file()]
@@ -91,11 +105,9 @@ def main() -> int:
     others = [path for path in files if path.suffix != ".sql" and "vectors" not in path.parts]
 
     problems = [*unlisted(pages), *too_long(pages), *build()]
-    # print.html repeats every page, and 404.html links from the root of a server.
-    built = [path for path in BOOK.rglob("*.html") if path.name not in ("print.html", "404.html")]
     broken = [*broken_links(pages), *broken_names(others)]
     # The book would repeat each of these.
-    broken = broken or list(broken_links(built))
+    broken = broken or broken_in_book()
     problems += sorted({f"{file}: {error}" for file, error in broken})
     print("\n".join(problems) or f"{len(pages)} pages and their links are in order; the book is {BOOK}/index.html")
     return 1 if problems else 0
