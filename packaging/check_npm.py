@@ -53,25 +53,21 @@ def launcher_stands_in(user: Newcomer, launcher: Path) -> None:
 
 
 def readme(user: Newcomer) -> None:
-    """An Express app handles a Stripe event, and then its replay. The blocks are those that the README shows."""
+    """A Stripe event fails, is found and is replayed. The blocks are those that the README shows."""
     port = free_port()
     page = (ROOT / "README.md").read_text(encoding="utf-8")
     section = page.split("## Receive your first webhook")[1].split("\n## ")[0].replace("3000", str(port))
-    gateway_block, app_code, app_block, events_block = re.findall(r"^```\w+\n(.*?)^```$", section, re.S | re.M)
+    gateway_block, send, app_code, app_block, replay = re.findall(r"^```\w+\n(.*?)^```$", section, re.S | re.M)
 
     user.run("npm", "install", "--offline", "--global", user.package(BOTH))
-    user.run("cp", user.package("hookgate-handler-*.tgz"), ".")
     (user.folder / "app.mjs").write_text(app_code)
-    *send, replay = events_block.splitlines()
     # With a trap, the shell ends only after its command has.
     shell = ["bash", "-ec", 'trap : TERM; eval "$0"']
     with user.running(*shell, gateway_block) as gateway:
         gateway.wait_until("the gateway", lambda: "operator  http" in gateway.output())
+        user.run(*shell, send)
+        gateway.wait_until("the failure", lambda: "invoice.paid" in user.run("hookgate", "failures"))
         with user.running(*shell, app_block) as app:
             app.wait_until("the application", lambda: is_listening(port))
-            user.run(*shell, "\n".join(send))
-            app.wait_until("the event", lambda: app.output().count("handled invoice.paid") == 1)
-            # A job that is still running can't be replayed.
-            gateway.wait_until("the job's end", lambda: "done" in user.run("hookgate", "deliveries", "list"))
             user.run(*shell, replay)
-            app.wait_until("the replay", lambda: app.output().count("handled invoice.paid") == 2)
+            app.wait_until("the replay", lambda: "handled invoice.paid" in app.output())

@@ -6,6 +6,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
+README = ROOT / "README.md"
+SKILL = ROOT / "skills/hookgate/SKILL.md"
 FENCE = re.compile(r"^ *```(\w*)\n(.*?)^ *```$", re.DOTALL | re.MULTILINE)
 
 
@@ -17,8 +19,8 @@ class Block:
 
 
 def guides() -> list[Path]:
-    """The README and the pages in the folders of docs/, except generated ones."""
-    pages = [ROOT / "README.md", *sorted(ROOT.glob("docs/*/*.md"))]
+    """The README, the skill and the pages in the folders of docs/, except generated ones."""
+    pages = [README, SKILL, *sorted(ROOT.glob("docs/*/*.md"))]
     return [page for page in pages if not page.read_text().startswith("<!-- Generated")]
 
 

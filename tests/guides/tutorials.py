@@ -1,4 +1,4 @@
-"""Follows a tutorial from top to bottom, in an empty folder.
+"""Follows a tutorial, the README or the skill from top to bottom, in an empty folder.
 
 - A block whose first line is a comment with a file's name is appended to that file.
 - An `sh` block is run. If its last command is a server, that command keeps running, as in a terminal of its own.
@@ -13,13 +13,16 @@ import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
-from pages import ROOT, blocks
+from pages import README, ROOT, SKILL, blocks
 from programs import Failure, at, environment, eventually, free_address, listed, run, running, wait_until_listening
 
 INGEST = "127.0.0.1:8080"
 OPERATOR = "127.0.0.1:8081"
 APP = "127.0.0.1:3000"
 PROXY = "127.0.0.1:8090"
+TUTORIALS = ROOT / "docs/tutorials"
+# One line, or a command with its here-document.
+COMMAND = re.compile(r".*<<'END'\n(?s:.*?)\nEND|.+")
 
 
 def installed_packages(suite: str = "interop") -> Path:
@@ -47,16 +50,20 @@ class Reader:
     def follow(self, language: str, text: str) -> None:
         if language in ("toml", "sh") and re.search(r"\brepair\b|--register", text):
             raise Failure("this step would ask a real provider's API: give the tutorial a stand-in for it")
-        for shown, used in self.addresses.items():
-            text = re.sub(rf"\b{shown.split(':')[1]}\b", used.split(":")[1], text)
+        text = self.with_free_ports(text)
         if file := re.match(r"(?:#|//) ([\w.]+)\n", text):
             with (self.folder / file[1]).open("a") as output:
                 output.write(text)
         elif language == "sh":
-            for line in text.splitlines():
+            for line in COMMAND.findall(text):
                 self.type_in(line)
         elif language == "text":
             self.compare(text)
+
+    def with_free_ports(self, text: str) -> str:
+        for shown, used in self.addresses.items():
+            text = re.sub(rf"\b{shown.split(':')[1]}\b", used.split(":")[1], text)
+        return text
 
     def type_in(self, line: str) -> None:
         for shown, program in self.programs.items():
@@ -78,6 +85,9 @@ class Reader:
             self.terminal = dict(variable.split("=", 1) for variable in variables)
             with self.log.open("a") as output:
                 output.write(printed)
+        if re.search(" init .*--handler", line):
+            for file in [self.folder / "hookgate.toml", *self.folder.glob("*.mjs")]:
+                file.write_text(self.with_free_ports(file.read_text()))
         if self.gateway_runs:
             # A person types more slowly than the gateway works.
             eventually("the gateway to be idle", self.idle)
@@ -102,9 +112,9 @@ class Reader:
         self.compared = len(self.log.read_text())
 
 
-def follow(page: str, hookgate: Path, folder: Path, without: str | None = None, slack: str = "") -> int:
+def follow(page: Path, hookgate: Path, folder: Path, without: str | None = None, slack: str = "") -> int:
     """Skips the blocks that mention `without`, and returns the number of the others. `slack` stands in for Slack."""
-    steps = [block for block in blocks(ROOT / "docs/tutorials" / page) if not (without and without in block.text)]
+    steps = [block for block in blocks(page) if not (without and without in block.text)]
     with contextlib.ExitStack() as servers:
         reader = Reader(hookgate, folder, servers)
         for block in steps:
@@ -113,8 +123,29 @@ def follow(page: str, hookgate: Path, folder: Path, without: str | None = None, 
     return len(steps)
 
 
+def readme(hookgate: Path, folder: Path) -> int:
+    """.ci/run has the commands for cargo."""
+    steps = follow(README, hookgate, folder, without="cargo ")
+    printed = (folder / "terminals.log").read_text()
+    before, *after = printed.split("handled invoice.paid evt_1")
+    if len(after) != 1 or not re.search(r"^DELIVERY .*\n.* app +dead", before, re.MULTILINE):
+        raise Failure(f"the event should be listed as dead, and then be handled once, but the output is\n{printed}")
+    return steps
+
+
+def skill(hookgate: Path, folder: Path) -> int:
+    if not re.match(rf"---\nname: {SKILL.parent.name}\ndescription: .{{1,1024}}\n(.+\n)*---\n", SKILL.read_text()):
+        raise Failure("the skill's front matter needs its folder's name, and a description of up to 1,024 characters")
+    (folder / "package.json").write_text("{}")
+    steps = follow(SKILL, hookgate, folder)
+    printed = (folder / "terminals.log").read_text()
+    if printed.count("handled invoice.paid") != 2:
+        raise Failure(f"the event should be handled once, and once more in the replay, but the output is\n{printed}")
+    return steps
+
+
 def first_webhook(hookgate: Path, folder: Path, without: str) -> int:
-    steps = follow("first-webhook.md", hookgate, folder, without)
+    steps = follow(TUTORIALS / "first-webhook.md", hookgate, folder, without)
     handled = re.findall(r"^handled invoice.paid (.*)", (folder / "terminals.log").read_text(), re.MULTILINE)
     if handled != ["evt_1", "evt_2"]:
         raise Failure(f"the application should get evt_1 and evt_2 once each, but got {handled}")
@@ -131,11 +162,11 @@ def with_python(hookgate: Path, folder: Path) -> int:
 
 def with_rust(hookgate: Path, folder: Path) -> int:
     """The page's program is examples/quickstart.rs, so the built example stands in for `cargo run`."""
-    return follow("rust.md", hookgate, folder)
+    return follow(TUTORIALS / "rust.md", hookgate, folder)
 
 
 def with_proxy(hookgate: Path, folder: Path) -> int:
-    steps = follow("safe-retries.md", hookgate, folder)
+    steps = follow(TUTORIALS / "safe-retries.md", hookgate, folder)
     charges = re.findall(r"^(?:charged|paid) order-2 \w+ (.*)", (folder / "terminals.log").read_text(), re.MULTILINE)
     if len(charges) != 2 or charges[0] != charges[1]:
         raise Failure(f"the API should charge once, and the client get that charge, but they printed {charges}")
@@ -157,7 +188,7 @@ def with_slack(hookgate: Path, folder: Path) -> int:
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Slack) as slack:
         threading.Thread(target=slack.serve_forever, daemon=True).start()
-        steps = follow("slack.md", hookgate, folder, slack=f"http://127.0.0.1:{slack.server_port}")
+        steps = follow(TUTORIALS / "slack.md", hookgate, folder, slack=f"http://127.0.0.1:{slack.server_port}")
         slack.shutdown()
     if messages != [("/services/YOUR/OWN/URL", "Payment failed: 49.00 EUR from Ada Example, invoice HG-0042")]:
         raise Failure(f"Slack should get one message, but got {messages}")

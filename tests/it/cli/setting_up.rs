@@ -81,25 +81,6 @@ fn a_sender_of_ones_own_is_shown_and_sent_for_by_the_name_of_its_source() {
     assert_eq!(json(&run(folder.path(), "send shop --json")), serde_json::json!([]));
 }
 
-/// The README's example forward must match the test event that the README sends.
-#[test]
-fn the_forward_in_the_readme_takes_the_event_that_it_sends() {
-    let readme = include_str!("../../../README.md");
-    let block = readme.split("cat >> hookgate.toml <<'END'\n").nth(1).and_then(|rest| rest.split("\nEND\n").next());
-    let folder = folder();
-    assert_eq!(code(&run(folder.path(), "init stripe")), 0);
-    let file = folder.path().join("hookgate.toml");
-    let text = std::fs::read_to_string(&file).expect("written") + block.expect("a block");
-    let env =
-        ["STRIPE_SECRET", "APP_SECRET"].map(|name| (name.to_owned(), format!("whsec_{}", "a1".repeat(24)))).into();
-    let config = hookgate::config::Config::from_toml(&text, &env, hookgate::config::Mode::Serve).expect("accepted");
-    let forward = &config.forwards[0];
-    assert!(matches!(forward.signing, hookgate::config::Signing::StandardWebhooks { .. }), "as the package needs");
-    let sent = readme.lines().find_map(|line| line.strip_prefix("hookgate send stripe ")).expect("an event");
-    let event = sent.split(' ').next().expect("its type");
-    assert!(forward.from.matches("stripe") && forward.events.iter().any(|pattern| pattern.matches(event)), "{event}");
-}
-
 /// `openapi` writes its bytes as `deliveries body` does, and more of them than a pipe holds.
 #[test]
 fn a_reader_that_stops_early_is_no_error() {
