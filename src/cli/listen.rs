@@ -194,6 +194,7 @@ pub(super) async fn envelope(api: &Client, delivery: &Delivery) -> Result<Envelo
         tenant: delivery.summary.tenant.clone(),
         metadata: metadata(api, &delivery.summary.source).await?,
         fetched: delivery.summary.fetched,
+        test: delivery.summary.test,
         ..Envelope::default()
     })
 }

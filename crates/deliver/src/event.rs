@@ -34,6 +34,7 @@ pub fn delivery(stored: Stored, job: &Job, handler: &Handler) -> Delivery {
 
 /// Like [`delivery`], for a handler of which only the locations of ordering keys and versions are known.
 pub fn placed_delivery(stored: Stored, job: &Job, placement: Option<&Placement>) -> Delivery {
+    let placement = placement.filter(|_| !stored.is_test());
     let origin = origins::of_job(&stored, job);
     let envelope = Envelope {
         tenant_key: job.tenant_key,

@@ -25,7 +25,8 @@ const FIRST: [&str; 10] = [
 ];
 
 /// Those that follow the operator's own.
-const NEXT: [&str; 8] = [
+const NEXT: [&str; 9] = [
+    "hookgate-test",
     "hookgate-ambiguous",
     "hookgate-out-of-order",
     "hookgate-delivery-id",

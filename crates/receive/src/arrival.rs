@@ -4,6 +4,7 @@ mod at_endpoint;
 mod command;
 mod event;
 mod late;
+mod made_up;
 mod published;
 mod repaired;
 mod returned;

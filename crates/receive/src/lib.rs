@@ -57,6 +57,7 @@ pub mod sources;
 pub mod sql;
 pub mod stored_keys;
 pub mod strays;
+pub mod test_event;
 mod verify;
 pub mod write;
 

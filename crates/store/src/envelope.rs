@@ -52,6 +52,9 @@ pub struct Envelope {
     /// Whether the event's webhook never arrived, and hookgate fetched the event from its provider's API.
     #[serde(default)]
     pub fetched: bool,
+    /// Whether this is a test event, which an operator made up.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub test: bool,
     /// Whether another event of the key has the same version, and nothing says which is newer. Fetch the object.
     #[serde(default)]
     pub ambiguous: bool,
@@ -72,6 +75,7 @@ impl Default for Envelope {
             tenant_key: None,
             metadata: None,
             fetched: false,
+            test: false,
             ambiguous: false,
             out_of_order: false,
         }
@@ -116,6 +120,7 @@ impl Envelope {
             tenant_key: None,
             metadata: None,
             fetched: sender.is_some_and(|sender| sender.fetched),
+            test: sender.is_some_and(|sender| sender.test),
             ambiguous: false,
             out_of_order: false,
         }
@@ -173,6 +178,7 @@ impl Envelope {
             ("hookgate-caller", self.caller.as_deref()),
             ("hookgate-tenant", self.tenant.as_deref()),
             ("hookgate-fetched", self.fetched.then_some("true")),
+            ("hookgate-test", self.test.then_some("true")),
             (MARKS[0], self.ambiguous.then_some("true")),
             (MARKS[1], self.out_of_order.then_some("true")),
         ];

@@ -3,17 +3,12 @@
 mod events;
 mod report;
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use hookgate_config::{ForwardSettings, Mode, Reference, ScriptSource, Settings};
-use hookgate_destination::compose::{Composer, OwnSchemes, Verdict};
+use hookgate_destination::compose::{Composer, OwnSchemes, Verdict, stand_in};
 use hookgate_operations::terminal::{Api, Exit, Failure, Id, Invocation};
 use serde_json::json;
-
-/// The forward in which a script runs that is tried without one.
-const STAND_IN: &str = "[source.any]\nprovider = 'telegram'\nsecrets = ['unused']\n\
-                        [[forward]]\nname = 'script'\nfrom = 'any'\nto = 'https://example.com/'\nsign = 'none'";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -109,7 +104,7 @@ fn with_script(named: Option<&ForwardSettings>, args: &Args) -> Result<ForwardSe
             return Err(Failure::usage("--script replaces a forward's script, but no forward is named")
                 .advise("name a forward first, or leave --script out"));
         }
-        None => (Settings::from_toml(STAND_IN, &BTreeMap::new(), Mode::Dev)?.forwards.remove(0), Some(&args.what)),
+        None => (stand_in()?, Some(&args.what)),
     };
     if let Some(script) = script {
         let source = ScriptSource::written(script, Path::new(""));

@@ -94,7 +94,7 @@ fn others(stored: &Stored, job: &Job, handler: &Handler) -> Vec<NewJob> {
     let request =
         RequestParts { method: &stored.method, target: &stored.target, headers: &stored.headers, body: &stored.body };
     let provider = find(&stored.provider).unwrap_or(&Provider::DEFAULT);
-    let placements: Vec<_> = handler.placement.iter().collect();
+    let placements: Vec<_> = handler.placement.iter().filter(|_| !stored.is_test()).collect();
     let mut placed = request.place(provider, &pointers, &placements).into_iter().flatten();
     let options = JobOptions::per_event(job.subscription, handler.order).of_tenant(job.tenant_key);
     let jobs = events.into_iter().map(|(index, event)| {

@@ -15,7 +15,7 @@ const LONGEST: usize = 16 * 1024;
 const ALL_HEADERS: usize = 64 * 1024;
 
 /// hookgate's own headers that become variables as they are.
-const OURS: [&str; 11] = [
+const OURS: [&str; 12] = [
     "hookgate-ambiguous",
     "hookgate-attempt",
     "hookgate-delivery-id",
@@ -27,6 +27,7 @@ const OURS: [&str; 11] = [
     "hookgate-out-of-order",
     "hookgate-replay",
     "hookgate-sequence",
+    "hookgate-test",
 ];
 
 pub(super) fn of(message: &Message<'_>) -> Result<BTreeMap<String, String>, String> {

@@ -1,7 +1,7 @@
 //! Makes the message for an event: runs the forward's script, confines its result, and signs what is sent.
 //!
-//! Delivery and `hookgate transform` both come here. The result follows from the settings and the stored request alone,
-//! apart from the signature's time and the attempt's number.
+//! Delivery, trials and `hookgate transform` all come here. The result follows from the settings and the stored request
+//! alone, apart from the signature's time and the attempt's number.
 
 mod preview;
 mod reshape;
@@ -25,7 +25,7 @@ use http::header::CONTENT_LENGTH;
 
 use super::sign::Signer;
 use super::{Kind, Route, headers};
-pub use preview::{Preview, Shown, Verdict};
+pub use preview::{Preview, Shown, Verdict, stand_in};
 use reshape::Reshaped;
 
 /// The providers of the sources that describe their own signature, by the source's name. A stored delivery names only
@@ -56,6 +56,8 @@ pub struct Composer {
     /// Whether `to` or `lookup` names a field of the request.
     names_fields: bool,
     pub(super) schemes: OwnSchemes,
+    /// The signatures' time in Unix seconds, if that is not the present.
+    signed_at: Option<i64>,
 }
 
 /// What a message says about the attempt that sends it.
@@ -125,6 +127,7 @@ impl Composer {
             headers,
             names_fields: names_fields(settings),
             schemes: OwnSchemes::default(),
+            signed_at: None,
         })
     }
 
@@ -201,7 +204,7 @@ impl Composer {
         let facts = headers::Facts {
             id: at.key,
             attempt: at.attempt,
-            timestamp: Utc::now().timestamp(),
+            timestamp: self.signed_at.unwrap_or_else(|| Utc::now().timestamp()),
             signer: &self.signer,
             traceparent: at.traceparent,
             configured,

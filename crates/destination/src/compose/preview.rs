@@ -1,10 +1,11 @@
 //! Shows what a forward would send for an event, without sending it and without its secrets.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hookgate_base::headers::is_credential;
 use hookgate_config::internal::*;
-use hookgate_config::{ForwardSettings, Signing};
+use hookgate_config::{ConfigError, ForwardSettings, Mode, Settings, Signing};
 use hookgate_deliver::handler::Delivery;
 use hookgate_net::BoxError;
 use hookgate_transform::Start;
@@ -37,11 +38,25 @@ pub struct Shown {
     pub args: Option<Vec<String>>,
 }
 
+const STAND_IN: &str = "[source.any]\nprovider = 'telegram'\nsecrets = ['unused']\n\
+                        [[forward]]\nname = 'script'\nfrom = 'any'\nto = 'https://example.com/'\nsign = 'none'";
+
+/// The forward in which a script runs that is tried without one.
+pub fn stand_in() -> Result<ForwardSettings, ConfigError> {
+    Ok(Settings::from_toml(STAND_IN, &BTreeMap::new(), Mode::Dev)?.forwards.remove(0))
+}
+
 impl Composer {
     /// Prepares previews of a forward. With `is_any_kind`, its script may return the fields of every kind of destination.
     pub fn for_preview(forward: ForwardSettings, schemes: OwnSchemes, is_any_kind: bool) -> Result<Self, BoxError> {
         let composer = Self::new(&Arc::new(forward))?;
         Ok(Self { schemes, kind: composer.kind.filter(|_| !is_any_kind), ..composer })
+    }
+
+    /// Signs as of this Unix time, so that two previews can be compared.
+    #[must_use]
+    pub fn signing_at(self, time: i64) -> Self {
+        Self { signed_at: Some(time), ..self }
     }
 
     /// Makes the message of a first attempt with the downstream key `key`.

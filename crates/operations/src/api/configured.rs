@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::login::SignIn;
 use crate::archive::Archive;
+use crate::features::trials::Deployed;
 
 /// The parts of this process's configuration that the API needs: the sources, the encryption keys, the archive, and each
 /// forward's destination and circuit breaker.
@@ -37,6 +38,7 @@ pub struct Configured {
     pub breakers: BTreeSet<String>,
     /// Where each configured forward leads, by its name.
     pub(crate) destinations: BTreeMap<String, Leads>,
+    pub(crate) deployed: Deployed,
 }
 
 #[derive(Debug)]
@@ -138,6 +140,7 @@ impl Configured {
             erasure_caveat: store.as_ref().and_then(config::S3Settings::keeps_deleted),
             breakers,
             destinations: destinations.collect(),
+            deployed: Deployed::of(config),
         }
     }
 

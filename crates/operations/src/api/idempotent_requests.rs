@@ -38,8 +38,10 @@ const LONGEST_RUN: f64 = 60.0;
 /// - `/pull/…` recognizes a repeated request by the id of its claim.
 /// - `/reload` must run on every gateway that receives the request, even if another gateway has seen the key.
 /// - `/tenant-tokens` answers with a token, which must not be stored. A repeated request makes another.
+/// - `/trials` changes nothing, and answers with payloads, which an erasure would not find here.
 pub(crate) fn covers(route: &Route) -> bool {
-    let is_own = |path: &str| ["/replays", "/reload", "/tenant-tokens"].contains(&path) || path.starts_with("/pull/");
+    let is_own =
+        |path: &str| ["/replays", "/reload", "/tenant-tokens", "/trials"].contains(&path) || path.starts_with("/pull/");
     route.method == "POST" && route.path.strip_prefix(API).is_some_and(|path| !is_own(path))
 }
 

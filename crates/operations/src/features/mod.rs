@@ -33,7 +33,9 @@ mod search;
 pub mod sources;
 pub mod status;
 mod tenants;
+mod test_events;
 pub(crate) mod traffic;
+pub(crate) mod trials;
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches};
 use futures_util::future::LocalBoxFuture;
@@ -63,10 +65,12 @@ pub const FEATURES: &[Feature] = &[
     runs::FEATURE,
     quarantine::FEATURE,
     handlers::FEATURE,
+    trials::FEATURE,
     lanes::FEATURE,
     pauses::FEATURE,
     breakers::FEATURE,
     sources::FEATURE,
+    test_events::FEATURE,
     endpoints::FEATURE,
     tenants::FEATURE,
     audit::FEATURE,

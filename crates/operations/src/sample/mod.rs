@@ -178,7 +178,7 @@ pub fn unsigned(wish: &Wish<'_>) -> Result<(Headers, Vec<u8>), Failure> {
 }
 
 /// Puts the secret into the body, for providers that write it there.
-fn filled(body: Vec<u8>, token: Option<&str>) -> Vec<u8> {
+pub(crate) fn filled(body: Vec<u8>, token: Option<&str>) -> Vec<u8> {
     const PLACE: &str = "{{secret}}";
     match (String::from_utf8(body), token) {
         (Ok(text), Some(token)) if text.contains(PLACE) => {

@@ -74,6 +74,10 @@ impl Failure {
         &self.sentence
     }
 
+    pub(crate) fn advice(&self) -> Option<&str> {
+        self.advice.as_deref()
+    }
+
     /// Adds advice on how to fix the failure. The advice is printed on a separate line.
     #[must_use]
     pub fn advise(mut self, advice: impl Into<String>) -> Self {

@@ -41,7 +41,7 @@ impl Arrival {
     /// The ordering key and version of an event for a subscription. The handler's settings override the source's.
     pub(super) fn key_and_version(&self, n: usize, subscription: &Subscription) -> (Option<String>, Option<i64>) {
         let event = &self.events[n];
-        let Some(placement) = &subscription.placement else {
+        let Some(placement) = subscription.placement.as_ref().filter(|_| !self.is_test()) else {
             return (event.readable_key.clone(), event.version);
         };
         let known = self.placed.iter().find(|(known, _)| known == placement);

@@ -360,7 +360,8 @@ pub(crate) async fn has_received(
 ) -> sqlx::Result<bool> {
     let query = "\
          select exists (select from hookgate.deliveries
-                         where source = $1 and id between $2 and $3 and sender ->> 'fetched' is null)";
+                         where source = $1 and id between $2 and $3 and sender ->> 'fetched' is null
+                           and sender ->> 'test' is null)";
     sql!(query, source, partitions::first_id_at(since), partitions::first_id_at(until)).value(conn).await
 }
 

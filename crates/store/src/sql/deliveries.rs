@@ -61,12 +61,22 @@ pub struct Sender {
     /// Whether repair fetched the event from its provider's API.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub fetched: bool,
+    /// Whether an operator made the request up.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub test: bool,
     /// Whether each job for this command waits for a person, whatever its handler says.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub asks_approval: bool,
     /// How long such a job waits at most. `store/sql/holds.rs` reads it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hold_for_ms: Option<u64>,
+}
+
+impl Stored {
+    /// Whether this is a test event. No handler's own ordering key applies to it, so that it stays out of real lanes.
+    pub fn is_test(&self) -> bool {
+        self.sender.as_ref().is_some_and(|sender| sender.test)
+    }
 }
 
 impl fmt::Debug for Stored {

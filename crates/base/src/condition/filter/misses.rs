@@ -46,9 +46,23 @@ impl Filter {
         self.tests.iter().for_each(|test| test.blame(true, subject, provider, &mut misses));
         self.excludes(subject).then_some(misses)
     }
+
+    /// A credential whose value a test compares. Whoever may choose such tests can find the value out.
+    pub fn compared_credential(&self, provider: &Provider) -> Option<&Field> {
+        self.tests.iter().find_map(|test| test.compared_credential(provider))
+    }
 }
 
 impl Test {
+    fn compared_credential(&self, provider: &Provider) -> Option<&Field> {
+        match self {
+            Self::Not(test) => test.compared_credential(provider),
+            Self::Any(tests) | Self::All(tests) => tests.iter().find_map(|test| test.compared_credential(provider)),
+            Self::Event(_) | Self::Field(_, Is::There(_), _) => None,
+            Self::Field(field, ..) => is_secret(field, provider).then_some(field),
+        }
+    }
+
     /// Adds the innermost tests because of which this one is not as `wanted`.
     fn blame(&self, wanted: bool, subject: Subject<'_>, provider: &Provider, misses: &mut Vec<Miss>) {
         if self.verdict(subject) != Some(!wanted) {
@@ -68,11 +82,7 @@ impl Test {
                 Miss { test: format!("{{ event = {} }}", cut(&json!(patterns).to_string())), flaw: None, found }
             }
             Self::Field(field, is, written) => {
-                let is_secret = match field {
-                    Field::Header(name) => is_credential(name, Some(provider)),
-                    Field::Query(name) | Field::Form(name) => is_sensitive(name) || provider.vouches_in_query(name),
-                    _ => false,
-                };
+                let is_secret = is_secret(field, provider);
                 let (flaw, found) = described(is, &subject.find(field), is_secret);
                 let masked = written.split_once(" = ").filter(|_| is_secret && !matches!(is, Is::There(_)));
                 let masked = masked.map(|(operator, _)| format!("{operator} = {MASK}"));
@@ -83,6 +93,14 @@ impl Test {
             true => Miss { test, flaw, found },
             false => Miss { test: format!("{{ not = {test} }}"), flaw: None, found },
         });
+    }
+}
+
+fn is_secret(field: &Field, provider: &Provider) -> bool {
+    match field {
+        Field::Header(name) => is_credential(name, Some(provider)),
+        Field::Query(name) | Field::Form(name) => is_sensitive(name) || provider.vouches_in_query(name),
+        _ => false,
     }
 }
 

@@ -110,6 +110,9 @@ pub struct DeliverySummary {
     /// Whether the event's webhook never arrived, and hookgate fetched the event from its provider's API.
     #[serde(default)]
     pub fetched: bool,
+    /// Whether this is a test event, which an operator made up.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub test: bool,
     /// The start of the newest error of a job that is dead or retrying. A destination may have written it. A list has it
     /// only with `errors=true`.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -128,7 +128,7 @@ pub(crate) fn table(items: &[ApiResponse<DeliverySummary>]) -> Table {
         .column("SOURCE", |item| text(&item.source))
         .column("EVENT", |item| text(&item.event_type))
         .column("STATE", |item| state(item))
-        .column_if(items.iter().any(|item| item.fetched), "CAME", |item| came(item).to_owned())
+        .column_if(items.iter().any(|item| item.fetched || item.test), "CAME", |item| came(item).to_owned())
         .column("COPIES", |item| text(&item.copies))
         .column("BYTES", |item| text(&item.body_size))
         .column("PROVIDER ID", |item| text(&item.provider_id))
@@ -137,7 +137,13 @@ pub(crate) fn table(items: &[ApiResponse<DeliverySummary>]) -> Table {
 }
 
 fn came(delivery: &DeliverySummary) -> &'static str {
-    if delivery.fetched { "fetched" } else { "webhook" }
+    if delivery.fetched {
+        "fetched"
+    } else if delivery.test {
+        "test"
+    } else {
+        "webhook"
+    }
 }
 
 async fn show(screen: Screen, client: &Client, id: &Id) -> Result<Exit, Failure> {
@@ -151,6 +157,7 @@ async fn show(screen: Screen, client: &Client, id: &Id) -> Result<Exit, Failure>
         ("state", state(summary)),
         ("received", text(&summary.received_at)),
         ("recorded", text(&summary.recorded_at)),
+        ("test", if summary.test { "an operator made this event up" } else { "" }.to_owned()),
         ("fetched", if summary.fetched { "from the provider's API: its webhook was missed" } else { "" }.to_owned()),
         ("provider id", text(&summary.provider_id)),
         ("ordering key", text(&summary.ordering_key)),

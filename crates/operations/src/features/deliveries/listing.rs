@@ -13,7 +13,7 @@ use sqlx::PgConnection;
 use uuid::Uuid;
 
 use super::Range;
-use super::api::{DeliveryCount, DeliveryPage};
+use super::api::{DeliveryCount, DeliveryPage, DeliverySummary};
 use super::sql::{self, Filter};
 use crate::api::{ApiError, Operator, Page, Parameters, cursor};
 use crate::features::filter::{self, DeliveryFilter};
@@ -52,6 +52,17 @@ pub(super) async fn page(
     items.truncate(limit as usize);
     let end = items.last().filter(|_| is_full).map(|last| last.id).or(window.end).or(reach);
     Ok(DeliveryPage { items, next: end.map(cursor::of_delivery), reached: time_of(end) })
+}
+
+/// A page of the newest deliveries of a source, or of all.
+pub(in crate::features) async fn newest(
+    operator: &Operator,
+    source: Option<&str>,
+    range: Range,
+    limit: i64,
+) -> Result<Page<DeliverySummary>, ApiError> {
+    let filter = Filter { source: source.map(str::to_owned), ..Filter::default() };
+    page(operator, range, filter, limit).await.map(|DeliveryPage { items, next, .. }| Page { items, next })
 }
 
 /// Counts the matches in the newest part of the range.

@@ -33,7 +33,7 @@ use hookgate_store::envelope::Envelope;
 use hookgate_store::hashes::receipt_key;
 use hookgate_store::sql::search::scan;
 use hookgate_store::sql::{deliveries, replays};
-pub(super) use listing::ByDelivery;
+pub(super) use listing::{ByDelivery, newest};
 use sql::Detail;
 pub(crate) use visible::Visible;
 

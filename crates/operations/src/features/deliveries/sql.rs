@@ -165,7 +165,8 @@ const SUMMARY: &str =
     (select min((select l.state from hookgate.lanes l where l.lane = x.lane and l.state in ('halted', 'paused')))
        from hookgate.jobs x where x.delivery = d.id) as stopped,
     octet_length(d.body) - case when d.data_key is null then 0 else 40 end as body_size, d.content_type, d.retention, d.conflict_with,
-    d.repeats, d.erased_at, d.restored_at, coalesce(d.sender ? 'fetched', false) as fetched";
+    d.repeats, d.erased_at, d.restored_at, coalesce(d.sender ? 'fetched', false) as fetched,
+    coalesce(d.sender ? 'test', false) as test";
 
 /// Returns up to `limit` deliveries of the window that match the filter, newest first. The window must come from the
 /// filter's [`Filter::lead`], and from [`Filter::narrow`] if the filter reads contents.

@@ -257,6 +257,7 @@ pub(super) fn facts(locked: &Locked, event: i32) -> (Option<String>, Option<Stri
 /// extracted in the same way as when the event first arrived.
 pub(super) fn job(stored: Option<&Stored>, locked: &Locked, event: i32, subscription: &SubscriptionRow) -> NewJob {
     let (_, key, version) = facts(locked, event);
+    let stored = stored.filter(|stored| !stored.is_test());
     let placed = stored.zip(subscription.routing.placement()).map(|(stored, placement)| {
         let element = request_events::nth(locked.batch.as_ref(), event).and_then(|event| event.pointer.as_deref());
         let received = RequestParts {

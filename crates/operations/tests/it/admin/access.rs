@@ -51,6 +51,8 @@ fn guarded(delivery: Uuid) -> Vec<Guarded> {
             | "/api/v1/repairs/{id}"
             | "/api/v1/repairs/{id}/events",
         ) => StatusCode::BAD_REQUEST,
+        // The test's process receives no webhooks.
+        ("GET", "/api/v1/sources/{name}/samples") => StatusCode::CONFLICT,
         // The test's source has no repair.
         (_, "/api/v1/sources/{name}/repair") => StatusCode::CONFLICT,
         (_, "/api/v1/sources/{name}/missing") => StatusCode::NOT_FOUND,

@@ -1,6 +1,5 @@
 //! Runs a stored script on a stored request.
 
-use chrono::Utc;
 use hookgate_deliver::handler::{Delivery, downstream_key};
 use hookgate_deliver::internal::*;
 use hookgate_deliver::placed_delivery;
@@ -17,6 +16,7 @@ use super::api::{SentMessage, SentState};
 use super::sql::Alike;
 use crate::api::{Operator, masking};
 use crate::features::deliveries::api::Body;
+use crate::features::trials::first_job;
 
 /// Returns `None` if the delivery is gone. No connection is held while the script runs.
 pub(super) async fn explain(
@@ -76,25 +76,13 @@ pub(super) async fn explain(
 /// The job, as far as it decides what its handler gets.
 fn job(delivery: Uuid, alike: &Alike) -> Job {
     Job {
-        tenant_key: None,
-        delivery,
-        event: alike.event,
         subscription: alike.subscription,
         run: alike.run,
         retention: alike.retention.clone(),
         elements: alike.elements.clone(),
-        lane: None,
-        seq: None,
-        due: Utc::now(),
-        attempt: 1,
-        failures: 0,
-        rescues: 0,
-        snoozed_ms: 0,
-        failing_ms: None,
         out_of_order: alike.out_of_order,
         ambiguous: alike.ambiguous,
-        version: None,
-        is_due: true,
+        ..first_job(delivery, alike.event)
     }
 }
 

@@ -1,0 +1,50 @@
+//! Keeps the handlers of this process's file as trials need them.
+
+use std::collections::BTreeMap;
+
+use hookgate_base::condition::{Condition, Pattern};
+use hookgate_config::{ForwardSettings, Reference, Settings};
+use hookgate_destination::compose::OwnSchemes;
+
+#[derive(Debug, Default)]
+pub(crate) struct Deployed {
+    pub(super) handlers: BTreeMap<String, Handler>,
+    pub(super) schemes: OwnSchemes,
+}
+
+#[derive(Debug)]
+pub(super) struct Handler {
+    pub(super) from: Pattern,
+    pub(super) events: Vec<String>,
+    pub(super) when: Vec<Condition>,
+    /// Its `transform_env` has `***` for each secret, so that no script can show one, however it encodes it.
+    pub(super) forward: Option<ForwardSettings>,
+    /// The names of those secrets.
+    pub(super) secrets: Vec<String>,
+}
+
+impl Deployed {
+    pub(crate) fn of(config: &Settings) -> Self {
+        let forwards = config.forwards.iter().map(|it| (it.name.to_string(), Handler::of_forward(it)));
+        let pulls = config.pulls.iter().map(|it| (it.name.to_string(), Handler::of(&it.from, &it.events, &it.when)));
+        Self { handlers: forwards.chain(pulls).collect(), schemes: OwnSchemes::of(config) }
+    }
+}
+
+impl Handler {
+    fn of(from: &Pattern, events: &[Pattern], when: &[Condition]) -> Self {
+        let events = events.iter().map(ToString::to_string).collect();
+        Self { from: from.clone(), events, when: when.to_vec(), forward: None, secrets: Vec::new() }
+    }
+
+    fn of_forward(forward: &ForwardSettings) -> Self {
+        let (mut masked, mut secrets) = (forward.clone(), Vec::new());
+        let env = forward.transform_env.entries().map(|(name, value, reference)| {
+            let is_secret = *reference != Reference::Literal;
+            secrets.extend(is_secret.then(|| name.to_owned()));
+            (name.to_owned(), if is_secret { "***" } else { value }.to_owned(), Reference::Literal)
+        });
+        masked.transform_env = env.collect();
+        Self { forward: Some(masked), secrets, ..Self::of(&forward.from, &forward.events, &forward.when) }
+    }
+}

@@ -1,0 +1,34 @@
+//! What is different about a test event. Its body may be a copy of a real event's, with that one's id and ordering key.
+//! So it gets receipts and a lane of its own: no real event is its duplicate, is superseded by it, or waits behind it.
+
+use std::sync::Arc;
+
+use chrono::{DateTime, Utc};
+use sha2::{Digest, Sha256};
+use uuid::Uuid;
+
+use super::{Arrival, RawRequest, Verification};
+
+impl Arrival {
+    pub(crate) fn test(
+        stamp @ (id, _): (Uuid, DateTime<Utc>),
+        source: Arc<str>,
+        wire: RawRequest,
+        Verification { provider, verified, secret }: Verification<'_>,
+    ) -> Self {
+        let mut events = verified.events().to_vec();
+        for event in &mut events {
+            let own = format!("test:{id}:{}", event.index);
+            event.fingerprint = Sha256::digest(&own).into();
+            (event.dedup_key, event.former_key) = (Some(own), None);
+            event.ordering_key = Some(format!("test:{id}"));
+        }
+        let mut arrival = Self::of_request(stamp, source, wire, provider, &events, secret);
+        arrival.sender.get_or_insert_default().test = true;
+        arrival
+    }
+
+    pub(super) fn is_test(&self) -> bool {
+        self.sender.as_ref().is_some_and(|sender| sender.test)
+    }
+}
