@@ -46,14 +46,14 @@ fn finding(failing: &Failing, jobs: i64) -> Option<Finding> {
     }
     let time = if *seconds < 120 { *seconds } else { seconds / 60 * 60 };
     let mut summary = format!(
-        "Handler {handler} has handled no event for {}: {} {}",
+        "Handler {handler} has handled no event for {}: in that time {} {}",
         show_duration(Duration::from_secs(time.unsigned_abs())),
         counted(events, "event has", "events have"),
         if *is_deferred { "been put off" } else { "failed" }
     );
     summary.extend(status.map(|status| format!(" (status {status})")));
     if waiting > 0 {
-        summary += &format!(", and {}", counted(waiting, "more waits", "more wait"));
+        summary += &format!(", and {}", counted(waiting, "more job waits behind that", "more jobs wait behind that"));
     }
     let hint = match status {
         Some(401 | 403) => "Check that the forward and its destination have the same secret or credentials. ",

@@ -26,16 +26,16 @@ const RECENT: Duration = Duration::from_secs(600);
 const CUSTOMERS: usize = 20;
 
 pub(super) async fn dead_jobs(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
-    let finding = |Dead { handler, takes_alerts, undoes, jobs, recent, reason }| {
+    let finding = |Dead { handler, takes_alerts, undoes, jobs, recent, reason, reasons }| {
         let finding = if undoes {
             let steps = counted(jobs, "step of a job", "steps of jobs");
             let summary = format!(
-                "Handler {handler} could not undo {steps} that died or got rejected ({reason}), so the effects remain"
+                "Handler {handler} could not undo {steps} that died or got rejected ({reasons}), so the effects remain"
             );
             let advice = "See `hookgate deliveries list --source @outbox --state dead`";
             Finding::new("compensation.dead", &handler, summary, advice)
         } else {
-            let summary = format!("{} in handler {handler} ({reason})", counted(jobs, "job is dead", "jobs are dead"));
+            let summary = format!("{} in handler {handler} ({reasons})", counted(jobs, "job is dead", "jobs are dead"));
             Finding::new("job.dead", &handler, summary, "See `hookgate failures`")
         };
         // Only recent deaths keep an incident open. Otherwise one old dead job would silence all later alerts.
@@ -104,7 +104,7 @@ fn late(queue: &Backlog) -> Option<Finding> {
     let seconds = queue.late_seconds?;
     let summary = format!(
         "Handler {handler} has {} for {}",
-        counted(late, "job waiting", "jobs waiting, the first"),
+        counted(late, "job overdue", "jobs overdue, the first"),
         show_duration(Duration::from_secs(seconds.unsigned_abs() / 60 * 60))
     );
     let advice = format!("See `hookgate handlers list` and `hookgate jobs list --handler {handler}`");

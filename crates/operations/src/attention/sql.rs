@@ -34,6 +34,8 @@ pub(super) struct Dead {
     pub(super) recent: i64,
     /// The most common reason, preferring recent deaths.
     pub(super) reason: String,
+    /// The only reason, or each with its number of jobs.
+    pub(super) reasons: String,
 }
 
 /// Counts dead jobs, except those that were cancelled, erased or moved. A compensation that was cancelled recently does
@@ -41,7 +43,9 @@ pub(super) struct Dead {
 pub(super) async fn dead(conn: &mut PgConnection) -> sqlx::Result<Vec<Dead>> {
     let query = "\
          select handler, takes_alerts, undoes, sum(jobs)::bigint as jobs, sum(recent)::bigint as recent,
-                (array_agg(reason order by recent desc, jobs desc, reason))[1] as reason
+                (array_agg(reason order by recent desc, jobs desc, reason))[1] as reason,
+                case count(*) when 1 then min(reason)
+                     else string_agg(jobs || ' ' || reason, ', ' order by jobs desc, reason) end as reasons
            from (select handler, takes_alerts, undoes, reason, count(*) as jobs, count(*) filter (where is_recent) as recent
                    from (select h.name as handler, h.sources = $1 as takes_alerts, d.reason, d.delivery, d.event, d.subscription, d.run,
                                 d.died_at > now() - $3 as is_recent,

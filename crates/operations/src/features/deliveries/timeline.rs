@@ -21,7 +21,7 @@ pub(super) fn of(delivery: &Delivery, replays: Vec<ReplayRow>, holds: Vec<Decisi
         at,
         what: Occurrence::Replayed { run, by, handlers, forced },
     }));
-    for one in attempts.iter().cloned() {
+    for one in attempts.iter().rev().cloned() {
         let Attempt { handler, event, run, attempt, outcome, status, error, started_at, ended_at, .. } = one;
         let started = Occurrence::AttemptStarted { handler: handler.clone(), event, run, attempt };
         let ended = Occurrence::AttemptEnded { handler, event, run, attempt, outcome, status, error };
@@ -46,9 +46,30 @@ pub(super) fn of(delivery: &Delivery, replays: Vec<ReplayRow>, holds: Vec<Decisi
             run: job.run,
             reason: job.reason.clone()?,
         };
-        Some(Moment { at: job.ended_at?, what })
+        // A death has the time at which its transaction began, and the attempt that caused it a later one.
+        let own =
+            attempts.iter().filter(|one| (&one.handler, one.event, one.run) == (&job.handler, job.event, job.run));
+        Some(Moment { at: own.map(|one| one.ended_at).fold(job.ended_at?, Ord::max), what })
     }));
     moments.extend(summary.erased_at.map(|at| Moment { at, what: Occurrence::Erased }));
     moments.sort_by_key(|moment| moment.at);
     moments
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::features::deliveries::samples;
+
+    #[test]
+    fn a_job_dies_after_its_last_failure() {
+        let job: Value =
+            samples::job(json!({"state": "dead", "reason": "exhausted", "ended_at": "2026-01-31T12:00:02Z"}));
+        let attempt: Value = samples::attempt(json!({"outcome": "failed", "ended_at": "2026-01-31T12:00:02.001Z"}));
+        let delivery: Delivery = samples::delivery(json!({"jobs": [job], "attempts": [attempt]}));
+        let order: Vec<_> = of(&delivery, Vec::new(), Vec::new()).into_iter().map(|moment| moment.what).collect();
+        assert!(matches!(order[..], [.., Occurrence::AttemptEnded { .. }, Occurrence::Dead { .. }]));
+    }
 }

@@ -7,8 +7,9 @@ use super::api::{
     CatchUpRequest, CaughtUp, DeclaredHandler, Handler, Handover, RedriveRequest, RetireRequest, Retirement,
 };
 use crate::attention::replaying_dropped;
+use crate::features::breakers::api::{Breaker, BreakerState};
 use crate::terminal::format::text;
-use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, JobCount, Run, Table, print_list};
+use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, JobCount, Run, Table};
 
 /// See the handlers, retire one, or hand its jobs over to another
 #[derive(Debug, clap::Parser)]
@@ -62,7 +63,11 @@ pub(crate) enum Command {
 impl Run for Command {
     async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
         match self {
-            Command::List => print_list(screen, client, "handlers", table).await?,
+            Command::List => {
+                let items = client.all::<Handler>("handlers").await?;
+                screen.table(&table(&items, &client.all::<Breaker>("breakers").await?));
+                screen.value(&serde_json::json!({ "items": items }));
+            }
             Command::Retire { name, yes, count } => {
                 if !yes && is_served(client, &name).await? {
                     let text = format!("{} is served by a worker, and would get no more events", name.as_str());
@@ -179,30 +184,32 @@ fn caught_up(done: &CaughtUp) -> Vec<String> {
     lines
 }
 
-fn table(items: &[ApiResponse<Handler>]) -> Table {
+fn table(items: &[ApiResponse<Handler>], breakers: &[ApiResponse<Breaker>]) -> Table {
     Columns::of(items)
         .column("HANDLER", |handler| text(&handler.row.name))
         .column("KIND", |handler| text(&handler.row.kind))
         .column("ORDER", |handler| text(&handler.row.order))
         .column("WORKERS", |handler| text(&handler.row.live_workers))
-        .column("STATE", |handler| state(&handler.row))
+        .column("STATE", |handler| state(&handler.row, breakers))
         .column("SOURCES", |handler| handler.row.sources.join(" "))
         .column("TO", |handler| format!("{} {}", text(&handler.to), text(&handler.place)).trim().to_owned())
         .table()
 }
 
 /// The handler's state. If several states apply, returns the most severe.
-fn state(handler: &DeclaredHandler) -> String {
+fn state(handler: &DeclaredHandler, breakers: &[ApiResponse<Breaker>]) -> String {
+    let own = format!("#{}", handler.name);
+    let is_open = breakers.iter().any(|breaker| breaker.state != BreakerState::Closed && breaker.name.ends_with(&own));
     if let Some(at) = &handler.retired_at {
         format!("retired {}", text(at))
     } else if let Some(unserved) = &handler.handler_unserved {
         format!("unserved since {}: {}", text(&unserved.since), counted(unserved.jobs, "job waits", "jobs wait"))
     } else if handler.paused.is_empty() {
-        "live".to_owned()
+        String::from(if is_open { "breaker open" } else { "live" })
     } else if handler.paused.len() == handler.sources.len() {
         "paused".to_owned()
     } else {
-        format!("paused on {}", handler.paused.join(" "))
+        format!("{}paused on {}", if is_open { "breaker open, " } else { "" }, handler.paused.join(" "))
     }
 }
 
@@ -217,7 +224,12 @@ mod tests {
     fn the_gravest_that_is_known_of_a_handler_is_its_state() {
         let handler = json!({"name": "mail", "kind": "forward", "from": "*", "events": [], "order": "none", "when": [],
                              "respond": false, "release": 0, "sources": ["a", "b"], "paused": [], "live_workers": 1});
-        let of = |changes| state(&answer(handler.clone(), changes));
+        let of = |changes| state(&answer(handler.clone(), changes), &[]);
+        let open = json!({"name": "http://app#mail", "state": "open", "failures": 5, "openings": 1});
+        let behind = |changes| state(&answer(handler.clone(), json!({})), &[answer(open.clone(), changes)]);
+        assert_eq!(behind(json!({})), "breaker open");
+        assert_eq!(behind(json!({"state": "closed"})), "live");
+        assert_eq!(behind(json!({"name": "http://app#email"})), "live");
         assert_eq!(of(json!({})), "live");
         assert_eq!(of(json!({"paused": ["a"]})), "paused on a");
         assert_eq!(of(json!({"paused": ["a", "b"]})), "paused");
