@@ -1,13 +1,14 @@
 // Buttons that make changes through the API. They are rendered only for users who have permission to make changes.
 import { mayOperate, post } from './api.js';
 import { h } from './dom.js';
+import { prose } from './prose.js';
 import { refresh } from './refresh.js';
 
 const notices = document.getElementById('notices');
 
 /** Shows a notification for a few seconds. Screen readers announce it too. */
 export function notify(text, isBad = false) {
-  const notice = h('p', { class: isBad ? 'notice bad' : 'notice' }, text);
+  const notice = h('p', { class: isBad ? 'notice bad' : 'notice' }, isBad ? prose(text) : text);
   notices.append(notice);
   setTimeout(() => notice.remove(), isBad ? 12_000 : 5_000);
 }
@@ -50,7 +51,7 @@ export function button(words, onclick, kind = '') {
 }
 
 /** Opens a dialog with a form. On submit, calls `run` with the form's data. If `run` fails, the dialog stays open. */
-export function confirm({ title, content, words, run, kind = 'primary' }) {
+export function confirm({ title, content, words, run, kind = 'primary', dismiss = 'Cancel' }) {
   const error = h('p', { class: 'bad', role: 'alert' });
   let isRunning = false;
   const submit = async (event) => {
@@ -62,7 +63,7 @@ export function confirm({ title, content, words, run, kind = 'primary' }) {
       await run(new FormData(event.target));
       dialog.close();
     } catch (problem) {
-      error.textContent = `${problem.message} ${problem.action ?? ''}`;
+      error.replaceChildren(...prose(`${problem.message} ${problem.action ?? ''}`));
     }
     isRunning = false;
   };
@@ -78,7 +79,7 @@ export function confirm({ title, content, words, run, kind = 'primary' }) {
       h(
         'div',
         { class: 'row end' },
-        h('button', { type: 'button', onclick: () => dialog.close() }, 'Cancel'),
+        h('button', { type: 'button', onclick: () => dialog.close() }, dismiss),
         h('button', { class: kind }, words),
       ),
     ),

@@ -101,9 +101,14 @@ export async function orMissing(request, detail, action) {
   }
 }
 
+/** How many POST requests have been answered. What was read before the last one may be out of date. */
+export let changes = 0;
+
 /** Sends a POST request to `api/v1/{path}`. */
-export function post(path, body = {}) {
-  return send('POST', `api/v1/${path}`, body);
+export async function post(path, body = {}) {
+  const answer = await send('POST', `api/v1/${path}`, body);
+  changes += 1;
+  return answer;
 }
 
 /** The text of the metrics of this gateway's process. */

@@ -26,6 +26,11 @@ export function parts(name) {
   return { destination, forward };
 }
 
+/** The breaker that keeps a forward from being called, if any. */
+export function openBreaker(handler, all) {
+  return all.find(({ name, state }) => state !== 'closed' && parts(name).forward === handler);
+}
+
 /** Explains why a breaker is open, and until when. */
 export function why({ name, state, failures, holder, open_until: until }) {
   const isOver = Date.parse(until) <= Date.now();

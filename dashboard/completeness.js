@@ -12,7 +12,7 @@ import { count, exact, many, when } from './format.js';
  */
 
 /**
- * One phrase, such as `complete up to 12:04, 3 recovered`. It also names whatever is lacking.
+ * One phrase, such as `complete up to 12:04, 3 events recovered`. It also names whatever is lacking.
  *
  * @param {Completeness} state
  * @returns {Element}
@@ -31,7 +31,7 @@ export function completeness({ complete_up_to: time, edited, recovered, missing,
     null,
     time ? ['complete up to ', minute(time), edited ? ' as far as the provider shows edits' : ''] : 'not compared yet',
     lost > 0 && h('span', { class: 'bad' }, time ? ' except for ' : ', ', many(lost, 'gap')),
-    `, ${count(recovered)} recovered`,
+    `, ${many(recovered, 'event')} recovered`,
     faults.map((fault) => fault && [', ', h('span', { class: 'bad' }, fault)]),
   );
 }

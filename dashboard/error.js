@@ -1,20 +1,15 @@
 // Shortens the error of an attempt for headlines and lists. A delivery's table of attempts has the whole text.
 
 const ANSWERED = 'the destination answered ';
-/** A page of HTML in place of an answer. It ends where the gateway's own remark begins. */
-const PAGE = /: \s*<(?:!doctype|!--|\?xml|html|head|body|meta|title|h1|div|p|center)\b.*?(?= \(not retried: |$)/is;
 const LONGEST = 160;
 
 /**
- * The error, with an HTML page reduced to its title.
+ * The whole error. The gateway has already reduced an HTML page to its text.
  *
  * @param {string} error
  */
 export function readable(error) {
-  return error.replace(PAGE, (page) => {
-    const title = /<title[^>]*>([^<]+)</i.exec(page)?.[1].trim();
-    return title && !error.slice(0, error.indexOf(page)).includes(title) ? `, with the page “${title}”` : ', with an HTML page';
-  });
+  return error.trim();
 }
 
 /**

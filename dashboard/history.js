@@ -1,7 +1,7 @@
 // The charts and figures of traffic that the overview and a handler's page share.
 import { chart } from './chart.js';
 import { h } from './dom.js';
-import { when } from './format.js';
+import { duration, when } from './format.js';
 import { choice } from './parts.js';
 import { to } from './route.js';
 import { RANGES, USUAL } from './traffic.js';
@@ -58,6 +58,15 @@ export function delayChart({ times, step }, steps) {
 export function charts({ isCut, isPartial, since }, ...drawn) {
   const note = isPartial ? 'Counting earlier deliveries…' : `Only the deliveries since ${when(since * 1000)} are counted.`;
   return h('section', { 'aria-label': 'Charts' }, h('div', { class: 'charts' }, drawn), isCut && h('p', { class: 'note' }, note));
+}
+
+/**
+ * The time that the counts of traffic cover.
+ *
+ * @param {Traffic} traffic
+ */
+export function period({ isCut, since, times, step }) {
+  return isCut ? `since ${when(since * 1000)}` : `last ${duration(times.length * step)}`;
 }
 
 /** @type {(name: string, value: unknown, note?: unknown) => Element} */

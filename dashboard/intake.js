@@ -43,9 +43,9 @@ export function backlog({ database_away: isAway, deliveries, bytes, limit, oldes
       fact('Waiting deliveries', isKnown ? count(deliveries) : 'Not known'),
       fact('Oldest', oldest && moment(oldest)),
       fact('Size', isKnown && `${size(bytes)} of ${size(limit)}`),
-      fact('Set aside', setAside > 0 && count(setAside)),
+      fact('Requests set aside', setAside > 0 && count(setAside)),
       fact(
-        'Recorded without a check of order',
+        'Requests recorded without a check of order',
         bucket?.last_unchecked_at && [`${count(bucket.order_unchecked)}, last `, moment(bucket.last_unchecked_at)],
       ),
     ),

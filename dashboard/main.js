@@ -4,10 +4,12 @@ import { notify } from './act.js';
 import { Problem, Stale, identify, logout, session } from './api.js';
 import { h, patch } from './dom.js';
 import { arrive, form } from './login.js';
+import { links, neighbours } from './navigation.js';
 import { pages } from './pages.js';
 import { failure } from './parts.js';
 import { onRefresh, refresh } from './refresh.js';
 import { current, to } from './route.js';
+import { forgetUsage, survey } from './usage.js';
 
 const PAUSE_MS = 5000;
 
@@ -36,7 +38,7 @@ async function show() {
     // Clear notifications on navigation, because they refer to the previous page.
     if (place !== shown.place) document.getElementById('notices').replaceChildren();
     shown = { place, hash: location.hash, stop: new AbortController() };
-    navigation(route);
+    navigation();
     main.classList.add('loading');
   }
   const { signal } = shown.stop;
@@ -53,6 +55,8 @@ async function show() {
     if (error.status === 401) return ask();
     replace(failure(error), isNew);
   }
+  // The page comes first. The navigation is empty if the login has appeared meanwhile.
+  survey(neighbours(route.page)).then(() => nav.hasChildNodes() && navigation());
   clearTimeout(timer);
   if (!document.hidden) timer = setTimeout(show, pause);
 }
@@ -75,20 +79,10 @@ function replace(view, isNew) {
   else if (shown.hash !== undefined) main.scrollTo(0, 0);
 }
 
-function navigation(route) {
-  const here = pages[route.page]?.under ?? route.page;
-  const links = Object.entries(pages).map(
-    ([name, { title }]) => title && mayOpen(name) && h('a', { href: to(name), 'aria-current': name === here && 'page' }, title),
-  );
+function navigation() {
   const mayLeave = session.csrf || session.logout_url;
   const who = mayLeave && h('button', { type: 'button', class: 'quiet', onclick: leave }, `Log out ${session.name}`);
-  patch(nav, h('nav', { 'aria-label': 'Pages' }, links, who));
-  revealCurrent();
-}
-
-/** On a phone, the navigation is a row that scrolls. */
-function revealCurrent() {
-  nav.querySelector('[aria-current]')?.scrollIntoView({ block: 'nearest', inline: 'center' });
+  patch(nav, h('nav', { 'aria-label': 'Pages' }, links(current().page), who));
 }
 
 async function leave() {
@@ -125,6 +119,7 @@ function enter() {
 
 async function begin() {
   shown.hash = undefined;
+  forgetUsage();
   try {
     await identify();
   } catch (error) {
@@ -142,7 +137,6 @@ document.querySelector('.skip').onclick = (event) => {
   event.preventDefault();
   main.focus();
 };
-window.addEventListener('resize', revealCurrent);
 window.addEventListener('hashchange', () => {
   closeDialogs();
   refresh();

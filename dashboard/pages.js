@@ -2,20 +2,24 @@
 //
 // The file exports two functions. `load(route, signal)` reads data from the API, and `view(data, route)` renders that
 // data as an element. Both are called again every few seconds while the page is visible. To change this interval,
-// export `every`, in milliseconds. A page without a `title` is not in the navigation, and marks the one it is `under`.
+// export `every`, in milliseconds.
+//
+// A page is a place in the navigation, unless it is `under` another. `usage.js` says which pages appear only while their
+// feature is in use. A page without a `title` is not in the navigation, and marks the one it is `under`.
 
+/** @type {Record<string, {title?: string, under?: string, load: () => Promise<unknown>, one?: () => Promise<unknown>}>} */
 export const pages = {
   '': { title: 'Overview', load: () => import('./pages/overview.js') },
   deliveries: { title: 'Deliveries', load: () => import('./pages/deliveries.js'), one: () => import('./pages/delivery.js') },
-  held: { title: 'Held', load: () => import('./pages/held.js') },
-  replays: { title: 'Replays', load: () => import('./pages/replays.js') },
-  refused: { title: 'Refusals', load: () => import('./pages/refused.js'), one: () => import('./pages/refusal.js') },
-  lanes: { title: 'Lanes', load: () => import('./pages/lanes.js') },
+  held: { title: 'Held', under: 'deliveries', load: () => import('./pages/held.js') },
+  replays: { title: 'Replays', under: 'deliveries', load: () => import('./pages/replays.js') },
+  refused: { title: 'Refusals', under: 'deliveries', load: () => import('./pages/refused.js'), one: () => import('./pages/refusal.js') },
+  intake: { title: 'Intake log', under: 'deliveries', load: () => import('./pages/intake.js') },
   sources: { title: 'Sources', load: () => import('./pages/sources.js'), one: () => import('./pages/source.js') },
-  endpoints: { title: 'Endpoints', load: () => import('./pages/endpoints.js'), one: () => import('./pages/endpoint.js') },
+  endpoints: { title: 'Endpoints', under: 'sources', load: () => import('./pages/endpoints.js'), one: () => import('./pages/endpoint.js') },
   tenants: { under: 'endpoints', load: () => import('./pages/tenant.js') },
   handlers: { title: 'Handlers', load: () => import('./pages/handlers.js'), one: () => import('./pages/handler.js') },
-  breakers: { title: 'Breakers', load: () => import('./pages/breakers.js') },
-  intake: { title: 'Intake log', load: () => import('./pages/intake.js') },
+  lanes: { title: 'Lanes', under: 'handlers', load: () => import('./pages/lanes.js') },
+  breakers: { title: 'Breakers', under: 'handlers', load: () => import('./pages/breakers.js') },
   audit: { title: 'Audit', load: () => import('./pages/audit.js') },
 };

@@ -1,6 +1,7 @@
 // UI components that the pages share.
 import { Stale } from './api.js';
 import { h } from './dom.js';
+import { prose } from './prose.js';
 import { to } from './route.js';
 
 /** Renders a page with a heading, the elements `beside` the heading, and the content. */
@@ -108,7 +109,7 @@ export function failure(problem) {
   return h(
     'div',
     { class: 'page' },
-    h('div', { class: 'empty', role: 'alert' }, h('h1', null, problem.message), h('p', null, problem.action ?? ''), reload, leave),
+    h('div', { class: 'empty', role: 'alert' }, h('h1', null, prose(problem.message)), h('p', null, prose(problem.action ?? '')), reload, leave),
   );
 }
 

@@ -4,9 +4,10 @@ import { Problem, get, mayOperate, post } from './api.js';
 import { completeness, minute } from './completeness.js';
 import { h } from './dom.js';
 import { count, many, moment } from './format.js';
-import { badge, fact, facts, snippet, table } from './parts.js';
+import { badge, fact, facts, table } from './parts.js';
+import { prose, sentence } from './prose.js';
 import { refresh } from './refresh.js';
-import { item, withCode } from './trouble.js';
+import { item } from './trouble.js';
 
 /**
  * @typedef {import('./completeness.js').Completeness} Completeness
@@ -19,7 +20,7 @@ import { item, withCode } from './trouble.js';
  *   still_missing: number, lost: number, in_doubt: number, gap: number | null,
  *   before_source: boolean, failure: string | null, ended_at: string | null}} Repair
  * @typedef {{latest?: Repair, found?: Events, missing?: Events}} Repairs
- * @typedef {{name: string, repair: Completeness | null, provider_facts: {repairable: boolean} | null}} Source
+ * @typedef {{name: string, repair: Completeness | null}} Source
  */
 
 const FIRST = { limit: 10 };
@@ -50,9 +51,9 @@ export async function loadRepairs({ name, repair: state }, signal) {
 export function repairSection({ name, repair: state }, { latest, found, missing }) {
   if (!state) return undefined;
   const troubles = [
-    state.failure && item('bad', 'Repair fails, and is tried again by itself', withCode(state.failure)),
+    state.failure && item('bad', 'Repair fails, and is tried again by itself', prose(state.failure)),
     ...state.problems.map(({ kind, text, advice }) =>
-      item(kind === 'remark' ? 'warn' : 'bad', sentence(text), withCode(`${sentence(advice)}.`)),
+      item(kind === 'remark' ? 'warn' : 'bad', prose(sentence(text)), prose(`${sentence(advice)}.`)),
     ),
     ...state.gaps.map((one) => gap(name, one)),
   ].filter(Boolean);
@@ -71,27 +72,6 @@ export function repairSection({ name, repair: state }, { latest, found, missing 
     mayOperate() && planner(name),
     latest && result(latest, found),
   );
-}
-
-/**
- * Says how to turn repair on, if the source could have it.
- *
- * @type {(source: Source) => Element | undefined}
- */
-export function repairOffer({ name, repair, provider_facts: provider }) {
-  if (repair || !provider?.repairable) return undefined;
-  return h(
-    'section',
-    null,
-    h('h2', null, 'Repair'),
-    h('p', null, 'To get back the events that never arrived, put credentials for the provider’s API into this table of hookgate.toml:'),
-    snippet(`[source.${name}.repair]`),
-  );
-}
-
-/** @type {(phrase: string) => string} */
-function sentence(phrase) {
-  return phrase.charAt(0).toUpperCase() + phrase.slice(1);
 }
 
 /** @type {(source: string, gap: Gap) => Element} */
@@ -113,7 +93,7 @@ function gap(source, { id, since, until, reason, events: lost, in_doubt: inDoubt
     });
   const title = [`${what} ${inDoubt ? 'in doubt' : 'lost'} from `, minute(since), ' to ', minute(until)];
   const plan = inDoubt && act('List its events', { path: `sources/${source}/repair`, body: { gap: id, plan: true }, done: 'The plan is below' });
-  return item('bad', title, withCode(`${sentence(reason)}.`), plan, button('Dismiss…', dismiss));
+  return item('bad', title, prose(`${sentence(reason)}.`), plan, button('Dismiss…', dismiss));
 }
 
 /**
@@ -129,7 +109,7 @@ function events(label, list, command) {
     h('span', { class: 'value' }, type),
     minute(at),
     badge(state),
-    ...(hasWhy ? [problem && h('span', null, withCode(problem))] : []),
+    ...(hasWhy ? [problem && h('span', null, prose(problem))] : []),
   ]);
   return h(
     'div',
@@ -180,8 +160,8 @@ function result(repair, found) {
       h('span', { class: 'faint' }, moment(at), by && ` by ${by}`),
     ),
     since && until && h('p', null, 'From ', minute(since), ' to ', minute(until), `: ${counts}`, recovered, '.'),
-    cut && h('p', { class: 'faint' }, withCode(`${since ? 'It begins later than was asked' : 'Nothing was compared'}, because ${cut}.`)),
-    failure && h('p', { class: 'bad' }, withCode(sentence(failure))),
+    cut && h('p', { class: 'faint' }, prose(`${since ? 'It begins later than was asked' : 'Nothing was compared'}, because ${cut}.`)),
+    failure && h('p', { class: 'bad' }, prose(sentence(failure))),
     events('Events that the plan found', found, `hookgate repair show ${id} --all`),
     h(
       'div',

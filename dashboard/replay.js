@@ -1,6 +1,7 @@
 // Runs one delivery again. A dialog first says what each handler will do.
 import { confirm, notify } from './act.js';
 import { mayReplay, post, session } from './api.js';
+import { wasCutOff } from './cancel.js';
 import { h } from './dom.js';
 import { refresh } from './refresh.js';
 
@@ -29,13 +30,13 @@ function askTenant({ id }) {
   confirm({ title: 'Replay this delivery', content: h('p', null, 'What has failed runs again. What is done stays so.'), words: 'Replay', run });
 }
 
-function ask({ id, jobs, unguarded }) {
+function ask({ id, jobs, attempts, unguarded }) {
   const latest = [...new Map(jobs.map((job) => [job.handler, job])).values()];
   const finished = latest.filter(({ state }) => ['done', 'filtered', 'skipped'].includes(state));
   // If all jobs are finished, a replay without `force` would do nothing. So the dialog then always sends `force`.
   const isOver = latest.length > 0 && finished.length === latest.length;
-  const isUncertain = (handler) =>
-    jobs.some((job) => job.handler === handler && job.state === 'dead' && ['poison', 'transaction_escaped'].includes(job.reason));
+  const mayHaveRun = (job) => ['poison', 'transaction_escaped'].includes(job.reason) || wasCutOff(job, attempts);
+  const isUncertain = (handler) => jobs.some((job) => job.handler === handler && job.state === 'dead' && mayHaveRun(job));
   const plan = (handler, state) => {
     if (isUncertain(handler)) return 'may have had its effect, which running it again can repeat';
     return isOver ? 'is finished, and runs again' : (PLANS[state] ?? `ended as ${state}`);

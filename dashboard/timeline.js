@@ -1,6 +1,6 @@
 // Everything that happened to a delivery, in order.
 import { h } from './dom.js';
-import { clock, count, exact } from './format.js';
+import { clock, exact, many } from './format.js';
 
 /** A long timeline shows only its first `FIRST` and last `LAST` entries. */
 const FIRST = 10;
@@ -12,6 +12,16 @@ const COPIES = {
   hastened: 'A duplicate arrived, and the next attempt was made at once',
 };
 
+const OUTCOMES = {
+  ok: 'was done',
+  skipped: 'skipped it',
+  permanent: 'failed for good',
+  timeout: 'timed out',
+  panic: 'panicked',
+  lost: 'lost its worker',
+  cancelled: 'was cancelled',
+};
+
 const WORDS = {
   received: () => ['Received'],
   recorded: () => ['Recorded, after it had waited in the intake log'],
@@ -19,10 +29,10 @@ const WORDS = {
   replayed: ({ by, handlers }) => [`${by} replayed it for `, h('b', null, handlers.join(', '))],
   attempt_ended: ({ handler, attempt, outcome, status, times }) => [
     h('b', null, handler),
-    outcome === 'ok' ? ' was done' : outcome === 'skipped' ? ' skipped it' : ` ${outcome}`,
+    ` ${OUTCOMES[outcome] ?? outcome}`,
     times && ` ${times} times`,
     status && `, the answer was ${status}`,
-    attempt > 1 && !times && `, attempt ${attempt}`,
+    attempt > 1 && !times && outcome !== 'cancelled' && `, attempt ${attempt}`,
   ],
   held: ({ handler }) => [h('b', null, handler), ' waits for a person'],
   decided: ({ handler, decision, by, reason }) => [h('b', null, handler), ` was ${decision} by ${by}: ${reason}`],
@@ -39,9 +49,9 @@ export function timeline({ timeline: all }) {
   return h(
     'section',
     { 'aria-label': 'Timeline' },
-    h('h2', null, 'Timeline'),
+    h('div', { class: 'head' }, h('h2', null, 'Timeline')),
     h('ol', { class: 'timeline' }, shown.map(row)),
-    hidden > 0 && h('p', { class: 'faint' }, `${count(hidden)} in between are not shown.`),
+    hidden > 0 && h('p', { class: 'faint' }, `${many(hidden, 'entry is', 'entries are')} left out after the first ${FIRST}.`),
   );
 }
 

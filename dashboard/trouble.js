@@ -1,18 +1,22 @@
 // Shows the problems that need an operator, each with its cause and a button to resolve it.
 import { sourceLink } from './access.js';
-import { get, mayOperate } from './api.js';
+import { mayOperate } from './api.js';
+import { waiting } from './backlog.js';
 import { breakers as allBreakers, callNow, parts, why } from './breaker.js';
+import { causeLines, loadCauses, sharedStatus } from './causes.js';
 import { h } from './dom.js';
-import { brief, statusOf } from './error.js';
-import { many, moment } from './format.js';
+import { count as number, duration, many, moment } from './format.js';
 import { resumeAll } from './lane.js';
 import { resumeButton, scope } from './pause.js';
+import { prose } from './prose.js';
 import { to } from './route.js';
+import { attention } from './usage.js';
 
 /**
  * @typedef {{kind: string, severity: string, about: string, count: number, summary: string, advice: string,
- *   detail: Record<string, any>, error?: string}} Finding
- * @typedef {{ok: boolean, problems: Finding[][], breakers: {name: string, holder?: string | false}[]}} Loaded
+ *   detail: Record<string, any>, causes?: import('./causes.js').Causes}} Finding
+ * @typedef {{ok: boolean, problems: Finding[][], breakers: {name: string, holder?: string | false}[],
+ *   backlog?: {handler: string}[]}} Loaded
  */
 
 const OF_HANDLERS = /^(job|lane|queue|handler|destination|step|compensation)\./;
@@ -28,30 +32,24 @@ const NAMED = 3;
  * @returns {Promise<Loaded>}
  */
 export async function loadTroubles(signal, handler) {
-  const [{ ok, findings, problems }, breakers] = await Promise.all([get('attention', {}, signal), allBreakers(signal)]);
+  const [{ ok, findings, problems }, breakers] = await Promise.all([attention(signal), allBreakers(signal)]);
   const concerns = ({ kind, about, detail }) =>
     !handler || (OF_HANDLERS.test(kind) ? (parts(about).forward ?? about) === handler : detail.handler === handler);
   const chosen = problems.map((problem) => problem.findings.map((n) => findings[n])).filter((group) => group.some(concerns));
-  const explained = chosen.map((group) => Promise.all(group.map((finding) => withError(finding, signal))));
+  const withCauses = async (finding) => ({ ...finding, causes: await loadCauses(finding, signal) });
+  const explained = chosen.map((group) => Promise.all(group.map(withCauses)));
   return { ok, breakers, problems: await Promise.all(explained) };
 }
 
-/** Adds a sample error to a finding about jobs that are dead, keep failing or halt a lane. Returns any other finding unchanged. */
-async function withError(finding, signal) {
-  const { kind, about: handler, detail } = finding;
-  if (kind === 'lane.halted') {
-    const { items } = await get('lanes', { handler, state: 'halted', limit: 1 }, signal);
-    return { ...finding, error: items[0]?.head?.error };
-  }
-  const which = kind === 'job.dead' ? { state: 'dead' } : kind === 'job.retrying' && detail.failing > 0 && { retrying: true };
-  if (!which) return finding;
-  const { items } = await get('deliveries', { handler, ...which, errors: true, limit: 1 }, signal);
-  return { ...finding, error: items[0]?.error };
-}
-
-/** @type {(error: string | undefined, advice: string) => unknown[]} */
-function below(error, advice) {
-  return [error && h('span', { class: 'cause' }, brief(error)), advice];
+/**
+ * Says which part of a handler's pending jobs a finding counts, such as `10 of its 190 pending jobs`. The two numbers are
+ * read at different moments, so the whole may be the smaller.
+ *
+ * @type {(jobs: number, handler: string, data: Loaded) => string}
+ */
+function share(jobs, handler, { backlog = [] }) {
+  const all = waiting(backlog.find((row) => row.handler === handler));
+  return all > jobs ? `${number(jobs)} of its ${number(all)} pending jobs` : many(jobs, 'pending job');
 }
 
 /**
@@ -79,27 +77,31 @@ export function troubles(data) {
  * @type {Record<string, (finding: Finding, data: Loaded) => unknown[] | undefined>}
  */
 const VIEWS = {
-  'job.dead': ({ about, count, error }) => [
+  'job.dead': ({ about, count, causes }) => [
     [h('b', null, about), ` has ${many(count, 'dead job')}`],
-    below(error, 'They run again only when you replay them.'),
+    [causeLines(causes), 'A dead job runs again only when you replay it.'],
     look(to('deliveries', '', { handler: about, state: 'dead' })),
     replay(about),
   ],
   'compensation.dead': (finding) => [...plain(finding), look(to('deliveries', '', { source: '@outbox', state: 'dead' }))],
-  'lane.halted': ({ about, count, detail, error }) => [
+  'lane.halted': ({ about, count, detail, causes }, data) => [
     [h('b', null, about), ` has ${many(count, 'halted lane')}`],
-    below(error, `${many(detail.jobs, 'job')} waiting behind a failure.`),
+    [causeLines(causes), `A failure holds up ${share(detail.jobs, about, data)} until you resume.`],
     look(to('lanes', '', { state: 'halted', handler: about })),
     resumeAll(about, 'Resume all…'),
   ],
-  'lane.paused': (finding) => [...plain(finding), look(to('lanes', '', { state: 'paused', handler: finding.about }))],
-  'job.retrying': ({ about, count, detail, error }) => [
+  'lane.paused': ({ about, count, detail }, data) => [
+    [h('b', null, about), ` has ${many(count, 'paused lane')}`],
+    `That holds up ${share(detail.jobs, about, data)} until you resume.`,
+    look(to('lanes', '', { state: 'paused', handler: about })),
+  ],
+  'job.retrying': ({ about, count, detail, causes }, data) => [
     [
       h('b', null, about),
       ` ${detail.failing > 0 ? 'keeps failing' : 'failed'} on ${many(count, 'event')}`,
-      error && statusOf(error) && `: ${statusOf(error)}`,
+      sharedStatus(causes) && `: ${sharedStatus(causes)}`,
     ],
-    below(error, 'They are tried again by themselves.'),
+    [causeLines(causes), `${share(count, about, data)} failed at least once, and will be tried again.`],
     look(to('deliveries', '', { handler: about, state: 'retrying' })),
   ],
   'job.held': ({ about, count, detail }) => [
@@ -113,13 +115,23 @@ const VIEWS = {
     const state = breaker.holder ? ' is not called, and its events wait' : ' keeps failing, and its events wait';
     return [[h('b', null, parts(about).forward ?? about), state], why(breaker), callNow(breaker)];
   },
-  'handler.failing': (finding) => [...plain(finding), look(to('deliveries', '', { handler: finding.about, state: 'retrying' }))],
+  'handler.failing': ({ about, summary, advice }) => [
+    prose(summary),
+    // The button stands for the commands with which the advice ends.
+    prose(advice.replace(/See `.*/, '')),
+    look(to('deliveries', '', { handler: about, state: 'pending' })),
+  ],
   'handler.unserved': ({ about, detail }) => [
     ['No worker runs ', h('b', null, about)],
-    [`${many(detail.jobs, 'job')} waiting, since `, moment(detail.since), '. Start a process that has it, or retire it.'],
+    [`It has ${many(detail.jobs, 'pending job')}, and lost its last worker `, moment(detail.since), '. Start a process that has it, or retire it.'],
     look(to('handlers', about)),
   ],
-  'queue.old': (finding) => [...plain(finding), look(to('handlers', finding.about))],
+  'queue.old': ({ about, count, detail }, data) => [
+    [h('b', null, about), ` is ${duration(detail.seconds)} behind`],
+    `${share(count, about, data)} ${count === 1 ? 'is' : 'are'} overdue.`,
+    look(to('deliveries', '', { handler: about, state: 'pending' })),
+  ],
+  'pause.more': ({ summary, detail }) => [summary, h('details', null, h('summary', null, 'Show them'), detail.pauses.map(scope).join(', '))],
   'pause.active': ({ detail: pause }) => [
     [h('b', null, scope(pause)), ' is paused'],
     [`By ${pause.paused_by} `, moment(pause.paused_at), pause.reason && `: ${pause.reason}`],
@@ -156,17 +168,12 @@ function refused({ about, count, detail: { endpoints = [] } }) {
 }
 
 /**
- * Shows a finding in the API's words, with commands as code.
+ * Shows a finding in the API's words.
  *
  * @type {(finding: Finding) => unknown[]}
  */
 function plain({ summary, advice }) {
-  return [summary, withCode(advice)];
-}
-
-/** @type {(text: string) => unknown[]} */
-export function withCode(text) {
-  return text.split('`').map((part, n) => (n % 2 ? h('code', null, part) : part));
+  return [prose(summary), prose(advice)];
 }
 
 /** @type {(finding: Finding) => string} */

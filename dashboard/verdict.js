@@ -1,5 +1,6 @@
 // Summarizes a delivery's outcome and its cause in one sentence.
-import { callNow, parts, why } from './breaker.js';
+import { callNow, openBreaker, why } from './breaker.js';
+import { wasCutOff } from './cancel.js';
 import { h } from './dom.js';
 import { readable } from './error.js';
 import { many, moment } from './format.js';
@@ -25,7 +26,10 @@ export function verdicts(delivery, { lanes, pauses, breakers }) {
         h('b', null, job.handler),
         job.reason === 'cancelled' ? ' was cancelled' : ` is dead after ${many(job.attempt, 'attempt')}`,
       ],
-      help: readable(job.error ?? (job.reason === 'cancelled' ? 'An operator cancelled it. A replay runs it.' : 'There is no error text.')),
+      help: [
+        readable(job.error ?? (job.reason === 'cancelled' ? 'An operator cancelled it. A replay runs it.' : 'There is no error text.')),
+        wasCutOff(job, delivery.attempts) && '\nIt was running then, so it may have had its effect.',
+      ],
     }));
   for (const { handler } of jobs.filter(({ state }) => state === 'held')) {
     found.push({
@@ -34,13 +38,20 @@ export function verdicts(delivery, { lanes, pauses, breakers }) {
       help: h('a', { href: to('held') }, 'See what it would do'),
     });
   }
+  const untroubled = [];
   for (const job of jobs.filter(({ state }) => UNFINISHED.includes(state))) {
     const lane = lanes.find(({ handler, key }) => handler === job.handler && key === job.lane);
+    const said = found.length;
     const held = hold(job, delivery, pauses, breakers);
     if (held && job.state !== 'running') found.push({ tone: 'warn', ...held });
     if (lane) found.push(...inLane(delivery, job, lane));
     else if (job.failures > 0) found.push(retry(job, job.out_of_order && overtaken(delivery)));
+    if (found.length === said) untroubled.push(job);
   }
+  const running = untroubled.filter((job) => job.state === 'running');
+  const queued = untroubled.filter((job) => job.state !== 'running');
+  if (running.length > 0) found.push({ tone: 'info', title: ['Running in ', h('b', null, names(running))] });
+  if (queued.length > 0) found.push({ tone: 'info', title: ['Queued for ', h('b', null, names(queued))] });
   if (state === 'conflict') {
     found.push({
       tone: 'bad',
@@ -102,7 +113,7 @@ function hold({ handler }, { source, tenant }, pauses, breakers) {
       buttons: resumeButton(pause),
     };
   }
-  const breaker = breakers.find(({ name, state }) => state !== 'closed' && parts(name).forward === handler);
+  const breaker = openBreaker(handler, breakers);
   return (
     breaker && {
       title: [h('b', null, handler), ' waits: the breaker of its destination is open'],

@@ -19,7 +19,7 @@ export function view(items) {
       'An open breaker stops the calls to a destination that can’t be reached or answers with 5xx. Its events wait, and use up no attempts.',
     ),
     items.length > 0
-      ? table('Breakers', ['Destination', 'State', '>Failures in a row', 'Why', 'Actions'], items.map(row))
+      ? table('Breakers', ['Destination', 'State', '>Failed calls in a row', 'Why', 'Actions'], items.map(row))
       : empty(
           'No breaker has opened',
           h('p', null, 'Answers such as 422 open none: they refuse one event, and others may pass.'),

@@ -1,8 +1,9 @@
-// Shows a delivery's outcome, body, headers and attempts, with a button to replay it.
+// Shows a delivery's cause and payload, then its attempts and headers, with buttons to replay it and to cancel its jobs.
 import { link, sourceLink } from '../access.js';
 import { get, orMissing, session } from '../api.js';
 import { body } from '../body.js';
 import { breakers as allBreakers } from '../breaker.js';
+import { cancelButton } from '../cancel.js';
 import { curl } from '../curl.js';
 import { destination } from '../destination.js';
 import { h } from '../dom.js';
@@ -18,6 +19,9 @@ import { verdicts } from '../verdict.js';
 
 export const every = 2000;
 
+/** The most cards above the payload. A batch may have one for each of its events. */
+const ABOVE = 3;
+
 /** The outcomes that the gateway writes without having seen the attempt begin and end. */
 const UNTIMED = ['lost', 'cancelled', 'stale', 'superseded'];
 
@@ -30,27 +34,33 @@ export async function load({ id }, signal) {
     ),
     session.tenant ? { items: [] } : get('handlers', {}, signal),
   ]);
+  const [holds, sentList] = await Promise.all([loadHolds(delivery, signal), session.tenant ? { items: [] } : loadSent(delivery, signal)]);
+  return { delivery, handlers: handlers.items, holds, sentList };
+}
+
+/** Loads what may keep a delivery's jobs from running. */
+export async function loadHolds(delivery, signal) {
   const waiting = delivery.jobs.filter(({ state }) => state === 'ready' || state === 'waiting');
   const inLanes = waiting.filter(({ lane }) => lane).slice(0, 10);
   const mayBeHeld = waiting.length > 0 && !session.tenant;
-  const [lanes, pauses, breakers, sentList] = await Promise.all([
+  const [lanes, pauses, breakers] = await Promise.all([
     Promise.all(inLanes.map(({ handler, lane }) => get('lanes', { handler, key: lane, source: delivery.source }, signal))),
     mayBeHeld ? get('pauses', {}, signal) : { items: [] },
     mayBeHeld ? allBreakers(signal) : [],
-    session.tenant ? { items: [] } : loadSent(delivery, signal),
   ]);
-  const holds = { lanes: lanes.flatMap(({ items }) => items), pauses: pauses.items, breakers };
-  return { delivery, handlers: handlers.items, holds, sentList };
+  return { lanes: lanes.flatMap(({ items }) => items), pauses: pauses.items, breakers };
 }
 
 export function view({ delivery, handlers, holds, sentList }, { query }) {
   const { id, event_type: type, source, received_at: at } = delivery;
   const known = handlers.filter(({ to: url }) => url?.startsWith('http') && !url.endsWith('/***'));
   const target = known.find(({ name }) => delivery.jobs.some(({ handler }) => handler === name))?.to;
+  const found = verdicts(delivery, holds);
   const beside = h(
     'div',
     { class: 'row' },
     copier(() => curl(delivery, target ?? `http://127.0.0.1:3000/hooks/${source}`, Boolean(session.csrf)), 'Copy as curl'),
+    cancelButton(delivery),
     replayButton(delivery),
   );
   return page(
@@ -65,20 +75,19 @@ export function view({ delivery, handlers, holds, sentList }, { query }) {
       moment(at),
       ` on ${exact(at)}`,
     ),
-    outcome(delivery, holds),
+    outcome(found.slice(0, ABOVE)),
+    h('div', { class: 'story', 'data-key': 'story' }, body(delivery, query), timeline(delivery)),
+    outcome(found.slice(ABOVE)),
     handling(delivery, handlers),
     sent(delivery, sentList),
     printed(delivery),
-    timeline(delivery),
-    body(delivery, query),
     about(delivery, handlers),
     headers(delivery),
     h('p', { class: 'faint mono' }, id),
   );
 }
 
-function outcome(delivery, holds) {
-  const found = verdicts(delivery, holds);
+export function outcome(found) {
   return (
     found.length > 0 &&
     h(
@@ -106,6 +115,8 @@ function handling({ jobs, attempts }, handlers) {
     jobs.map((job) => {
       const { handler, event, run, state, lane, out_of_order: late } = job;
       const tries = attempts.filter((one) => one.handler === handler && one.event === event && one.run === run);
+      // The cancellation of a waiting job is recorded like an attempt, but nothing ran.
+      const made = tries.filter(({ outcome, worker }) => outcome !== 'cancelled' || worker).length;
       const forward = handlers.find(({ name, to: url }) => name === handler && url);
       return h(
         'details',
@@ -120,7 +131,7 @@ function handling({ jobs, attempts }, handlers) {
           h(
             'span',
             { class: 'faint' },
-            ` ${tries.length > 0 ? many(tries.length, 'attempt') : 'no attempt yet'}`,
+            ` ${made > 0 ? many(made, 'attempt') : 'no finished attempt'}`,
             lane && `, in order with other events of ${lane}`,
             late && ', out of order',
             job.ambiguous && ', ambiguous: another event has its version',
@@ -177,10 +188,10 @@ function about(delivery, handlers) {
       fact('Provider’s id', delivery.provider_id),
       fact('Ordering key', delivery.ordering_key),
       fact('Version (handlers run only the newest)', isVersioned && delivery.version),
-      fact('Events', delivery.events > 1 && count(delivery.events)),
+      fact('Events in it', delivery.events > 1 && count(delivery.events)),
       fact('Tenant', delivery.tenant && link('tenants', delivery.tenant)),
       fact('Request', `${delivery.method} ${delivery.target}`),
-      fact('Size', size(delivery.body.size)),
+      fact('Size of the body', size(delivery.body.size)),
       fact('Signed with', !delivery.fetched && secretInWords(delivery.secret_index)),
       fact('Fetched', delivery.fetched && 'from the provider’s API: its webhook was missed'),
       fact('Restored from the archive', delivery.restored_at && moment(delivery.restored_at)),

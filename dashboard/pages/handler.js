@@ -1,11 +1,11 @@
 // Shows a handler's problems, its rate, failures and delay over time, and what it takes.
 import { Problem, get } from '../api.js';
-import { dead, waiting } from '../backlog.js';
+import { byState, dead, obstacles, waiting } from '../backlog.js';
 import { destination, takes } from '../destination.js';
 import { h } from '../dom.js';
 import { count, duration, many, moment } from '../format.js';
-import { attemptsChart, charts, delayChart, figure, ranges } from '../history.js';
-import { badge, fact, facts, page } from '../parts.js';
+import { attemptsChart, charts, delayChart, figure, period, ranges } from '../history.js';
+import { fact, facts, page } from '../parts.js';
 import { pauseButton } from '../pause.js';
 import { recent } from '../recent.js';
 import { to } from '../route.js';
@@ -58,7 +58,7 @@ export function view({ handler, traffic, attention, failures, queue }, route) {
   const { name, paused_at: pausedAt, retired_at: retiredAt, live_workers: workers } = handler;
   const steps = traffic.handlers.get(name) ?? together(traffic, []);
   return page(
-    [name, ' ', retiredAt ? badge('retired') : pausedAt && badge('paused')],
+    [name, ' ', obstacles(handler, attention.breakers)],
     h(
       'div',
       { class: 'row' },
@@ -66,7 +66,7 @@ export function view({ handler, traffic, attention, failures, queue }, route) {
       h('a', { class: 'button', href: to('deliveries', '', { handler: name }) }, 'Deliveries'),
       !retiredAt && pauseButton('handler', name, pausedAt),
     ),
-    troubles(attention),
+    troubles({ ...attention, backlog: queue && [queue] }),
     figures(traffic, steps, queue),
     charts(traffic, attemptsChart(traffic, steps), delayChart(traffic, steps)),
     failures.length > 0 && h('section', null, h('h2', null, 'Newest failures'), recent('Newest failures', failures)),
@@ -80,19 +80,21 @@ export function view({ handler, traffic, attention, failures, queue }, route) {
 }
 
 /** @type {(traffic: Data['traffic'], steps: import('../history.js').Step[], queue: Data['queue']) => Element} */
-function figures({ since, isCut }, steps, queue) {
+function figures(traffic, steps, queue) {
+  const { since, isCut } = traffic;
   const { good, bad, timed, delays, longest } = total(steps);
   const more = isCut ? '+' : '';
   const perSecond = good / (Date.now() / 1000 - since);
   const { seconds, unit } = RATES.find((one) => perSecond * one.seconds >= 1) ?? RATES[RATES.length - 1];
+  const oldest = queue?.oldest_received_at;
   const rate = perSecond * seconds;
   return h(
     'dl',
     { class: 'figures' },
-    figure('Done', count(good) + more, good > 0 && `${count(Number(rate.toPrecision(2)))} ${unit}`),
-    figure('Failed attempts', count(bad) + more, bad > 0 && `of ${many(good + bad, 'attempt')}`),
-    figure('Mean delay', timed > 0 ? duration(delays / timed) : '–', timed > 0 && `longest: ${duration(longest)}`),
-    figure('Pending', count(waiting(queue)), queue?.oldest_received_at && ['oldest: ', moment(queue.oldest_received_at)]),
-    figure('Dead', dead(queue)),
+    figure(`Jobs done, ${period(traffic)}`, count(good) + more, good > 0 && `${count(Number(rate.toPrecision(2)))} ${unit}`),
+    figure(`Failed attempts, ${period(traffic)}`, count(bad) + more, bad > 0 && `of ${many(good + bad, 'attempt')}`),
+    figure('Mean delay until done', timed > 0 ? duration(delays / timed) : '–', timed > 0 && `longest: ${duration(longest)}`),
+    figure('Pending jobs now', count(waiting(queue)), [byState(queue), oldest && ['; oldest: ', moment(oldest)]]),
+    figure('Dead jobs now', dead(queue)),
   );
 }

@@ -1,20 +1,20 @@
 // Lists all handlers with their subscriptions, their backlogs and buttons to pause them.
 import { get } from '../api.js';
-import { dead, waiting } from '../backlog.js';
+import { dead, obstacles, waiting, withWork } from '../backlog.js';
 import { destination, takes } from '../destination.js';
 import { h } from '../dom.js';
 import { count, moment } from '../format.js';
-import { badge, empty, page, snippet, table } from '../parts.js';
+import { empty, page, snippet, table } from '../parts.js';
 import { pauseButton } from '../pause.js';
 import { to } from '../route.js';
 
 export async function load(_, signal) {
-  const [handlers, backlog] = await Promise.all([get('handlers', {}, signal), get('backlog', {}, signal)]);
-  return { handlers: handlers.items, backlog: backlog.items };
+  const [handlers, backlog, breakers] = await Promise.all(['handlers', 'backlog', 'breakers'].map((path) => get(path, {}, signal)));
+  return { handlers: handlers.items, backlog: backlog.items, breakers: breakers.items };
 }
 
-export function view({ handlers, backlog }) {
-  const current = handlers.filter((handler) => !handler.retired_at);
+export function view({ handlers, backlog, breakers }) {
+  const current = withWork(handlers, backlog);
   if (current.length === 0) {
     return page(
       'Handlers',
@@ -31,22 +31,21 @@ export function view({ handlers, backlog }) {
     undefined,
     table(
       'Handlers',
-      ['Handler', 'Takes', 'Goes to', '>Pending', '>Dead', 'Actions'],
+      ['Handler', 'Takes', 'Goes to', '>Pending jobs', '>Dead jobs', 'Actions'],
       current.map((handler) => {
-        const { name, paused_at: pausedAt, paused_by: by, paused_reason: why, live_workers: workers } = handler;
+        const { name, paused_at: pausedAt, paused_by: by, paused_reason: why } = handler;
         const row = backlog.find((row) => row.handler === name);
         return [
           [
             h('a', { href: to('handlers', name) }, name),
-            pausedAt && badge('paused'),
-            workers === 0 && badge('dead', 'no worker'),
+            obstacles(handler, breakers),
             pausedAt && h('div', { class: 'faint' }, `by ${by} `, moment(pausedAt), why && `: ${why}`),
           ],
           takes(handler),
           destination(handler),
           count(waiting(row)),
           dead(row),
-          pauseButton('handler', name, pausedAt),
+          !handler.retired_at && pauseButton('handler', name, pausedAt),
         ];
       }),
     ),

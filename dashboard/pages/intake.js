@@ -5,6 +5,7 @@ import { h } from '../dom.js';
 import { moment } from '../format.js';
 import { backlog, intakeLog } from '../intake.js';
 import { address, empty, page, table } from '../parts.js';
+import { prose } from '../prose.js';
 
 /**
  * @typedef {{object: string, reason: string, advice: string, set_aside_at: string, requests: {source: string}[]}} SetAside
@@ -59,7 +60,7 @@ function row({ object, reason, advice, set_aside_at: since, requests }) {
     address(object),
     [...new Set(requests.map(({ source }) => source))].join(', ') || '–',
     moment(since),
-    advice.split('`').map((part, n) => (n % 2 ? h('code', null, part) : part)),
+    h('span', null, prose(advice)),
     h(
       'div',
       { class: 'row' },

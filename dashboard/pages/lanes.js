@@ -1,10 +1,10 @@
 // Lists lanes, starting with the stopped ones. Shows why each lane stopped, with buttons to resume it.
 import { link } from '../access.js';
 import { act } from '../act.js';
-import { get } from '../api.js';
+import { get, session } from '../api.js';
 import { h } from '../dom.js';
-import { readable } from '../error.js';
-import { count, duration, moment } from '../format.js';
+import { brief } from '../error.js';
+import { count, duration, many, moment } from '../format.js';
 import { laneButtons, resumeAll } from '../lane.js';
 import { badge, choice, empty, page, table } from '../parts.js';
 import { amend, to } from '../route.js';
@@ -20,6 +20,11 @@ const NONE = {
 };
 
 export async function load({ query }, signal) {
+  const [lanes, handlers] = await Promise.all([loadLanes(query, signal), !session.tenant && get('handlers', {}, signal)]);
+  return { ...lanes, hasLatest: !handlers || handlers.items.some(({ order }) => order === 'latest') };
+}
+
+async function loadLanes(query, signal) {
   const { state, handler, key, cursor } = query;
   const read = (state) => get('lanes', { state: state === 'all' ? undefined : state, handler, key, cursor, limit: 100 }, signal);
   if (state) return read(state);
@@ -33,9 +38,10 @@ export async function load({ query }, signal) {
   }
 }
 
-export function view({ items, next, state: found }, { query }) {
+export function view({ items, next, state: found, hasLatest }, { query }) {
   const { state = found, handler, key } = query;
-  const options = Object.entries(VIEWS).map(([name, words]) => ({
+  const views = Object.entries(VIEWS).filter(([name]) => name !== 'unapplied' || hasLatest || name === state);
+  const options = views.map(([name, words]) => ({
     words,
     href: to('lanes', '', { state: name, handler, key }),
     isCurrent: name === state,
@@ -50,7 +56,7 @@ export function view({ items, next, state: found }, { query }) {
       handler && [` Only ${handler}. `, h('a', { href: to('lanes', '', { state }) }, 'Show all handlers')],
     ),
     items.length > 0
-      ? table('Lanes', ['Ordering key', 'Handler', 'State', '>Pending', 'First job', 'Actions'], items.map(row))
+      ? table('Lanes', ['Ordering key', 'Handler', 'State', '>Pending jobs', 'First job', 'Actions'], items.map(row))
       : empty('Nothing here', h('p', null, NONE[state])),
     state === 'halted' && items.length > 1 && h('div', { class: 'row' }, resumeAll(handler, 'Resume all…')),
     next && h('a', { href: to('lanes', '', { ...query, cursor: next }) }, 'More'),
@@ -66,13 +72,13 @@ function row(lane) {
     pausing ? badge('paused', 'pausing') : badge(state),
     [
       count(pending),
-      outside > 0 && h('div', { class: 'faint' }, `${count(outside)} retried out of order`),
-      gaps > 0 && h('div', { class: 'faint' }, `${count(gaps)} dead`),
+      outside > 0 && h('div', { class: 'faint' }, `${count(outside)} more retried out of order`),
+      gaps > 0 && h('div', { class: 'faint' }, `and ${many(gaps, 'dead job')}`),
     ],
     head && [
-      h('a', { href: to('deliveries', head.delivery) }, head.failures > 0 ? `failed ${count(head.failures)} ×` : 'next job'),
+      h('a', { href: to('deliveries', head.delivery) }, head.failures > 0 ? `failed ${many(head.failures, 'time')}` : 'next job'),
       head.failing_since && h('div', { class: 'faint' }, `failing for ${duration(head.blocked_seconds)}`),
-      head.error && h('div', { class: 'error' }, readable(head.error)),
+      head.error && h('div', { class: 'error' }, brief(head.error)),
       state === 'blocked' && head.next_try && h('div', { class: 'faint' }, 'next attempt ', moment(head.next_try)),
     ],
     h('div', { class: 'row' }, laneButtons(lane), runs && act('Pause', { path: `lanes/${id}/pause`, done: `${key} is paused` })),

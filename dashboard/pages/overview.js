@@ -1,13 +1,13 @@
 // The overview page shows the traffic and any problems that need an operator.
 import { get, isBuiltIn, metrics } from '../api.js';
-import { dead, oldest, waiting } from '../backlog.js';
+import { dead, obstacles, oldest, waiting, withWork } from '../backlog.js';
 import { spark } from '../chart.js';
 import { completeness } from '../completeness.js';
 import { h } from '../dom.js';
 import { count, duration, many, moment } from '../format.js';
-import { attemptsChart, charts, figure, outcomes, ranges, receivedChart } from '../history.js';
+import { attemptsChart, charts, figure, outcomes, period, ranges, receivedChart } from '../history.js';
 import { backlog as intakeBacklog, intakeLog } from '../intake.js';
-import { badge, page, snippet, table } from '../parts.js';
+import { badge, page, part, snippet, table } from '../parts.js';
 import { to } from '../route.js';
 import { collect, quantile, together, total } from '../traffic.js';
 import { item, loadTroubles, troubles } from '../trouble.js';
@@ -54,7 +54,7 @@ export function isPartial({ traffic }) {
 
 export function view(data, route) {
   if (data.problem) return page('Overview', undefined, outage(data.problem), intakeBacklog(data.log));
-  const { traffic, sources, handlers, backlog } = data;
+  const { traffic, sources } = data;
   const own = sources.filter((source) => !isBuiltIn(source));
   const isSilent = traffic.sources.size === 0;
   if (own.length === 0 && isSilent && data.ok) return page('Overview', undefined, welcome());
@@ -68,14 +68,15 @@ export function view(data, route) {
       ? own.length > 0 && firstEvent(own)
       : charts(traffic, receivedChart(traffic, all(traffic.sources)), attemptsChart(traffic, all(traffic.handlers))),
     sourceTable(data),
-    handlerTable(handlers, backlog, traffic),
+    handlerTable(data),
   );
 }
 
 /** @param {Error} problem */
 function outage({ message }) {
   const help = 'Webhooks wait in the intake log while it can take them. They are handled when the database is back.';
-  return h('div', { role: 'alert' }, h('ul', { class: 'troubles' }, item('bad', message, help)));
+  const log = h('a', { class: 'button', href: to('intake') }, 'Intake log');
+  return h('div', { role: 'alert' }, h('ul', { class: 'troubles' }, item('bad', message, help, log)));
 }
 
 function attention(data) {
@@ -97,15 +98,16 @@ function figures({ traffic, backlog, refused, text }) {
     .map((row) => row.oldest_received_at)
     .filter(Boolean)
     .sort();
+  const turnedAway = refusals(refused.items, traffic.since);
   const [half, most] = [0.5, 0.99].map((share) => quantile(text, share));
   return h(
     'dl',
     { class: 'figures' },
-    figure('Received', count(received) + more, copies > 0 && `and ${many(copies, 'duplicate')}`),
-    figure('Handled', count(handled.good) + more, handled.bad > 0 && many(handled.bad, 'failed attempt')),
-    figure('Pending', count(queued), first && ['oldest: ', moment(first)]),
-    figure('Refused', refusals(refused.items, traffic.since)),
-    figure('Answer to senders in', duration(half), most !== undefined && `99% in ${duration(most)}`),
+    figure(`Deliveries, ${period(traffic)}`, count(received) + more, copies > 0 && `and ${many(copies, 'duplicate')}`),
+    figure(`Jobs done, ${period(traffic)}`, count(handled.good) + more, handled.bad > 0 && `and ${many(handled.bad, 'failed attempt')}`),
+    figure('Pending jobs now', count(queued), first && ['oldest: ', moment(first)]),
+    turnedAway !== '0' && figure(`Refusals, ${period(traffic)}`, turnedAway, 'requests to this gateway'),
+    half !== undefined && figure('Median time to answer', duration(half), `99% in ${duration(most)}, since start`),
   );
 }
 
@@ -148,39 +150,45 @@ function sourceTable(data) {
       moment(traffic.newest.get(name)),
     ];
   });
-  return h(
-    'section',
-    null,
-    h('h2', null, hasMore ? ['The busiest of ', h('a', { href: to('sources') }, 'all sources')] : 'Sources'),
-    table('Sources', ['Source', 'Received', '>Deliveries', '>Duplicates', '>Refused', '>Answer p50', '>Answer p99', '>Newest'], rows),
+  const columns = ['Source', 'Trend', '>Deliveries', '>Duplicates', '>Refused requests', '>Answer p50', '>Answer p99', '>Newest'];
+  return part(
+    hasMore ? ['The busiest of ', h('a', { href: to('sources') }, 'all sources')] : 'Sources',
+    h('span', { class: 'note' }, `Counts: ${period(traffic)}. Times to answer: since this gateway started.`),
+    leanTable('Sources', columns, rows),
   );
 }
 
-function handlerTable(handlers, backlog, traffic) {
-  const rows = handlers
-    .filter((handler) => !handler.retired_at)
-    .map(({ name, paused_at: pausedAt }) => {
-      const steps = traffic.handlers.get(name);
-      const { good, bad } = total(steps);
-      const row = backlog.find(({ handler }) => handler === name);
-      return [
-        [h('a', { href: to('handlers', name) }, name), pausedAt && badge('paused')],
-        trend(steps, `Handled by ${name}`),
-        count(good),
-        count(bad),
-        count(waiting(row)),
-        oldest(row),
-        dead(row),
-      ];
-    });
-  return h(
-    'section',
-    null,
-    h('h2', null, 'Handlers'),
+function handlerTable({ handlers, backlog, traffic, breakers }) {
+  const rows = withWork(handlers, backlog).map((handler) => {
+    const { name } = handler;
+    const steps = traffic.handlers.get(name);
+    const { good, bad } = total(steps);
+    const row = backlog.find((one) => one.handler === name);
+    return [
+      [h('a', { href: to('handlers', name) }, name), obstacles(handler, breakers)],
+      trend(steps, `Handled by ${name}`),
+      count(good),
+      count(bad),
+      count(waiting(row)),
+      oldest(row),
+      dead(row),
+    ];
+  });
+  const columns = ['Handler', 'Trend', '>Jobs done', '>Failed attempts', '>Pending jobs', '>Oldest pending', '>Dead jobs'];
+  return part(
+    'Handlers',
+    rows.length > 0 && h('span', { class: 'note' }, `Done and failed: ${period(traffic)}. Pending and dead: now.`),
     rows.length > 0
-      ? table('Handlers', ['Handler', 'Handled', '>Done', '>Failed attempts', '>Pending', '>Oldest', '>Dead'], rows)
+      ? leanTable('Handlers', columns, rows)
       : h('p', null, 'No handler takes events yet. Add a [[forward]] to hookgate.toml with the URL of your application.'),
   );
+}
+
+/** A table without the columns that say nothing in any row. Those about jobs stay, because they change by the second. */
+function leanTable(label, columns, rows) {
+  const isKept = columns.map((name, n) => /jobs|pending/i.test(name) || rows.some((cells) => !['', '0', '–'].includes(cells[n])));
+  const kept = (cells) => cells.filter((_, n) => isKept[n]);
+  return table(label, kept(columns), rows.map(kept));
 }
 
 function trend(steps, label) {

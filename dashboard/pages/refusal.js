@@ -6,6 +6,7 @@ import { h } from '../dom.js';
 import { exact, moment } from '../format.js';
 import { headers } from '../headers.js';
 import { badge, fact, facts, page } from '../parts.js';
+import { prose } from '../prose.js';
 import { reasonInWords } from '../reasons.js';
 import { release } from '../release.js';
 
@@ -40,7 +41,7 @@ export function view(refusal, { query }) {
         h(
           'li',
           { class: 'bad' },
-          h('div', null, h('h2', null, certain ? 'The cause' : 'A possible cause'), h('p', null, sentence)),
+          h('div', null, h('h2', null, certain ? 'The cause' : 'A possible cause'), h('p', null, prose(sentence))),
         ),
       ),
     ),

@@ -31,7 +31,7 @@ export function view({ counts, items, paths = [], kept, isFiltered, isFirst }, {
     filterBar(
       searchField(query.search, 'Search by id, reason or any text  ( / )'),
       sourceField({ names: [], isComplete: false }, query.source, 'Any source'),
-      tenantField(query.tenant),
+      (isFiltered || kept.next || kept.items.some(({ tenant }) => tenant)) && tenantField(query.tenant),
     ),
     paths.length > 0 && h('section', null, h('h2', null, 'Webhooks at a path without a source'), wrongPaths(paths)),
     counts.length > 0 &&
@@ -41,7 +41,7 @@ export function view({ counts, items, paths = [], kept, isFiltered, isFirst }, {
         h('h2', null, 'Since this gateway started'),
         table(
           'Counts',
-          ['Reason', 'Source', '>Requests'],
+          ['Reason', 'Source', '>Refused requests'],
           sorted.map(({ reason, source, refusals }) => [reasonInWords(reason), source ?? '–', count(refusals)]),
         ),
       ),

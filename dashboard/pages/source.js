@@ -6,9 +6,9 @@ import { duration, many, moment } from '../format.js';
 import { pairing } from '../pairing.js';
 import { badge, fact, facts, page, snippet, table } from '../parts.js';
 import { pauseButton } from '../pause.js';
-import { loadRepairs, repairOffer, repairSection } from '../repair.js';
+import { prose } from '../prose.js';
+import { loadRepairs, repairSection } from '../repair.js';
 import { to } from '../route.js';
-import { withCode } from '../trouble.js';
 
 export const every = 2000;
 
@@ -56,7 +56,6 @@ export function view(source) {
       h('p', null, 'Sends a signed sample event:'),
       snippet(`hookgate send ${name}${provider?.samples[0] ? ` ${provider.samples[0]}` : ''}`),
     ),
-    repairOffer(source),
     about(source),
     uses(source),
     pairing(source),
@@ -64,6 +63,8 @@ export function view(source) {
 }
 
 function about({
+  name,
+  repair,
   template,
   provider,
   provider_facts: card,
@@ -87,7 +88,7 @@ function about({
     'section',
     null,
     h('h2', null, card?.title ?? provider),
-    card?.quirks && h('p', { class: 'mind' }, withCode(card.quirks)),
+    card?.quirks && h('p', { class: 'mind' }, prose(card.quirks)),
     facts(
       fact('Documentation', link),
       fact('Waits for an answer', card && duration(card.ack_deadline_seconds)),
@@ -98,6 +99,7 @@ function about({
             ? `for ${duration(card.retry_horizon_seconds)}${card.resends_automatically ? '' : ', only when asked'}`
             : 'never'),
       ),
+      fact('Repair of missed events', card?.repairable && !repair && !template && prose(`off: set \`[source.${name}.repair]\``)),
       fact('The signature protects', protects),
       fact('Secrets', !template && secrets !== null && many(secrets + paired, 'secret')),
       fact('Handlers', handlers.join(', ') || 'none'),

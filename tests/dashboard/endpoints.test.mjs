@@ -104,8 +104,8 @@ test('a tenant is paused, gets a token that shows only its own, and is deleted',
   own.on('response', (response) => response.status() === 403 && refused.push(response.url()));
   await own.getByRole('row', { name: 'store.globex' }).waitFor();
   assert.equal(await own.getByText('initech').count(), 0);
-  const titles = await own.getByRole('navigation').getByRole('link').allTextContents();
-  assert.deepEqual(titles, ['Deliveries', 'Held', 'Refusals', 'Lanes']);
+  assert.deepEqual(await own.locator('nav .place').allTextContents(), ['Deliveries']);
+  const titles = ['Deliveries', 'Held', 'Refusals', 'Lanes'];
   for (const title of titles) await stage.visit(own, { Refusals: 'refused' }[title] ?? title.toLowerCase(), title);
   await stage.visit(own, `deliveries/${ids.globex}`, 'push');
   await stage.visit(own, `deliveries/${ids.initech}`, 'No such delivery');

@@ -56,7 +56,7 @@ after(async () => {
 test('a plan lists the events that never arrived, and its button recovers them', async () => {
   const page = await stage.dashboard('anna');
   await stage.visit(page, 'sources/github', 'github');
-  await page.getByRole('heading', { name: /complete up to .*\d\d:\d\d, 0 recovered$/ }).waitFor();
+  await page.getByRole('heading', { name: /complete up to .*\d\d:\d\d, 0 events recovered$/ }).waitFor();
   const lost = [lose('push'), lose(HOSTILE)];
 
   await page.getByRole('button', { name: 'See the plan' }).click();
@@ -71,7 +71,7 @@ test('a plan lists the events that never arrived, and its button recovers them',
   await page.getByText('2 events listed, 2 missing, 2 recovered.').waitFor();
   for (const hash of ['', 'sources']) {
     await stage.visit(page, hash);
-    await page.getByRole('cell', { name: /complete up to .*, 2 recovered$/ }).waitFor();
+    await page.getByRole('cell', { name: /complete up to .*, 2 events recovered$/ }).waitFor();
   }
 });
 
@@ -80,7 +80,7 @@ test('a disabled endpoint, its missing event and its gap are shown, and an opera
   const page = await stage.dashboard('anna', { bypassCSP: true, viewport: { width: 390, height: 844 } });
   await stage.visit(page, 'sources/github', 'github');
   await page.getByRole('button', { name: 'Repair now' }).click();
-  await page.getByRole('heading', { name: /except for 1 gap, 2 recovered, 1 missing, the endpoint has a problem/ }).waitFor();
+  await page.getByRole('heading', { name: /except for 1 gap, 2 events recovered, 1 missing, the endpoint has a problem/ }).waitFor();
   await page.getByRole('cell', { name: deliveries[2].guid }).waitFor();
   assert.ok(await page.locator('main').evaluate((main) => main.scrollWidth <= main.clientWidth), 'it fits a phone');
   await page.evaluate(axe);
@@ -95,7 +95,7 @@ test('a disabled endpoint, its missing event and its gap are shown, and an opera
   await page.getByRole('button', { name: 'Dismiss…' }).click();
   await page.getByLabel('Reason').fill('checked');
   await page.getByRole('dialog').getByRole('button', { name: 'Dismiss' }).click();
-  await page.getByRole('heading', { name: /\d\d:\d\d, 2 recovered, 1 missing/ }).waitFor();
+  await page.getByRole('heading', { name: /\d\d:\d\d, 2 events recovered, 1 missing/ }).waitFor();
   await stage.visit(page, 'audit', 'Audit');
   assert.match(await page.locator('main').innerText(), /dismissed 1 gap of github: .* to .*\s+checked/);
 });

@@ -33,7 +33,7 @@ function row(name) {
 test('a handler’s page has its figures, and its chart can be read with the pointer and the keys', async () => {
   await stage.visit(page, 'handlers/shipping?range=30d', 'shipping');
   const figure = (name) => page.locator('.figures > div').filter({ hasText: name }).locator('dd').first().textContent();
-  assert.deepEqual([await figure('Done'), await figure('Failed attempts')], ['1', '3']);
+  assert.deepEqual([await figure('Jobs done'), await figure('Failed attempts')], ['1', '3']);
   assert.match(await figure('Mean delay'), /\d m?s$/);
 
   const plot = page.getByRole('slider', { name: 'Attempts' });
@@ -106,11 +106,11 @@ test('one search finds a key, text in a body, and a refused request', async () =
   await refused.waitFor({ state: 'detached' });
 });
 
-test('on a phone the navigation is one row, and an event’s name is whole', async () => {
+test('on a phone the places are one row, and an event’s name is whole', async () => {
   await stage.send(parcel('long', LONG_NAME));
   await page.setViewportSize({ width: 360, height: 740 });
   await stage.visit(page, 'deliveries', 'Deliveries');
-  const tops = await page.getByRole('navigation').getByRole('link').evaluateAll((links) => links.map((link) => link.offsetTop));
+  const tops = await page.locator('nav .place').evaluateAll((links) => links.map((link) => link.offsetTop));
   assert.equal(new Set(tops).size, 1);
   const name = page.getByRole('link', { name: /^customer\./ });
   assert.equal(await name.textContent(), LONG_NAME);
@@ -164,9 +164,9 @@ test('if a proxy’s session has ended, or a script did not load, the page says 
     await page.getByRole('heading', { name: 'A proxy in front of the gateway refused.' }).waitFor();
     await page.unroute('**/*');
   }
-  await page.route('**/pages/lanes.js', (route) => route.abort(), { times: 1 });
-  await page.getByRole('link', { name: 'Lanes' }).click();
+  await page.route('**/pages/sources.js', (route) => route.abort(), { times: 1 });
+  await page.getByRole('link', { name: 'Sources' }).click();
   await page.getByRole('heading', { name: 'This page could not be loaded.' }).waitFor();
   await page.getByRole('button', { name: 'Reload' }).click();
-  await page.getByRole('heading', { name: 'Lanes' }).waitFor();
+  await page.getByRole('heading', { name: 'Sources' }).waitFor();
 });

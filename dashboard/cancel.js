@@ -1,0 +1,94 @@
+// Cancels unfinished jobs of one delivery. A dialog first says what that does to each, and what it can't undo.
+import { button, confirm, notify } from './act.js';
+import { post } from './api.js';
+import { h } from './dom.js';
+import { many } from './format.js';
+import { refresh } from './refresh.js';
+
+/**
+ * @typedef {{handler: string, event: number, run: number, attempt: number}} Key
+ * @typedef {Key & {state: string, lane: string | null, stopped: string | null}} Job
+ * @typedef {Key & {outcome: string, worker: string | null}} Attempt
+ * @typedef {{id: string, events: number, jobs: Job[], attempts: Attempt[]}} Delivery
+ */
+
+/** @type {Record<string, string>} */
+const STATES = { ready: 'is queued', waiting: 'is to be tried later', held: 'waits for approval', running: 'is running' };
+
+const RUNNING =
+  'A running job’s result is refused, and a local command is stopped. Other handlers run to their end, and their effects in ' +
+  'other systems are not undone. What was sent can still arrive, even after the next event of its key.';
+
+/** @param {Delivery} delivery */
+export function cancelButton(delivery) {
+  const jobs = delivery.jobs.filter(({ state }) => STATES[state]);
+  const words = jobs.length === 1 ? 'Cancel job' : 'Cancel jobs';
+  return jobs.length > 0 && button(`${words}…`, () => ask(delivery, jobs, words), 'danger');
+}
+
+/**
+ * Whether a job was cancelled while it ran. Only then does the record of the cancellation name a worker.
+ *
+ * @type {(job: Job, attempts: Attempt[]) => boolean}
+ */
+export function wasCutOff({ handler, event, run, attempt }, attempts) {
+  const last = attempts.find((one) => one.handler === handler && one.event === event && one.run === run && one.attempt === attempt);
+  return last?.outcome === 'cancelled' && Boolean(last.worker);
+}
+
+/** @type {(delivery: Delivery, jobs: Job[], words: string) => void} */
+function ask({ id, events }, jobs, words) {
+  /** @type {(job: Job) => string} */
+  const name = ({ handler, event, run }) => `${handler}${events > 1 ? `, event ${event + 1}` : ''}${run > 0 ? `, replay ${run}` : ''}`;
+  const lines = jobs.map((job, n) => {
+    const box = h('input', { type: 'checkbox', name: 'job', value: n, checked: jobs.length === 1 });
+    const label = h('label', null, box, h('b', null, name(job)), ` ${STATES[job.state]}`);
+    return h('li', null, label, h('p', { class: 'note value' }, consequences(job)));
+  });
+  const whileRunning = h(
+    'div',
+    { hidden: !jobs.some(({ state }) => state === 'running') },
+    h('label', null, h('input', { type: 'checkbox', name: 'running' }), 'Cancel even while it runs'),
+    h('p', { class: 'note' }, RUNNING),
+  );
+  /** @param {FormData} form */
+  const submit = async (form) => {
+    const chosen = form.getAll('job').map(Number);
+    if (chosen.length === 0) throw new Error('Choose at least one job.');
+    const shared = { delivery: id, running: form.has('running'), reason: form.get('reason') || undefined };
+    const left = [];
+    let cancelled = 0;
+    try {
+      for (const n of chosen) {
+        const { handler, event, run } = jobs[n];
+        const answer = await post('jobs/cancel', { ...shared, handler, event, run });
+        cancelled += answer.cancelled;
+        if (answer.running > 0) left.push(name(jobs[n]));
+        else lines[n].remove();
+        if (answer.cancelled + answer.running === 0) notify(`Not cancelled: the job of ${name(jobs[n])} had already ended.`, true);
+      }
+    } finally {
+      if (cancelled > 0) notify(`${many(cancelled, 'job is', 'jobs are')} cancelled`);
+      await refresh();
+    }
+    if (left.length === 0) return;
+    // A job may have started since the dialog opened.
+    whileRunning.removeAttribute('hidden');
+    throw new Error(`Not cancelled, because it is running or waits for its batch: ${left.join('; ')}.`);
+  };
+  const content = [
+    h('p', null, 'A cancelled job is kept among the dead ones, and a replay runs it again.'),
+    h('ul', { class: 'plan' }, lines),
+    whileRunning,
+    h('label', null, 'Reason', h('input', { name: 'reason', maxlength: 500, placeholder: 'optional', autocomplete: 'off' })),
+  ];
+  confirm({ title: jobs.length === 1 ? 'Cancel this job?' : 'Cancel which jobs?', content, words, run: submit, kind: 'danger', dismiss: 'Close' });
+}
+
+/** @param {Job} job */
+function consequences({ attempt, lane, stopped }) {
+  const inLane = stopped
+    ? `The lane of ${lane} stays ${stopped}. Once you resume it, later events run without this one.`
+    : `Later events of ${lane} run without this one.`;
+  return [attempt > 0 && 'It has been attempted, so it may have had an effect. ', lane && inLane];
+}

@@ -1,0 +1,109 @@
+// Finds out which pages have something to show, and which need a person. What can't be found out counts as in use.
+import { changes, get, session } from './api.js';
+
+/** How long an answer holds, unless the user changes something. */
+const FRESH_MS = 20_000;
+
+/**
+ * A page is in use if one of its `lists` has a row. It needs a person if the kind of a finding matches `findings`.
+ *
+ * @type {Record<string, {lists: [string, Record<string, unknown>?][], findings?: RegExp}>}
+ */
+const SIGNS = {
+  held: {
+    lists: ['waiting', 'approved', 'rejected', 'confirmed', 'expired'].map((state) => ['held', { state, limit: 1 }]),
+    findings: /^(job\.held|approval\.unused|proxy\.unsettled)$/,
+  },
+  replays: { lists: [['replays', { limit: 1 }]] },
+  refused: {
+    lists: [['refusals/kept', { limit: 1 }], ['refusals', { limit: 1 }]],
+    findings: /^(request\.refused|refusals\.burst|source\.misdirected)$/,
+  },
+  // Whatever waits in the log is a finding.
+  intake: { lists: [], findings: /^intake\./ },
+  endpoints: { lists: [['sources', { template: true, limit: 1 }], ['endpoints', { limit: 1 }]] },
+  lanes: { lists: [['lanes', { limit: 1 }]], findings: /^lane\./ },
+  breakers: { lists: [['breakers']], findings: /^destination\.open$/ },
+};
+
+/**
+ * The findings, or null if they could not be read.
+ *
+ * @type {{kind: string, severity: string}[] | null}
+ */
+let findings = [];
+/** @type {Map<string, 'used' | 'unused' | 'unknown'>} */
+let uses = new Map();
+/** @type {Map<string, {at: number, changes: number}>} */
+const asked = new Map();
+
+/** Forgets what another login has seen. */
+export function forgetUsage() {
+  findings = [];
+  uses = new Map();
+  asked.clear();
+}
+
+/**
+ * Reads `GET /attention`. A page that shows the findings reads them here, so that the navigation agrees with it.
+ *
+ * @param {AbortSignal} [signal]
+ */
+export async function attention(signal) {
+  const answer = await get('attention', {}, signal);
+  findings = answer.findings;
+  asked.set('attention', { at: Date.now(), changes });
+  return answer;
+}
+
+/**
+ * Renews the findings, and what is known of these pages. A page that was in use stays so, or links would come and go.
+ *
+ * @param {string[]} names
+ */
+export async function survey(names) {
+  const ofThisLogin = uses;
+  const open = names.filter((name) => SIGNS[name] && uses.get(name) !== 'used' && takeTurn(name));
+  await Promise.all([
+    !session.tenant && takeTurn('attention') && attention().catch(() => (findings = null)),
+    ...open.map(async (name) => ofThisLogin.set(name, await probe(name))),
+  ]);
+}
+
+/** @param {string} name */
+export function isInUse(name) {
+  return !SIGNS[name] || !findings || findingsOf(name).length > 0 || (uses.get(name) ?? 'unused') !== 'unused';
+}
+
+/** @param {string} name */
+export function needsPerson(name) {
+  return findingsOf(name).some(({ severity }) => severity !== 'info');
+}
+
+/** @param {string} name */
+function findingsOf(name) {
+  return (findings ?? []).filter(({ kind }) => SIGNS[name]?.findings?.test(kind));
+}
+
+/** @param {string} question */
+function takeTurn(question) {
+  const last = asked.get(question);
+  if (last && last.changes === changes && Date.now() - last.at < FRESH_MS) return false;
+  asked.set(question, { at: Date.now(), changes });
+  return true;
+}
+
+/** @param {string} name */
+async function probe(name) {
+  try {
+    for (const [path, parameters] of SIGNS[name].lists) {
+      // What the gateway only remembers belongs to no tenant.
+      if (path === 'refusals' && session.tenant) continue;
+      const { items, paths, next } = await get(path, parameters);
+      if (items.length > 0 || paths?.length > 0 || next) return 'used';
+    }
+    return 'unused';
+  } catch {
+    return 'unknown';
+  }
+}
