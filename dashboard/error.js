@@ -1,15 +1,20 @@
 // Shortens the error of an attempt for headlines and lists. A delivery's table of attempts has the whole text.
 
 const ANSWERED = 'the destination answered ';
-const LONGEST = 160;
+/** What the gateway adds after the destination's answer. */
+const REMARK = / \(not retried: .*|$/s;
+const IN_A_CARD = 260;
+const IN_A_LINE = 160;
 
 /**
- * The whole error. The gateway has already reduced an HTML page to its text.
+ * The error for a card. Only the destination's answer is cut, so that its stack trace does not push the payload out of sight.
  *
  * @param {string} error
  */
 export function readable(error) {
-  return error.trim();
+  if (!error.startsWith(ANSWERED)) return error;
+  const end = error.search(REMARK);
+  return cut(error.slice(0, end), IN_A_CARD) + error.slice(end);
 }
 
 /**
@@ -18,8 +23,12 @@ export function readable(error) {
  * @param {string} error
  */
 export function brief(error) {
-  const text = readable(error).replace(ANSWERED, '');
-  return text.length > LONGEST ? `${text.slice(0, LONGEST)}…` : text;
+  return cut(error.replace(ANSWERED, ''), IN_A_LINE);
+}
+
+/** @type {(text: string, length: number) => string} */
+function cut(text, length) {
+  return text.length > length ? `${text.slice(0, length)}…` : text;
 }
 
 /**

@@ -69,7 +69,7 @@ export function period({ isCut, since, times, step }) {
   return isCut ? `since ${when(since * 1000)}` : `last ${duration(times.length * step)}`;
 }
 
-/** @type {(name: string, value: unknown, note?: unknown) => Element} */
-export function figure(name, value, note) {
-  return h('div', null, h('dt', null, name), h('dd', null, value), h('dd', { class: 'note' }, note || '\u00a0'));
+/** @type {(name: string, value: unknown, ...notes: unknown[]) => Element} */
+export function figure(name, value, ...notes) {
+  return h('div', null, h('dt', null, name), h('dd', null, value), notes.map((note) => note && h('dd', { class: 'note' }, note)));
 }

@@ -91,10 +91,10 @@ function figures(traffic, steps, queue) {
   return h(
     'dl',
     { class: 'figures' },
-    figure(`Jobs done, ${period(traffic)}`, count(good) + more, good > 0 && `${count(Number(rate.toPrecision(2)))} ${unit}`),
-    figure(`Failed attempts, ${period(traffic)}`, count(bad) + more, bad > 0 && `of ${many(good + bad, 'attempt')}`),
-    figure('Mean delay until done', timed > 0 ? duration(delays / timed) : '–', timed > 0 && `longest: ${duration(longest)}`),
-    figure('Pending jobs now', count(waiting(queue)), [byState(queue), oldest && ['; oldest: ', moment(oldest)]]),
+    figure('Jobs done', count(good) + more, period(traffic), good > 0 && `${count(Number(rate.toPrecision(2)))} ${unit}`),
+    figure('Failed attempts', count(bad) + more, period(traffic), bad > 0 && `of ${many(good + bad, 'attempt')}`),
+    figure('Mean delay', timed > 0 ? duration(delays / timed) : '–', 'from receipt until done', timed > 0 && `longest: ${duration(longest)}`),
+    figure('Pending jobs now', count(waiting(queue)), byState(queue), oldest && ['oldest: ', moment(oldest)]),
     figure('Dead jobs now', dead(queue)),
   );
 }

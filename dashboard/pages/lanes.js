@@ -76,7 +76,7 @@ function row(lane) {
       gaps > 0 && h('div', { class: 'faint' }, `and ${many(gaps, 'dead job')}`),
     ],
     head && [
-      h('a', { href: to('deliveries', head.delivery) }, head.failures > 0 ? `failed ${many(head.failures, 'time')}` : 'next job'),
+      h('a', { href: to('deliveries', head.delivery) }, head.failures > 0 ? `failed ${head.failures === 1 ? 'once' : many(head.failures, 'time')}` : 'next job'),
       head.failing_since && h('div', { class: 'faint' }, `failing for ${duration(head.blocked_seconds)}`),
       head.error && h('div', { class: 'error' }, brief(head.error)),
       state === 'blocked' && head.next_try && h('div', { class: 'faint' }, 'next attempt ', moment(head.next_try)),

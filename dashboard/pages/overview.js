@@ -103,11 +103,11 @@ function figures({ traffic, backlog, refused, text }) {
   return h(
     'dl',
     { class: 'figures' },
-    figure(`Deliveries, ${period(traffic)}`, count(received) + more, copies > 0 && `and ${many(copies, 'duplicate')}`),
-    figure(`Jobs done, ${period(traffic)}`, count(handled.good) + more, handled.bad > 0 && `and ${many(handled.bad, 'failed attempt')}`),
+    figure('Deliveries', count(received) + more, period(traffic), copies > 0 && `and ${many(copies, 'duplicate')}`),
+    figure('Jobs done', count(handled.good) + more, period(traffic), handled.bad > 0 && many(handled.bad, 'failed attempt')),
     figure('Pending jobs now', count(queued), first && ['oldest: ', moment(first)]),
-    turnedAway !== '0' && figure(`Refusals, ${period(traffic)}`, turnedAway, 'requests to this gateway'),
-    half !== undefined && figure('Median time to answer', duration(half), `99% in ${duration(most)}, since start`),
+    turnedAway !== '0' && figure('Refused requests', turnedAway, period(traffic), 'at this gateway'),
+    half !== undefined && figure('Answer to senders', duration(half), 'median since start', `99% in ${duration(most)}`),
   );
 }
 

@@ -63,7 +63,6 @@ export function view(source) {
 }
 
 function about({
-  name,
   repair,
   template,
   provider,
@@ -99,7 +98,7 @@ function about({
             ? `for ${duration(card.retry_horizon_seconds)}${card.resends_automatically ? '' : ', only when asked'}`
             : 'never'),
       ),
-      fact('Repair of missed events', card?.repairable && !repair && !template && prose(`off: set \`[source.${name}.repair]\``)),
+      fact('Repair of missed events', card?.repairable && !repair && !template && prose('off: give the source a table `repair`')),
       fact('The signature protects', protects),
       fact('Secrets', !template && secrets !== null && many(secrets + paired, 'secret')),
       fact('Handlers', handlers.join(', ') || 'none'),
@@ -117,7 +116,7 @@ function days(seconds) {
 function uses({ secret_uses: secrets }) {
   const rows = secrets.map(({ secret_index: index, name, last_used_at: at }) => [
     name ?? (index < 100 ? `${index + 1}. in the configuration` : `${index}, from a handshake`),
-    at ? moment(at) : 'never',
+    at ? moment(at) : 'no use recorded yet',
   ]);
   return (
     rows.length > 0 && h('section', null, h('h2', null, 'Secrets'), table('Secrets', ['Secret', 'Last verified a request'], rows))

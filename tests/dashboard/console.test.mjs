@@ -110,6 +110,7 @@ for (const [kind, [, text]] of Object.entries(ERROR_PAGES)) {
     await stage.visit(page, `deliveries/${(await send('web.failed', kind)).id}`, 'web.failed');
     const cause = await card('is dead').textContent();
     assert.match(cause, text);
+    assert.ok(cause.length < 400, 'a stack trace is cut');
     assert.doesNotMatch(cause, /<html|<pre|&lt;|padding|var e/);
     assert.equal(await page.locator('main script').count(), 0);
     const top = async (locator) => (await locator.boundingBox()).y;
@@ -151,7 +152,7 @@ test('a card says which of the pending jobs it counts, and cancelling a job leav
   await stage.send(stripe('invoice.paid', { invoice: 'in_2' }));
   await stage.visit(page, 'handlers/billing?range=6h', 'billing');
   await card('halted lane').getByText('holds up 2 of its 3 pending jobs').waitFor();
-  assert.match(await page.locator('.figures').innerText(), /Failed attempts, last 6 h\s+1\s.*Pending jobs now\s+3\s/s);
+  assert.match(await page.locator('.figures').innerText(), /Failed attempts\s+1\s+last 6 h.*Pending jobs now\s+3\s/s);
 
   await stage.visit(page, `deliveries/${id}`);
   await page.getByRole('button', { name: 'Cancel job…' }).click();
