@@ -50,7 +50,7 @@ const WITHOUT_FOUND_ENV_FILE: [&str; 6] = ["serve", "health", "migrate", "rewrap
 #[command(name = "hookgate", version, next_help_heading = "Global options")]
 #[command(subcommand_required = true, arg_required_else_help = true)]
 struct Cli {
-    /// The configuration file [default: $HOOKGATE_CONFIG, else hookgate.toml if there is one]
+    /// The configuration file [default: $HOOKGATE_CONFIG, else hookgate.toml]
     #[arg(long, global = true, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Read all variables in this file; `serve` finds no .env by itself
