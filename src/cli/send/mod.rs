@@ -204,7 +204,7 @@ impl Plan<'_> {
 
     /// Without `id`, a file keeps its own, and anything else gets a new one.
     fn request(&self, event: &str, id: Option<&str>) -> Result<Signed, Failure> {
-        let sign = if id.is_some() { signed } else { signed_as_written };
+        let sign = if id.is_some() || self.data.is_none() { signed } else { signed_as_written };
         let id = id.map_or_else(|| Uuid::now_v7().to_string(), str::to_owned);
         let provider = &self.source.provider;
         let made = self.source.keys.iter().zip(&self.source.secrets).map(|(key, secret)| {

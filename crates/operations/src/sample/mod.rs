@@ -109,19 +109,32 @@ pub fn signed(wish: &Wish<'_>, secret: &Secret) -> Result<Signed, Failure> {
     let provider = wish.provider;
     let has_id = |request: &Signed| request.id(provider).as_deref() == Some(wish.id);
     let written = signed_as_written(wish, secret)?;
-    if wish.data.is_none() || has_id(&written) {
+    if has_id(&written) {
         return Ok(written);
     }
-    let bodies = provider.delivery_id.iter().filter_map(|place| own_body::with_id(provider, &written, place, wish.id));
+    let in_header = provider.delivery_id.iter().filter_map(|place| {
+        let (mut headers, body) = unsigned(wish).ok()?;
+        name_in_header(&mut headers, provider, place, wish.id);
+        with_signature(wish, headers, body, secret).ok()
+    });
+    let bodies = provider
+        .delivery_id
+        .iter()
+        .filter(|_| wish.data.is_some())
+        .filter_map(|place| own_body::with_id(provider, &written, place, wish.id));
     let requests = bodies.filter_map(|body| signed_as_written(&Wish { data: Some(&body), ..*wish }, secret).ok());
     // The shortest has replaced an id, where others have added a second.
-    let changed = requests.filter(has_id).min_by_key(|request| request.body.len());
+    let changed = requests.chain(in_header).filter(has_id).min_by_key(|request| request.body.len());
     Ok(changed.unwrap_or(written))
 }
 
 /// Like [`signed`], but `wish.data` is sent byte for byte, and so keeps an id that is in it.
 pub fn signed_as_written(wish: &Wish<'_>, secret: &Secret) -> Result<Signed, Failure> {
-    let (mut headers, body) = unsigned(wish)?;
+    let (headers, body) = unsigned(wish)?;
+    with_signature(wish, headers, body, secret)
+}
+
+fn with_signature(wish: &Wish<'_>, mut headers: Headers, body: Vec<u8>, secret: &Secret) -> Result<Signed, Failure> {
     let query = token_query(wish);
     let url = format!("{}{query}", wish.url);
     let method = wish.provider.methods.first().copied().unwrap_or("POST");

@@ -112,13 +112,16 @@ mod tests {
             ("stripe", "\u{feff}{\"n\": 1e2,\r\n \"id\": \"a\"}", "\u{feff}{\"n\": 1e2,\r\n \"id\": \"7\"}"),
             ("stripe", r#" {"data":{"id":"a"}}"#, r#" {"id":"7","data":{"id":"a"}}"#),
             ("github", r#"{"id":"a"}"#, r#"{"id":"a"}"#),
+            ("twilio", "MessageSid=1&MessageStatus=sent", "MessageSid=1&MessageStatus=sent"),
             ("telegram", r#"{"update_id":1}"#, r#"{"update_id":7}"#),
             ("slack", "command=%2fx&trigger_id=a&b=c", "command=%2fx&trigger_id=7&b=c"),
             ("slack", r#"{"trigger_id":"a"}"#, r#"{"trigger_id":"7"}"#),
             ("line", r#"{"events":[{},{}]}"#, r#"{"events":[{"webhookEventId":"7"},{"webhookEventId":"7-2"}]}"#),
         ] {
             let wish = Wish { data: Some(body.as_bytes()), ..Wish::new(find(provider).unwrap(), "x", "7", "") };
-            assert_eq!(String::from_utf8(signed(&wish, &secret()).unwrap().body).unwrap(), sent);
+            let request = signed(&wish, &secret()).unwrap();
+            assert_eq!(request.id(wish.provider).as_deref(), Some("7"), "{provider}");
+            assert_eq!(String::from_utf8(request.body).unwrap(), sent);
         }
     }
 }
