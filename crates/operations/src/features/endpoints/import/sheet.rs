@@ -12,6 +12,8 @@ const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
 const ABOVE_HEADER: usize = 20;
 /// The digits of a number that a spreadsheet keeps. It replaces the others with zeros.
 const KEPT_DIGITS: usize = 15;
+/// What exports write for a missing value. As a secret, anyone could guess it.
+const NO_VALUE: [&str; 7] = ["null", "\\n", "none", "nan", "n/a", "undefined", "-"];
 const AS_TEXT: &str = "load the original data again with that column formatted as text, or import JSON";
 
 pub(super) fn read(text: &str) -> Result<Listing, String> {
@@ -104,6 +106,9 @@ fn endpoint(columns: &[String], cells: Vec<String>) -> Result<EndpointRequest, S
         let column = columns.get(index).filter(|column| !column.is_empty());
         let column = column
             .ok_or("it has a cell without a header: name the column, or put a value with a separator in quotes")?;
+        if matches!(column.as_str(), "tenant" | "secret") && NO_VALUE.contains(&cell.to_lowercase().as_str()) {
+            return Err(format!("`{column}` has a word for a missing value, such as NULL: fill the cell, or empty it"));
+        }
         if let Some(damage) = damage(column, id_in(column, &cell)) {
             return Err(format!("`{column}` has {damage}: {AS_TEXT}"));
         }
@@ -138,9 +143,16 @@ fn damage(column: &str, cell: &str) -> Option<&'static str> {
         Some("the error of a formula, such as #NAME?")
     } else if is_id && [".0", ".00"].iter().filter_map(|end| cell.strip_suffix(end)).any(is_digits) {
         Some("a whole number that was given decimals, as in 42.0")
+    } else if is_id && has_thousands(cell) {
+        Some("a number that was given separators, as in 20.433")
     } else {
         None
     }
+}
+
+fn has_thousands(cell: &str) -> bool {
+    let Some((first, rest)) = cell.split_once(['.', ',']) else { return false };
+    first.len() <= 3 && is_digits(first) && rest.split(['.', ',']).all(|group| group.len() == 3 && is_digits(group))
 }
 
 /// Whether a column has only zeros beyond the digits that spreadsheets keep, and too many for chance.

@@ -42,7 +42,9 @@ fn every_format_and_encoding_gives_the_same_endpoint() {
 
 #[test]
 fn a_cause_is_named_once_and_without_the_secret() {
-    let cases: [(&[u8], &str); 15] = [
+    let cases: [(&[u8], &str); 17] = [
+        (b"name,secret\ns.a,NULL", "a missing value"),
+        (b"name;tenant\ns.a;20.433", "given separators"),
         (b"name;tenant\ns.a;1,2E+15\n\ns.b;1.3E+15", "Lines 2, 4 are refused: `tenant` has a number of the form"),
         (b"name,tenant\ns.a,1234567890123450000", "all end in zeros"),
         (b"name,tenant\ns.a,42.0", "decimals"),
