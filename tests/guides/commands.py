@@ -92,11 +92,11 @@ def run_one(words: list[str], gateway: Gateway) -> None:
         case ["archive", "restore" | "adopt", *_] | ["intake", "retry" | "discard", *_]:
             # This gateway has no bucket, and refuses. A wrong command line would exit with 2.
             run(command, folder, gateway.env, codes=[1])
-        case ["repair", _, *_]:
+        case ["repair", "missing", *_]:
+            run(command, folder, gateway.env, codes=[5])
+        case ["repair", source, *_] if source not in ("list", "dismiss"):
             # This gateway has no provider to ask, and refuses. A wrong command line would exit with 2.
             run(command, folder, gateway.env, codes=[1])
-        case ["repairs", "missing", *_]:
-            run(command, folder, gateway.env, codes=[5])
         case ["status", *_]:
             if "dead" not in run(command, folder, gateway.env, codes=[1]):
                 raise Failure("`hookgate status` did not report the dead jobs")
