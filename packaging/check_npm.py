@@ -57,7 +57,8 @@ def readme(user: Newcomer) -> None:
     port = free_port()
     page = (ROOT / "README.md").read_text(encoding="utf-8")
     section = page.split("## Receive your first webhook")[1].split("\n## ")[0].replace("3000", str(port))
-    gateway_block, send, app_code, app_block, replay = re.findall(r"^```\w+\n(.*?)^```$", section, re.S | re.M)
+    blocks = re.findall(r"^```\w+\n(.*?)^```$", section, re.S | re.M)
+    gateway_block, send, find, app_code, app_block, replay = blocks
 
     user.run("npm", "install", "--offline", "--global", user.package(BOTH))
     (user.folder / "app.mjs").write_text(app_code)
@@ -66,7 +67,7 @@ def readme(user: Newcomer) -> None:
     with user.running(*shell, gateway_block) as gateway:
         gateway.wait_until("the gateway", lambda: "operator  http" in gateway.output())
         user.run(*shell, send)
-        gateway.wait_until("the failure", lambda: "invoice.paid" in user.run("hookgate", "failures"))
+        gateway.wait_until("the failure", lambda: "invoice.paid" in user.run(*shell, find))
         with user.running(*shell, app_block) as app:
             app.wait_until("the application", lambda: is_listening(port))
             user.run(*shell, replay)
