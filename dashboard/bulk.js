@@ -1,14 +1,17 @@
 // Replays many deliveries: first a plan, then a confirmation.
-import { attempt, confirm, notify } from './act.js';
-import { post } from './api.js';
+import { attempt, confirm, inform, notify } from './act.js';
+import { get, post } from './api.js';
 import { h } from './dom.js';
+import { labelled } from './fields.js';
+import { inWords } from './filter.js';
 import { count, duration, many, when } from './format.js';
 import { badge, table } from './parts.js';
 import { refresh } from './refresh.js';
 import { to } from './route.js';
+import { instant } from './selection.js';
 
 /**
- * @typedef {{filter: Record<string, unknown>, force?: boolean, reason?: string}} Request
+ * @typedef {{filter: Record<string, unknown>, force?: boolean}} Request
  * @typedef {{deliveries: number, done: number, unguarded: number, oldest: string, newest: string, seconds: number,
  *   uncertain: number, uncertain_ids?: string[],
  *   handlers: {handler: string, state: string, deliveries: number, replayed: boolean}[]}} Plan
@@ -22,13 +25,34 @@ import { to } from './route.js';
  * @param {() => void} started
  */
 export async function planReplay(request, started) {
+  // A plan may read many payloads. Closing this dialog, as leaving the page does too, gives it up.
+  const waiting = h('progress', { 'aria-label': 'Planning' });
+  inform('Planning the replay', h('p', null, 'Counting what would run. Nothing is changed yet.'), waiting);
+  const dialog = waiting.closest('dialog');
   await attempt(async () => {
+    const fixed = { ...request, filter: await closed(request.filter) };
     /** @type {Plan} */
-    const plan = await post('replays', { ...request, plan: true });
+    const plan = await post('replays', { ...fixed, plan: true });
+    if (!dialog?.open) return;
+    dialog.close();
     const isOver = request.filter.ids && !request.force && plan.deliveries === 0 && plan.done > 0 && !plan.uncertain;
-    if (isOver) await planReplay({ ...request, force: true }, started);
-    else offer(request, plan, started);
+    if (isOver) await planReplay({ ...fixed, force: true }, started);
+    else offer(fixed, plan, started);
   });
+  dialog?.close();
+}
+
+/**
+ * Ends the filter's range at the newest delivery, so that what arrives after the plan is not replayed. The browser's
+ * clock may differ from the gateway's, and is not asked.
+ *
+ * @param {Request['filter']} filter
+ */
+async function closed(filter) {
+  if (filter.ids) return filter;
+  const [newest] = (await get('deliveries', { limit: 1 })).items;
+  const end = newest ? instant(newest.id) + 1 : 0;
+  return instant(String(filter.before)) <= end ? filter : { ...filter, before: new Date(end).toISOString() };
 }
 
 /**
@@ -45,8 +69,17 @@ function offer(request, plan, started) {
   const uncertain =
     plan.uncertain > 0 &&
     `${many(plan.uncertain, 'delivery has', 'deliveries have')} a dead job that may have had its effect. Such jobs stay: check each, and replay it from its page.`;
+  const selected = h('p', { class: 'value' }, h('b', null, 'Selected: '), inWords(request.filter), '.');
+  /** @param {{target: HTMLInputElement}} event */
+  const onchange = ({ target }) => {
+    target.closest('dialog')?.close();
+    planReplay({ ...request, force: target.checked }, started);
+  };
+  const force =
+    (request.force ? !request.filter.ids : plan.handlers.some(({ replayed }) => !replayed)) &&
+    h('label', null, h('input', { type: 'checkbox', checked: request.force, onchange }), 'Also run finished handlers again');
   if (plan.deliveries === 0) {
-    notify(uncertain || unguarded || 'No delivery has anything to run again.');
+    inform('Nothing to replay', selected, h('p', null, uncertain || unguarded || 'No delivery has anything to run again.'), force);
     return;
   }
   const rows = plan.handlers.map(({ handler, state, deliveries, replayed }) => [
@@ -58,6 +91,7 @@ function offer(request, plan, started) {
   const [first, last] = [when(plan.oldest), when(plan.newest)];
   const span = first === last ? `at ${first}` : `from ${first} to ${last}`;
   const content = [
+    selected,
     h(
       'p',
       null,
@@ -75,6 +109,8 @@ function offer(request, plan, started) {
         (plan.uncertain_ids ?? []).map((id) => h('li', null, h('a', { href: to('deliveries', id), target: '_blank' }, id))),
       ),
     table('Plan', ['Handler', 'Now', '>Deliveries', 'In the replay'], rows),
+    force,
+    labelled('Reason', h('input', { name: 'reason', maxlength: 500, placeholder: 'optional, for the audit trail' })),
     h(
       'label',
       null,
@@ -93,8 +129,8 @@ function offer(request, plan, started) {
     title: 'Replay these deliveries',
     content,
     words: 'Start the replay',
-    run: async () => {
-      const { id } = await post('replays', { ...request, count: plan.deliveries });
+    run: async (/** @type {FormData} */ form) => {
+      const { id } = await post('replays', { ...request, reason: form.get('reason') || undefined, count: plan.deliveries });
       notify(`Replay ${id} has started`);
       started();
       await refresh();

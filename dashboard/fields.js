@@ -1,7 +1,7 @@
 // The fields of dialogs, and those with which pages filter their lists.
 import { get, session } from './api.js';
 import { h } from './dom.js';
-import { amend, current } from './route.js';
+import { amend, current, to } from './route.js';
 
 /** @typedef {{names: string[], isComplete: boolean}} Sources */
 
@@ -11,6 +11,33 @@ const TYPING_MS = 300;
 
 /** @type {ReturnType<typeof setTimeout> | undefined} */
 let timer;
+/** @type {{hash?: string, typedIn?: Element}} The last change that a filter made to the URL. */
+let written = {};
+let isLeaving = false;
+
+// A field with the focus keeps its value when the page is patched. After Back, it must show that of the URL.
+window.addEventListener('hashchange', () => {
+  if (location.hash === written.hash) return;
+  written = {};
+  isLeaving = true;
+  /** @type {HTMLElement | null} */ (document.querySelector('.filters :focus'))?.blur();
+  isLeaving = false;
+});
+
+/**
+ * Puts filters into the URL, as a step that Back undoes. What is typed into one field is one step.
+ *
+ * @param {Record<string, string | undefined>} filters
+ * @param {Element} [typedIn]
+ */
+export function setFilters(filters, typedIn) {
+  if (isLeaving) return;
+  const { page, id, query } = current();
+  const changes = { ...filters, cursor: undefined, preview: undefined };
+  if (typedIn && typedIn === written.typedIn) amend(changes);
+  else location.hash = to(page, id, { ...query, ...changes });
+  written = { hash: location.hash, typedIn };
+}
 
 /**
  * A form that puts each changed field into the URL.
@@ -19,7 +46,7 @@ let timer;
  */
 export function filterBar(...fields) {
   /** @param {{target: HTMLInputElement}} event */
-  const onchange = ({ target }) => target.type !== 'search' && amend({ [target.name]: target.value.trim(), cursor: undefined });
+  const onchange = ({ target }) => target.type !== 'search' && setFilters({ [target.name]: target.value.trim() });
   const onsubmit = (/** @type {Event} */ event) => event.preventDefault();
   return h('form', { class: 'row filters', role: 'search', onsubmit, onchange }, fields);
 }
@@ -45,8 +72,9 @@ export function searchField(value, placeholder) {
   const oninput = ({ target }) => {
     const { page, id } = current();
     const isStillHere = () => current().page === page && current().id === id;
+    const search = target.value.trim();
     clearTimeout(timer);
-    timer = setTimeout(() => isStillHere() && amend({ search: target.value.trim(), cursor: undefined }), TYPING_MS);
+    timer = setTimeout(() => isStillHere() && setFilters({ search }, target), TYPING_MS);
   };
   const named = { id: 'search', type: 'search', name: 'search', 'aria-label': 'Search' };
   return h('input', { ...named, value: value ?? '', placeholder, autocomplete: 'off', oninput });

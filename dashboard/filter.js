@@ -1,20 +1,35 @@
 // Describes in words a filter that selects deliveries to replay, or refused requests to accept.
-import { count, when } from './format.js';
+import { count, exact as inFull } from './format.js';
+import { instant } from './selection.js';
 
-/** Returns a description such as `dead github deliveries, received after 21 Dec 00:03`. */
+/** Returns a description such as `dead github deliveries, answered with 5xx`. */
 export function inWords(filter, things = 'deliveries') {
   const { source, tenant, handler, state, event, after, before, ids, ordering_key: key, reason } = filter ?? {};
-  const time = (text) => (Number.isNaN(Date.parse(text)) ? text : when(text));
+  const { retrying, held, status, error, pointer, equals, search, exact } = filter ?? {};
+  const states = [state, retrying && 'retrying', held && 'held'];
   return [
-    [state, source, ids ? `${things} (${count(ids.length)} chosen)` : things].filter(Boolean).join(' '),
+    [...states, source, ids ? `${things} (${count(ids.length)} chosen)` : things].filter(Boolean).join(' '),
     event && `event ${event}`,
     tenant && `of tenant ${tenant}`,
     handler && `for ${handler}`,
     key && `of ${key}`,
+    retrying === false && 'not retrying',
+    held === false && 'not held',
+    exact && `with the id, key or tenant “${exact}”`,
+    search && `containing “${search}”`,
+    status && `answered with ${status}`,
+    error && `with “${error}” in an error`,
+    pointer && (typeof equals === 'string' ? `whose ${pointer} is “${equals}”` : `with the field ${pointer}`),
     reason && `refused because of ${reason.replaceAll('_', ' ')}`,
-    after && `received after ${time(after)}`,
-    before && `received before ${time(before)}`,
+    after && `received after ${time(after, Math.floor)}`,
+    before && `${after ? 'and' : 'received'} before ${time(before, Math.ceil)}`,
   ]
     .filter(Boolean)
     .join(', ');
+}
+
+/** One end of a range, rounded outwards to a second. */
+function time(bound, round) {
+  const at = instant(bound);
+  return Number.isNaN(at) ? bound : inFull(round(at / 1000) * 1000).slice(0, -4);
 }

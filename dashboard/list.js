@@ -1,35 +1,13 @@
-// A table with virtual scrolling. It renders only the visible rows, loads more on scroll, and refreshes itself.
+// A table with virtual scrolling. It renders only the visible rows of a search, and asks it for more on scroll.
 import { h, patch } from './dom.js';
-import { many } from './format.js';
 
 /** The height that is assumed for a row until it has been rendered. */
 const ROW = 38;
 const SPARE = 12;
-const PAGE = 100;
-/**
- * The size of each page after the first. These pages are larger, because a user who scrolls usually keeps scrolling.
- */
-const LATER = 200;
 /** The number of rendered rows that are cached for scrolling back. */
 const MADE = 1000;
-/**
- * The maximum number of rows to look up by id when they are missing from a refreshed page. If more are missing, the
- * whole list is reloaded.
- */
-const CHECKS = 20;
-/**
- * How long the list keeps requesting more pages while a search finds too few rows to fill a page. After that, the user
- * must ask for more.
- */
-const TIME_LIMIT_MS = 4000;
-
 /** The most rows that can be selected, which is the most that a replay takes by id. */
 const SELECTED = 1000;
-
-/** A click anywhere in a row follows the row's link, unless the user has selected text. */
-function open({ target, currentTarget }) {
-  if (!target.closest('a, .pick') && getSelection().isCollapsed) currentTarget.querySelector('a')?.click();
-}
 
 function checkbox(label, onclick) {
   return h('label', null, h('input', { type: 'checkbox', 'aria-label': label, onclick }));
@@ -42,8 +20,9 @@ function space() {
 export class LongList {
   #row;
   #kinds;
-  #none;
-  #read;
+  #end;
+  #search;
+  #onOpen;
   #table;
   /** These spacers take up the height of the rows that are not rendered. */
   #above = space();
@@ -51,13 +30,8 @@ export class LongList {
   #body = h('tbody');
   #made = new Map();
   #rows = [];
-  /** The cursor for older rows. It is `undefined` before the first page, and `null` after the last. */
-  #next;
-  /** The ids of the newest page. */
-  #newest = [];
-  /** When the search for more rows began. */
-  #since = 0;
-  #isReading = false;
+  /** The id of the row that is previewed. */
+  #current;
   #scrolled = 0;
   /** The measured heights of rows, by id. */
   #heights = new Map();
@@ -71,14 +45,15 @@ export class LongList {
    * With `onSelect`, each row has a checkbox. `columns` has the heading of each column by its class.
    *
    * @param {{ label: string, columns: Record<string, string>, row: (item: object) => unknown[], onSelect?: () => void,
-   *   none: () => unknown, read: (parameters: object, signal?: AbortSignal) => Promise<{ items: { id: string }[], next: string? }> }} options
+   *   onOpen: (id: string) => void, end: () => unknown, search: import('./search.js').Search }} options
    */
-  constructor({ label, columns, row, none, read, onSelect }) {
+  constructor({ label, columns, row, end, search, onSelect, onOpen }) {
+    this.#onOpen = onOpen;
     this.#onSelect = onSelect;
     this.#kinds = Object.keys(columns);
-    this.#none = none;
+    this.#end = end;
     this.#row = row;
-    this.#read = read;
+    this.#search = search;
     const head = h(
       'thead',
       null,
@@ -92,19 +67,66 @@ export class LongList {
     this.#table = h('table', { 'aria-label': label }, head, this.#above, this.#body, this.#below);
     this.element = h(
       'div',
-      { class: 'long', tabindex: 0, role: 'region', 'aria-label': label, onkeydown: (event) => this.#move(event) },
+      { class: 'long', tabindex: 0, role: 'region', 'aria-label': label },
       this.#table,
       h('p'),
     );
     this.element.addEventListener('scroll', () => this.#scroll(), { passive: true });
   }
 
-  /** Reloads the visible rows. If the list is scrolled to the top, this also loads new rows. */
-  async update(signal) {
-    if (this.#next === undefined || this.#first() === 0) await this.#restart(signal);
-    else await this.#renew(signal);
+  /** The rows on the screen, and a few around them. */
+  get shown() {
+    return this.#rows.slice(this.#first(), this.#first() + this.#visible());
+  }
+
+  /** Shows the search's rows. New ones do not push the current row off the screen. */
+  update() {
+    const row = this.#body.querySelector('[aria-current]')?.getBoundingClientRect();
+    const { top, bottom } = this.element.getBoundingClientRect();
+    const place = this.#place();
+    this.#rows = this.#search.rows;
     this.#draw();
-    await this.#more(signal);
+    if (place !== this.#place() && (place < 0 || (row?.bottom > top && row.top < bottom))) this.#reveal();
+  }
+
+  /** Marks a row as the current one, or none, and scrolls to it. The row that was or is marked can take the focus. */
+  point(id, takesFocus) {
+    if (id === this.#current) return;
+    // The rows change their height when the preview closes, so the former row must be found again.
+    this.#current = id ?? this.#current;
+    const row = this.#reveal();
+    if (takesFocus) (row?.querySelector('a') ?? this.element).focus({ preventScroll: true });
+    this.#current = id;
+    this.#tick();
+  }
+
+  /** The id of the row below or above a delivery, which may have left the list. Without one, it is the row at hand. */
+  neighbour(id, step) {
+    if (id) return (step > 0 ? this.#rows.find((row) => row.id < id) : this.#rows.findLast((row) => row.id > id))?.id;
+    const { top } = this.element.getBoundingClientRect();
+    const rows = [...this.#body.children];
+    return (rows.find((row) => row.matches(':focus-within')) ?? rows.find((row) => row.getBoundingClientRect().top >= top))?.dataset.key;
+  }
+
+  #place() {
+    return this.#rows.findIndex(({ id }) => id === this.#current);
+  }
+
+  #reveal() {
+    const place = this.#place();
+    if (place < 0 || !this.element.isConnected) return undefined;
+    const row = () => this.#body.querySelector('[aria-current]');
+    this.#draw();
+    if (!row()) {
+      this.#scrolled = this.#height(this.#rows.slice(0, place));
+      this.restore();
+    }
+    // Scrolling renders further rows, whose measured heights can move this one again.
+    for (let pass = 0; pass < 2; pass += 1) {
+      row()?.scrollIntoView({ block: 'nearest' });
+      this.#scroll();
+    }
+    return row();
   }
 
   /** Restores the scroll position after the list is attached to the document again. */
@@ -118,66 +140,7 @@ export class LongList {
     this.#scrolled = this.element.scrollTop;
     if (this.#first() === before) return;
     this.#draw();
-    this.#goOn();
-  }
-
-  /**
-   * Loads more rows after the user scrolled or asked for more. Errors are ignored, because the next update reports
-   * them.
-   */
-  #goOn() {
-    this.#since = Date.now();
-    this.#more().catch(() => {});
-  }
-
-  /** Reloads the newest page. Its rows replace the loaded rows in the same id range. */
-  async #restart(signal) {
-    const { items, next } = await this.#read({ limit: PAGE }, signal);
-    const found = new Set(items.map(({ id }) => id));
-    const isFirst = this.#next === undefined;
-    const last = items.length > 0 ? items.at(-1).id : '~';
-    // The API may end a search early and return a short page, without saying how far back it searched. So a row that
-    // the table already shows may be missing from the new page only because the search did not reach it. Look up such
-    // rows by id.
-    const doubtful = next && items.length < PAGE ? this.#newest.filter((id) => id < last && !found.has(id)) : [];
-    const isGap = items.length === PAGE && !this.#rows.some(({ id }) => found.has(id));
-    if (isFirst || !next || isGap || doubtful.length > CHECKS) {
-      this.#rows = items;
-      this.#next = next;
-      this.#since = Date.now();
-    } else {
-      const checks = await Promise.all(doubtful.map((id) => this.#read({ id, search: undefined }, signal)));
-      const gone = new Set(doubtful.filter((_, n) => checks[n].items.length === 0));
-      this.#rows = [...items, ...this.#rows.filter(({ id }) => id < last && !found.has(id) && !gone.has(id))];
-    }
-    this.#newest = [...found];
-  }
-
-  async #renew(signal) {
-    const first = this.#first();
-    const limit = Math.min(PAGE, this.#visible());
-    const { items } = await this.#read({ before: this.#rows[first - 1].id, limit }, signal);
-    const fresh = new Map(items.map((item) => [item.id, item]));
-    this.#rows = this.#rows.map((row) => fresh.get(row.id) ?? row);
-  }
-
-  /** Loads older rows while the scroll position is near the end of the loaded rows. */
-  async #more(signal) {
-    const isNear = () => this.#first() + this.#visible() + LATER > this.#rows.length;
-    if (this.#isReading) return;
-    this.#isReading = true;
-    try {
-      while (this.#next && isNear() && Date.now() - this.#since < TIME_LIMIT_MS) {
-        const { items, next } = await this.#read({ limit: LATER, cursor: this.#next }, signal);
-        this.#next = next;
-        this.#rows.push(...items);
-        if (items.length === LATER) this.#since = Date.now();
-        this.#draw();
-      }
-    } finally {
-      this.#isReading = false;
-      this.#draw();
-    }
+    this.#search.extend(this.#first() + this.#visible());
   }
 
   #first() {
@@ -210,7 +173,7 @@ export class LongList {
     }
     for (const row of wanted) if (row.isConnected) this.#heights.set(row.dataset.key, row.getBoundingClientRect().height);
     this.#tick();
-    this.#table.setAttribute('aria-rowcount', this.#next ? -1 : this.#rows.length + 1);
+    this.#table.setAttribute('aria-rowcount', this.#search.isAtEnd ? this.#rows.length + 1 : -1);
     patch(this.element.lastChild, h('p', { class: 'end faint' }, this.#end()));
   }
 
@@ -218,6 +181,9 @@ export class LongList {
   #element(item, place) {
     const known = this.#made.get(item.id);
     if (known?.item === item && known.place === place) return known.row;
+    const open = ({ target }) => {
+      if (!target.closest('a, .pick') && getSelection().isCollapsed) this.#onOpen(item.id);
+    };
     const row = h(
       'tr',
       { 'data-key': item.id, 'aria-rowindex': place, onclick: open },
@@ -256,34 +222,13 @@ export class LongList {
     this.#onSelect();
   }
 
-  /** Makes the checkboxes show the selection. */
+  /** Makes the checkboxes show the selection, and marks the current row. */
   #tick() {
+    for (const row of this.#body.children) row.ariaCurrent = row.dataset.key === this.#current ? 'true' : null;
     if (!this.#onSelect) return;
     for (const row of this.#body.children) row.querySelector('input').checked = this.selected.has(row.dataset.key);
     const all = this.#table.tHead.querySelector('input');
     all.checked = this.selected.size > 0;
     all.indeterminate = all.checked && this.#rows.some(({ id }) => !this.selected.has(id));
-  }
-
-  #end() {
-    if (this.#next === null)
-      return this.#rows.length > 0 ? `${many(this.#rows.length, 'delivery', 'deliveries')}, no more` : this.#none();
-    if (this.#isReading || Date.now() - this.#since < TIME_LIMIT_MS) return 'Searching …';
-    return [
-      'Older deliveries were not searched yet. ',
-      h('button', { type: 'button', onclick: () => this.#goOn() }, 'Search further back'),
-    ];
-  }
-
-  /** The arrow keys move from row to row. */
-  #move(event) {
-    const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
-    if (!step) return;
-    const links = [...this.element.querySelectorAll('tbody a')];
-    const place = links.findIndex((link) => link.closest('tr').contains(document.activeElement));
-    const next = links[place < 0 ? 0 : place + step];
-    if (!next) return;
-    event.preventDefault();
-    next.focus();
   }
 }

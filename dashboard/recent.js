@@ -1,7 +1,7 @@
 // How deliveries look in lists.
 import { sourceLink } from './access.js';
 import { h } from './dom.js';
-import { brief } from './error.js';
+import { brief, readable } from './error.js';
 import { count, many, moment } from './format.js';
 import { badge, part, table } from './parts.js';
 import { to } from './route.js';
@@ -9,7 +9,7 @@ import { to } from './route.js';
 /**
  * @typedef {{id: string, state: string, retrying: boolean, held: boolean, stopped: string | null, source: string,
  *   event_type: string | null, received_at: string, events: number, copies: number, fetched?: boolean,
- *   error?: string | null, error_handler?: string | null}} Delivery
+ *   error?: string | null, error_handler?: string | null, provider_id?: string | null}} Delivery
  */
 
 /** @param {Delivery} delivery */
@@ -27,7 +27,7 @@ export function eventCell({ id, event_type: type, events, copies, fetched, error
   const remarks = [events > 1 && `${count(events)} events`, fetched && 'fetched', copies > 0 && `+${many(copies, 'duplicate')}`];
   return [
     h('div', null, h('a', { class: 'event', href: to('deliveries', id) }, name), remarks.map((words) => words && h('span', { class: 'faint' }, ` ${words}`))),
-    error && h('div', { class: 'cause', title: brief(error) }, handler && `${handler}: `, brief(error)),
+    error && h('div', { class: 'cause', title: readable(error) }, handler && `${handler}: `, brief(error)),
   ];
 }
 

@@ -1,80 +1,119 @@
-// Lists all deliveries, newest first, with live updates. The filters are stored in the URL.
+// Lists all deliveries, newest first, with live updates and a preview. The URL has the filters and the previewed row.
 import { button } from '../act.js';
 import { get, mayOperate, session } from '../api.js';
 import { planReplay } from '../bulk.js';
 import { h, patch } from '../dom.js';
-import { filterBar, loadSources, searchField, selectField, sourceField, tenantField } from '../fields.js';
+import { loadSources } from '../fields.js';
 import { clock, count, exact, moment, when } from '../format.js';
+import { listFilters } from '../list-filters.js';
 import { LongList } from '../list.js';
 import { badge, page } from '../parts.js';
+import { Preview } from '../preview.js';
 import { reasonInWords } from '../reasons.js';
 import { eventCell, stateBadge } from '../recent.js';
-import { current, to } from '../route.js';
+import { amend, current, to } from '../route.js';
+import { Search } from '../search.js';
+import { FILTERS, isFiltered, selection } from '../selection.js';
+import { tally } from '../tally.js';
 
 export const every = 2000;
 
-const STATES = ['pending', 'done', 'dead', 'conflict', 'filtered', 'unhandled'];
-const SINCE = { '': 'Any time', '1h': 'Last hour', '24h': 'Last 24 hours', '7d': 'Last 7 days' };
-const LONG_KEY = 30;
-const KEY_END = 18;
-const HOURS = { '1h': 1, '24h': 24, '7d': 168 };
-const COLUMNS = { state: 'State', what: 'Event', from: 'Source', object: 'Ordering key', at: 'Received' };
+const KEY_END = 8;
+const COLUMNS = { state: 'State', what: 'Event', id: 'Event id', from: 'Source', object: 'Ordering key', at: 'Received' };
 /** How many refused requests a search shows. */
 const REFUSED = 3;
+/** How long the page waits for a search, before it shows the progress instead. */
+const PATIENCE_MS = 500;
+const STEPS = { ArrowDown: 1, j: 1, ArrowUp: -1, k: -1 };
 
 /** Kept across navigation, so that the list is unchanged when the user returns from a delivery's page. */
+let search;
 let list;
 let listed;
 let element;
-/** Whether the list has only the deliveries whose id, key or tenant is the text of the search. */
-let isExact = false;
+let loaded;
+let preview;
+
+window.addEventListener('hashchange', () => isHere() || search?.stop());
+document.addEventListener('keydown', press);
+
+function isHere() {
+  return current().page === 'deliveries' && !current().id;
+}
 
 export async function load({ query }, signal) {
-  const key = JSON.stringify([session.name, session.role, session.tenant, query]);
-  if (key !== listed) {
-    isExact = await hasExactMatch(query, signal);
-    const onSelect = mayOperate() ? showButtons : undefined;
-    list = new LongList({ label: 'Deliveries', columns: COLUMNS, row, none, read, onSelect });
-    listed = key;
-  }
+  const key = JSON.stringify([session.name, session.role, session.tenant, query.inside, FILTERS.map((name) => query[name])]);
+  const isShown = element?.isConnected;
+  // Moving the preview leaves the list as it is.
+  if (isShown && key === listed && key === loaded.key && (query.preview || undefined) !== preview.id) return loaded;
+  const isNew = key !== listed || (!isShown && search.problem);
+  listed = key;
   const [sources, handlers, refused] = await Promise.all([
     loadSources(signal),
     session.tenant ? undefined : get('handlers', {}, signal),
     refusals(query, signal),
-    list.update(signal),
+    isNew ? begin(query) : search.refresh(list.shown, query.preview, signal),
+    isShown && !isNew && preview.refresh(),
   ]);
-  return { sources, refused, handlers: handlers?.items.filter((one) => !one.retired_at).map(({ name }) => name) };
+  return { key, sources, refused, handlers: handlers?.items.filter((one) => !one.retired_at).map(({ name }) => name) };
 }
 
-/** Converts the page's filters to API parameters. */
-function filter({ source, handler, tenant, state, search, since }) {
-  const after = HOURS[since] && new Date(Date.now() - HOURS[since] * 3_600_000).toISOString();
-  return { source, handler, tenant, search, after, ...(state === 'retrying' ? { retrying: true } : { state }) };
+function begin(query) {
+  search?.stop();
+  search = new Search(query, () => list.element.isConnected && showFound());
+  const onSelect = mayOperate() ? showButtons : undefined;
+  list = new LongList({ label: 'Deliveries', columns: COLUMNS, row, end, search, onSelect, onOpen: look });
+  return Promise.race([search.run(), new Promise((resolve) => setTimeout(resolve, PATIENCE_MS))]);
 }
 
-/** Ids, keys and tenants are found in an index. Bodies must be read, so they are searched only if that finds nothing. */
-async function hasExactMatch({ search, inside, ...others }, signal) {
-  if (!search || inside) return false;
-  let found = {};
-  do found = await get('deliveries', { ...filter(others), exact: search, limit: 1, cursor: found.next }, signal);
-  while (found.items.length === 0 && found.next);
-  return found.items.length > 0;
-}
-
-/** The refused requests that a search finds. They have neither a state nor a handler. */
+/** The refused requests that a search finds. The filters of events and jobs select none. */
 async function refusals(query, signal) {
-  if (!query.search || query.state || query.handler) return { items: [] };
-  return get('refusals/kept', { ...filter(query), limit: REFUSED }, signal);
+  const { search, source, tenant, after, before, ...others } = selection(query);
+  if (!search || Object.values(others).some(Boolean)) return { items: [] };
+  return get('refusals/kept', { search, source, tenant, after, before, limit: REFUSED }, signal).catch((error) => {
+    // The list says what is wrong with a filter.
+    if (error.status === 400) return { items: [] };
+    throw error;
+  });
 }
 
-function read(parameters, signal) {
-  const { search, ...others } = { ...filter(current().query), ...parameters };
-  return get('deliveries', { ...others, errors: true, [isExact ? 'exact' : 'search']: search }, signal);
+/** Previews a delivery, or none. Back undoes opening and closing, but not each step from row to row. */
+function look(id) {
+  const { query } = current();
+  if (id && query.preview) amend({ preview: id });
+  else location.hash = to('deliveries', '', { ...query, preview: id });
 }
 
-function none() {
-  return Object.values(current().query).some(Boolean)
-    ? ['No delivery matches. ', h('a', { href: to('deliveries') }, 'Show all')]
+function move(step) {
+  const id = list.neighbour(current().query.preview, step);
+  if (id) look(id);
+}
+
+function press(event) {
+  const { key, target } = event;
+  if (!element?.isConnected || !isHere() || event.ctrlKey || event.metaKey || event.altKey || event.isComposing) return;
+  const leavesSearch = target.id === 'search' && key === 'ArrowDown';
+  const scrollsPreview = key.startsWith('Arrow') && preview.element.contains(target) && !target.closest('a, button');
+  const isTyping = target.closest('input:not([type=checkbox]), select, textarea') && !leavesSearch;
+  if (isTyping || scrollsPreview || document.querySelector('dialog[open]')) return;
+  const id = current().query.preview;
+  if (STEPS[key]) {
+    if (!list.element.contains(target)) list.element.focus();
+    move(STEPS[key]);
+  } else if (key === 'Escape' && id) look(undefined);
+  else if (key === 'Enter' && id && !target.closest('a, button, summary')) location.hash = to('deliveries', id);
+  else return;
+  event.preventDefault();
+}
+
+/** What stands below the last row. */
+function end() {
+  if (search.problem) return 'The search did not finish.';
+  if (!search.isAtEnd) return search.isRunning || !search.lacksRows ? 'Searching …' : 'Older deliveries were not searched yet.';
+  const skipped = search.filter.search && 'A search for text skips bodies that are encrypted or above 64 kB. ';
+  if (search.rows.length > 0) return ['No older one. ', skipped];
+  return isFiltered(current().query)
+    ? ['No delivery matches. ', skipped, h('a', { href: to('deliveries') }, 'Show all')]
     : [
         'No webhook has arrived yet. ',
         !session.tenant && [h('a', { href: to('sources') }, 'The sources'), ' have the URLs to paste at your providers.'],
@@ -87,8 +126,9 @@ function row(delivery) {
   return [
     stateBadge(delivery),
     eventCell(delivery),
+    shortened(delivery.provider_id ?? ''),
     [h('span', { title: source }, source), !isNamed && h('span', { class: 'faint', title: `Tenant ${tenant}` }, ` ${tenant}`)],
-    object(key ?? ''),
+    shortened(key ?? ''),
     h('time', { datetime: at, title: exact(at) }, isToday(at) ? clock(at).slice(0, 8) : when(at)),
   ];
 }
@@ -97,9 +137,9 @@ function isToday(text) {
   return new Date(text).toDateString() === new Date().toDateString();
 }
 
-/** Renders an ordering key. A long key is shortened in the middle, because its end usually identifies the object. */
-function object(key) {
-  if (key.length <= LONG_KEY) return h('span', { class: 'mono', title: key }, key);
+/** Renders an id or a key. A long one is shortened in the middle, because its end usually identifies the object. */
+function shortened(key) {
+  if (key.length <= 2 * KEY_END) return h('span', { class: 'mono', title: key }, key);
   return h(
     'span',
     { class: 'mono cut', title: key },
@@ -108,57 +148,84 @@ function object(key) {
   );
 }
 
-export function view(data, { query }) {
-  const [bar, refused] = [filters(data, query), matches(data.refused, query)];
+export function view(data) {
+  loaded = data;
   if (!element?.isConnected) {
-    element = page('Deliveries', h('div', { class: 'row' }), bar, refused, list.element);
+    preview = new Preview({ move, close: () => look(undefined) });
+    const found = h('div', { class: 'found' }, h('div'), h('div'));
+    const split = h('div', { class: 'split' }, h('div'), preview.element);
+    element = page('Deliveries', h('div', { class: 'row' }), h('form'), h('section', { class: 'matches' }), found, split);
     element.classList.add('full');
-  } else {
-    patch(element.querySelector('form'), bar);
-    patch(element.querySelector('.matches'), refused);
-    const old = element.querySelector('.long');
-    if (old !== list.element) old.replaceWith(list.element);
+    // With a key, a failure replaces the page instead of being patched into it.
+    element.dataset.key = 'deliveries';
   }
-  showButtons();
-  queueMicrotask(() => list.restore());
+  showFilters();
+  // The list can be measured only once it is in the document.
+  queueMicrotask(showList);
   return element;
 }
 
+function showFilters() {
+  patch(element.querySelector('form'), listFilters(loaded, current().query, showFilters));
+}
+
+function showList() {
+  const id = current().query.preview || undefined;
+  const old = preview.element.previousSibling;
+  const isOpening = id && !preview.id;
+  const keepsFocus = document.activeElement?.closest(id ? '.filters, .preview' : '.filters');
+  preview.show(id, search.rows.find((one) => one.id === id));
+  if (old !== list.element) {
+    old.replaceWith(list.element);
+    list.restore();
+  }
+  showFound();
+  list.point(id, !keepsFocus);
+  // On a narrow screen, the preview covers the list.
+  if (isOpening && getComputedStyle(list.element).visibility === 'hidden') preview.element.focus();
+}
+
+function showFound() {
+  if (!isHere()) return;
+  const { query } = current();
+  const again = () => begin(query).then(() => isHere() && showList());
+  const key = (name) => h('kbd', null, name);
+  const keys = search.rows.length > 0 && h('span', { class: 'keys' }, key('↑'), key('↓'), ' preview ', key('Enter'), ' open');
+  const clear = isFiltered(query) && h('a', { href: to('deliveries') }, 'Clear filters');
+  const [counted, aids] = element.querySelector('.found').children;
+  patch(counted, tally(search, isFiltered(query), again));
+  patch(aids, h('div', { class: 'row faint' }, keys, clear));
+  patch(element.querySelector('.matches'), matches(loaded.refused, query));
+  list.update();
+  showButtons();
+}
+
 function showButtons() {
-  const { source, handler, tenant, state, since, search } = current().query;
-  const ids = [...list.selected];
-  const replay = () => planReplay({ filter: { ids: [...list.selected], handler } }, () => list.unselect());
-  const isFiltered = !search && state !== 'retrying' && (source || handler || tenant || state || since);
-  const these = to('replays', '', { source, handler, tenant, state, since, plan: 1 });
+  const { query } = current();
+  const { size } = list.selected;
+  const replay = () => planReplay({ filter: { ids: [...list.selected], handler: search.filter.handler } }, () => list.unselect());
+  const replayAll = () =>
+    planReplay({ filter: search.filter }, () => {
+      listed = undefined;
+      location.hash = to('replays');
+    });
   const buttons =
-    ids.length > 0
-      ? [button('Unselect', () => list.unselect()), button(`Replay ${count(ids.length)} selected…`, replay, 'primary')]
-      : mayOperate() && isFiltered && h('a', { class: 'button', href: these }, 'Replay these…');
+    size > 0
+      ? [button('Unselect', () => list.unselect()), button(`Replay ${count(size)} selected…`, replay, 'primary')]
+      : isFiltered(query) && (search.rows.length > 0 || search.total.count > 0) && button('Replay all that match…', replayAll);
   patch(element.querySelector('.head > .row'), h('div', { class: 'row' }, buttons));
 }
 
 function matches({ items, next }, query) {
-  const { search, source, tenant } = query;
+  const { source, tenant } = query;
   const inside = h('a', { href: to('deliveries', '', { ...query, inside: 1 }) }, 'Search inside bodies too');
   const line = ({ id, reason, source, at }) =>
     h('p', null, badge('dead', 'refused'), h('a', { href: to('refused', id) }, reasonInWords(reason)), source, moment(at));
   return h(
     'section',
     { class: 'matches', 'aria-label': 'More results' },
-    isExact && h('p', null, 'The list has the deliveries with exactly this id, key or tenant.', inside),
+    search.isExact && search.rows.length > 0 && h('p', null, 'The list has the deliveries with exactly this id, key or tenant.', inside),
     items.map(line),
-    next && h('a', { href: to('refused', '', { search, source, tenant }) }, 'Search earlier refused requests'),
-  );
-}
-
-function filters({ sources, handlers }, query) {
-  const any = (words, names) => [['', words], ...names.map((name) => [name, name])];
-  return filterBar(
-    searchField(query.search, 'Search by id, key, tenant or text  ( / )'),
-    selectField('state', 'State', query.state, any('Any state', ['retrying', ...STATES])),
-    sourceField(sources, query.source, 'Any source'),
-    handlers && selectField('handler', 'Handler', query.handler, any('Any handler', handlers)),
-    tenantField(query.tenant),
-    selectField('since', 'Received', query.since, Object.entries(SINCE)),
+    next && h('a', { href: to('refused', '', { search: query.search, source, tenant }) }, 'Search earlier refused requests'),
   );
 }

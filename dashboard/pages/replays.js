@@ -8,11 +8,9 @@ import { inWords } from '../filter.js';
 import { count, many, moment } from '../format.js';
 import { badge, empty, page, table } from '../parts.js';
 import { to } from '../route.js';
+import { PERIODS, STATES, isFiltered, selection } from '../selection.js';
 
 export const every = 2000;
-
-const STATES = ['dead', 'pending', 'conflict', 'filtered', 'unhandled', 'done'];
-const HOURS = { '1h': 1, '24h': 24, '7d': 168 };
 
 export async function load({ query }, signal) {
   const read = async (path) => (await get(path, {}, signal)).items;
@@ -52,26 +50,12 @@ function planner(sources, handlers, asked) {
   const isShown = document.querySelector('.planner')?.dataset.key === key;
   const submit = async (event) => {
     event.preventDefault();
-    const form = new FormData(event.target);
-    const given = (name) => form.get(name) || undefined;
-    const hours = HOURS[given('since')];
-    const request = {
-      filter: {
-        source: given('source'),
-        tenant: given('tenant'),
-        handler: given('handler'),
-        state: given('state'),
-        event: given('event'),
-        after: hours && new Date(Date.now() - hours * 3_600_000).toISOString(),
-      },
-      force: form.has('force'),
-      reason: given('reason'),
-    };
-    if (Object.values(request.filter).every((value) => value === undefined)) {
+    const query = Object.fromEntries(new FormData(event.target));
+    if (!isFiltered(query)) {
       notify('Choose at least one filter', true);
       return;
     }
-    await planReplay(request, () => (location.hash = to('replays')));
+    await planReplay({ filter: selection(query) }, () => (location.hash = to('replays')));
   };
   const form = h(
     'form',
@@ -97,21 +81,15 @@ function planner(sources, handlers, asked) {
         h(
           'select',
           { name: 'since' },
-          [
-            ['', 'Any time'],
-            ['1h', 'Last hour'],
-            ['24h', 'Last 24 hours'],
-            ['7d', 'Last 7 days'],
-          ].map(([value, words]) => h('option', { value, selected: value === asked.since }, words)),
+          PERIODS.map(([value, words]) => h('option', { value, selected: value === asked.since }, words)),
         ),
       ),
-      h('label', null, 'Reason', h('input', { name: 'reason', maxlength: 500, placeholder: 'for the audit trail' })),
     ),
     h(
       'div',
       { class: 'row' },
-      h('label', null, h('input', { type: 'checkbox', name: 'force' }), 'Also run finished handlers again'),
       h('button', { class: 'primary' }, 'See the plan'),
+      h('span', { class: 'faint' }, 'To select by dates, answer, error or payload, filter ', h('a', { href: to('deliveries') }, 'the list'), '.'),
     ),
   );
   // Links from other pages ask for a dry run with the URL parameter `plan`. Submit the form to start that run.
@@ -125,7 +103,7 @@ function row(replay) {
     act(name, { path: `replays/${id}/${name.toLowerCase()}`, done: `Replay ${id}: ${name.toLowerCase()}`, kind });
   return [
     [`${id} `, badge(state === 'cancelled' ? 'dead' : state, state)],
-    [inWords(filter), force && ', also finished ones', reason && h('div', { class: 'faint' }, reason)],
+    [h('span', { class: 'value' }, inWords(filter)), force && ', also finished ones', reason && h('div', { class: 'faint' }, reason)],
     [
       h('progress', {
         max: Math.max(expected, 1),

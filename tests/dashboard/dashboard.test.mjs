@@ -167,8 +167,7 @@ test('many deliveries are replayed after a plan and a confirmation', async () =>
   for (const name of names) await page.getByRole('row', { name }).waitFor();
   stage.application.refuses = () => false;
 
-  // The link opens the replay's preview directly, without another click.
-  await page.getByRole('link', { name: 'Replay these…' }).click();
+  await page.getByRole('button', { name: 'Replay all that match…' }).click();
   const dialog = page.getByRole('dialog');
   const count = await dialog.getByLabel(/To confirm, type/).getAttribute('pattern');
   assert.equal(await page.evaluate(() => document.activeElement.name), 'count');
@@ -240,17 +239,6 @@ test('an address without a delivery says so', async () => {
   await stage.visit(page, 'deliveries/foo', 'No such delivery');
   await stage.visit(page, 'refused/foo', 'No such refused request');
   await stage.visit(page, 'sources/foo', 'No such source');
-});
-
-test('a click anywhere in a row opens the delivery', async () => {
-  await stage.send(partner(order('clicked')));
-  const page = await stage.dashboard('reader');
-  await stage.visit(page, 'deliveries?search=clicked', 'Deliveries');
-  await page
-    .getByRole('row', { name: /clicked/ })
-    .getByText('partner', { exact: true })
-    .click();
-  await page.getByRole('heading', { level: 1, name: 'parcel.sent' }).waitFor();
 });
 
 test('a person sees what a held job would do, and approves one and rejects the other', async () => {

@@ -1,0 +1,78 @@
+// What the filters in a URL select. The list, its count and a replay all ask the API with the result.
+
+/**
+ * @typedef {Record<string, string | undefined>} Query
+ * @typedef {Record<string, string | boolean | undefined>} Filter
+ */
+
+/** The parameters of a URL that narrow the list. */
+export const FILTERS = ['search', 'state', 'source', 'handler', 'tenant', 'event', 'status', 'error', 'pointer', 'equals', 'since', 'after', 'before'];
+export const STATES = ['dead', 'retrying', 'held', 'pending', 'done', 'conflict', 'filtered', 'unhandled'];
+export const PERIODS = [
+  ['', 'Any time'],
+  ['1h', 'Last hour'],
+  ['24h', 'Last 24 hours'],
+  ['7d', 'Last 7 days'],
+];
+
+/** @type {Record<string, number>} */
+const UNIT_MS = { m: 60_000, h: 3_600_000, d: 86_400_000 };
+
+/**
+ * The API's filter, with a period such as `1h` converted to the time at which it begins now.
+ *
+ * @param {Query} query
+ * @returns {Filter}
+ */
+export function selection(query) {
+  const { since, state, event, ...others } = Object.fromEntries(FILTERS.map((name) => [name, query[name] || undefined]));
+  return {
+    ...others,
+    event: event === '*' ? undefined : event,
+    after: others.after ?? startOf(since),
+    ...(state === 'retrying' || state === 'held' ? { [state]: true } : { state }),
+  };
+}
+
+/** @param {Query} query */
+export function isFiltered(query) {
+  return FILTERS.some((name) => query[name]);
+}
+
+/**
+ * What keeps the filters from being applied, in the words of their fields.
+ *
+ * @param {Query} query
+ */
+export function mistake({ since, after = '', before = '', pointer, equals }) {
+  if (since && !startOf(since)) return `“${since}” is not a period such as 30m, 1h or 7d.`;
+  if (Date.parse(after) >= Date.parse(before)) return 'The range of dates must end after it begins.';
+  if (equals && !pointer) return 'Name the payload field that has this value, such as data.object.id.';
+  return undefined;
+}
+
+function startOf(period = '') {
+  const [, number, unit] = /^(\d{1,4})([mhd])$/.exec(period) ?? [];
+  return unit && new Date(Date.now() - Number(number) * UNIT_MS[unit]).toISOString();
+}
+
+/**
+ * The milliseconds of one end of a range, which is a time or a delivery's id. An id begins with its time of receipt.
+ *
+ * @param {string} bound
+ */
+export function instant(bound) {
+  const id = /^([\da-f]{8})-([\da-f]{4})-[\da-f-]{22}$/i.exec(bound);
+  // The `+` of an offset becomes a space in a URL that was written by hand.
+  return id ? parseInt(id[1] + id[2], 16) : Date.parse(bound.replace(/ (?=\d\d:\d\d$)/, '+'));
+}
+
+/**
+ * The `before` of a range whose newest delivery is this one.
+ *
+ * @param {string} id
+ */
+export function justAfter(id) {
+  const digits = (BigInt(`0x${id.replaceAll('-', '')}`) + 1n).toString(16).padStart(32, '0');
+  return digits.replace(/^(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-');
+}
