@@ -1,0 +1,244 @@
+// Tests the list of deliveries: its preview, filters, count, long searches and replays.
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { after, afterEach, before, test } from 'node:test';
+
+import { github, partner } from './events.mjs';
+import { Stage } from './stage.mjs';
+
+const MARKUP = '<b id="made">bold</b>';
+/** Earlier copies of the only delivery. There are more than one request of a search reads, and the oldest has a needle. */
+const EARLIER = `
+  insert into hookgate.deliveries (retention, id, source, received_at, method, target, headers, body, secret, provider_id, event_type)
+  select retention, (lpad(to_hex((extract(epoch from at) * 1000)::bigint), 12, '0') || '70008000' || lpad(to_hex(9999 - n), 12, '0'))::uuid,
+    source, at, method, target, headers, case n when 2500 then '{"a":"needle"}'::bytea else '{}' end, secret, 'old-' || n, 'push'
+  from hookgate.deliveries, generate_series(1, 2500) n,
+    greatest(date_trunc('ms', received_at) - n * interval '10 ms', date_trunc('day', received_at, 'UTC')) at`;
+
+let stage;
+let page;
+const ids = {};
+const faults = [];
+before(async () => {
+  stage = await Stage.open();
+  await stage.send(github());
+  execFileSync('psql', ['--quiet', '--host', stage.socket, '--username', 'hookgate', '--command', EARLIER]);
+  stage.application.complaint = 'TypeError: no address';
+  stage.application.refuses = ({ path, body }) => path === '/shipping' && body.includes('parcel.lost');
+  await send('a', 'parcel.sent', 'Oslo');
+  await send('b', 'parcel.lost', 'Oslo');
+  await send('c', 'parcel.lost', MARKUP);
+  page = await stage.dashboard('anna', { timezoneId: 'Asia/Kolkata' });
+  page.on('pageerror', (error) => faults.push(error.stack));
+  await visit('state=dead');
+  await lists('c', 'b');
+});
+afterEach(async () => {
+  await page.unrouteAll({ behavior: 'ignoreErrors' });
+  assert.deepEqual(faults.splice(0), []);
+});
+after(() => stage.close());
+
+const visit = (query) => stage.visit(page, `deliveries?${query}`, 'Deliveries');
+const button = (name) => page.getByRole('button', { name, exact: true });
+const preview = () => page.getByRole('complementary', { name: 'Preview' });
+const previews = (id) => preview().getByText(id, { exact: true }).waitFor();
+const says = (text) => page.getByText(text, { exact: true }).waitFor();
+const parameter = (name) => new URLSearchParams(page.url().split('?')[1]).get(name);
+
+async function send(name, type, city) {
+  ids[name] = (await stage.send(partner(JSON.stringify({ type, data: { id: `P-${name}`, city } }), { id: `evt-${name}` }))).id;
+}
+
+/** Waits until the list has exactly these events. */
+function lists(...names) {
+  const wanted = names.map((name) => `evt-${name}`).join();
+  return stage.until(`the list has ${wanted}`, async () => (await page.locator('td.id').allTextContents()).join() === wanted);
+}
+
+async function enter(label, text) {
+  await page.getByLabel(label).fill(text);
+  await page.getByLabel(label).press('Enter');
+}
+
+test('the keys move the preview, and its URL can be shared', async () => {
+  await visit('source=partner');
+  await says('3 deliveries match');
+  await page.keyboard.press('j');
+  await preview().getByText('TypeError: no address').waitFor();
+  await preview().getByText(JSON.stringify(MARKUP)).waitFor();
+  await preview().getByText('1 attempt, last answer 500').waitFor();
+  assert.equal(await page.locator('#made').count(), 0);
+  for (const [key, name] of [['ArrowDown', 'b'], ['j', 'a'], ['j', 'a'], ['k', 'b']]) {
+    await page.keyboard.press(key);
+    await preview().getByText(`"P-${name}"`).waitFor();
+  }
+  await page.reload();
+  await previews('evt-b');
+  await page.keyboard.press('Enter');
+  await page.getByRole('heading', { level: 1, name: 'parcel.lost' }).waitFor();
+  assert.ok(page.url().endsWith(`deliveries/${ids.b}`));
+  await page.goBack();
+  await previews('evt-b');
+  await page.keyboard.press('Escape');
+  await preview().waitFor({ state: 'hidden' });
+  await page.getByLabel('Search', { exact: true }).pressSequentially('jk');
+  await page.getByText('No delivery matches').waitFor();
+  assert.deepEqual([parameter('search'), parameter('preview')], ['jk', null]);
+  await visit('preview=nonsense');
+  await preview().getByText('No such delivery').waitFor();
+});
+
+test('the keys go on beyond the first page, and the row stays in sight', async () => {
+  await visit('source=github');
+  await says('2,501 deliveries match');
+  await page.locator('.long').evaluate((list) => (list.scrollTop = 95 * 38));
+  await page.getByText('old-110', { exact: true }).click();
+  for (let n = 0; n < 15; n += 1) await page.keyboard.press('j');
+  await previews('old-125');
+  const [row, list] = [await page.locator('tr[aria-current]').boundingBox(), await page.locator('.long').boundingBox()];
+  assert.ok(row.y >= list.y && row.y + row.height <= list.y + list.height + 1);
+});
+
+test('on a phone the preview covers the list, and Back closes it', async (t) => {
+  t.after(() => page.setViewportSize({ width: 1280, height: 860 }));
+  await page.setViewportSize({ width: 390, height: 800 });
+  await visit('source=partner');
+  await page.getByText('evt-c').click();
+  await button('Older delivery').click();
+  await previews('evt-b');
+  assert.ok((await preview().boundingBox()).width > 360);
+  await page.goBack();
+  await page.getByRole('row', { name: 'evt-a' }).waitFor();
+});
+
+test('the rarer filters combine, show when in use, and Back undoes each', async () => {
+  await visit('');
+  assert.equal(await page.getByLabel('Event type').count(), 0);
+  await button('More filters').click();
+  await enter('Event type', 'parcel.*');
+  await lists('c', 'b', 'a');
+  await enter('Answer’s status', 'teapot');
+  await page.getByRole('alert').getByText('status').waitFor();
+  await enter('Answer’s status', '5xx');
+  await lists('c', 'b');
+  await enter('Payload field', 'data.city');
+  await enter('Has the value', 'Oslo');
+  await lists('b');
+  await enter('Error contains', 'timeout');
+  await page.getByText('No delivery matches').waitFor();
+  await page.goBack();
+  await lists('b');
+  assert.equal(await page.getByLabel('Error contains').inputValue(), '');
+  await page.reload();
+  await says('1 delivery matches');
+  assert.deepEqual(await page.locator('.rare input').evaluateAll((all) => all.map(({ value }) => value)), ['parcel.*', '5xx', 'data.city', 'Oslo']);
+});
+
+test('dates are typed in the browser’s zone, and are UTC in the URL', async () => {
+  await visit('source=partner&since=1h');
+  await lists('c', 'b', 'a');
+  await page.getByLabel('Received').selectOption('Dates…');
+  await page.getByLabel('From').fill('2020-03-01T05:30');
+  await page.getByLabel('Until').fill('2020-03-02T00:00');
+  await page.getByText('No delivery matches').waitFor();
+  assert.deepEqual(['since', 'after', 'before'].map(parameter), [null, '2020-03-01T00:00:00Z', '2020-03-01T18:30:00Z']);
+  await page.reload();
+  assert.equal(await page.getByLabel('From').inputValue(), '2020-03-01T05:30');
+  await page.getByLabel('Until').fill('2019-01-01T00:00');
+  await page.getByText('must end after it begins').waitFor();
+  await page.getByLabel('Received').selectOption('Last hour');
+  await lists('c', 'b', 'a');
+});
+
+test('a long search shows its progress, stops and continues', async () => {
+  let isSlow = true;
+  await page.route(/\/deliveries\?.*search=.*cursor=/, (route) => isSlow || route.continue());
+  const hanging = page.waitForRequest(/\/deliveries\?.*search=.*cursor=/);
+  await visit('search=needle');
+  await page.getByRole('progressbar').waitFor();
+  await page.getByText('Searching, back to').waitFor();
+  const request = await hanging;
+  await button('Stop').click();
+  await stage.until('the request is given up', () => request.failure());
+  await says('Older deliveries were not searched yet.');
+  assert.equal(await page.getByText('No delivery matches').count(), 0);
+  isSlow = false;
+  await button('Continue searching').click();
+  await says('old-2500');
+  await says('1 delivery matches');
+});
+
+test('a long count stops by itself, and a refresh does not repeat it', async () => {
+  const cursors = [];
+  await page.route(/\/delivery-count/, async (route) => {
+    cursors.push(new URL(route.request().url()).searchParams.get('cursor'));
+    // Each step takes a minute on the page's clock.
+    await page.evaluate(() => (Date.now = ((now) => () => now() + 60_000)(Date.now)));
+    const next = cursors.length < 3 ? `step-${cursors.length}` : null;
+    await route.fulfill({ json: { count: 1_000_000, next, reached: '2021-01-01T00:00:00Z', oldest: '2020-01-01T00:00:00Z' } });
+  });
+  const refresh = () => page.evaluate(async () => (await import('./dashboard/refresh.js')).refresh());
+  await visit('');
+  await says('At least 1,000,000 deliveries');
+  await refresh();
+  assert.equal(cursors.length, 1);
+  await button('Continue counting').click();
+  await says('3,000,000 deliveries');
+  await refresh();
+  assert.deepEqual(cursors, [null, 'step-1', 'step-2']);
+});
+
+test('the list returns after the gateway was out of reach', async () => {
+  await visit('source=partner');
+  await lists('c', 'b', 'a');
+  const refresh = () => page.evaluate(async () => (await import('./dashboard/refresh.js')).refresh());
+  await page.route(/\/api\//, (route) => route.abort());
+  await refresh();
+  await says('The gateway can’t be reached.');
+  await page.unrouteAll();
+  await refresh();
+  await lists('c', 'b', 'a');
+});
+
+test('a plan selects what the list does, and offers to run finished handlers again', async () => {
+  for (const [query, words] of [['search=evt-a', 'with the id, key or tenant “evt-a”'], ['search=Oslo&state=done', 'containing “Oslo”']]) {
+    await visit(query);
+    await lists('a');
+    await button('Replay all that match…').click();
+    await page.getByRole('dialog', { name: 'Nothing to replay' }).getByText(words).waitFor();
+    await page.getByLabel('Also run finished handlers again').click();
+    await says('To confirm, type 1');
+  }
+  await stage.visit(page, 'replays?handler=shipping&state=dead&since=1h&plan=1', 'Replays');
+  await says('To confirm, type 2');
+});
+
+test('a replay of all that match leaves out what arrives after its plan', async () => {
+  await visit('since=1h&status=500&error=typeerror&pointer=data.city&equals=Oslo');
+  await lists('b');
+  const planned = page.waitForRequest((request) => request.method() === 'POST');
+  await button('Replay all that match…').click();
+  await page.getByRole('dialog').getByText('answered with 500, with “typeerror” in an error, whose data.city is “Oslo”').waitFor();
+  await send('d', 'parcel.lost', 'Oslo');
+  await lists('d', 'b');
+  stage.application.refuses = () => false;
+  await page.getByLabel('Reason').fill('address added');
+  await page.getByLabel('To confirm, type 1').fill('1');
+  const started = page.waitForRequest((request) => request.method() === 'POST');
+  await button('Start the replay').click();
+  assert.deepEqual((await started).postDataJSON().filter, (await planned).postDataJSON().filter);
+  await page.getByRole('row', { name: /address added.*1 of 1/ }).waitFor();
+  await visit('state=dead');
+  await lists('d', 'c');
+});
+
+test('a delivery is replayed from the preview, and the keys go on from where it was', async () => {
+  await visit(`state=dead&preview=${ids.d}`);
+  await preview().getByRole('button', { name: 'Replay…' }).click();
+  await button('Replay').click();
+  await preview().getByText('Handled by').waitFor();
+  await lists('c');
+  await page.keyboard.press('j');
+  await previews('evt-c');
+});
