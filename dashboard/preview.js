@@ -107,7 +107,7 @@ function heading(delivery) {
     null,
     h('h2', null, type ?? 'No event type', ' ', stateBadge(delivery)),
     id && h('p', { class: 'mono' }, id),
-    h('p', { class: 'faint' }, `From ${source}, ${exact(at)}`),
+    h('p', { class: 'faint' }, `${delivery.test ? 'A test event for' : 'From'} ${source}, ${exact(at)}`),
   );
 }
 

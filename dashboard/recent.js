@@ -8,7 +8,7 @@ import { to } from './route.js';
 
 /**
  * @typedef {{id: string, state: string, retrying: boolean, held: boolean, stopped: string | null, source: string,
- *   event_type: string | null, received_at: string, events: number, copies: number, fetched?: boolean,
+ *   event_type: string | null, received_at: string, events: number, copies: number, fetched?: boolean, test?: boolean,
  *   error?: string | null, error_handler?: string | null, provider_id?: string | null}} Delivery
  */
 
@@ -22,9 +22,9 @@ export function stateBadge({ state, retrying, held, stopped }) {
  *
  * @param {Delivery} delivery
  */
-export function eventCell({ id, event_type: type, events, copies, fetched, error, error_handler: handler }) {
+export function eventCell({ id, event_type: type, events, copies, fetched, test, error, error_handler: handler }) {
   const name = (type ?? 'no type').split(/(?<=[./])/).map((part) => [part, h('wbr', null)]);
-  const remarks = [events > 1 && `${count(events)} events`, fetched && 'fetched', copies > 0 && `+${many(copies, 'duplicate')}`];
+  const remarks = [events > 1 && `${count(events)} events`, fetched && 'fetched', test && 'test', copies > 0 && `+${many(copies, 'duplicate')}`];
   return [
     h('div', null, h('a', { class: 'event', href: to('deliveries', id) }, name), remarks.map((words) => words && h('span', { class: 'faint' }, ` ${words}`))),
     error && h('div', { class: 'cause', title: readable(error) }, handler && `${handler}: `, brief(error)),

@@ -86,9 +86,11 @@ export class Search {
     return { count: Math.max(length, this.#tally?.count ?? 0), isAll: false };
   }
 
-  /** The time back to which the search has looked, and the share of the range's time that this is. */
+  /** The time back to which the search has looked, and its share of the work, which is estimated by time. */
   get progress() {
     const reached = (!this.lacksRows && this.#tally?.reached) || this.#reached;
+    const { count, isAll } = this.total;
+    if (isAll) return { reached, share: this.rows.length / Math.max(1, Math.min(count, this.#wanted)) };
     if (!reached || !this.#oldest) return { reached };
     const end = Math.min(this.#began, instant(this.#query.before ?? '') || Infinity);
     return { reached, share: Math.min(1, Math.max(0, (end - instant(reached)) / Math.max(1, end - instant(this.#oldest)))) };

@@ -27,7 +27,7 @@ export function tally(search, isFiltered, again) {
   const work = lacksRows ? 'Searching' : 'Counting';
   return line(
     found,
-    share !== undefined && h('progress', { 'data-key': 'bar', 'aria-label': 'Share of the time range that was examined', max: 1, value: share }),
+    share !== undefined && h('progress', { 'data-key': 'bar', 'aria-label': 'Progress of the search', max: 1, value: share }),
     h('span', { class: 'faint' }, isRunning ? work : 'Stopped', reached && `, back to ${when(reached)}`, isRunning && ' …'),
     isRunning ? control('Stop', () => search.stop()) : control(`Continue ${work.toLowerCase()}`, goOn),
   );
