@@ -5,7 +5,7 @@ import { instant } from './selection.js';
 /** Returns a description such as `dead github deliveries, answered with 5xx`. */
 export function inWords(filter, things = 'deliveries') {
   const { source, tenant, handler, state, event, after, before, ids, ordering_key: key, reason } = filter ?? {};
-  const { retrying, held, status, error, pointer, equals, search, exact } = filter ?? {};
+  const { retrying, held, status, error, pointer, equals, search, exact, id, operation } = filter ?? {};
   const states = [state, retrying && 'retrying', held && 'held'];
   return [
     [...states, source, ids ? `${things} (${count(ids.length)} chosen)` : things].filter(Boolean).join(' '),
@@ -15,6 +15,8 @@ export function inWords(filter, things = 'deliveries') {
     key && `of ${key}`,
     retrying === false && 'not retrying',
     held === false && 'not held',
+    id && `with the id “${id}”`,
+    operation && `of the operation ${operation}`,
     exact && `with the id, key or tenant “${exact}”`,
     search && `containing “${search}”`,
     status && `answered with ${status}`,

@@ -8,6 +8,7 @@ import { badge, copier } from './parts.js';
 import { stateBadge } from './recent.js';
 import { replayButton } from './replay.js';
 import { to } from './route.js';
+import { verdicts } from './verdict.js';
 
 /**
  * @typedef {{handler: string, event: number, run: number, state: string, stopped?: string | null}} Job
@@ -19,6 +20,8 @@ import { to } from './route.js';
 
 /** A key that is held down passes over rows faster than this, so they are not requested. */
 const SETTLE_MS = 60;
+/** A batch may have a cause and a job for each of its events. */
+const CAUSES = 3;
 const JOBS = 20;
 
 export class Preview {
@@ -56,8 +59,8 @@ export class Preview {
     try {
       const request = get(`deliveries/${encodeURIComponent(this.id)}`, {}, signal);
       const delivery = await orMissing(request, 'No such delivery.', 'The address may be incomplete, or the delivery too old.');
-      const holds = await loadHolds(delivery, signal);
-      if (!signal.aborted) this.#draw(delivery, replayButton(delivery), [outcome(delivery, holds), this.#payload(delivery), jobs(delivery)]);
+      const causes = verdicts(delivery, await loadHolds(delivery, signal)).slice(0, CAUSES);
+      if (!signal.aborted) this.#draw(delivery, replayButton(delivery), [outcome(causes), this.#payload(delivery), jobs(delivery)]);
     } catch (error) {
       const { message, action } = /** @type {import('./api.js').Problem} */ (error);
       if (!signal.aborted) this.#draw(undefined, false, h('p', { role: 'alert' }, message, ' ', action));

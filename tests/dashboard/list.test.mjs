@@ -155,7 +155,7 @@ test('a long search shows its progress, stops and continues', async () => {
   let isSlow = true;
   await page.route(/\/deliveries\?.*search=.*cursor=/, (route) => isSlow || route.continue());
   const hanging = page.waitForRequest(/\/deliveries\?.*search=.*cursor=/);
-  await visit('search=needle');
+  await visit('source=github&search=needle');
   await page.getByRole('progressbar').waitFor();
   await page.getByText('Searching, back to').waitFor();
   const request = await hanging;
