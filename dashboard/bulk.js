@@ -35,11 +35,16 @@ export async function planReplay(request, started) {
     const plan = await post('replays', { ...fixed, plan: true });
     if (!dialog?.open) return;
     dialog.close();
-    const isOver = request.filter.ids && !request.force && plan.deliveries === 0 && plan.done > 0 && !plan.uncertain;
+    const isOver = isTicked(request) && !request.force && plan.deliveries === 0 && plan.done > 0 && !plan.uncertain;
     if (isOver) await planReplay({ ...fixed, force: true }, started);
     else offer(fixed, plan, started);
   });
   dialog?.close();
+}
+
+/** @param {Request} request */
+function isTicked({ filter }) {
+  return Boolean(filter.ids) && Object.entries(filter).every(([name, value]) => !value || name === 'ids' || name === 'handler');
 }
 
 /**
@@ -76,7 +81,7 @@ function offer(request, plan, started) {
     planReplay({ ...request, force: target.checked }, started);
   };
   const force =
-    (request.force ? !request.filter.ids : plan.handlers.some(({ replayed }) => !replayed)) &&
+    (request.force ? !isTicked(request) : plan.handlers.some(({ replayed }) => !replayed)) &&
     h('label', null, h('input', { type: 'checkbox', checked: request.force, onchange }), 'Also run finished handlers again');
   if (plan.deliveries === 0) {
     inform('Nothing to replay', selected, h('p', null, uncertain || unguarded || 'No delivery has anything to run again.'), force);

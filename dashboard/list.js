@@ -1,13 +1,12 @@
 // A table with virtual scrolling. It renders only the visible rows of a search, and asks it for more on scroll.
 import { h, patch } from './dom.js';
+import { MOST_IDS } from './selection.js';
 
 /** The height that is assumed for a row until it has been rendered. */
 const ROW = 38;
 const SPARE = 12;
 /** The number of rendered rows that are cached for scrolling back. */
 const MADE = 1000;
-/** The most rows that can be selected, which is the most that a replay takes by id. */
-const SELECTED = 1000;
 
 function checkbox(label, onclick) {
   return h('label', null, h('input', { type: 'checkbox', 'aria-label': label, onclick }));
@@ -216,7 +215,7 @@ export class LongList {
   #mark(ids, isSelected) {
     for (const id of ids) {
       if (!isSelected) this.selected.delete(id);
-      else if (this.selected.size < SELECTED) this.selected.add(id);
+      else if (this.selected.size < MOST_IDS) this.selected.add(id);
     }
     this.#tick();
     this.#onSelect();

@@ -1,7 +1,7 @@
 // Finds and counts the deliveries that a URL selects. Each request examines only a part of what is stored, so a search
 // is a series of requests, which can be stopped and continued.
 import { Problem, get } from './api.js';
-import { instant, justAfter, mistake, selection } from './selection.js';
+import { MOST_IDS, instant, justAfter, mistake, selection } from './selection.js';
 
 /**
  * @typedef {import('./recent.js').Delivery} Delivery
@@ -62,6 +62,18 @@ export class Search {
   get filter() {
     const { search, ...others } = selection(this.#query);
     return { ...others, [this.isExact ? 'exact' : 'search']: search };
+  }
+
+  /** The filter for a replay. A plan has too little time to repeat a long search, so it gets what a finished one found. */
+  get toReplay() {
+    const { length } = this.rows;
+    const isKnown = this.#isSparse && this.#readsContents && this.isAtEnd && length > 0 && length <= MOST_IDS;
+    return { ...this.filter, ids: isKnown ? this.rows.map(({ id }) => id) : undefined };
+  }
+
+  get #readsContents() {
+    const { search, pointer, error } = this.filter;
+    return Boolean(search || pointer || error);
   }
 
   get isRunning() {
@@ -145,9 +157,8 @@ export class Search {
     if (this.problem?.status === 401) throw this.problem;
     if (this.problem?.status === 0) this.run();
     if (this.#next === undefined || this.problem) return;
-    const { search, pointer, error } = this.filter;
-    const isCostly = this.#isSparse || Boolean(search || pointer || error);
-    const rests = isCostly && (this.lacksRows || this.isRunning || Date.now() < this.#restsUntil);
+    const isCostly = this.#isSparse || this.#readsContents;
+    const rests = (this.#readsContents && this.lacksRows) || (isCostly && (this.isRunning || Date.now() < this.#restsUntil));
     if (shown[0]?.id === this.rows[0]?.id && !rests) await this.#readNewest(Boolean(previewed), signal);
 
     const kept = new Set(this.rows);

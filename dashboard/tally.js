@@ -22,13 +22,13 @@ export function tally(search, isFiltered, again) {
   const number = isFiltered ? many(count, 'delivery matches', 'deliveries match') : many(count, 'delivery', 'deliveries');
   const found = h('b', { 'aria-live': 'polite', 'aria-busy': String(isRunning) }, isAll ? number : count > 0 ? `At least ${number}` : 'None found so far');
   if (isAll && !lacksRows) {
-    return line(found, at && [h('span', { class: 'faint' }, `at ${clock(at).slice(0, 8)}`), control('Count again', again)]);
+    return line(found, at && [h('span', { class: 'faint' }, `as of ${clock(at).slice(0, 8)}`), control('Count again', again)]);
   }
   const work = lacksRows ? 'Searching' : 'Counting';
   return line(
     found,
     share !== undefined && h('progress', { 'data-key': 'bar', 'aria-label': 'Progress of the search', max: 1, value: share }),
-    h('span', { class: 'faint' }, isRunning ? work : 'Stopped', reached && `, back to ${when(reached)}`, isRunning && ' …'),
+    h('span', { class: 'faint' }, isRunning ? work : reached ? 'Looked' : 'Stopped', reached && ` back to ${when(reached)}`, isRunning && ' …'),
     isRunning ? control('Stop', () => search.stop()) : control(`Continue ${work.toLowerCase()}`, goOn),
   );
 }

@@ -110,10 +110,9 @@ function press(event) {
 function end() {
   if (search.problem) return 'The search did not finish.';
   if (!search.isAtEnd) return search.isRunning || !search.lacksRows ? 'Searching …' : 'Older deliveries were not searched yet.';
-  const skipped = search.filter.search && 'A search for text skips bodies that are encrypted or above 64 kB. ';
-  if (search.rows.length > 0) return ['No older one. ', skipped];
+  if (search.rows.length > 0) return 'End of the list';
   return isFiltered(current().query)
-    ? ['No delivery matches. ', skipped, h('a', { href: to('deliveries') }, 'Show all')]
+    ? ['No delivery matches. ', h('a', { href: to('deliveries') }, 'Show all')]
     : [
         'No webhook has arrived yet. ',
         !session.tenant && [h('a', { href: to('sources') }, 'The sources'), ' have the URLs to paste at your providers.'],
@@ -205,7 +204,7 @@ function showButtons() {
   const { size } = list.selected;
   const replay = () => planReplay({ filter: { ids: [...list.selected], handler: search.filter.handler } }, () => list.unselect());
   const replayAll = () =>
-    planReplay({ filter: search.filter }, () => {
+    planReplay({ filter: search.toReplay }, () => {
       listed = undefined;
       location.hash = to('replays');
     });

@@ -157,7 +157,7 @@ test('a long search shows its progress, stops and continues', async () => {
   const hanging = page.waitForRequest(/\/deliveries\?.*search=.*cursor=/);
   await visit('source=github&search=needle');
   await page.getByRole('progressbar').waitFor();
-  await page.getByText('Searching, back to').waitFor();
+  await page.getByText('Searching back to').waitFor();
   const request = await hanging;
   await button('Stop').click();
   await stage.until('the request is given up', () => request.failure());
@@ -167,6 +167,10 @@ test('a long search shows its progress, stops and continues', async () => {
   await button('Continue searching').click();
   await says('old-2500');
   await says('1 delivery matches');
+  const planned = page.waitForResponse((response) => response.request().method() === 'POST');
+  await button('Replay all that match…').click();
+  const plan = await planned;
+  assert.deepEqual([plan.status(), plan.request().postDataJSON().filter.ids.length], [200, 1], 'the plan does not search again');
 });
 
 test('a long count stops by itself, and a refresh does not repeat it', async () => {
