@@ -105,8 +105,8 @@ export async function orMissing(request, detail, action) {
 export let changes = 0;
 
 /** Sends a POST request to `api/v1/{path}`. */
-export async function post(path, body = {}) {
-  const answer = await send('POST', `api/v1/${path}`, body);
+export async function post(path, body = {}, headers = {}) {
+  const answer = await send('POST', `api/v1/${path}`, body, undefined, headers);
   changes += 1;
   return answer;
 }
@@ -118,8 +118,8 @@ export async function metrics(signal) {
 }
 
 /** Sends a request to a path beside the page. */
-export async function send(method, path, body, signal) {
-  const headers = { ...MARK };
+export async function send(method, path, body, signal, more = {}) {
+  const headers = { ...MARK, ...more };
   if (method !== 'GET') headers['content-type'] = 'application/json';
   if (session.csrf) headers['hookgate-csrf'] = session.csrf;
   let response;

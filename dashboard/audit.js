@@ -90,6 +90,7 @@ const SENTENCES = {
   'tenant_token.add': ({ detail }) => [`made the token ${detail.name} for `, link('tenants', detail.tenant)],
   'tenant_token.revoke': ({ detail }) => [`revoked the token ${detail.name} of `, link('tenants', detail.tenant)],
   'session.start': ({ object, detail }) => `signed in with the role ${detail.role}, as ${object} of ${detail.issuer}`,
+  'source.test': ({ object, detail }) => ['sent ', delivery(detail.delivery, 'a test event'), ` to ${object}`],
   'source.pair': ({ object, detail }) => `let ${object} accept a new secret for ${detail.for}`,
   'source.paired': ({ object, detail }) => `got secret ${detail.secret} for ${object} from its provider`,
   'source.forget': ({ object, detail }) => `forgot secret ${detail.secret} of ${object}`,

@@ -21,5 +21,6 @@ export const pages = {
   handlers: { title: 'Handlers', load: () => import('./pages/handlers.js'), one: () => import('./pages/handler.js') },
   lanes: { title: 'Lanes', under: 'handlers', load: () => import('./pages/lanes.js') },
   breakers: { title: 'Breakers', under: 'handlers', load: () => import('./pages/breakers.js') },
+  try: { under: 'handlers', load: () => import('./pages/try.js') },
   audit: { title: 'Audit', load: () => import('./pages/audit.js') },
 };

@@ -136,7 +136,7 @@ function parts({ method, path, query, key, subject, args, headers, removed_heade
  *
  * @type {(text: string) => string}
  */
-function visible(text) {
+export function visible(text) {
   return text.replace(/(?![\n\t]|\r\n)[\p{Cc}\p{Bidi_Control}]/gu, (sign) =>
     sign < ' ' ? String.fromCharCode(0x2400 + sign.charCodeAt(0)) : '\ufffd',
   );

@@ -15,6 +15,7 @@ import { replayButton } from '../replay.js';
 import { to } from '../route.js';
 import { loadSent, printed, sent } from '../sent.js';
 import { timeline } from '../timeline.js';
+import { trialLink } from '../trial.js';
 import { verdicts } from '../verdict.js';
 
 export const every = 2000;
@@ -60,6 +61,7 @@ export function view({ delivery, handlers, holds, sentList }, { query }) {
     'div',
     { class: 'row' },
     copier(() => curl(delivery, target ?? `http://127.0.0.1:3000/hooks/${source}`, Boolean(session.csrf)), 'Copy as curl'),
+    trialLink({ delivery: delivery.id }),
     cancelButton(delivery),
     replayButton(delivery),
   );
@@ -69,7 +71,7 @@ export function view({ delivery, handlers, holds, sentList }, { query }) {
     h(
       'p',
       { class: 'faint' },
-      'From ',
+      delivery.test ? [h('b', null, 'A test event'), ', made up by an operator for '] : 'From ',
       sourceLink(source),
       ', received ',
       moment(at),

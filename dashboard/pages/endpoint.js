@@ -11,6 +11,8 @@ import { badge, fact, facts, page, part, snippet, table } from '../parts.js';
 import { pauseButton } from '../pause.js';
 import { newest } from '../recent.js';
 import { loadRepairs, repairSection } from '../repair.js';
+import { testEventButton } from '../test-event.js';
+import { trialLink } from '../trial.js';
 
 /** @typedef {import('../endpoint.js').Endpoint} Endpoint */
 
@@ -43,6 +45,7 @@ export function view({ endpoint, source, deliveries, repairs }) {
   return page(
     [name, ' ', badge(state), ' ', source?.paused_at && badge('paused')],
     h('div', { class: 'row' }, source && [pauseButton('source', name, source.paused_at), switches(endpoint)]),
+    source && h('div', { class: 'row' }, state === 'enabled' && testEventButton(name), trialLink({ source: name })),
     about,
     source && [address(endpoint), secrets(endpoint), pairing(source), metadata(endpoint), repairSection(source, repairs)],
     newest(deliveries, { source: name }),

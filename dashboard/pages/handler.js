@@ -10,6 +10,7 @@ import { pauseButton } from '../pause.js';
 import { recent } from '../recent.js';
 import { to } from '../route.js';
 import { collect, together, total } from '../traffic.js';
+import { trialLink } from '../trial.js';
 import { loadTroubles, troubles } from '../trouble.js';
 
 /** @typedef {import('../history.js').Route} Route */
@@ -64,6 +65,7 @@ export function view({ handler, traffic, attention, failures, queue }, route) {
       { class: 'row' },
       ranges(route),
       h('a', { class: 'button', href: to('deliveries', '', { handler: name }) }, 'Deliveries'),
+      !retiredAt && handler.kind !== 'rust' && trialLink({ handler: name }),
       !retiredAt && pauseButton('handler', name, pausedAt),
     ),
     troubles({ ...attention, backlog: queue && [queue] }),

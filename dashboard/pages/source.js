@@ -9,6 +9,8 @@ import { pauseButton } from '../pause.js';
 import { prose } from '../prose.js';
 import { loadRepairs, repairSection } from '../repair.js';
 import { to } from '../route.js';
+import { testEventButton } from '../test-event.js';
+import { trialLink } from '../trial.js';
 
 export const every = 2000;
 
@@ -25,6 +27,8 @@ export function view(source) {
     'div',
     { class: 'row' },
     h('a', { class: 'button', href: to('deliveries', '', { source: name }) }, 'Deliveries'),
+    !source.template && !isBuiltIn(source) && testEventButton(name),
+    trialLink({ source: name }),
     pauseButton('source', name, pausedAt),
   );
   const title = [name, ' ', source.template && [badge('template'), ' '], pausedAt && badge('paused')];

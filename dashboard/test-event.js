@@ -1,0 +1,71 @@
+// The dialog that sends a test event to a source or an endpoint.
+import { attempt, button, confirm, inform } from './act.js';
+import { Problem, get, isAdmin, post } from './api.js';
+import { h } from './dom.js';
+import { labelled } from './fields.js';
+import { lines, text } from './json.js';
+import { to } from './route.js';
+
+/** @typedef {{event: string, body: string}} Sample */
+
+const WARNING = 'Real handlers run this event as if the provider had sent it, and that can’t be undone.';
+
+/** @param {string} source */
+export function testEventButton(source) {
+  return button('Send a test event', () => attempt(() => begin(source)));
+}
+
+/** @param {string} source */
+async function begin(source) {
+  const title = `Send a test event to ${source}`;
+  if (!isAdmin()) return inform(title, h('p', null, `${WARNING} So it needs the role admin.`));
+  const [path, { hash }] = [`sources/${encodeURIComponent(source)}`, location];
+  const { items, obstacle } = await get(`${path}/samples`).catch((problem) => {
+    if (problem.status !== 409) throw problem;
+    return { obstacle: problem.message };
+  });
+  // The user may have left, or clicked twice.
+  if (location.hash !== hash || document.querySelector('dialog')) return undefined;
+  return obstacle ? inform(`${source} can’t get a test event`, h('p', null, obstacle)) : ask(title, path, items);
+}
+
+/** @type {(title: string, path: string, samples: Sample[]) => void} */
+function ask(title, path, samples) {
+  const type = h('input', { required: true, autocomplete: 'off' });
+  const body = h('textarea', { class: 'code', rows: 11, spellcheck: 'false' });
+  let untouched = { event: '', body: '' };
+  /** @param {Sample} sample */
+  const fill = (sample) => {
+    const json = lines(sample.body);
+    type.value = sample.event;
+    body.value = json ? text(json) : sample.body;
+    untouched = { event: type.value, body: body.value };
+  };
+  fill(samples[0]);
+  const options = samples.map(({ event }) => h('option', null, event));
+  const menu = h('select', { onchange: () => fill(samples[menu.selectedIndex]) }, options);
+  // One key for the dialog: after a lost answer, another click leads to the event that was sent.
+  const key = crypto.getRandomValues(new Uint32Array(4)).join('-');
+  const run = async () => {
+    const isSample = type.value === untouched.event && body.value === untouched.body;
+    const asked = { event: type.value.trim(), body: isSample ? undefined : body.value };
+    const { delivery } = await post(`${path}/test-events`, asked, { 'idempotency-key': key }).catch(explained);
+    location.hash = to('deliveries', delivery);
+  };
+  const content = [
+    h('p', null, h('b', null, WARNING), ' It is marked as a test, and never replaces or blocks a real event.'),
+    samples.length > 1 && labelled('Sample', menu),
+    labelled('Event type', type, 'If the provider has the type in the body, the body decides.'),
+    labelled('Body', body, 'The event’s id in it is replaced by a new one, where the provider has one place for that.'),
+  ];
+  confirm({ title, content, words: 'Send', run });
+}
+
+/** @type {(problem: Problem) => never} */
+function explained(problem) {
+  const { status, message } = problem;
+  const detail = `${message} The event may have been sent.`;
+  if (status === 0) throw new Problem(0, { detail, action: 'Send it again unchanged: it is recorded only once.' });
+  if (status >= 500) throw new Problem(status, { detail, action: 'Look for it among the deliveries.' });
+  throw problem;
+}
