@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use hookgate_providers::fields::layout::{document_field, range};
+use hookgate_providers::fields::layout::{Layout, document_field, range};
 use hookgate_providers::{Headers, Locate, Provider, Sample, element};
 use serde_json::Value;
 
@@ -23,15 +23,23 @@ pub(super) fn headers(provider: &Provider, mut headers: Headers, body: &[u8]) ->
     }
     let is_form = |sample: &Sample| sample.headers.iter().any(|(_, value)| value.starts_with(FORM));
     let sends_forms = document_field(provider).is_some() || provider.samples.iter().any(is_form);
+    let multipart = multipart_type(body);
     let content_type = match body.trim_ascii_start().first() {
         Some(b'{' | b'[') if sends_forms => Some("application/json"),
         Some(first) if sends_forms && first.is_ascii_alphabetic() && body.contains(&b'=') => Some(FORM),
-        _ => None,
+        _ => multipart.as_deref(),
     };
     let lines = headers.iter().filter(|(_, value)| !value.is_empty());
     lines
         .map(|(name, value)| (name, content_type.filter(|_| name == CONTENT_TYPE).map_or(value, str::as_bytes)))
         .collect()
+}
+
+/// The content type of a multipart form, whose first line has its boundary.
+fn multipart_type(body: &[u8]) -> Option<String> {
+    let line = body.strip_prefix(b"--")?.split(|byte| *byte == b'\n').next()?.trim_ascii_end();
+    let content_type = format!("multipart/form-data; boundary={}", str::from_utf8(line).ok()?);
+    body.trim_ascii_end().ends_with(&[line, b"--".as_slice()].concat()).then_some(content_type)
 }
 
 /// The body with `id` at `place`. Further events of a batch get `ID-2` and so on. `None` if the body has no such place.
@@ -69,11 +77,14 @@ fn in_json(document: &[u8], pointer: &str, id: &str) -> Option<Vec<u8>> {
 }
 
 fn in_form(body: &[u8], name: &str, change: impl Fn(&[u8]) -> Option<Vec<u8>>) -> Option<Vec<u8>> {
-    body.rsplit(|byte| *byte == b'&').find_map(|field| {
-        let (_, value) = form_urlencoded::parse(field).find(|(found, _)| found == name)?;
-        let value = String::from_utf8(change(value.as_bytes())?).ok()?;
-        Some(spliced(body, range(body, field), &super::query(&[(name, &value)])))
-    })
+    let layout = Layout::of(multipart_type(body).as_deref().unwrap_or(FORM), body)?;
+    let slot = layout.slots.iter().rfind(|slot| slot.name == name.as_bytes())?;
+    let value = change(&slot.value)?;
+    let written: String = match layout.boundary {
+        Some(_) => String::from_utf8(value).ok()?,
+        None => form_urlencoded::byte_serialize(&value).collect(),
+    };
+    Some(spliced(body, slot.written.clone(), &written))
 }
 
 fn spliced(bytes: &[u8], old: Range<usize>, new: &str) -> Vec<u8> {
