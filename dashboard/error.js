@@ -2,7 +2,7 @@
 
 const ANSWERED = 'the destination answered ';
 /** What the gateway adds after the destination's answer. */
-const REMARK = / \(not retried: .*|$/s;
+const REMARK = / \((?:not retried|no failure): .*|$/s;
 const IN_A_CARD = 260;
 const IN_A_LINE = 160;
 

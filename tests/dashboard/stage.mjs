@@ -80,7 +80,7 @@ export class Stage {
     const context = await this.browser.newContext({ viewport: { width: 1280, height: 860 }, ...options });
     // If DASHBOARD_FOLDER is set, serve the dashboard's files from there, so that editing them needs no rebuild.
     const folder = process.env.DASHBOARD_FOLDER;
-    const path = (route) => join(folder, new URL(route.request().url()).pathname.replace('/dashboard/', ''));
+    const path = (route) => join(folder, new URL(route.request().url()).pathname.split('/dashboard/')[1]);
     if (folder) await context.route('**/dashboard/**', (route) => route.fulfill({ path: path(route) }));
     const page = await context.newPage();
     page.setDefaultTimeout(15_000);
