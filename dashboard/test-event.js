@@ -31,8 +31,8 @@ async function begin(source) {
 
 /** @type {(title: string, path: string, samples: Sample[]) => void} */
 function ask(title, path, samples) {
-  const type = h('input', { required: true, autocomplete: 'off' });
-  const body = h('textarea', { class: 'code', rows: 11, spellcheck: 'false' });
+  const type = /** @type {HTMLInputElement} */ (h('input', { autocomplete: 'off' }));
+  const body = /** @type {HTMLTextAreaElement} */ (h('textarea', { class: 'code', rows: 11, spellcheck: 'false' }));
   let untouched = { event: '', body: '' };
   /** @param {Sample} sample */
   const fill = (sample) => {
@@ -42,8 +42,8 @@ function ask(title, path, samples) {
     untouched = { event: type.value, body: body.value };
   };
   fill(samples[0]);
-  const options = samples.map(({ event }) => h('option', null, event));
-  const menu = h('select', { onchange: () => fill(samples[menu.selectedIndex]) }, options);
+  const options = samples.map(({ event }) => h('option', null, event || 'No type'));
+  const menu = /** @type {HTMLSelectElement} */ (h('select', { onchange: () => fill(samples[menu.selectedIndex]) }, options));
   // One key for the dialog: after a lost answer, another click leads to the event that was sent.
   const key = crypto.getRandomValues(new Uint32Array(4)).join('-');
   const run = async () => {
@@ -53,7 +53,7 @@ function ask(title, path, samples) {
     location.hash = to('deliveries', delivery);
   };
   const content = [
-    h('p', null, h('b', null, WARNING), ' It is marked as a test, and never replaces or blocks a real event.'),
+    h('p', null, h('b', null, WARNING), ' It is marked as a test, and the gateway drops no real event because of it.'),
     samples.length > 1 && labelled('Sample', menu),
     labelled('Event type', type, 'If the provider has the type in the body, the body decides.'),
     labelled('Body', body, 'The event’s id in it is replaced by a new one, where the provider has one place for that.'),

@@ -67,6 +67,7 @@ function form({ trial: { deployed }, handlers, sources }, { query }) {
   /** @type {(event: Event) => void} */
   const run = (event) => {
     event.preventDefault();
+    const element = /** @type {HTMLFormElement} */ (event.currentTarget);
     const chosen = Object.fromEntries([...new FormData(element)].map(([name, value]) => [name, String(value).trim()]));
     const next = { ...chosen, when: when.draft(), script: script.draft() };
     if (shown) Object.assign(shown, { hash: '', form: chosen.handler === (query.handler ?? '') ? formOf(next) : '' });
@@ -80,8 +81,7 @@ function form({ trial: { deployed }, handlers, sources }, { query }) {
   const hidden = deployed?.hidden_conditions ? ` Applied but not shown: ${many(deployed.hidden_conditions, 'condition')} on credentials.` : '';
   const secrets = deployed?.secrets.length ? ` It gets *** for ${deployed.secrets.join(', ')}.` : '';
   const delivery = h('input', { name: 'delivery', 'aria-label': 'Delivery', placeholder: 'Any delivery id', value: query.delivery });
-  /** @type {HTMLFormElement} */
-  const element = h(
+  return h(
     'form',
     { class: 'trial', onsubmit: run, onchange, onkeydown },
     h('div', { class: 'row' }, handler, sourceField(sources, query.source, 'Any source'), delivery),
@@ -93,7 +93,6 @@ function form({ trial: { deployed }, handlers, sources }, { query }) {
     ),
     h('div', { class: 'row' }, h('button', { class: 'primary' }, 'Run'), h('span', { class: 'note' }, 'or Ctrl+Enter')),
   );
-  return element;
 }
 
 /**
@@ -103,7 +102,8 @@ function form({ trial: { deployed }, handlers, sources }, { query }) {
  *   {field: Element, draft: () => string | undefined}}
  */
 function editor(id, drafted, deployed, placeholder) {
-  const field = h('textarea', { id, class: 'code', rows: 7, spellcheck: 'false', autocapitalize: 'off', placeholder, value: deployed });
+  const properties = { id, class: 'code', rows: 7, spellcheck: 'false', autocapitalize: 'off', placeholder, value: deployed };
+  const field = /** @type {HTMLTextAreaElement} */ (h('textarea', properties));
   // The field has normalised the line ends.
   const untouched = field.value;
   if (drafted !== undefined) field.value = drafted.trim() && drafted;

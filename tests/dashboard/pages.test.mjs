@@ -43,6 +43,7 @@ function pages() {
     'endpoints/store.acme': 'store.acme',
     'tenants/acme': 'acme',
     handlers: 'Handlers',
+    'try?handler=billing&script=e=>({body:e.id})': 'Try a condition or script',
     'handlers/billing': 'billing',
     breakers: 'Breakers',
     intake: 'Intake log',

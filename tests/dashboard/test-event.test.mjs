@@ -98,6 +98,9 @@ test('a secret goes into a body only if the provider puts it there', async () =>
   const [sample] = (await asAdmin('sources/figma/samples')).items;
   assert.ok(!sample.body.includes(secrets.STRIPE_NEXT));
   assert.equal((await asAdmin('sources/figma/test-events', sample)).status, 'accepted');
+  const tried = await asAdmin('trials', { source: 'figma', handler: 'archive', when: '{ json = "/passcode", equals = "x" }' });
+  assert.equal(tried.items.length, 1);
+  assert.ok(!JSON.stringify(tried).includes(secrets.STRIPE_NEXT));
   const { delivery } = await asAdmin('sources/partner/test-events', { event: 'a', body: '{"note": "{{secret}}"}' });
   assert.match((await asAdmin(`deliveries/${delivery}`)).body.preview, /\{\{secret\}\}/);
 });

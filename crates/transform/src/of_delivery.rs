@@ -118,7 +118,7 @@ pub fn tokens(scheme: &Scheme) -> Vec<Token> {
 }
 
 /// Writes `***` for the source's secret, if the provider sends that in the body.
-pub(crate) fn without_token(body: Bytes, content_type: &str, provider: &Provider) -> Bytes {
+pub fn without_token(body: Bytes, content_type: &str, provider: &Provider) -> Bytes {
     let masked = |body: &[u8], token: &Token| match token.at {
         Locate::Json(pointer) | Locate::Root(pointer) => {
             let json = Text::of_document(body, crate::body::charset(content_type));

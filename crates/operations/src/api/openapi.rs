@@ -222,6 +222,9 @@ fn problems(route: &Route, may_fail: bool) -> Vec<StatusCode> {
     if route.path.ends_with("/deliveries/{id}/body") {
         statuses.extend([StatusCode::GONE]);
     }
+    if route.path.ends_with("/sources/{name}/samples") {
+        statuses.push(StatusCode::CONFLICT);
+    }
     if idempotent_requests::covers(route) {
         statuses.extend([StatusCode::GONE, StatusCode::UNPROCESSABLE_ENTITY]);
     }

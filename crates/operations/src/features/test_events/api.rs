@@ -9,7 +9,7 @@ use crate::api::RequestBody;
 /// An event as the source's provider would send it.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub(super) struct EventSample {
-    /// The event's type.
+    /// The event's type. Empty if the provider's events have none.
     pub(super) event: String,
     /// If the provider sends the source's secret in the body, `{{secret}}` stands for it.
     pub(super) body: String,

@@ -52,9 +52,9 @@ async fn send(
     Path(name): Path<String>,
     Body(TestEventRequest { event, body }): Body<TestEventRequest>,
 ) -> Result<Created<TestEvent>, ApiError> {
-    if event.is_empty() || event.len() > LONGEST_TYPE || event.contains(char::is_control) {
+    if event.len() > LONGEST_TYPE || event.contains(char::is_control) {
         return Err(ApiError::Invalid(format!(
-            "event: give the event's type, as one line of 1 to {LONGEST_TYPE} bytes"
+            "event: give the event's type, as one line of at most {LONGEST_TYPE} bytes"
         )));
     }
     let target = target(&operator, &name).await?;

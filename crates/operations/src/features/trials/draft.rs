@@ -13,7 +13,7 @@ use hookgate_store::sql::deliveries::Stored;
 
 use super::api::{DeployedText, Trial, TrialOutcome, TrialRequest, TrialResult};
 use super::deployed::Handler;
-use super::message::{Maker, with_masked};
+use super::message::{Maker, without_secret};
 use super::written;
 use crate::api::configured::Configured;
 
@@ -137,11 +137,7 @@ impl Draft {
             let misses = matching::misses(provider, stored, &[(event, filter.as_ref()?)]).pop()??;
             Some(misses.iter().map(ToString::to_string).collect())
         };
-        // A condition also reads a parameter whose name differs in case, which `refuse_guessing` does not know.
-        let target = with_masked(&stored.target, |name| {
-            provider.vouches_in_query(name) || stored.sender.iter().any(|it| it.credentials.iter().any(|it| it == name))
-        });
-        let masked = Stored { target, ..stored.clone() };
+        let masked = without_secret(stored, provider);
         [&self.tried, &self.deployed].map(|filter| of(&masked, filter).or_else(|| of(stored, &self.hidden)))
     }
 }

@@ -11,6 +11,7 @@ use hookgate_providers::{Headers, Provider, Request};
 use hookgate_store::registry::Placement;
 use hookgate_store::sql::deliveries::Stored;
 use hookgate_store::sql::jobs::Job;
+use hookgate_transform::of_delivery::without_token;
 use uuid::Uuid;
 
 use super::api::{TrialMessage, TrialOutcome, TrialResult};
@@ -40,7 +41,8 @@ impl Maker {
 
     pub(super) async fn make(&self, stored: &Stored, event: i32, provider: &Provider) -> TrialResult {
         let placement = Placement::of(self.forward.policy.ordering_key.as_deref().unwrap_or_default(), &[]);
-        let mut delivery = placed_delivery(stored.clone(), &first_job(stored.id, event), Some(&placement));
+        let mut delivery =
+            placed_delivery(without_secret(stored, provider), &first_job(stored.id, event), Some(&placement));
         let envelope = &mut delivery.facts_mut().envelope;
         envelope.query = envelope.shown_query();
         let key = downstream_key(&delivery, self.forward.name.as_str(), 0).to_string();
@@ -80,8 +82,20 @@ impl Maker {
     }
 }
 
+/// The request with `***` for the source's secret in its query or body.
+pub(super) fn without_secret(stored: &Stored, provider: &Provider) -> Stored {
+    // A condition also reads a parameter whose name differs in case, which `refuse_guessing` does not know.
+    let target = with_masked(&stored.target, |name| {
+        provider.vouches_in_query(name) || stored.sender.iter().any(|it| it.credentials.iter().any(|it| it == name))
+    });
+    let mut masked = Stored { target, ..stored.clone() };
+    let content_type = stored.content_type.as_deref().unwrap_or_default();
+    masked.body = without_token(masked.body.into(), content_type, provider).into();
+    masked
+}
+
 /// Writes `***` for the query's parameters with certain names.
-pub(super) fn with_masked(url: &str, is_secret: impl Fn(&str) -> bool) -> String {
+fn with_masked(url: &str, is_secret: impl Fn(&str) -> bool) -> String {
     let Some((path, query)) = url.split_once('?') else { return url.to_owned() };
     let pairs = query.split('&').map(|pair| match pair.split_once('=') {
         Some((name, _)) if is_secret(name) => format!("{name}=***"),
