@@ -115,8 +115,13 @@ def check_inline_commands(hookgate: Path, folder: Path) -> int:
     for mention, page in mentions.items():
         with at(f"{page.relative_to(ROOT)}: hookgate {mention}"):
             words = mention.split()
-            command = itertools.takewhile(lambda word: re.fullmatch(r"[a-z][\w.-]*", word), words)
-            known = re.findall(r"--[\w-]+", run([hookgate, *command, "--help"], folder, environment()))
+            command = list(itertools.takewhile(lambda word: re.fullmatch(r"[a-z][\w.-]*", word), words))
+            if command[:1] == ["help"]:
+                run([hookgate, *words], folder, environment())
+                continue
+            # The short help leaves out the global options.
+            asking = [*command, "--help"] if command else ["help", "--all"]
+            known = re.findall(r"--[\w-]+", run([hookgate, *asking], folder, environment()))
             if unknown := [word for word in words if word.startswith("--") and word not in known]:
                 raise Failure(f"there is no flag {unknown[0]}")
     return len(mentions)
