@@ -36,6 +36,7 @@ pub(super) fn source(name: &str, provider: &str, docs: &str, notes: &[String], v
     block += &format!(
         "\n# A handler: your application, which gets each event as a POST. Each handler needs a name of its own.\n\
          # To make its secret: echo \"APP_SECRET=whsec_$(openssl rand -hex 24)\" >> .env\n\
+         # For a first trial, as in the README, write sign = \"none\" instead of `secret`.\n\
          #[[forward]]\n\
          #name   = \"app\"\n\
          #from   = \"{name}\"\n\
