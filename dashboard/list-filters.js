@@ -41,7 +41,7 @@ function period({ since, after, before }, unfold) {
     const { value, form } = /** @type {HTMLSelectElement} */ (event.target);
     if (value !== DATES) return setFilters({ since: value, after: undefined, before: undefined });
     unfold();
-    /** @type {HTMLElement} */ (form?.querySelector('[name=after]')).focus();
+    /** @type {HTMLElement | null} */ (form?.querySelector('[name=after]'))?.focus();
   };
   return menu;
 }

@@ -93,7 +93,7 @@ export class Preview {
     return h(
       'section',
       { 'aria-label': 'Payload', 'data-key': 'payload' },
-      h('div', { class: 'head' }, h('h3', null, 'Payload'), isText && !body.truncated && copier(body.preview, 'Copy', 'Copy the payload')),
+      h('div', { class: 'head' }, h('h3', null, 'Payload'), isText && !body.truncated && copier(body.preview, 'Copy')),
       isText
         ? h('pre', { class: 'text', tabindex: 0, 'data-key': id, 'data-own': true }, json ? coloured(json) : body.preview)
         : h('p', { class: 'faint' }, instead),

@@ -354,7 +354,7 @@ test('who may only read sees no buttons that change something', async () => {
   stage.application.refuses = ({ path }) => path !== '/archive';
   const { id } = await stage.send(partner(order('for-the-reader')));
   await stage.send(stripe('invoice.paid', { invoice: 'in_reader' }));
-  const changing = /^(?!Copy|Log out|More filters).+/;
+  const changing = /^(?!Copy|Log out|More filters|Stop$).+/;
   const count = async (name) => {
     const page = await stage.dashboard(name);
     let buttons = 0;

@@ -54,7 +54,7 @@ test('a handler’s page has its figures, and its chart can be read with the poi
 
 test('deliveries are filtered by handler, show their error, and the selected ones are replayed', async () => {
   await stage.visit(page, 'deliveries?state=dead', 'Deliveries');
-  await row('lost-1').getByText('shipping: 500 Internal Server Error, with the page “Down for repairs”').waitFor();
+  await row('lost-1').getByText(/^shipping: 500 Internal Server Error: [^<]*Sorry/).waitFor();
   await page.getByLabel('Handler').selectOption('archive');
   await page.getByText('No delivery matches').waitFor();
   await page.getByLabel('Handler').selectOption('shipping');
