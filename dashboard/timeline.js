@@ -31,7 +31,7 @@ const WORDS = {
     h('b', null, handler),
     ` ${OUTCOMES[outcome] ?? outcome}`,
     times && ` ${times} times`,
-    status && `, the answer was ${status}`,
+    status && `, status ${status}`,
     attempt > 1 && !times && outcome !== 'cancelled' && `, attempt ${attempt}`,
   ],
   held: ({ handler }) => [h('b', null, handler), ' waits for a person'],

@@ -94,7 +94,7 @@ function figures(traffic, steps, queue) {
     'dl',
     { class: 'figures' },
     figure('Jobs done', count(good) + more, period(traffic), good > 0 && `${count(Number(rate.toPrecision(2)))} ${unit}`),
-    figure('Failed attempts', count(bad) + more, period(traffic), bad > 0 && `of ${many(good + bad, 'attempt')}`),
+    figure('Failed attempts', count(bad) + more, period(traffic), bad > 0 && `${many(good + bad, 'attempt')} in all`),
     figure('Mean delay', timed > 0 ? duration(delays / timed) : '–', 'from receipt until done', timed > 0 && `longest: ${duration(longest)}`),
     figure('Pending jobs now', count(waiting(queue)), byState(queue), oldest && ['oldest: ', moment(oldest)]),
     figure('Dead jobs now', dead(queue)),

@@ -150,7 +150,7 @@ function sourceTable(data) {
       moment(traffic.newest.get(name)),
     ];
   });
-  const columns = ['Source', 'Trend', '>Deliveries', '>Duplicates', '>Refused requests', '>Answer p50', '>Answer p99', '>Newest'];
+  const columns = ['Source', 'Trend', '>Deliveries', '>Duplicates', '>Refusals', '>Answer p50', '>Answer p99', '>Newest'];
   return part(
     hasMore ? ['The busiest of ', h('a', { href: to('sources') }, 'all sources')] : 'Sources',
     h('span', { class: 'note' }, `Counts: ${period(traffic)}. Times to answer: since this gateway started.`),

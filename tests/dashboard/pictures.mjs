@@ -70,7 +70,10 @@ async function picture(name, options, hash, heading) {
   const page = await stage.dashboard(undefined, options);
   await stage.visit(page, hash, heading);
   const path = `${IMAGES}${name}.png`;
+  // The navigation is completed after the page.
+  await page.getByRole('navigation').getByRole('link', { name: 'Lanes' }).waitFor();
   await page.screenshot({ path });
+  await stage.closeSessions();
   // If pngquant is installed, it shrinks the image to a third of its size.
   const packed = spawnSync('pngquant', ['--force', '--skip-if-larger', '--quality', '70-95', '--output', path, path]);
   console.log(`${path}${packed.error ? ' (install pngquant for smaller files)' : ''}`);
