@@ -110,8 +110,9 @@ fn a_multipart_form_keeps_its_files() {
     };
     edits(PARTS, &named("a"), "b.f.filename = 'b'", &named("b"));
     assert_eq!(run("return { body: b }", typed(PARTS, &body)).unwrap().body, None);
-    let flattened = run("e.body = JSON.parse(JSON.stringify(b))", typed(PARTS, &body));
-    assert!(flattened.unwrap_err().text.contains("structuredClone"));
+    for code in ["e.body = JSON.parse(JSON.stringify(b))", "b.f.bytes = 'new'", "e.body = new URLSearchParams(b)"] {
+        assert!(run(code, typed(PARTS, &body)).unwrap_err().text.contains("file"), "{code}");
+    }
 }
 
 #[test]

@@ -24,6 +24,7 @@ fn a_number_keeps_its_digits_wherever_it_is_put() {
     assert_eq!(value("`${b.id} ${b.price} 1.1 ${b.huge} ${b.zero}`", EVENT), "1234567890123456789 1.10 1.1 1e400 -0");
     let long = r#"{"n":0.12345678901234567891,"price":1.10}"#;
     assert_eq!(value("`v1.${b.n}e1 7${b.price}.${b.price}`", long), "v1.0.12345678901234567891e1 71.10.1.10");
+    assert_eq!(value("`00${b.c}0 ${b.g}00`", r#"{"c":1.0,"d":1.00,"g":100.50}"#), "001.00 100.5000");
     let routes = script("({ body: b }) => ({ path: `/${b.id}`, key: b.next, args: [b.price], query: { t: b.ten } })");
     let Output { path, key, args, query, .. } = output(&routes, json(EVENT));
     assert_eq!(

@@ -276,37 +276,32 @@ function spelling(value, twin, holder, key) {
 export function respelled(text, twin) {
   if (!odd || typeof twin !== 'string' || twin === text || (seen?.strings.has(text) && seen.strings.has(twin))) return text;
   // The twin may have taken another branch. It counts only if it differs in nothing but the spellings of odd numbers.
-  const lengths = [...odd.lengths].sort((a, b) => b - a);
-  let [at, twinAt] = [0, 0];
-  for (;;) {
+  // 1.0 before a 0 looks like 1.00, so every reading is tried. A map also visits what is added meanwhile.
+  const starts = new Map([['', [0, 0]]]);
+  for (const [at, twinAt] of starts.values()) {
     let same = 0;
     while (at + same < text.length && text[at + same] === twin[twinAt + same]) same++;
-    [at, twinAt] = [at + same, twinAt + same];
-    if (at === text.length && twinAt === twin.length) return twin;
-    const ends = endsOfNumber([text, at], [twin, twinAt], same, lengths);
-    if (!ends) return text;
-    [at, twinAt] = ends;
+    if (at + same === text.length && twinAt + same === twin.length) return twin;
+    // Zeros behind a number can hide where the strings part.
+    for (let back = 0; back <= same && (back === 0 || /[\d.e+-]/i.test(twin[twinAt + same - back])); back++) {
+      for (const ends of endsOfNumber([text, at + same - back], [twin, twinAt + same - back])) starts.set(String(ends), ends);
+    }
   }
+  return text;
 }
 
 /**
- * Finds the odd number at which two strings part, and returns where it ends in each. Digits and dots may stand around it.
+ * For each odd number that begins at these places of two strings, where it ends in both.
  * @param {[string, number]} ours
  * @param {[string, number]} theirs
- * @param {number} same How many characters before that place may belong to it.
- * @param {number[]} lengths Those of the odd numbers, longest first.
- * @returns {[number, number] | undefined}
  */
-function endsOfNumber([text, at], [twin, twinAt], same, lengths) {
-  for (const length of lengths) {
-    for (let back = Math.min(same, length); back >= 0; back--) {
-      const piece = twin.substr(twinAt - back, length);
-      if (!odd?.texts.has(piece)) continue;
-      // A number that is too large is `Infinity` in a template, and `null` in JSON.
-      const found = [String(Number(piece)), stringify(Number(piece))].find(form => text.startsWith(form, at - back));
-      if (found === undefined || (seen?.strings.has(found) && seen.strings.has(piece))) continue;
-      return [at - back + found.length, twinAt - back + piece.length];
-    }
-  }
-  return undefined;
+function endsOfNumber([text, at], [twin, twinAt]) {
+  return [...(odd?.lengths ?? [])].flatMap(length => {
+    const piece = twin.slice(twinAt, twinAt + length);
+    if (!odd?.texts.has(piece)) return [];
+    // A number that is too large is `Infinity` in a template, and `null` in JSON.
+    const found = [String(Number(piece)), stringify(Number(piece))].find(form => text.startsWith(form, at));
+    if (found === undefined || (seen?.strings.has(found) && seen.strings.has(piece))) return [];
+    return [[at + found.length, twinAt + piece.length]];
+  });
 }

@@ -244,8 +244,8 @@ function isFile(value) {
 }
 
 /** @param {any} value */
-function isFlattenedFile(value) {
-  return isObject(value) && 'filename' in value && isObject(value.bytes);
+function isBrokenFile(value) {
+  return isObject(value) && 'filename' in value && 'bytes' in value && !isFile(value);
 }
 
 /**
@@ -308,11 +308,17 @@ function body(value, twin, received, isEvent, type) {
   const bytes = bytesOf(value);
   if (bytes) return { format: 'base64', body: bytes.toBase64() };
   if (isParameters(value)) {
+    const lost = host.isMultipart() && [...value].find(([name, it]) => it === String({}) && isFile(Object(received.given.get('body'))[name]));
+    if (lost) throw new Misfit(`URLSearchParams can't hold the file \`${lost[0]}\`: leave it out, or return the form as an object`);
     const twins = isParameters(twin) ? [...twin.values()] : [];
     return { format: 'form', body: [...value].map(([name, it], at) => ({ name, text: respelled(it, twins[at]) })) };
   }
-  if (received.isForm && isObject(value) && host.isMultipart() && Object.values(value).flat().some(isFlattenedFile)) {
-    throw new Misfit('a file of the form has lost its bytes in a copy through JSON: copy with structuredClone(event.body)');
+  const files = received.isForm && isObject(value) && host.isMultipart() ? Object.values(value).flat().filter(isBrokenFile) : [];
+  if (files.some(file => isObject(file.bytes) || (isEvent && !type))) {
+    throw new Misfit(
+      "a file's `bytes` must stay a Uint8Array: copy the form with structuredClone, and encode a text with TextEncoder; " +
+        'to send JSON instead, set the header content-type',
+    );
   }
   const isDerived = isOwn || (host.isDeclaredJson() ? isEvent : isCopy(value, received));
   const hasItsType = type !== undefined && type === host.contentType() && !host.isDeclaredJson();
