@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use chrono::{DateTime, Utc};
-use hookgate_base::judge::{Extent, is_web_page};
+use hookgate_base::judge::Extent;
 use hookgate_base::{hops, misleads, retry_after};
 use hookgate_config::Permanent;
 use http::StatusCode;
@@ -50,12 +50,9 @@ pub struct Excerpt {
 }
 
 impl Excerpt {
-    /// Adds a part of the body. Returns `Break` when enough has been read. A web page must come in one part, and counts as
-    /// its text.
+    /// Adds a part of the body. Returns `Break` when enough has been read.
     pub fn take(&mut self, chunk: &[u8]) -> ControlFlow<()> {
-        let page = (self.read == 0 && is_web_page(chunk)).then(|| web_page::text(chunk));
-        let chunk = page.as_ref().map_or(chunk, String::as_bytes);
-        let room = LONGEST_KEPT - self.kept.len();
+        let room = LONGEST_READ - self.kept.len();
         self.kept.extend_from_slice(&chunk[..chunk.len().min(room)]);
         self.read += chunk.len();
         if self.read >= LONGEST_READ { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
@@ -66,9 +63,13 @@ impl Excerpt {
         self.ended = true;
     }
 
-    /// Masks these secrets in the excerpt. Call this before `text`.
+    /// Masks these secrets in the excerpt, and reduces a web page to its text. Call this before `text`.
     pub fn without(self, secrets: &MaskedSecrets) -> Self {
-        Self { kept: secrets.mask(&self.kept), ..self }
+        // A page may have a secret with entities or without, so both forms are masked.
+        let page = web_page::is_markup(&self.kept).then(|| web_page::text(&secrets.mask(&self.kept)));
+        let (all, read) = page.as_ref().map_or((&self.kept[..], self.read), |text| (text.as_bytes(), text.len()));
+        let ended = self.ended && self.read <= LONGEST_READ;
+        Self { kept: secrets.mask(&all[..all.len().min(LONGEST_KEPT)]), read, ended }
     }
 
     /// Formats the excerpt as one line, with a note if the body was truncated. Control characters are removed, so that
@@ -124,7 +125,7 @@ pub fn without_markup(error: &str) -> Option<String> {
     let start = error.find(ANSWERED)?;
     let (said, rest) = error.split_at(start + error[start..].find(": ")? + 2);
     let (page, remark) = rest.split_at(rest.rfind(CUT_OFF).or(rest.rfind(NOT_RETRIED)).unwrap_or(rest.len()));
-    is_web_page(page.as_bytes())
+    web_page::is_markup(page.as_bytes())
         .then(|| format!("{said}{}{remark}", web_page::text(page.as_bytes()).replace(misleads, " ")))
 }
 
@@ -158,6 +159,7 @@ mod tests {
         let mut excerpt = Excerpt::default();
         let _ = excerpt.take(body);
         excerpt.end();
+        let excerpt = excerpt.without(&MaskedSecrets::new(vec![b"pw&copy=1".to_vec()]));
         let asked = Url::parse("https://app.example.com/hooks?token=t").expect("a URL");
         refusal(
             status,
@@ -241,6 +243,7 @@ mod tests {
         let (why, _) = refused(judged(500, &[], page.as_bytes()));
         assert_eq!(why, "the destination answered 500 Internal Server Error: TypeError: a < b");
         assert_eq!(without_markup(&why), None);
+        assert!(judged(500, &[], b"<p>pw&copy=1 or pw&amp;copy=1").why.ends_with(": *** or ***"));
         let stored = "the destination answered 502: <html><title>Down</title><style>p { … (cut off here)";
         assert_eq!(without_markup(stored).unwrap(), "the destination answered 502: Down … (cut off here)");
     }
