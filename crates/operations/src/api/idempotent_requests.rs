@@ -59,7 +59,7 @@ pub(crate) async fn once(
     let digest = Sha256::digest(named.collect::<Vec<_>>().join("\0"));
     let id = Uuid::from_bytes(std::array::from_fn(|at| digest[at]));
     let (parts, body) = request.into_parts();
-    let largest = if route.as_str().ends_with("/endpoints/bulk") { LARGEST_BULK_BODY } else { LARGEST_BODY };
+    let largest = if route.as_str().ends_with("/bulk") { LARGEST_BULK_BODY } else { LARGEST_BODY };
     let body = to_bytes(body, largest).await.map_err(|_| Problem::BodyTooLarge(largest))?;
     let has_url_keys = route.as_str().contains("/v1/endpoints");
     let sealing = has_url_keys.then(|| operator.settings().configured.endpoint_keys.clone());

@@ -54,7 +54,7 @@ pub(crate) use routes::{JsonResult, OperatorState, Route, Routes};
 
 /// The maximum size of a request body, in bytes.
 pub(crate) const LARGEST_BODY: usize = 64 * 1024;
-/// The same for a request that creates many endpoints.
+/// The same for a request that lists many endpoints or jobs.
 pub(crate) const LARGEST_BULK_BODY: usize = 8 * 1024 * 1024;
 
 /// Everything that the operator listener needs.

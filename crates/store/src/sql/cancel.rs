@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::jobs::Job;
 use super::scope::serves;
 use super::sources::is_among;
-use super::{JobKey, sql};
+use super::{JobKey, Statement, sql};
 
 /// Selects unfinished jobs. `None` matches any value.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -49,21 +49,36 @@ pub async fn pick(
     after: JobKey,
     limit: i64,
 ) -> sqlx::Result<Vec<Picked>> {
+    picking(wanted, after, limit, ("hookgate.jobs", "order by delivery, event, subscription, run")).all(conn).await
+}
+
+/// Like [`pick`], for the jobs of these lanes, in no order.
+pub async fn pick_in(
+    conn: &mut PgConnection,
+    wanted: &JobSelection,
+    (lanes, after): (&[&[u8]], JobKey),
+    limit: i64,
+) -> sqlx::Result<Vec<Picked>> {
+    let jobs = "(select j.* from (select distinct unnest($13::bytea[])) l(lane),
+                        lateral (select * from hookgate.jobs j where j.lane = l.lane offset 0) j)";
+    picking(wanted, after, limit, (jobs, "")).bind(lanes).all(conn).await
+}
+
+fn picking(wanted: &JobSelection, after: JobKey, limit: i64, (jobs, order): (&str, &str)) -> Statement {
     let (first, last) = wanted.deliveries();
     let is_selected = is_among("j.subscription", "$8");
     let is_of_tenant = serves(("j.subscription", "j.tenant_key"), "$12::text");
     let query = format!(
-        "select delivery, event, subscription, run, lane from hookgate.jobs j
+        "select delivery, event, subscription, run, lane from {jobs} j
           where delivery >= $1 and delivery <= $2 and (delivery, event, subscription, run) > ($3, $4, $5, $6)
             and ($7::int is null or event = $7 or $7 = any(elements))
             and ($8::int[] is null or {is_selected}) and {is_of_tenant}
             and ($9::int is null or run = $9)
             and ($10 or state <> 'running')
-          order by delivery, event, subscription, run
-          limit $11"
+          {order} limit $11"
     );
     let JobSelection { subscriptions, tenant, event, run, running, .. } = wanted;
-    sql!(AssertSqlSafe(query), first, last, after, event, subscriptions, run, running, limit, tenant).all(conn).await
+    sql!(AssertSqlSafe(query), first, last, after, event, subscriptions, run, running, limit, tenant)
 }
 
 /// Returns how many of the selected jobs would be cancelled, and how many are running.

@@ -101,6 +101,36 @@ impl RequestBody for CancelRequest {
     const EXAMPLE: &'static str = r#"{"handler": "billing", "dry_run": true}"#;
 }
 
+/// The most jobs that one transaction cancels beyond its batch.
+pub(crate) const TOGETHER: usize = 10_000;
+
+/// Jobs that are cancelled in one transaction. Those that have ended meanwhile are left out.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct CancelListRequest {
+    /// Up to 10,000 jobs, as `GET /jobs` names them.
+    pub(crate) jobs: Vec<NamedJob>,
+    /// Cancel running jobs, too.
+    #[serde(default)]
+    pub(crate) running: bool,
+    /// The reason to store with each job, at most 500 characters.
+    pub(crate) reason: Option<String>,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct NamedJob {
+    pub(crate) delivery: Uuid,
+    pub(crate) event: i32,
+    pub(crate) run: i32,
+    pub(crate) handler: String,
+}
+
+impl RequestBody for CancelListRequest {
+    const EXAMPLE: &'static str = r#"{"jobs": [{"delivery": "01998f6e-7a11-7c3e-9d0b-2f4c1a7be502", "event": 0, "run": 0, "handler": "billing"}]}"#;
+    const LARGEST: usize = crate::api::LARGEST_BULK_BODY;
+}
+
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Cancelled")]
 pub(crate) struct CancelResult {

@@ -4,12 +4,14 @@ use hookgate_base::counted;
 use hookgate_config::Name;
 use serde_json::json;
 
-use super::api::{CancelRequest, CancelResult, QueuedJob, QueuedState};
+use super::api::{CancelListRequest, CancelRequest, CancelResult, NamedJob, QueuedJob, QueuedState, TOGETHER};
 use crate::api::confirmation::confirm_jobs;
 use crate::features::filter::DeliveryFilter;
-use crate::features::filter::cli::SharedArgs;
+use crate::features::filter::cli::{SharedArgs, refuse_unknown_names};
 use crate::terminal::format::{ago, query, text};
-use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, Id, JobCount, Run, Screen, Table};
+use crate::terminal::{
+    ApiResponse, Client, Columns, Context, Exit, Failure, Id, JobCount, Run, Screen, Table, print_stderr,
+};
 
 /// See unfinished jobs, and cancel them
 #[derive(Debug, clap::Parser)]
@@ -53,7 +55,7 @@ pub(crate) struct List {
 )]
 pub(crate) struct Cancel {
     /// Jobs of this delivery: its id, or the provider's id of the event. --event then takes an event's index, from 0
-    #[arg(long = "id", alias = "delivery", value_name = "ID", conflicts_with_all = ["key", "since", "after", "before", "status", "error", "field", "pointer"])]
+    #[arg(long, value_name = "ID", conflicts_with_all = ["key", "since", "after", "before", "status", "error", "field", "pointer"])]
     delivery: Option<Id>,
     /// Jobs of this handler
     #[arg(long)]
@@ -110,7 +112,7 @@ async fn cancel(screen: Screen, client: &Client, args: Cancel) -> Result<Exit, F
         return Err(Failure::usage(format!("--{name} is empty: give it a value, or leave it out")));
     }
     let index = filter.event.take_if(|_| args.delivery.is_some()).map(|event| event.parse()).transpose();
-    let index = index.map_err(|_| Failure::usage("with --id, --event takes the index of an event, such as 0"))?;
+    let index = index.map_err(|_| Failure::usage("with --delivery, --event takes the index of an event, such as 0"))?;
     let delivery = match &args.delivery {
         Some(id) => Some(id.delivery(client).await?),
         None => None,
@@ -145,6 +147,9 @@ async fn cancel(screen: Screen, client: &Client, args: Cancel) -> Result<Exit, F
         line += &format!(" {} still running or waiting for a batch: --running cancels them too.", done.running);
     }
     screen.line(line);
+    if done.cancelled > 0 && filter.event.or(filter.ordering_key).or(filter.pointer).is_some() {
+        screen.line("A job that sends several events in one request goes by its first, and is cancelled whole.");
+    }
     if args.running && done.cancelled > 0 {
         screen.line("What a running job has sent can arrive until its `timeout`, even behind its key's next event.");
     }
@@ -161,13 +166,18 @@ async fn cancel_all(client: &Client, mut request: CancelRequest) -> Result<Cance
     Ok(done)
 }
 
-/// Cancels what `jobs list` shows. That begins with the newest, so no lane moves on to a job that is about to be cancelled.
+/// Cancels what `jobs list` shows, all at once, so that no lane moves on to a job that is about to be cancelled.
 async fn cancel_listed(
     client: &Client,
     filter: &DeliveryFilter,
     mut request: CancelRequest,
 ) -> Result<CancelResult, Failure> {
-    let (jobs, _) = client.list::<QueuedJob>("jobs", &filter.query(), usize::MAX).await?;
+    refuse_unknown_names(client, filter).await?;
+    let (jobs, _) = client.list::<QueuedJob>("jobs", &filter.query(), TOGETHER + 1).await?;
+    if jobs.len() > TOGETHER {
+        let advice = "pause the handler, and cancel them in parts with --after and --before";
+        return Err(Failure::no(format!("more than {TOGETHER} jobs match")).advise(advice));
+    }
     let running = jobs.iter().filter(|job| job.state == QueuedState::Running && !request.running).count() as i64;
     let planned = CancelResult { dry_run: true, cancelled: jobs.len() as i64 - running, running, more: false };
     if let Some(count) = request.count.take() {
@@ -176,13 +186,18 @@ async fn cancel_listed(
     if request.dry_run {
         return Ok(planned);
     }
-    let mut done = CancelResult { dry_run: false, cancelled: 0, running: 0, more: false };
-    for job in jobs {
-        (request.delivery, request.handler) = (Some(job.delivery.to_string()), Some(job.handler.clone()));
-        (request.event, request.run) = (Some(job.event), Some(job.run));
-        let one = client.post::<CancelResult>("jobs/cancel", &request).await?;
-        done.cancelled += one.cancelled;
-        done.running += one.running;
+    let named = |job: &ApiResponse<QueuedJob>| NamedJob {
+        delivery: job.delivery,
+        event: job.event,
+        run: job.run,
+        handler: job.handler.clone(),
+    };
+    let request =
+        CancelListRequest { jobs: jobs.iter().map(named).collect(), running: request.running, reason: request.reason };
+    let done = CancelResult::clone(&*client.post("jobs/cancel/bulk", &request).await?);
+    let ended = jobs.len() as i64 - done.cancelled - done.running;
+    if ended > 0 {
+        print_stderr(format!("note: {} before the cancellation", counted(ended, "job has ended", "jobs have ended")));
     }
     Ok(done)
 }

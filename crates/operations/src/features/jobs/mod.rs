@@ -5,6 +5,8 @@ mod cli;
 mod routes;
 mod sql;
 
+use std::collections::BTreeSet;
+
 use hookgate_store::database::{begin, single};
 use hookgate_store::sql::audit::audit;
 use hookgate_store::sql::cancel::{self as store, CancelNote, FIRST, JobSelection, Picked};
@@ -17,7 +19,7 @@ use uuid::Uuid;
 
 use super::{BATCH, BATCHES, Command, Feature, must_exist};
 use crate::api::ApiError;
-use api::CancelResult;
+use api::{CancelListRequest, CancelResult, TOGETHER};
 
 pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Command>()] };
 
@@ -60,16 +62,31 @@ pub(crate) async fn cancel(
     actor: &str,
 ) -> Result<CancelResult, ApiError> {
     let selection = select(pool, filter).await?;
-    let text = match reason {
-        Some(reason) => format!("cancelled by {actor}: {reason}"),
-        None => format!("cancelled by {actor}"),
-    };
+    let text = note(reason, actor);
     let order = Cancellation { text: &text, actor, asked: &json!(filter), retired: None };
     let mut done = end(pool, &selection, order).await?;
     if !filter.running {
         done.running = store::count(&mut *single(pool).await?, &selection).await?.1;
     }
     Ok(done)
+}
+
+fn note(reason: Option<&str>, actor: &str) -> String {
+    reason.map_or_else(|| format!("cancelled by {actor}"), |reason| format!("cancelled by {actor}: {reason}"))
+}
+
+/// Transaction: all jobs commit together with the audit record.
+async fn cancel_list(
+    pool: &PgPool,
+    asked: &CancelListRequest,
+    reason: Option<&str>,
+    actor: &str,
+) -> sqlx::Result<CancelResult> {
+    let picked = sql::named(&mut *single(pool).await?, &asked.jobs).await?;
+    let summary = json!({"jobs": asked.jobs.len(), "running": asked.running});
+    let order = Cancellation { text: &note(reason, actor), actor, asked: &summary, retired: None };
+    let cancelled = end_together(pool, &picked, asked.running, order).await?.unwrap_or_default();
+    Ok(CancelResult { cancelled, running: picked.len() as i64 - cancelled, ..CancelResult::default() })
 }
 
 /// Counts the jobs that [`cancel`] would cancel, and the running ones that it would leave alone.
@@ -91,12 +108,21 @@ async fn select(pool: &PgPool, filter: &JobFilter) -> Result<JobSelection, ApiEr
     Ok(JobSelection { subscriptions, tenant: filter.tenant.clone(), delivery, event, run, running })
 }
 
-/// Selects the next jobs to cancel, without locking them. A transaction is needed only to keep the planner settings
-/// local to this query.
-async fn pick(pool: &PgPool, selection: &JobSelection, after: JobKey) -> sqlx::Result<Vec<Picked>> {
+/// Selects the next jobs to cancel, without locking them, and says after which key to go on. A transaction is needed only
+/// to keep the planner settings local to these queries.
+///
+/// A lane goes on once its first job is gone. So its later jobs are cancelled with that one, or before it if they are many.
+async fn pick(pool: &PgPool, selection: &JobSelection, after: JobKey) -> sqlx::Result<(Vec<Picked>, Option<JobKey>)> {
     let mut tx = begin(pool).await?;
     session::plan_by_index(&mut tx).await?;
-    store::pick(&mut tx, selection, after, BATCH).await
+    let first = store::pick(&mut tx, selection, after, BATCH).await?;
+    let Some(last) = first.get(BATCH as usize - 1).map(|job| job.key) else { return Ok((first, None)) };
+    let later = store::pick_in(&mut tx, selection, (&lanes(&first), last), TOGETHER as i64).await?;
+    Ok(if later.len() == TOGETHER { (later, Some(after)) } else { ([first, later].concat(), Some(last)) })
+}
+
+fn lanes(jobs: &[Picked]) -> Vec<&[u8]> {
+    jobs.iter().filter_map(|job| job.lane.as_deref()).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
 /// Cancels the selected jobs in batches. Transaction: each batch commits together with its audit record.
@@ -105,38 +131,45 @@ pub(crate) async fn end(
     selection: &JobSelection,
     order: Cancellation<'_>,
 ) -> sqlx::Result<CancelResult> {
-    let Cancellation { text, actor, asked, retired } = order;
     let mut done = CancelResult::default();
-    let mut after = FIRST;
-    for _ in 0..BATCHES {
-        let picked = pick(pool, selection, after).await?;
-        let Some(last) = picked.last() else {
-            return Ok(done);
-        };
-        after = last.key;
-        let mut tx = begin(pool).await?;
-        if let Some(handler) = retired {
-            registry::lock_shared(&mut tx).await?;
-            if !registry::is_retired(&mut tx, handler).await? {
-                return Ok(done);
-            }
-        }
-        let keys: Vec<_> = picked.iter().map(|job| job.key).collect();
-        let lanes: Vec<&[u8]> = picked.iter().filter_map(|job| job.lane.as_deref()).collect();
-        store::lock(&mut tx, &lanes).await?;
-        let note = CancelNote { text, redriven_to: None };
-        let ended = store::cancel(&mut tx, &keys, &lanes, selection.running, note).await?.len() as i64;
-        if ended > 0 {
-            let detail = json!({ "asked": asked, "cancelled": ended, "text": text });
-            audit(&mut tx, actor, "jobs.cancel", "jobs", &detail).await?;
-        }
-        tx.commit().await?;
-        metrics::counter!(telemetry::CANCELLED).increment(ended.unsigned_abs());
+    let (mut next, mut seen) = (Some(FIRST), 0);
+    while let Some(after) = next.filter(|_| seen < BATCHES * BATCH as usize) {
+        let (picked, rest) = pick(pool, selection, after).await?;
+        let Some(ended) = end_together(pool, &picked, selection.running, order).await? else { return Ok(done) };
         done.cancelled += ended;
-        if (picked.len() as i64) < BATCH {
-            return Ok(done);
+        (next, seen) = (rest, seen + picked.len());
+    }
+    Ok(CancelResult { more: next.is_some(), ..done })
+}
+
+/// Returns how many were cancelled, or `None` if there are none, or their retired handler is back.
+async fn end_together(
+    pool: &PgPool,
+    picked: &[Picked],
+    running: bool,
+    Cancellation { text, actor, asked, retired }: Cancellation<'_>,
+) -> sqlx::Result<Option<i64>> {
+    if picked.is_empty() {
+        return Ok(None);
+    }
+    let mut tx = begin(pool).await?;
+    if let Some(handler) = retired {
+        registry::lock_shared(&mut tx).await?;
+        if !registry::is_retired(&mut tx, handler).await? {
+            return Ok(None);
         }
     }
-    done.more = true;
-    Ok(done)
+    let mut keys: Vec<_> = picked.iter().map(|job| job.key).collect();
+    keys.sort_unstable_by_key(|key| (key.delivery, key.event, key.subscription, key.run));
+    let lanes = lanes(picked);
+    store::lock(&mut tx, &lanes).await?;
+    let ended =
+        store::cancel(&mut tx, &keys, &lanes, running, CancelNote { text, redriven_to: None }).await?.len() as i64;
+    if ended > 0 {
+        let detail = json!({ "asked": asked, "cancelled": ended, "text": text });
+        audit(&mut tx, actor, "jobs.cancel", "jobs", &detail).await?;
+    }
+    tx.commit().await?;
+    metrics::counter!(telemetry::CANCELLED).increment(ended.unsigned_abs());
+    Ok(Some(ended))
 }

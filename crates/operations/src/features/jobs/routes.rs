@@ -6,7 +6,7 @@ use hookgate_store::sql::{JobKey, registry};
 use sqlx::PgConnection;
 
 use super::JobFilter;
-use super::api::{CancelRequest, CancelResult, DeadJob, QueuedJob, QueuedState};
+use super::api::{CancelListRequest, CancelRequest, CancelResult, DeadJob, QueuedJob, QueuedState, TOGETHER};
 use super::sql::{self, Filter};
 use crate::api::confirmation::{confirm_jobs, reason};
 use crate::api::{
@@ -22,6 +22,7 @@ pub(super) fn table(routes: Routes) -> Routes {
         .get_for_tenants("/dead", "Lists dead jobs, those of the newest delivery first", &[HANDLER, SOURCE, TENANT, LIMIT, CURSOR], dead)
         .get_for_tenants("/jobs", "Lists unfinished jobs, those of the newest delivery first", SEARCH, list)
         .post(Role::Operate, "/jobs/cancel", "Cancels unfinished jobs, or counts them", cancel)
+        .post(Role::Operate, "/jobs/cancel/bulk", "Cancels a list of jobs together", cancel_list)
 }
 
 /// How many jobs a filtered search examines for one page.
@@ -107,6 +108,19 @@ async fn cancel(operator: OperatorState, caller: Caller, Body(asked): Body<Cance
         super::cancel(&operator.pool, &filter, reason, &caller.name).await?
     };
     // Wake the workers. If a cancelled job was the first in its lane, the lane's next job may be able to run now.
+    (operator.work_queued)();
+    Ok(Json(done))
+}
+
+async fn cancel_list(
+    operator: OperatorState,
+    caller: Caller,
+    Body(asked): Body<CancelListRequest>,
+) -> JsonResult<CancelResult> {
+    if asked.jobs.len() > TOGETHER || asked.jobs.iter().any(|job| job.handler.contains('\0')) {
+        return Err(ApiError::Invalid(format!("jobs: give at most {TOGETHER}, as GET /api/v1/jobs names them")));
+    }
+    let done = super::cancel_list(&operator.pool, &asked, reason(asked.reason.as_deref())?, &caller.name).await?;
     (operator.work_queued)();
     Ok(Json(done))
 }

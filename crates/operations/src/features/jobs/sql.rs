@@ -1,12 +1,13 @@
 //! Lists the unfinished and the dead jobs of all handlers.
 
 use hookgate_base::sealing::DataKeys;
+use hookgate_store::sql::cancel::Picked;
 use hookgate_store::sql::scope::{selects_by_name, serves};
 use hookgate_store::sql::tenants;
 use hookgate_store::sql::{JobKey, sql};
 use sqlx::{AssertSqlSafe, PgConnection};
 
-use super::api::{DeadJob, QueuedJob};
+use super::api::{DeadJob, NamedJob, QueuedJob};
 
 /// Selects jobs. `None` matches any value.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -111,4 +112,16 @@ pub(crate) async fn dead(
         crate::features::deliveries::open_error(&mut *conn, keys, one.delivery, &mut one.error).await;
     }
     Ok(dead)
+}
+
+/// Those of these jobs that are unfinished.
+pub(super) async fn named(conn: &mut PgConnection, jobs: &[NamedJob]) -> sqlx::Result<Vec<Picked>> {
+    let query = "\
+         select distinct j.* from jsonb_to_recordset($1) as n(delivery uuid, event int, run int, handler text)
+          cross join lateral (
+                select j.delivery, j.event, j.subscription, j.run, j.lane from hookgate.jobs j
+                 where (j.delivery, j.event, j.run) = (n.delivery, n.event, n.run)
+                   and (select handler from hookgate.subscriptions where id = j.subscription)
+                     = (select id from hookgate.handlers where name = n.handler) offset 0) j";
+    sql!(query, serde_json::json!(jobs)).all(conn).await
 }
