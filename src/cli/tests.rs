@@ -109,7 +109,6 @@ fn what_makes_no_sense_is_refused_before_anything_is_done() {
         "hookgate replay",
         "hookgate replay --handler billing",
         "hookgate replay 0198 --source stripe",
-        "hookgate replay 0198 --plan",
         "hookgate replay --source stripe --only dead",
         "hookgate erase",
         "hookgate erase --plan",

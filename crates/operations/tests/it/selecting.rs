@@ -51,6 +51,7 @@ async fn a_list_its_count_and_its_replay_select_the_same_also_of_sealed_deliveri
     }
     eventually("each job has had an attempt", 6, async || count(&pool, "attempts").await).await;
 
+    assert_eq!(get(&gateway, "delivery-count", &[]).await.1["count"], 3);
     for (query, expected) in [
         (&[("status", "5XX")][..], &["evt_3", "evt_2", "evt_1"][..]),
         (&[("status", "500"), ("handler", "app")], &["evt_3", "evt_1"]),
@@ -72,14 +73,17 @@ async fn a_list_its_count_and_its_replay_select_the_same_also_of_sealed_deliveri
         ("deliveries list --field data.object.id=in_1", 2),
         ("failures --handler slow", 1),
         ("failures --state dead --status 422", 1),
+        ("failures --error later", 1),
         ("jobs list --status 500", 1),
         ("jobs list --status 422", 0),
     ] {
         assert_eq!(run(&gateway, line).await["items"].as_array().unwrap().len(), expected, "{line}");
     }
-    assert_eq!(run(&gateway, "replay --state retrying --dry-run").await["deliveries"], 1);
-    let replay = run(&gateway, "replay --handler app --status 500").await;
-    assert_eq!((&replay["redriven"], &replay["hastened"]), (&json!(2), &json!(0)), "{replay}");
+    let waiting = json!([{"handler": "slow", "state": "waiting", "deliveries": 1, "replayed": true}]);
+    assert_eq!(run(&gateway, "replay --state retrying --dry-run").await["handlers"], waiting);
+    let replay = run(&gateway, "replay --status 500").await;
+    // `app` answered 422 to the event for which `slow` answered 500.
+    assert_eq!((&replay["redriven"], &replay["hastened"]), (&json!(2), &json!(1)), "{replay}");
     assert_eq!(run(&gateway, "replay list").await, run(&gateway, "replays list").await);
     gateway.shutdown().await;
 }
@@ -102,5 +106,24 @@ async fn a_job_is_selected_by_its_own_event_and_not_by_another_of_its_request() 
     assert_eq!(run(&gateway, "jobs cancel --key B --yes").await["cancelled"], 1);
     let left = run(&gateway, "jobs list").await;
     assert_eq!(left["items"].as_array().unwrap().iter().map(|job| &job["event"]).collect::<Vec<_>>(), [0]);
+    gateway.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_jobs_of_a_lane_are_cancelled_together_so_that_none_starts_in_between() {
+    let source = "[source.gocardless]\nprovider = 'gocardless'\nsecrets = [\"It's a Secret to Everybody\"]\n";
+    let (handler, _calls) =
+        crate::support::puppet::puppet(hookgate::on("gocardless", &["*"]).name("app").order(hookgate::Order::Lane));
+    let database = database().await;
+    let gateway = start(&database, source, vec![handler]).await;
+    run(&gateway, "pause --all").await;
+    for (jobs, filter) in [(3, "--key P"), (510, "--handler app")] {
+        let events: Vec<_> =
+            (0..jobs).map(|n| json!({"id": format!("{jobs}-{n}"), "links": {"payment": "P"}})).collect();
+        Signed::gocardless(json!({"events": events}).to_string()).send(gateway.ingest_addr().unwrap()).await;
+        run(&gateway, &format!("jobs cancel {filter} --yes")).await;
+        // Each transaction has one record.
+        assert_eq!(get(&gateway, "audit", &[]).await.1["items"][0]["detail"]["cancelled"], jobs, "{filter}");
+    }
     gateway.shutdown().await;
 }

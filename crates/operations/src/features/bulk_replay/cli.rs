@@ -93,8 +93,8 @@ pub(crate) struct StartArgs {
     #[arg(long, value_name = "TEXT", conflicts_with = "id")]
     reason: Option<String>,
     /// Only count what would be done
-    #[arg(long, alias = "dry-run", conflicts_with = "id")]
-    plan: bool,
+    #[arg(long, alias = "dry-run")]
+    pub(crate) plan: bool,
     /// The number of deliveries that you expect; required with --force or --run-uncertain, or if more than 1,000 match
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..), conflicts_with_all = ["id", "plan"])]
     count: Option<i64>,
@@ -106,19 +106,9 @@ fn only() -> impl TypedValueParser<Value = Only> {
 }
 
 impl StartArgs {
-    fn request(&self, each: ReplayRequest) -> Result<BulkReplayRequest, Failure> {
-        let mut filter = self.filter.filter(|ago| whole_minute(Utc::now(), ago));
-        // As in a list, another handler's failure must not select the delivery.
-        match each.handlers.as_deref().filter(|_| filter.asks_about_attempts()) {
-            None => {}
-            Some([handler]) => filter.handler = Some(handler.clone()),
-            Some(_) => {
-                let why = "--status, --error and the states retrying and held ask about one handler's jobs";
-                return Err(Failure::usage(why).advise("replay for one --handler at a time"));
-            }
-        }
-        Ok(BulkReplayRequest {
-            filter,
+    fn request(&self, each: ReplayRequest) -> BulkReplayRequest {
+        BulkReplayRequest {
+            filter: self.filter.filter(|ago| whole_minute(Utc::now(), ago)),
             only: self.only.unwrap_or_default(),
             handlers: each.handlers,
             force: each.force,
@@ -127,7 +117,7 @@ impl StartArgs {
             rate: self.rate,
             plan: self.plan,
             count: self.count,
-        })
+        }
     }
 
     /// Warns of dead jobs that may have had their effect, and lists those deliveries that the plan names.
@@ -153,7 +143,7 @@ impl StartArgs {
 
     /// Plans a replay, or starts one and shows the progress until it ends or is paused.
     pub(crate) async fn run(&self, screen: Screen, client: &Client, each: ReplayRequest) -> Result<Exit, Failure> {
-        let request = self.request(each)?;
+        let request = self.request(each);
         let DeliveryFilter { source, after, before, .. } = request.filter.clone();
         archived_days::mention(client, &query([("source", source), ("after", after), ("before", before)])).await;
         if self.plan {

@@ -26,6 +26,7 @@ use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
 use super::bulk::{self, BulkOperation, BulkState, EXAMINED};
+use super::deliveries::Matches;
 use super::deliveries::api::DeliveryState;
 use super::deliveries::sql::Filter;
 use super::filter::DeliveryFilter;
@@ -119,6 +120,7 @@ impl ReplaySelection {
         };
         Ok(Criteria {
             search,
+            among: None,
             source,
             tenant: filter.tenant.clone(),
             event: filter.event.as_deref().map(like),
@@ -165,12 +167,15 @@ async fn advance(pool: &PgPool, keys: &DataKeys, wake: &Wake, running: RunningRe
     let selection: ReplaySelection =
         serde_json::from_value(running.request.clone()).map_err(|error| sqlx::Error::Decode(error.into()))?;
     let range = Range { after: running.cursor, last: running.last };
-    let (ids, end) = search(pool, keys, &selection, range, limit).await?;
+    let mut criteria = selection.criteria(&mut *single(pool).await?).await?;
+    let (ids, end) = search(pool, keys, &mut criteria, range, limit).await?;
     let request = selection.of_each();
     let mut cursor = running.cursor;
     for batch in batches(&ids) {
         let Some(&last) = batch.last() else { continue };
-        if !replay(pool, keys, &running, (cursor, last), &batch, (&request, selection.only)).await? {
+        if !replay(pool, keys, &running, (cursor, last), (&batch, criteria.among.as_ref()), (&request, selection.only))
+            .await?
+        {
             return Ok(false);
         }
         wake.notify();
@@ -207,11 +212,10 @@ fn batches(deliveries: &[(Uuid, i32)]) -> Vec<Vec<Uuid>> {
 async fn search(
     pool: &PgPool,
     keys: &DataKeys,
-    selection: &ReplaySelection,
+    criteria: &mut Criteria,
     range: Range,
     limit: i64,
 ) -> sqlx::Result<(Vec<(Uuid, i32)>, Option<Uuid>)> {
-    let criteria = selection.criteria(&mut *single(pool).await?).await?;
     // The next `limit` candidates often all match, which makes a wider search unnecessary.
     let mut found = (Vec::new(), None);
     for most in [limit, EXAMINED] {
@@ -219,7 +223,7 @@ async fn search(
         let window = criteria.window(&mut tx, keys, range, most).await?;
         // Only now, because these settings rule out the index of terms.
         session::plan_by_index(&mut tx).await?;
-        found = (sql::next(&mut tx, &window, &criteria, limit).await?, window.end);
+        found = (sql::next(&mut tx, &window, criteria, limit).await?, window.end);
         if found.0.len() as i64 == limit || window.end.is_none() {
             break;
         }
@@ -234,7 +238,7 @@ async fn replay(
     keys: &DataKeys,
     running: &RunningReplay,
     (from, to): (Uuid, Uuid),
-    batch: &[Uuid],
+    batch: (&[Uuid], Option<&Matches>),
     (request, only): (&ReplayRequest, Only),
 ) -> sqlx::Result<bool> {
     let mut tx = begin(pool).await?;
@@ -246,7 +250,7 @@ async fn replay(
         Err(ReplayError::Database(error)) => return Err(error),
         Err(refused) => return Err(sqlx::Error::Protocol(refused.to_string())),
     };
-    sql::tally(&mut tx, running.id, batch.len(), &done).await?;
+    sql::tally(&mut tx, running.id, batch.0.len(), &done).await?;
     tx.commit().await?;
     done.count();
     Ok(true)

@@ -21,6 +21,7 @@ use uuid::Uuid;
 
 use super::api::BulkReplay;
 use crate::api::ApiError;
+use crate::features::deliveries::Matches;
 use crate::features::deliveries::sql::Filter;
 use crate::features::numbered::Numbered;
 use crate::features::replay::PartState;
@@ -146,12 +147,14 @@ pub(super) struct Criteria {
     pub(super) force: bool,
     /// The filter of a list, if the fields above do not say all.
     pub(super) search: Option<Filter>,
+    /// If the search asks about attempts, the handlers that it selects in the latest window.
+    pub(super) among: Option<Matches>,
 }
 
 impl Criteria {
     /// The first window of the range, with up to `most` deliveries. The plan and the replay both go by these.
     pub(super) async fn window(
-        &self,
+        &mut self,
         conn: &mut PgConnection,
         keys: &DataKeys,
         range: Range,
@@ -161,6 +164,7 @@ impl Criteria {
             let lead = search.lead(conn).await?;
             let mut window = lookup::window(conn, &lead, (range, Order::OldestFirst), most).await?;
             search.narrow(conn, keys, &mut window, (usize::MAX, Instant::now() + READING)).await?;
+            self.among = search.by_handler(conn, keys, &window).await?;
             return Ok(window);
         }
         let state =
@@ -179,6 +183,13 @@ fn matching(window: &Window, criteria: &Criteria) -> String {
     let dead = all_dead();
     let of = "array(select u.id from hookgate.subscriptions u
                      where u.source = d.source and u.handler = (select id from hookgate.handlers where name = $9))";
+    let among = match criteria.among {
+        Some(_) => {
+            "((d.id, w.handler) in (select m.id, h.id from unnest($14::uuid[], $15::text[]) as m(id, name)
+                                      join hookgate.handlers h using (name))) is true"
+        }
+        None => "true",
+    };
     let is_uncertain = is_uncertain("x");
     let orphaned_call = orphaned_call();
     let pattern = like_stored("n.pattern");
@@ -208,6 +219,10 @@ fn matching(window: &Window, criteria: &Criteria) -> String {
                             and not exists (select from {dead} x where x.delivery = d.id)
                             and not exists (select from hookgate.attempts x
                                              where x.retention = d.retention and x.delivery = d.id) then 'conflict'
+                           -- The handler takes only events of this batch that are duplicates.
+                           when d.own is not null and d.batch is not null
+                            and not exists (select from unnest(d.own) as o(event), unnest(t.patterns) as n(pattern)
+                                             where coalesce(d.batch -> o.event::int ->> 'type', '') like {pattern}) then null
                            when t.subscription = any(d.filtered) then 'filtered'
                            -- The delivery is a command (a request to an `api` source) that another handler has already
                            -- received.
@@ -218,7 +233,7 @@ fn matching(window: &Window, criteria: &Criteria) -> String {
                            when {orphaned_call} then 'taken'
                            else 'unhandled' end as state
                  -- An endpoint has no subscription to a handler that came later, until the first job needs one.
-                 from (select p.handler, p.active,
+                 from (select p.handler, p.active, p.patterns,
                               case when p.source = d.source then p.id
                                    else coalesce((select u.id from hookgate.subscriptions u
                                                    where (u.source, u.handler) = (d.source, p.handler)), 0) end as subscription
@@ -234,9 +249,9 @@ fn matching(window: &Window, criteria: &Criteria) -> String {
                         from (select {is_uncertain} as is_uncertain from {dead} x
                                where x.delivery = d.id and x.subscription = t.subscription and x.redriven_to is null) x) z
                offset 0) w
-         where d.erased_at is null
+         where d.erased_at is null and {among}
            -- A handler that has left a source keeps only the deliveries that it got.
-           and (w.active or w.state in ('dead', 'uncertain', 'waiting', 'queued', 'skipped', 'done'))
+           and w.state is not null and (w.active or w.state in ('dead', 'uncertain', 'waiting', 'queued', 'skipped', 'done'))
            and {}
            and ($13::text is null or (select {OF_DELIVERY} from hookgate.sources s where s.id = d.source) = $13)
            and ($5::text is null or {})
@@ -253,11 +268,14 @@ fn matching(window: &Window, criteria: &Criteria) -> String {
 /// Binds the parameters of [`matching`] in their order.
 fn search(query: String, window: &Window, criteria: &Criteria) -> Statement {
     let Criteria { source, tenant, event, ordering_key, ids, states, of, handlers, replayed, force, .. } = criteria;
+    let (deliveries, names): (Vec<_>, Vec<_>) = criteria.among.iter().flatten().cloned().unzip();
     sql!(AssertSqlSafe(query), window, source, event, ordering_key, ids, states, of)
         .bind(handlers)
         .bind(replayed)
         .bind(force)
         .bind(tenant)
+        .bind(deliveries)
+        .bind(names)
 }
 
 /// Returns up to `limit` deliveries of the window that need a replay, oldest first,
@@ -270,7 +288,7 @@ pub(super) async fn next(
 ) -> sqlx::Result<Vec<(Uuid, i32)>> {
     let query = format!(
         "select distinct on (d.id) d.id, d.events {} and w.state = any($11::text[]) and ($12 or not {UNGUARDED})
-          order by d.id limit $14",
+          order by d.id limit $16",
         matching(window, criteria)
     );
     search(query, window, criteria).bind(limit).all(conn).await
@@ -279,7 +297,7 @@ pub(super) async fn next(
 /// The columns of `deliveries` that the search reads. Headers and bodies are left out.
 const SEARCHED: &str =
     "id, retention, source, received_at, event_type, ordering_key, events, batch, filtered, conflict_with, erased_at,
-     handler_keys, restored_at";
+     handler_keys, restored_at, own";
 
 /// A row of the result of `count`. It covers either one handler and state, or the total.
 #[derive(Debug, Clone, PartialEq, FromRow)]

@@ -22,6 +22,8 @@ use crate::features::filter::{self, DeliveryFilter};
 const EXAMINED: i64 = 5_000;
 /// How many deliveries one page examines if they are chosen by state, key, id or source, so that most of them match.
 const CANDIDATES: i64 = 1_000;
+/// How many deliveries one statement counts without a filter.
+const COUNTED: i64 = 100_000;
 /// After this time, a request returns what it has found in errors and bodies, or counted, and the next one goes on.
 const TIME: Duration = Duration::from_millis(500);
 
@@ -75,9 +77,16 @@ pub(super) async fn count(operator: &Operator, whole: Range, filter: Filter) -> 
     let lead = filter.lead(&mut reading).await?;
     let mut count = 0;
     let end = loop {
-        let mut window = lookup::window(&mut reading, &lead, (range.scanned(), Order::NewestFirst), EXAMINED).await?;
-        filter.narrow(&mut reading, &operator.data_keys, &mut window, (usize::MAX, until)).await?;
-        count += window.listed().len() as i64;
+        let most = if filter.is_open() { COUNTED } else { EXAMINED };
+        let mut window = lookup::window(&mut reading, &lead, (range.scanned(), Order::NewestFirst), most).await?;
+        count += match (filter.is_open(), window.end) {
+            (true, Some(_)) => most,
+            (true, None) => sql::count_all(&mut reading, window.range).await?,
+            (false, _) => {
+                filter.narrow(&mut reading, &operator.data_keys, &mut window, (usize::MAX, until)).await?;
+                window.listed().len() as i64
+            }
+        };
         match window.end {
             Some(end) if Instant::now() < until => range.below = end,
             end => break end.or(reach),

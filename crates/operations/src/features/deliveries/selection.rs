@@ -24,6 +24,9 @@ const BATCH: usize = 200;
 /// The most bytes of bodies that are read at once. A larger body is read alone.
 const BYTES: i64 = 8 << 20;
 
+/// Deliveries, each with the name of a handler.
+pub(in crate::features) type Matches = BTreeSet<(Uuid, String)>;
+
 impl Filter {
     /// Checks what was asked for, apart from the range. [`Filter::resolve`] completes it.
     pub(in crate::features) fn of(asked: &DeliveryFilter) -> Result<Self, ApiError> {
@@ -101,6 +104,29 @@ impl Filter {
         let end = candidates[..read].last().filter(|_| read < candidates.len());
         window.keep(found, end.map(|candidate| candidate.id));
         Ok(())
+    }
+
+    /// If the filter asks about attempts: for each delivery of a narrowed window, the handlers whose own attempts match.
+    pub(in crate::features) async fn by_handler(
+        &self,
+        conn: &mut PgConnection,
+        keys: &DataKeys,
+        window: &Window,
+    ) -> sqlx::Result<Option<Matches>> {
+        let Self { statuses, error, retrying, held, .. } = self.clone();
+        let mut own = Self { statuses, error, retrying, held, ..Self::default() };
+        if own.is_open() {
+            return Ok(None);
+        }
+        let mut matches = Matches::new();
+        for handler in sql::handlers(conn, window).await? {
+            own.handler = Some(handler.clone());
+            for batch in sql::candidates(conn, window, &own).await?.chunks(BATCH) {
+                let failed = own.with_error(conn, keys, window, batch).await?;
+                matches.extend(failed.iter().map(|one| (one.id, handler.clone())));
+            }
+        }
+        Ok(Some(matches))
     }
 
     async fn with_error(

@@ -10,7 +10,7 @@ use hookgate_config::OUTBOX;
 use hookgate_store::sql::ordering_keys::has_key;
 use hookgate_store::sql::restored::{UNGUARDED, all_dead};
 use hookgate_store::sql::search::lookup::{self, Clue, Lead};
-use hookgate_store::sql::search::scan::{Window, just_before};
+use hookgate_store::sql::search::scan::{Range, Window, just_before};
 use hookgate_store::sql::search::{like, state};
 use hookgate_store::sql::tenants::OF_DELIVERY;
 use hookgate_store::sql::{Statement, scope, sql};
@@ -120,7 +120,7 @@ fn with_errors(summaries: &str, handler: &str) -> String {
            from ({summaries}) d
            left join lateral (
                 select f.error, h.name as error_handler
-                  from (select x.subscription, x.error, x.died_at as at from {} x
+                  from (select x.subscription, x.error, case when x.reason <> 'cancelled' then x.died_at end as at from {} x
                          where x.delivery = d.id and x.redriven_to is null
                          union all
                         select x.subscription, a.error, a.ended_at from hookgate.jobs x,
@@ -134,7 +134,7 @@ fn with_errors(summaries: &str, handler: &str) -> String {
                   join hookgate.handlers h
                     on h.id = (select u.handler from hookgate.subscriptions u where u.id = f.subscription)
                  where f.error is not null and ({handler} is null or h.name = {handler})
-                 order by f.at desc limit 1) f on true
+                 order by f.at desc nulls last limit 1) f on true
           order by d.id desc",
         all_dead()
     )
@@ -217,6 +217,26 @@ pub(super) async fn candidates(
         window.order.sql()
     );
     search(query, window, filter, 0).all(conn).await
+}
+
+/// Counts all deliveries of a range, which the caller keeps small.
+pub(super) async fn count_all(conn: &mut PgConnection, range: Range) -> sqlx::Result<i64> {
+    sql!("select count(*) from hookgate.deliveries where id > $1 and id <= $2", range.after, range.last)
+        .value(conn)
+        .await
+}
+
+/// The handlers that got one of the deliveries that the window lists.
+pub(super) async fn handlers(conn: &mut PgConnection, window: &Window) -> sqlx::Result<Vec<String>> {
+    let query = format!(
+        "select distinct h.name from hookgate.subscriptions u join hookgate.handlers h on h.id = u.handler
+          where u.id = any(array(
+                select subscription from {} x where delivery > $1 and delivery <= $2 and delivery = any($3)
+                 union
+                select subscription from hookgate.jobs where delivery = any($3)))",
+        lookup::errors()
+    );
+    sql!(AssertSqlSafe(query), window).values(conn).await
 }
 
 /// Returns the errors of the deliveries that the window lists, as they are stored.

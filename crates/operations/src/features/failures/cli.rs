@@ -9,10 +9,11 @@ use serde_json::json;
 use uuid::Uuid;
 
 use crate::features::deliveries::api::{Delivery, DeliveryState, DeliverySummary, JobState, LaneStop};
+use crate::features::deliveries::events::DeliveryEvent;
 use crate::features::filter::DeliveryFilter;
-use crate::features::filter::cli::Filters;
+use crate::features::filter::cli::{Filters, refuse_unknown_names};
 use crate::terminal::format::{text, time};
-use crate::terminal::{Columns, Context, Exit, Failure, Run, Table, refuse_unknown_source};
+use crate::terminal::{Client, Columns, Context, Exit, Failure, Run, Table};
 
 /// How many deliveries are fetched concurrently.
 const TOGETHER: usize = 8;
@@ -54,7 +55,7 @@ impl Run for Args {
             more |= next.is_some();
         }
         if ids.is_empty() {
-            refuse_unknown_source(client, asked.source.as_deref()).await?;
+            refuse_unknown_names(client, &asked).await?;
         }
         more |= ids.len() > self.limit as usize;
         // Ids begin with the arrival time, so the highest are the newest.
@@ -65,6 +66,16 @@ impl Run for Args {
         items.retain(|job| asked.handler.as_ref().is_none_or(|handler| handler == job.handler));
         if let [only] = &searches[..] {
             items.retain(|job| (job.state == "dead") == (only.state == Some(DeliveryState::Dead)));
+        }
+        if asked.asks_about_attempts() {
+            keep_own_failures(client, &asked, &mut items).await?;
+        }
+        for batch in found.iter().filter(|one| one.summary.events > 1).map(|one| one.summary.id) {
+            let events = client.all::<DeliveryEvent>(&format!("deliveries/{batch}/events")).await.unwrap_or_default();
+            for job in items.iter_mut().filter(|job| job.delivery == batch && job.event > 0) {
+                job.event_type =
+                    events.iter().find(|one| one.event == job.event).and_then(|one| one.event_type.clone());
+            }
         }
         if items.is_empty() {
             screen.line("No matching failures.");
@@ -88,12 +99,27 @@ impl Run for Args {
     }
 }
 
+/// Drops the jobs whose delivery matches only because of another handler.
+async fn keep_own_failures(
+    client: &Client,
+    asked: &DeliveryFilter,
+    jobs: &mut Vec<FailingJob<'_>>,
+) -> Result<(), Failure> {
+    let after = jobs.last().map(|oldest| oldest.delivery.to_string());
+    for handler in jobs.iter().map(|job| job.handler).collect::<BTreeSet<_>>() {
+        let own = DeliveryFilter { handler: Some(handler.to_owned()), after: after.clone(), ..asked.clone() };
+        let (own, _) = client.list::<DeliverySummary>("deliveries", &own.query(), usize::MAX).await?;
+        jobs.retain(|job| job.handler != handler || own.iter().any(|delivery| delivery.id == job.delivery));
+    }
+    Ok(())
+}
+
 /// A line of the command's output.
 #[derive(Debug, Serialize)]
 struct FailingJob<'a> {
     delivery: Uuid,
     source: &'a str,
-    event_type: Option<&'a str>,
+    event_type: Option<String>,
     handler: &'a str,
     event: i32,
     run: i32,
@@ -118,7 +144,7 @@ fn failing_jobs(Delivery { summary, jobs, .. }: &Delivery) -> impl Iterator<Item
     failing.map(|job| FailingJob {
         delivery: summary.id,
         source: &summary.source,
-        event_type: summary.event_type.as_deref(),
+        event_type: summary.event_type.clone(),
         handler: &job.handler,
         event: job.event,
         run: job.run,

@@ -8,7 +8,9 @@ use uuid::Uuid;
 
 use super::DeliveryFilter;
 use crate::features::deliveries::api::DeliveryState;
+use crate::features::handlers::api::Handler;
 use crate::terminal::format::{ago, query};
+use crate::terminal::{Client, Exit, Failure, refuse_unknown_source};
 
 const FILTERS: &str = "Filters";
 
@@ -93,6 +95,9 @@ pub(in crate::features) struct SharedArgs {
 fn field(text: &str) -> Result<(String, Option<String>), &'static str> {
     match text.split_once('=').map_or((text, None), |(path, value)| (path, Some(value))) {
         ("", _) => Err("begin with the field's path, as in data.object.id=in_1"),
+        (path, value) if path.contains(['!', '<', '>']) || value.is_some_and(|value| value.starts_with('=')) => {
+            Err("only PATH=VALUE can be searched for, with one =")
+        }
         (_, Some("")) => Err(r#"the value is missing: for an empty text, write 'PATH=""'"#),
         (path, value) => Ok((path.to_owned(), value.map(str::to_owned))),
     }
@@ -170,6 +175,21 @@ impl Filters {
     pub(in crate::features) fn filter(&self) -> DeliveryFilter {
         DeliveryFilter { handler: self.handler.clone(), ..self.deliveries.filter(ago) }
     }
+}
+
+/// Fails if the source or the handler is misspelt, which would look as if nothing matched.
+pub(in crate::features) async fn refuse_unknown_names(client: &Client, filter: &DeliveryFilter) -> Result<(), Failure> {
+    refuse_unknown_source(client, filter.source.as_deref()).await?;
+    // A tenant's token may not list handlers.
+    if let Some(name) = &filter.handler
+        && let Ok(handlers) = client.all::<Handler>("handlers").await
+        && handlers.iter().all(|handler| handler.row.name != *name)
+    {
+        return Err(
+            Failure::new(Exit::NotFound, "there is no handler of this name").advise("see `hookgate handlers list`")
+        );
+    }
+    Ok(())
 }
 
 impl DeliveryFilter {

@@ -67,6 +67,9 @@ impl Run for Args {
         let Some(id) = &self.id else {
             return self.many.run(screen, client, request).await;
         };
+        if self.many.plan {
+            return Err(Failure::usage("--plan needs a filter").advise("write `hookgate replay --id ID --plan`"));
+        }
         let id = id.delivery(client).await?;
         let done = client.post::<Replayed>(&format!("deliveries/{id}/replay"), &request).await?;
         screen.line(format!("delivery {id}"));

@@ -24,6 +24,7 @@ use serde_json::json;
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
+use super::deliveries::Matches;
 use super::{Command, Feature};
 use api::{Only, ReplayRequest, Replayed};
 pub(super) use apply::{PartState, states_to_run};
@@ -94,7 +95,7 @@ pub async fn replay_delivery(
     actor: &str,
 ) -> Result<Replayed, ReplayError> {
     let mut tx = begin(pool).await?;
-    let done = replay_in_transaction(&mut tx, keys, &[delivery], request, None, actor).await?;
+    let done = replay_in_transaction(&mut tx, keys, (&[delivery], None), request, None, actor).await?;
     let Replayed { run, queued, redriven, hastened, skipped, .. } = &done;
     let skipped: Vec<_> = skipped.iter().map(|one| [&one.handler, &one.why]).collect();
     let result = json!({"run": run, "queued": queued, "redriven": redriven, "hastened": hastened, "skipped": skipped});
@@ -107,11 +108,11 @@ pub async fn replay_delivery(
 
 /// Replays deliveries within the caller's transaction, oldest first. In a bulk replay (`bulk` is set), requeued dead
 /// jobs run in the share of the handler's concurrency that is set aside for replays. A bulk replay also skips missing
-/// deliveries and handlers, instead of returning an error.
+/// deliveries and handlers, instead of returning an error. With `among`, no other handler runs.
 pub(super) async fn replay_in_transaction(
     tx: &mut PgConnection,
     keys: &DataKeys,
-    ids: &[Uuid],
+    (ids, among): (&[Uuid], Option<&Matches>),
     request: &ReplayRequest,
     bulk: Option<Only>,
     actor: &str,
@@ -141,7 +142,8 @@ pub(super) async fn replay_in_transaction(
         let takes_part =
             |s: &&SubscriptionRow| s.active || is_named || jobs.iter().any(|existing| existing.subscription == s.id);
         let on_source: Vec<_> = subscriptions.iter().filter(|s| s.source == locked.source).filter(takes_part).collect();
-        let chosen = choose(&on_source, request, bulk.is_some())?;
+        let mut chosen = choose(&on_source, request, bulk.is_some())?;
+        chosen.retain(|s| among.is_none_or(|among| among.contains(&(locked.id, s.handler.clone()))));
 
         // If a handler sets its own `ordering_key` or `version`, the values must be read from the stored request.
         let looked_into = chosen.iter().any(|subscription| subscription.routing.placement().is_some());
