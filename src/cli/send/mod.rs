@@ -1,6 +1,7 @@
 //! `send`: sends a signed sample event or a handshake to a source, as its provider would.
 
 mod handshake_requests;
+mod saved_body;
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -28,7 +29,7 @@ pub(super) struct Args {
     provider: String,
     /// The event; without it or --data, the provider's samples are listed
     event: Option<String>,
-    /// The source or endpoint to post to [default: the first source with that provider]
+    /// The source or endpoint to post to [default: the source of that name, or the first with that provider]
     #[arg(long, value_name = "NAME")]
     source: Option<String>,
     /// For an endpoint: the environment variable with its secret
@@ -101,7 +102,10 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
         None => below(&local_url(config.server.ingest), &path)?,
     };
     let data = args.data.as_deref().map(super::file_or_stdin).transpose();
-    let data = data.map_err(|error| Failure::usage(format!("--data cannot be read: {error}")))?;
+    let mut data = data.map_err(|error| Failure::usage(format!("--data cannot be read: {error}")))?;
+    if let Some(note) = data.as_mut().and_then(|body| saved_body::prepare(&source.provider, event, body)) {
+        eprintln!("note: {note}");
+    }
     let public = match source.public_url.as_ref().or(config.server.public_url.as_ref()).map(|url| Url::parse(url)) {
         Some(Ok(base)) => below(&base, &path)?,
         _ => to.clone(),
@@ -190,6 +194,9 @@ impl Plan<'_> {
     /// Refuses an `--id` that has no effect on a file, which would be dropped as a duplicate the second time.
     fn check_id(&self, event: &str, request: &Signed) -> Result<(), Failure> {
         let provider = &self.source.provider;
+        if self.args.id.is_some() && request.id(provider).is_none() {
+            eprintln!("note: the event has no id in spite of --id: see `hookgate providers show {}`", provider.name);
+        }
         let Some(wanted) = self.args.id.as_deref().filter(|_| self.data.is_some()) else { return Ok(()) };
         let Some(sent) = request.id(provider).filter(|sent| sent != wanted) else { return Ok(()) };
         if self.request(event, None)?.id(provider).as_ref() != Some(&sent) {
@@ -299,7 +306,13 @@ fn choose(invocation: &Invocation, config: &Settings, args: &Args) -> Result<Sou
     let named = |name: &str| named_source::with_secrets(invocation, config, name, args.secret_env.as_deref());
     let Some(name) = &args.source else {
         let of_provider = config.sources.values().filter(|source| source.provider.name == args.provider);
-        if let Some(source) = of_provider.min_by_key(|source| source.template) {
+        let is_ambiguous = of_provider.clone().count() > 1;
+        if let Some(source) = of_provider.min_by_key(|it| rank(it.name.as_str(), it.template, &args.provider)) {
+            if source.name.as_str() != args.provider
+                && (is_ambiguous || config.sources.contains_key(args.provider.as_str()))
+            {
+                eprintln!("note: this goes to the source {}; choose another with --source NAME", source.name);
+            }
             return named(source.name.as_str());
         }
         if config.sources.contains_key(declared_name(&args.provider)) {
@@ -319,6 +332,11 @@ fn choose(invocation: &Invocation, config: &Settings, args: &Args) -> Result<Sou
         )));
     }
     Ok(source)
+}
+
+/// Of a provider's sources, the lowest is chosen. A template comes last, because only its endpoints receive.
+fn rank(name: &str, is_template: bool, asked: &str) -> (bool, bool) {
+    (is_template, name != asked)
 }
 
 /// The path of an endpoint's URL. Its key is not in the file, so it comes from `--to` or from the gateway.
@@ -373,6 +391,12 @@ fn cannot_be_made(provider: &Provider) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_source_with_the_name_that_was_given_is_preferred() {
+        assert!(rank("stripe", false, "stripe") < rank("connect", false, "stripe"));
+        assert!(rank("connect", false, "stripe") < rank("stripe", true, "stripe"));
+    }
 
     #[test]
     fn a_source_is_found_below_whatever_path_the_listener_is_published_at() {

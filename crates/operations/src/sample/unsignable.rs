@@ -10,7 +10,12 @@ use crate::terminal::Failure;
 pub fn failure(provider: &Provider, error: SignError) -> Failure {
     let failure = Failure::no(format!("a request of {} cannot be signed: {error}", provider.title));
     match error {
-        SignError::Secret(_) | SignError::PublicKey | SignError::UnusableId | SignError::SignedHeaderMissing => failure,
+        SignError::Secret(_) | SignError::PublicKey | SignError::UnusableId => failure,
+        SignError::SignedHeaderMissing => Failure::no(format!(
+            "a request of {} cannot be signed: a field or header that the signature covers is missing",
+            provider.title
+        ))
+        .advise(format!("`hookgate providers show {}` says what is signed", provider.name)),
         _ => failure.advise(advice(provider)),
     }
 }
@@ -56,6 +61,12 @@ mod tests {
     use hookgate_providers::find;
 
     use super::*;
+
+    #[test]
+    fn what_a_signature_lacks_may_be_a_field() {
+        let said = failure(find("mailgun").expect("built in"), SignError::SignedHeaderMissing).to_string();
+        assert!(said.contains("a field or header"), "{said}");
+    }
 
     #[test]
     fn who_signs_with_a_private_key_is_tried_with_one_of_ones_own() {
