@@ -51,12 +51,19 @@ struct Prepared {
     former_fingerprint: String,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Occasion {
+    Asked,
+    /// `dev` saw a file change. It prints the result among the log's lines, so the log repeats nothing.
+    Saved,
+}
+
 impl Reload {
     /// Reads the configuration again and applies it. Returns a line for each change.
     pub(super) async fn run(self: Arc<Self>, actor: String, asked: ReloadRequest) -> Result<Reloaded, Error> {
         // Spawn a task, so that the reload is not cancelled halfway if the requesting client disconnects.
         let applied = tokio::spawn(async move {
-            let applied = self.apply(&actor, asked, |_| Ok(())).await;
+            let applied = self.apply(&actor, asked, Occasion::Asked).await;
             match &applied {
                 Ok(done) if done.changes.is_empty() && !asked.force => {
                     tracing::info!(by = actor, "config.reloaded: nothing had changed")
@@ -71,16 +78,11 @@ impl Reload {
 
     /// Like [`Self::run`], for a file that was only saved, and may be incomplete. The caller reports the result.
     pub(super) async fn run_unasked(self: Arc<Self>, actor: &'static str) -> Result<Reloaded, Error> {
-        let applied = tokio::spawn(async move { self.apply(actor, ReloadRequest::default(), refuse_removals).await });
+        let applied = tokio::spawn(async move { self.apply(actor, ReloadRequest::default(), Occasion::Saved).await });
         applied.await.unwrap_or_else(|panicked| resume_unwind(panicked.into_panic()))
     }
 
-    async fn apply(
-        self: &Arc<Self>,
-        actor: &str,
-        asked: ReloadRequest,
-        permit: fn(&Changes) -> Result<(), Error>,
-    ) -> Result<Reloaded, Error> {
+    async fn apply(self: &Arc<Self>, actor: &str, asked: ReloadRequest, occasion: Occasion) -> Result<Reloaded, Error> {
         let mut config = self.config.lock().await;
         self.loader()?;
         if !self.process.startup.is_complete() {
@@ -91,11 +93,13 @@ impl Reload {
         // With thousands of sources this takes long, and requests must not wait for the thread.
         let this = Arc::clone(self);
         let before = Arc::clone(&config);
-        let prepared = match tokio::task::spawn_blocking(move || this.prepare(&before)).await {
+        let prepared = match tokio::task::spawn_blocking(move || this.prepare(&before, occasion)).await {
             Ok(prepared) => prepared?,
             Err(ended) => resume_unwind(ended.into_panic()),
         };
-        permit(&prepared.changes)?;
+        if occasion == Occasion::Saved {
+            refuse_removals(&prepared.changes)?;
+        }
         prepared.accepted.log_remarks();
         let mut warnings = self.consequences(&config, &prepared.accepted.config, asked.yes).await?;
         let mut own = self.process.own.lock().await;
@@ -115,12 +119,17 @@ impl Reload {
             // If this fails, the next mark follows within seconds.
             let _ = polled(self.process.pools.continuity.raise(&self.process.pools.operator)).await;
         }
-        for warning in &warnings {
-            tracing::warn!(by = actor, "config.consequence: {warning}");
+        if occasion == Occasion::Asked {
+            for warning in &warnings {
+                tracing::warn!(by = actor, "config.consequence: {warning}");
+            }
         }
+        warnings.extend(prepared.changes.lines.iter().map(String::as_str).filter_map(left_behind));
         // The reload has happened, so a failure from here on must not be reported as its refusal.
         let verdict = with_timeout(TIME_LIMIT, self.process.own.judge(&mut own)).await.ok();
         match &verdict {
+            // The judgement has logged the notices that are new.
+            Some(verdict) if occasion == Occasion::Saved && verdict.is_in_force => {}
             Some(verdict) => warnings.extend(verdict.notices.iter().map(Notice::line)),
             None => warnings.push("the database did not say whether this file is in force: reload again".to_owned()),
         }
@@ -148,8 +157,12 @@ impl Reload {
     }
 
     /// Does all that needs no database. None of it may be left until the registry is locked, which stops recording.
-    fn prepare(&self, before: &Settings) -> Result<Prepared, Error> {
-        let accepted = self.program.accept((self.loader()?.0)().map_err(Error::configuration)?)?;
+    fn prepare(&self, before: &Settings, occasion: Occasion) -> Result<Prepared, Error> {
+        let mut accepted = self.program.accept((self.loader()?.0)().map_err(Error::configuration)?)?;
+        if occasion == Occasion::Saved {
+            let told = self.program.problems(before.clone());
+            accepted.remarks.retain(|remark| told.iter().all(|it| it.sentence != remark.sentence));
+        }
         let changes = before.changes_to(&accepted.config).map_err(Error::configuration)?;
         let file = FileSettings::of(&accepted.config, accepted.handlers.iter().map(Handler::row).collect());
         Ok(Prepared { accepted, changes, file, former_fingerprint: before.fingerprint() })
@@ -234,4 +247,24 @@ fn refuse_removals(changes: &Changes) -> Result<(), Error> {
         "it would remove {}: if that is intended, run `hookgate reload --yes`",
         removed.join(", ")
     )))
+}
+
+/// The warning for a change that removes a handler from the file, which does not retire it.
+fn left_behind(change: &str) -> Option<String> {
+    let name = change.strip_prefix("- forward ").or_else(|| change.strip_prefix("- pull "))?;
+    Some(format!(
+        "{name} keeps its jobs, and may get new ones: if it is gone for good, run `hookgate handlers retire {name}`"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::left_behind;
+
+    #[test]
+    fn only_a_removed_handler_is_to_be_retired() {
+        assert!(left_behind("- forward app").unwrap().contains("`hookgate handlers retire app`"));
+        assert_eq!(left_behind("+ forward app"), None);
+        assert_eq!(left_behind("- source app"), None);
+    }
 }
