@@ -8,9 +8,9 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use serde_json::json;
+use serde_json::{Map, Value, json};
 
-use super::api::{Effect, EndpointOutcome, EndpointsChanged, EndpointsRequest, MOST_AT_ONCE};
+use super::api::{Effect, EndpointOutcome, EndpointShown, EndpointsChanged, EndpointsRequest, MOST_AT_ONCE};
 use crate::api::LARGEST_BULK_BODY;
 use crate::terminal::format::text;
 use crate::terminal::{Client, Exit, Failure, Screen, print_stderr};
@@ -20,9 +20,13 @@ use file::{Listing, Row};
 type Outcomes = BTreeMap<usize, EndpointOutcome>;
 
 pub(super) async fn run(screen: Screen, client: &Client, content: &[u8]) -> Result<Exit, Failure> {
-    let Listing { unit, rows, notes } =
+    let Listing { unit, mut rows, notes, merges_metadata } =
         file::read(content).map_err(|why| Failure::no(format!("nothing is imported, because {}", text(&why))))?;
     notes.iter().for_each(|note| print_stderr(format!("note: {note}")));
+    if merges_metadata {
+        let (stored, _) = client.list::<EndpointShown>("endpoints", &[], usize::MAX).await?;
+        merge_metadata(&mut rows, stored.iter().map(|it| (it.name.clone(), it.metadata.clone())).collect());
+    }
     let mut outcomes = Outcomes::new();
     let sent = send(client, rows, &mut outcomes).await;
     screen.lines(&refusals(unit, &outcomes));
@@ -44,6 +48,17 @@ pub(super) async fn run(screen: Screen, client: &Client, content: &[u8]) -> Resu
         screen.value(&json!({ "items": outcomes.values().collect::<Vec<_>>(), "refused": refused }));
     }
     Ok(if refused == 0 { Exit::Done } else { Exit::No })
+}
+
+/// Adds the keys that a row leaves out, because the API replaces an endpoint's metadata as a whole.
+fn merge_metadata(rows: &mut [Row], mut stored: BTreeMap<String, Map<String, Value>>) {
+    for request in rows.iter_mut().filter_map(|(_, row)| row.as_mut().ok()) {
+        if let Some(given) = request.metadata.take() {
+            let merged = stored.entry(request.name.clone()).or_default();
+            merged.extend(given);
+            request.metadata = Some(merged.clone());
+        }
+    }
 }
 
 async fn send(client: &Client, rows: Vec<Row>, outcomes: &mut Outcomes) -> Result<(), Failure> {

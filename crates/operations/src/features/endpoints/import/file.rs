@@ -20,6 +20,8 @@ pub(super) struct Listing {
     pub(super) unit: &'static str,
     pub(super) rows: Vec<Row>,
     pub(super) notes: Vec<String>,
+    /// Whether the rows have single keys of the metadata, and not all of it.
+    pub(super) merges_metadata: bool,
 }
 
 /// An error is about the whole file.
@@ -46,7 +48,19 @@ pub(super) fn read(bytes: &[u8]) -> Result<Listing, String> {
             *row = Err("a secret has characters that depend on the file's encoding: save it as UTF-8".into());
         }
     }
+    let metadata = listing.rows.iter().filter_map(|(_, row)| row.as_ref().ok()?.metadata.as_ref());
+    if metadata.flat_map(Map::values).any(has_rounded_number) {
+        listing.notes.push("a long number in `metadata` loses digits: put it in quotes, and import again".into());
+    }
     Ok(listing)
+}
+
+fn has_rounded_number(value: &Value) -> bool {
+    match value {
+        Value::Array(items) => items.iter().any(has_rounded_number),
+        Value::Object(members) => members.values().any(has_rounded_number),
+        _ => value.is_f64() && value.as_f64().is_some_and(|number| number.abs() >= 1e16),
+    }
 }
 
 fn has_json_lines(text: &str) -> bool {
@@ -55,7 +69,12 @@ fn has_json_lines(text: &str) -> bool {
 
 fn lines(text: &str) -> Listing {
     let filled = (1_usize..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty());
-    Listing { unit: "Line", rows: filled.map(|(number, line)| (number, object(line))).collect(), notes: Vec::new() }
+    Listing {
+        unit: "Line",
+        rows: filled.map(|(number, line)| (number, object(line))).collect(),
+        notes: Vec::new(),
+        merges_metadata: false,
+    }
 }
 
 /// Reads JSON lines, arrays, the body of `/endpoints/bulk`, or indented objects as `jq` prints them.
@@ -71,7 +90,7 @@ fn json(text: &str) -> Result<Listing, String> {
         items.extend(serde_json::from_str::<Vec<&RawValue>>(list).unwrap_or_else(|_| vec![value]));
     }
     let rows = (1_usize..).zip(items.iter().map(|item| object(item.get()))).collect();
-    Ok(Listing { unit: "Item", rows, notes: Vec::new() })
+    Ok(Listing { unit: "Item", rows, notes: Vec::new(), merges_metadata: false })
 }
 
 fn object(json: &str) -> Result<EndpointRequest, String> {

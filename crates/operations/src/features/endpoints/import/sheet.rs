@@ -14,6 +14,8 @@ const ABOVE_HEADER: usize = 20;
 const KEPT_DIGITS: usize = 15;
 /// What exports write for a missing value. As a secret, anyone could guess it.
 const NO_VALUE: [&str; 7] = ["null", "\\n", "none", "nan", "n/a", "undefined", "-"];
+/// These may be a tenant, but as a secret they stand for a missing or a hidden one.
+const NO_SECRET: [&str; 10] = ["na", "nil", "0", "true", "false", "empty", "blank", "redacted", "hidden", "filtered"];
 const AS_TEXT: &str = "load the original data again with that column formatted as text, or import JSON";
 
 pub(super) fn read(text: &str) -> Result<Listing, String> {
@@ -44,7 +46,13 @@ pub(super) fn read(text: &str) -> Result<Listing, String> {
         }
     }
     let rows = records.into_iter().map(|(line, cells)| (line, endpoint(&columns, cells))).collect();
-    Ok(Listing { unit: "Line", rows, notes: notes.into_iter().collect() })
+    let has_keys = |prefix: &str| columns.iter().any(|column| column.starts_with(prefix));
+    let mut notes: Vec<String> = notes.into_iter().collect();
+    // Stored options are never shown, so they can't be merged.
+    if has_keys("repair.") {
+        notes.push("a line that fills a `repair.KEY` cell replaces all repair options of its endpoint".into());
+    }
+    Ok(Listing { unit: "Line", rows, notes, merges_metadata: has_keys("metadata.") })
 }
 
 /// Excel takes the separator from a first line such as `sep=;`.
@@ -106,8 +114,10 @@ fn endpoint(columns: &[String], cells: Vec<String>) -> Result<EndpointRequest, S
         let column = columns.get(index).filter(|column| !column.is_empty());
         let column = column
             .ok_or("it has a cell without a header: name the column, or put a value with a separator in quotes")?;
-        if matches!(column.as_str(), "tenant" | "secret") && NO_VALUE.contains(&cell.to_lowercase().as_str()) {
-            return Err(format!("`{column}` has a word for a missing value, such as NULL: fill the cell, or empty it"));
+        if is_placeholder(column, &cell) {
+            return Err(format!(
+                "`{column}` has a mask or a word for a missing value, such as NULL: fill the cell, or empty it"
+            ));
         }
         if let Some(damage) = damage(column, id_in(column, &cell)) {
             return Err(format!("`{column}` has {damage}: {AS_TEXT}"));
@@ -139,7 +149,7 @@ fn damage(column: &str, cell: &str) -> Option<&'static str> {
     let is_id = matches!(column, "name" | "tenant" | "secret");
     if cell.split_once(['E', 'e']).is_some_and(is_power) {
         Some("a number of the form 1.2E+15, which has lost digits")
-    } else if ["#NAME?", "#REF!", "#VALUE!", "#N/A", "#ERROR!", "#NUM!", "#DIV/0!"].contains(&cell) {
+    } else if is_formula_error(cell, is_id || is_secret(column)) {
         Some("the error of a formula, such as #NAME?")
     } else if is_id && [".0", ".00"].iter().filter_map(|end| cell.strip_suffix(end)).any(is_digits) {
         Some("a whole number that was given decimals, as in 42.0")
@@ -148,6 +158,35 @@ fn damage(column: &str, cell: &str) -> Option<&'static str> {
     } else {
         None
     }
+}
+
+fn is_secret(column: &str) -> bool {
+    matches!(column, "secret" | "repair.token")
+}
+
+fn is_placeholder(column: &str, cell: &str) -> bool {
+    let word = cell.trim_matches(['(', ')', '<', '>', '[', ']', ' ']).to_lowercase();
+    let is_missing = NO_VALUE.contains(&word.as_str());
+    if !is_secret(column) {
+        return column == "tenant" && is_missing;
+    }
+    let is_mask = !word.contains(char::is_alphanumeric)
+        || word.contains("****")
+        || word.contains("•••")
+        || (word.len() >= 3 && word.bytes().all(|byte| byte == b'x'));
+    is_missing || is_mask || NO_SECRET.contains(&word.as_str())
+}
+
+/// Goes by the shape, because each language has its own words. Free text may be a colour or a tag, such as `#FFF`.
+fn is_formula_error(cell: &str, is_strict: bool) -> bool {
+    let Some(word) = cell.strip_prefix('#') else {
+        return cell
+            .split_once(':')
+            .is_some_and(|(word, code)| matches!(word.trim_end(), "Err" | "Fehler") && is_digits(code));
+    };
+    let is_of_word = |c: char| (c.is_alphabetic() && !c.is_lowercase()) || "/0_.¡¿!? ".contains(c);
+    let is_marked = word.ends_with(['!', '?']) || word.contains('/') || word == "NV";
+    (is_strict || is_marked) && word.chars().count() <= 20 && word.chars().all(is_of_word)
 }
 
 fn has_thousands(cell: &str) -> bool {

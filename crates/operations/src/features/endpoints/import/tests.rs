@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{EndpointOutcome, file, refusals};
+use super::{EndpointOutcome, file, merge_metadata, refusals};
 
 /// The endpoints, or all that is said against them.
 fn read(bytes: &[u8]) -> Result<Vec<Value>, String> {
@@ -65,4 +65,27 @@ fn a_cause_is_named_once_and_without_the_secret() {
         let said = read(bytes).unwrap_err();
         assert!(said.contains(cause) && said.lines().count() == 1 && !said.contains("hunter2"), "{cause}: {said}");
     }
+}
+
+#[test]
+fn what_stands_for_a_secret_is_not_taken_for_one() {
+    let with = |secret: &str| read(format!("name,tenant,metadata.colour,secret\ns.a,NA,#FFF,{secret}").as_bytes());
+    for secret in "#NV #WERT! #SPILL! #¡VALOR! #Н/Д Err:502 ######## *** sk_****12 (null) NA 0".split(' ') {
+        assert!(with(secret).is_err(), "{secret}");
+    }
+    for secret in ["#hunter2!", "#A7F3K9", "a*b", "x"] {
+        assert!(with(secret).is_ok(), "{secret}");
+    }
+}
+
+#[test]
+fn metadata_is_not_lost_without_a_word() {
+    let mut listing = file::read(b"name,metadata.a,metadata.b\ns.a,3,").unwrap();
+    assert!(listing.merges_metadata);
+    let stored = json!({"s.a": {"a": "1", "b": "2", "c": 4}});
+    merge_metadata(&mut listing.rows, serde_json::from_value(stored).unwrap());
+    assert_eq!(json!(listing.rows[0].1.as_ref().unwrap().metadata), json!({"a": "3", "b": "2", "c": 4}));
+
+    let whole = file::read(br#"{"name": "s.a", "metadata": {"id": 12345678901234567890123}}"#).unwrap();
+    assert!(!whole.merges_metadata && whole.notes.concat().contains("loses digits"));
 }
