@@ -54,6 +54,7 @@ function ask(title, path, samples) {
   };
   const content = [
     h('p', null, h('b', null, WARNING), ' It is marked as a test, and the gateway drops no real event because of it.'),
+    h('p', null, 'If it fails, that counts for no forward’s breaker, but for those of other handlers.'),
     samples.length > 1 && labelled('Sample', menu),
     labelled('Event type', type, 'If the provider has the type in the body, the body decides.'),
     labelled('Body', body, 'The event’s id in it is replaced by a new one, where the provider has one place for that.'),

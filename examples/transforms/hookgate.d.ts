@@ -36,6 +36,8 @@ export interface Event<Body = any> {
   readonly metadata?: Record<string, unknown>;
   /** Present if the webhook never arrived, and hookgate fetched the event from the provider's API. */
   readonly fetched?: true;
+  /** Present if this is a test event, which an operator made up. */
+  readonly test?: true;
   /** Present if another event of the key has the same version, and nothing says which is newer. */
   readonly ambiguous?: true;
   /** Present if a later event of the key may have run before this one. */

@@ -148,6 +148,7 @@ impl Packer {
         let own = [
             mark(0),
             mark(1),
+            ("hookgate-test", first.facts().envelope.test.then(|| "true".to_owned())),
             ("idempotency-key", Some(key)),
             ("hookgate-batch", Some(items.len().to_string())),
             ("hookgate-envelope", self.settings.envelope.then(|| "true".to_owned())),

@@ -52,6 +52,7 @@ pub fn of(delivery: &Delivery, key: &str, env: ScriptEnv, provider: &Provider) -
         tenant: envelope.tenant,
         metadata: envelope.metadata,
         fetched: envelope.fetched,
+        test: envelope.test,
         ambiguous: envelope.ambiguous,
         out_of_order: envelope.out_of_order,
         received_at: delivery.received_at(),

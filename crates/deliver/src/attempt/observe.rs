@@ -13,6 +13,9 @@ impl Attempt<'_> {
         let Self { worker, claim, .. } = self;
         let Some(name) = &claim.active.handler.breaker else { return };
         let report = breaker::judge(&result.outcome, result.status);
+        // A made-up body may be the cause of a failure, and real events must not wait for that.
+        let counts = !result.is_test || matches!(report, HealthReport::Succeeded);
+        let report = if counts { report } else { HealthReport::Unclear };
         Box::pin(worker.breakers.report(name, claim.caller(), report)).await;
     }
 

@@ -62,6 +62,8 @@ pub struct AttemptResult {
     pub has_undoable: bool,
     /// Whether the handler stopped because it was asked to. Then only `output` counts.
     pub is_interrupted: bool,
+    /// Whether the handler was called in this process with a test event.
+    pub is_test: bool,
 }
 
 impl AttemptResult {
@@ -81,6 +83,7 @@ impl AttemptResult {
             messages: Vec::new(),
             has_undoable: false,
             is_interrupted: false,
+            is_test: false,
         }
     }
 }
@@ -152,6 +155,7 @@ impl<'a> Attempt<'a> {
             attempt = job.attempt, operation = delivery.given_operation()
         );
         let timeout = handler.timeout.min(LONGEST);
+        let is_test = delivery.facts.envelope.test;
         let is_packed = Packed::of_map(&delivery.facts.headers, &delivery.facts.body).is_some();
         let mut cx = Context::new(worker.context_parts(handler, job, claim.token, delivery, timeout));
         cx.span = span;
@@ -188,6 +192,7 @@ impl<'a> Attempt<'a> {
             transformed: cx.notes.transformed.take(),
             has_undoable: cx.has_undoable(),
             is_interrupted: interruption.is_some_and(|it| it.is_heeded()),
+            is_test,
             ..AttemptResult::new(outcome, error)
         };
         if result.outcome == Outcome::Ok {

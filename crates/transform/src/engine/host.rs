@@ -119,6 +119,8 @@ pub(super) fn facts(input: &Input) -> String {
         #[serde(skip_serializing_if = "std::ops::Not::not")]
         fetched: bool,
         #[serde(skip_serializing_if = "std::ops::Not::not")]
+        test: bool,
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
         ambiguous: bool,
         #[serde(skip_serializing_if = "std::ops::Not::not")]
         out_of_order: bool,
@@ -136,6 +138,7 @@ pub(super) fn facts(input: &Input) -> String {
         tenant: input.tenant.as_deref(),
         metadata: input.metadata.as_ref(),
         fetched: input.fetched,
+        test: input.test,
         ambiguous: input.ambiguous,
         out_of_order: input.out_of_order,
         received_at: input.received_at.to_rfc3339_opts(SecondsFormat::Millis, true),

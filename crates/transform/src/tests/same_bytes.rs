@@ -61,3 +61,10 @@ fn freezing_does_not_keep_a_script_from_using_the_names_of_built_in_properties()
         return { body: copy } } catch { return null } }";
     assert_eq!(sent(&script(text), json("{}")), r#"{"constructor":"Own"}"#);
 }
+
+#[test]
+fn only_a_test_event_has_the_member_test() {
+    let script = script("e => ({ body: ['test' in e, e.test === true] })");
+    assert_eq!(sent(&script, json("{}")), "[false,false]");
+    assert_eq!(sent(&script, Input { test: true, ..json("{}") }), "[true,true]");
+}

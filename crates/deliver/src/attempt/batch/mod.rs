@@ -204,10 +204,11 @@ impl Attempt<'_> {
 
     /// Whether the job gets a batch of its own. A job that has crashed a worker may do so again, and must not
     /// take others with it. A probe is one job. The destination's answer to a command is that command's result.
+    /// The mark of a test event is on its request, which so must have no real event.
     fn runs_alone(&self, delivery: &Delivery) -> bool {
         let Self { claim, job, .. } = *self;
         let wants_answer = claim.active.handler.kind == HandlerKind::Forward && delivery.is_command();
-        job.rescues > 0 || claim.is_probe || wants_answer
+        job.rescues > 0 || claim.is_probe || wants_answer || delivery.facts.envelope.test
     }
 
     /// The wait counts from when the job became due, so that neither a backlog nor a busy key waits for each batch. But
