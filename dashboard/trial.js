@@ -19,6 +19,9 @@ import { visible } from './sent.js';
 const OUTCOMES = {
   matched: ['ok', 'would match'],
   sent: ['ok', 'would be sent'],
+  held: ['held', 'would be held'],
+  parked: ['conflict', 'would stay parked'],
+  duplicate: ['skipped', 'would not run again'],
   filtered: ['filtered', 'would be filtered'],
   skipped: ['skipped', 'would be skipped'],
   failed: ['failed', 'would fail'],

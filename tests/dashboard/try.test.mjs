@@ -23,6 +23,13 @@ before(async () => {
 provider = "gocardless"
 secrets = [{ env = "PARTNER" }]
 [[forward]]
+name = "ledger"
+from = "bank"
+to = "${url}/ledger"
+sign = "none"
+when = { json = "/n", above = 99 }
+hold_when = { json = "/n", above = 28 }
+[[forward]]
 name = "chat"
 from = "partner"
 events = ["order.*"]
@@ -107,6 +114,12 @@ test('each event of a batch is tried, a form is read, and an erased delivery say
   }
   assert.equal(items.length, 30);
   assert.deepEqual(items.flatMap(({ tried }) => tried.message?.body.preview ?? []), ['EV1', 'EV27']);
+
+  const whole = async (list) => (await trial({ handler: 'ledger', when: `{ json = "/n", in = ${list} }` })).items.map(({ tried }) => tried);
+  const [left, first, second] = await whole('[1, 2]');
+  assert.match(left.reasons.at(-1), /still gets it.*at event 2/);
+  assert.deepEqual([first.message.body.preview, second.outcome, second.message], [body, 'sent', null]);
+  assert.equal((await whole('[1, 29]'))[1].outcome, 'held');
 
   const { id } = await stage.send(partner('plan=pro', { headers: { 'content-type': 'application/x-www-form-urlencoded' } }));
   const ofForm = async () => (await trial({ delivery: id, when: '{ form = "plan", equals = "free" }' })).items[0].tried.reasons[0];

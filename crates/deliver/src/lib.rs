@@ -75,6 +75,7 @@ use update_queues::UpdateQueues;
 pub use attempt::AttemptResult;
 pub use event::delivery;
 pub use event::placed_delivery;
+pub use handler::approval::meets as meets_hold;
 pub use heartbeat::{beat, introduce};
 pub use pull_workers::Pulls;
 pub use pull_workers::{PullError, Ticket};

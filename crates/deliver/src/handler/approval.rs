@@ -42,7 +42,7 @@ impl Delivery {
 }
 
 /// A job for several events of a batch waits if one of them has to.
-fn meets(delivery: &Delivery, when: &HoldWhen) -> bool {
+pub fn meets(delivery: &Delivery, when: &HoldWhen) -> bool {
     let fields = delivery.fields();
     let document = fields.document(delivery.facts.provider);
     let Some((array, _)) = delivery.facts.element.as_deref().and_then(|pointer| pointer.rsplit_once('/')) else {

@@ -136,7 +136,7 @@ impl Composer {
     ///
     /// Otherwise the request is sent once. Its provider signed it whole, so the destination could not verify one event
     /// of it.
-    pub(super) fn is_per_event(&self) -> bool {
+    pub fn is_per_event(&self) -> bool {
         self.script.is_some()
             || self.names_fields
             || self.settings.batch.is_some()

@@ -77,6 +77,9 @@ states! {
         Matched = "matched",
         Filtered = "filtered",
         Sent = "sent",
+        Held = "held",
+        Parked = "parked",
+        Duplicate = "duplicate",
         Skipped = "skipped",
         Failed = "failed",
         Unavailable = "unavailable",
@@ -88,11 +91,13 @@ states! {
 pub(super) struct TrialResult {
     /// `matched`: no condition excludes the event, and there is no forward or script. `filtered`: it is excluded.
     /// `sent`: `message` would be sent. `skipped` and `failed`: by the script. `unavailable`: the event can't be read.
+    /// `held`: the job would wait for approval. `parked`: the delivery is a conflict. `duplicate`: the event came before.
     pub(super) outcome: TrialOutcome,
-    /// Each test that the event fails, the script's error, or why the event can't be read.
+    /// Each test that the event fails, the script's error, why the event can't be read, or how it is sent.
     pub(super) reasons: Vec<String>,
     /// What the script wrote to `console`.
     pub(super) log: Vec<String>,
+    /// Of the events of a batch that is sent whole, only the first that passes has it.
     pub(super) message: Option<TrialMessage>,
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use hookgate_base::condition::{Condition, Pattern};
+use hookgate_base::condition::{Condition, HoldWhen, Pattern};
 use hookgate_config::{ForwardSettings, Reference, Settings};
 use hookgate_destination::compose::OwnSchemes;
 
@@ -17,6 +17,7 @@ pub(super) struct Handler {
     pub(super) from: Pattern,
     pub(super) events: Vec<String>,
     pub(super) when: Vec<Condition>,
+    pub(super) hold_when: Option<HoldWhen>,
     /// Its `transform_env` has `***` for each secret, so that no script can show one, however it encodes it.
     pub(super) forward: Option<ForwardSettings>,
     /// The names of those secrets.
@@ -26,15 +27,18 @@ pub(super) struct Handler {
 impl Deployed {
     pub(crate) fn of(config: &Settings) -> Self {
         let forwards = config.forwards.iter().map(|it| (it.name.to_string(), Handler::of_forward(it)));
-        let pulls = config.pulls.iter().map(|it| (it.name.to_string(), Handler::of(&it.from, &it.events, &it.when)));
+        let pulls = config
+            .pulls
+            .iter()
+            .map(|it| (it.name.to_string(), Handler::of(&it.from, &it.events, &it.when, it.hold_when.clone())));
         Self { handlers: forwards.chain(pulls).collect(), schemes: OwnSchemes::of(config) }
     }
 }
 
 impl Handler {
-    fn of(from: &Pattern, events: &[Pattern], when: &[Condition]) -> Self {
+    fn of(from: &Pattern, events: &[Pattern], when: &[Condition], hold_when: Option<HoldWhen>) -> Self {
         let events = events.iter().map(ToString::to_string).collect();
-        Self { from: from.clone(), events, when: when.to_vec(), forward: None, secrets: Vec::new() }
+        Self { from: from.clone(), events, when: when.to_vec(), hold_when, forward: None, secrets: Vec::new() }
     }
 
     fn of_forward(forward: &ForwardSettings) -> Self {
@@ -45,6 +49,10 @@ impl Handler {
             (name.to_owned(), if is_secret { "***" } else { value }.to_owned(), Reference::Literal)
         });
         masked.transform_env = env.collect();
-        Self { forward: Some(masked), secrets, ..Self::of(&forward.from, &forward.events, &forward.when) }
+        Self {
+            forward: Some(masked),
+            secrets,
+            ..Self::of(&forward.from, &forward.events, &forward.when, forward.hold_when.clone())
+        }
     }
 }

@@ -1,21 +1,34 @@
 //! Judges an event by the condition and the script that are tried, and by those that are deployed.
 
 use chrono::Utc;
-use hookgate_base::condition::{Condition, Filter, Pattern};
+use hookgate_base::condition::{Condition, Filter, HoldWhen, Pattern};
 use hookgate_base::internal::*;
 use hookgate_base::unpack::aside;
 use hookgate_config::events::widened;
 use hookgate_config::{ScriptSource, declared_name};
+use hookgate_deliver::internal::*;
+use hookgate_deliver::{meets_hold, placed_delivery};
 use hookgate_destination::compose::stand_in;
 use hookgate_providers::{Provider, find};
 use hookgate_receive::matching;
 use hookgate_store::sql::deliveries::Stored;
+use hookgate_store::sql::jobs::Job;
 
 use super::api::{DeployedText, Trial, TrialOutcome, TrialRequest, TrialResult};
 use super::deployed::Handler;
-use super::message::{Maker, without_secret};
+use super::message::{Maker, first_job, without_secret};
 use super::written;
 use crate::api::configured::Configured;
+
+/// A delivery, and what became of it when it arrived.
+pub(super) struct Arrived<'a> {
+    pub(super) stored: &'a Stored,
+    pub(super) provider: &'a Provider,
+    /// The events that are no duplicates.
+    pub(super) own: Vec<i32>,
+    pub(super) is_batch: bool,
+    pub(super) is_parked: bool,
+}
 
 pub(super) struct Draft {
     /// The handler's `from` and `events`. `None` without a handler.
@@ -29,6 +42,9 @@ pub(super) struct Draft {
     maker: Option<Maker>,
     /// The forward as it is deployed, if another script is tried.
     deployed_maker: Option<Maker>,
+    hold_when: Option<HoldWhen>,
+    /// The forward's `hold`.
+    holds: bool,
 }
 
 impl Draft {
@@ -86,7 +102,9 @@ impl Draft {
             (handler.from.clone(), events.collect())
         });
         let (hidden, deployed) = (filter(&hidden, &providers)?, filter(&deployed, &providers)?);
-        Ok(Self { takes, tried, hidden, deployed, maker, deployed_maker })
+        let hold_when = handler.and_then(|handler| handler.hold_when.clone());
+        let holds = forward.is_some_and(|forward| forward.repeats.hold);
+        Ok(Self { takes, tried, hidden, deployed, maker, deployed_maker, hold_when, holds })
     }
 
     pub(super) fn takes_source(&self, source: &str) -> bool {
@@ -106,12 +124,8 @@ impl Draft {
     }
 
     /// The result of what is tried, and that of the deployed handler if it differs.
-    pub(super) async fn judge(
-        &self,
-        stored: &Stored,
-        event: i32,
-        provider: &Provider,
-    ) -> (TrialResult, Option<TrialResult>) {
+    pub(super) async fn judge(&self, arrived: &Arrived<'_>, event: i32) -> (TrialResult, Option<TrialResult>) {
+        let stored = arrived.stored;
         let filtered = |reasons| TrialResult::of(TrialOutcome::Filtered, reasons);
         if !self.takes_source(&stored.source) {
             return (filtered(vec!["the handler's `from` does not match this source".to_owned()]), None);
@@ -119,41 +133,97 @@ impl Draft {
         if !self.takes_type(matching::type_of(stored, event)) {
             return (filtered(vec!["the handler's `events` do not match this type".to_owned()]), None);
         }
-        let [misses, deployed_misses] = aside(true, || self.misses(stored, event, provider));
-        let is_alike = misses.is_some() == deployed_misses.is_some() && self.deployed_maker.is_none();
-        let tried = result(misses, self.maker.as_ref(), stored, event, provider).await;
+        if !arrived.own.contains(&event) {
+            let why = "this event is a duplicate, so it gets no job".to_owned();
+            return (TrialResult::of(TrialOutcome::Duplicate, vec![why]), None);
+        }
+        let maker = self.maker.as_ref();
+        let deployed_maker = self.deployed_maker.as_ref().or(maker);
+        let routed = aside(true, || self.route(arrived, event, self.tried.as_ref(), maker));
+        let as_deployed = aside(true, || self.route(arrived, event, self.deployed.as_ref(), deployed_maker));
+        let is_alike = routed.passing == as_deployed.passing && self.deployed_maker.is_none();
+        let tried = self.result(routed, maker, arrived, event).await;
         if is_alike || self.takes.is_none() {
             return (tried, None);
         }
-        let maker = self.deployed_maker.as_ref().or(self.maker.as_ref());
-        let deployed = result(deployed_misses, maker, stored, event, provider).await;
+        let deployed = self.result(as_deployed, deployed_maker, arrived, event).await;
         let differs = deployed.outcome != tried.outcome || deployed.message != tried.message;
         (tried, differs.then_some(deployed))
     }
 
-    /// Why the tried and the deployed condition exclude the event, if they do.
-    fn misses(&self, stored: &Stored, event: i32, provider: &Provider) -> [Option<Vec<String>>; 2] {
-        let of = |stored: &Stored, filter: &Option<Filter>| -> Option<Vec<String>> {
-            let misses = matching::misses(provider, stored, &[(event, filter.as_ref()?)]).pop()??;
-            Some(misses.iter().map(ToString::to_string).collect())
-        };
+    /// Applies a condition to the event, and to those that may share its job.
+    fn route(&self, arrived: &Arrived<'_>, event: i32, when: Option<&Filter>, maker: Option<&Maker>) -> Routed {
+        let Arrived { stored, provider, .. } = *arrived;
+        let is_whole = arrived.is_batch && maker.is_some_and(Maker::sends_whole);
+        let mut passing = if is_whole { arrived.own.clone() } else { vec![event] };
+        passing.retain(|event| self.takes_type(matching::type_of(stored, *event)));
+        passing.sort_unstable();
         let masked = without_secret(stored, provider);
-        [&self.tried, &self.deployed].map(|filter| of(&masked, filter).or_else(|| of(stored, &self.hidden)))
+        let mut misses: Option<Vec<String>> = None;
+        for (stored, filter) in [(&masked, when), (stored, self.hidden.as_ref())] {
+            let Some(filter) = filter else { continue };
+            let asked: Vec<_> = passing.iter().map(|event| (*event, filter)).collect();
+            passing.clear();
+            for (&(judged, _), found) in asked.iter().zip(matching::misses(provider, stored, &asked)) {
+                match found {
+                    None => passing.push(judged),
+                    Some(found) if judged == event => misses = Some(found.iter().map(ToString::to_string).collect()),
+                    Some(_) => {}
+                }
+            }
+        }
+        Routed { misses, passing, is_whole }
+    }
+
+    async fn result(&self, routed: Routed, maker: Option<&Maker>, arrived: &Arrived<'_>, event: i32) -> TrialResult {
+        let Routed { misses, passing, is_whole } = routed;
+        let first = passing.first().copied().unwrap_or(event);
+        let whole = format!("the batch is sent whole, in the one request shown at event {}", first + 1);
+        if let Some(mut reasons) = misses {
+            if !passing.is_empty() {
+                reasons.push(format!("the destination still gets it: {whole}"));
+            }
+            return TrialResult::of(TrialOutcome::Filtered, reasons);
+        }
+        let job = Job { elements: is_whole.then_some(passing), ..first_job(arrived.stored.id, first) };
+        let mut result = match maker {
+            Some(maker) => maker.make(arrived.stored, &job, arrived.provider).await,
+            None => TrialResult::of(TrialOutcome::Matched, Vec::new()),
+        };
+        if is_whole && result.message.is_some() {
+            result.reasons.push(whole);
+            result.message = result.message.filter(|_| event == first);
+        }
+        let (outcome, why) = if arrived.is_parked {
+            (TrialOutcome::Parked, "an earlier event has this id and another body, so only a replay runs this one")
+        } else if aside(true, || self.is_held(arrived.stored, &job)) {
+            (TrialOutcome::Held, "its job would wait for approval first")
+        } else {
+            return result;
+        };
+        // What a script skips or fails on is still worth knowing.
+        if matches!(result.outcome, TrialOutcome::Sent | TrialOutcome::Matched) {
+            result.outcome = outcome;
+        }
+        result.reasons.push(why.to_owned());
+        result
+    }
+
+    fn is_held(&self, stored: &Stored, job: &Job) -> bool {
+        let delivery = placed_delivery(stored.clone(), job, None);
+        (self.holds && !delivery.is_command())
+            || delivery.facts().asks_approval
+            || self.hold_when.as_ref().is_some_and(|when| meets_hold(&delivery, when))
     }
 }
 
-async fn result(
+/// What a condition makes of an event.
+struct Routed {
+    /// Why it excludes the event, if it does.
     misses: Option<Vec<String>>,
-    maker: Option<&Maker>,
-    stored: &Stored,
-    event: i32,
-    provider: &Provider,
-) -> TrialResult {
-    match (misses, maker) {
-        (Some(reasons), _) => TrialResult::of(TrialOutcome::Filtered, reasons),
-        (None, Some(maker)) => maker.make(stored, event, provider).await,
-        (None, None) => TrialResult::of(TrialOutcome::Matched, Vec::new()),
-    }
+    /// The events of the job.
+    passing: Vec<i32>,
+    is_whole: bool,
 }
 
 /// The providers whose shorthands for event types apply: those of the handler's sources, or else of the chosen ones.

@@ -39,10 +39,14 @@ impl Maker {
         tokio::task::spawn_blocking(compile).await.map_err(|error| error.to_string())?
     }
 
-    pub(super) async fn make(&self, stored: &Stored, event: i32, provider: &Provider) -> TrialResult {
+    /// Whether a provider's batch is one job, and so one request.
+    pub(super) fn sends_whole(&self) -> bool {
+        !self.composer.is_per_event()
+    }
+
+    pub(super) async fn make(&self, stored: &Stored, job: &Job, provider: &Provider) -> TrialResult {
         let placement = Placement::of(self.forward.policy.ordering_key.as_deref().unwrap_or_default(), &[]);
-        let mut delivery =
-            placed_delivery(without_secret(stored, provider), &first_job(stored.id, event), Some(&placement));
+        let mut delivery = placed_delivery(without_secret(stored, provider), job, Some(&placement));
         let envelope = &mut delivery.facts_mut().envelope;
         envelope.query = envelope.shown_query();
         let key = downstream_key(&delivery, self.forward.name.as_str(), 0).to_string();
@@ -50,7 +54,11 @@ impl Maker {
         let preview = std::pin::pin!(self.composer.preview(&delivery, &key));
         let Preview { verdict, log } = polled_aside(is_packed, preview).await;
         let (outcome, reasons, message) = match verdict {
-            Verdict::Sent(shown) => (TrialOutcome::Sent, Vec::new(), Some(self.masked(*shown, provider))),
+            Verdict::Sent(shown) => {
+                let packed =
+                    self.forward.batch.is_some().then(|| "`batch` would make this one item of a request".to_owned());
+                (TrialOutcome::Sent, packed.into_iter().collect(), Some(self.masked(*shown, provider)))
+            }
             Verdict::Skipped => (TrialOutcome::Skipped, Vec::new(), None),
             Verdict::Failed(why) => (TrialOutcome::Failed, vec![why], None),
         };

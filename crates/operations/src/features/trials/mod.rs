@@ -15,18 +15,19 @@ use axum::extract::State;
 use hookgate_providers::Provider;
 use hookgate_receive::matching;
 use hookgate_store::sql::deliveries::{self as store, Stored};
+use hookgate_store::sql::sql;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::archive::or_archived;
-use super::deliveries::api::DeliverySummary;
+use super::deliveries::api::{DeliveryState, DeliverySummary};
 use super::deliveries::{self, Range};
 use super::{Feature, must_exist};
 use crate::api::{ApiError, Body, Json, JsonResult, Operator, OperatorState, Role, Routes, cursor};
 use api::{Trial, TrialOutcome, TrialRequest, TrialResult, TriedEvent};
 pub(crate) use deployed::Deployed;
-use draft::Draft;
+use draft::{Arrived, Draft};
 pub(super) use message::first_job;
 
 pub(super) const FEATURE: Feature = Feature { routes: table, commands: &[] };
@@ -135,6 +136,10 @@ impl Walk<'_> {
             (self.trial.error, self.trial.items) = (Some(error), Vec::new());
             return Ok(());
         }
+        let own = if summary.events > 1 { own_events(self.operator, summary.id).await? } else { None };
+        let is_parked = matches!(summary.state, DeliveryState::Conflict);
+        let own = own.filter(|_| !is_parked).unwrap_or_else(|| (0..summary.events).collect());
+        let arrived = Arrived { stored: &stored, provider: &provider, own, is_batch: summary.events > 1, is_parked };
         for event in first..summary.events {
             let event_type = matching::type_of(&stored, event).map(str::to_owned);
             if self.chosen.is_none() && !self.draft.takes_type(event_type.as_deref()) {
@@ -143,7 +148,7 @@ impl Walk<'_> {
             if event > first && self.ends_before(summary.id, event) {
                 break;
             }
-            let (tried, deployed) = self.draft.judge(&stored, event, &provider).await;
+            let (tried, deployed) = self.draft.judge(&arrived, event).await;
             let event = stored.batch.is_some().then_some(event);
             self.add(TriedEvent { event, event_type, deployed, ..item(summary, tried) });
         }
@@ -183,6 +188,13 @@ async fn load(operator: &Operator, id: Uuid) -> sqlx::Result<Result<Stored, Stri
         Err(sqlx::Error::Decode(why) | sqlx::Error::Configuration(why)) => Ok(Err(why.to_string())),
         loaded => Ok(loaded?.ok_or_else(|| "it has just expired".to_owned())),
     }
+}
+
+/// The events of a batch that are no duplicates. `None` stands for all.
+async fn own_events(operator: &Operator, id: Uuid) -> sqlx::Result<Option<Vec<i32>>> {
+    let mut reading = operator.read().await?;
+    let conn: &mut sqlx::PgConnection = &mut reading;
+    sql!("select own from hookgate.deliveries where id = $1 and own is not null", id).optional_value(conn).await
 }
 
 fn item(summary: &DeliverySummary, tried: TrialResult) -> TriedEvent {
