@@ -1,6 +1,6 @@
 // Cancels unfinished jobs of one delivery. A dialog first says what that does to each, and what it can't undo.
 import { button, confirm, notify } from './act.js';
-import { post } from './api.js';
+import { get, post } from './api.js';
 import { h } from './dom.js';
 import { many } from './format.js';
 import { refresh } from './refresh.js';
@@ -55,23 +55,19 @@ function ask({ id, events }, jobs, words) {
   const submit = async (form) => {
     const chosen = form.getAll('job').map(Number);
     if (chosen.length === 0) throw new Error('Choose at least one job.');
-    const shared = { delivery: id, running: form.has('running'), reason: form.get('reason') || undefined };
-    const left = [];
-    let cancelled = 0;
-    try {
-      for (const n of chosen) {
-        const { handler, event, run } = jobs[n];
-        const answer = await post('jobs/cancel', { ...shared, handler, event, run });
-        cancelled += answer.cancelled;
-        if (answer.running > 0) left.push(name(jobs[n]));
-        else lines[n].remove();
-        if (answer.cancelled + answer.running === 0) notify(`Not cancelled: the job of ${name(jobs[n])} had already ended.`, true);
-      }
-    } finally {
-      if (cancelled > 0) notify(`${many(cancelled, 'job is', 'jobs are')} cancelled`);
-      await refresh();
-    }
-    if (left.length === 0) return;
+    // One request, or a lane would move on to a job that is about to be cancelled.
+    const named = chosen.map((n) => ({ delivery: id, handler: jobs[n].handler, event: jobs[n].event, run: jobs[n].run }));
+    const asked = { jobs: named, running: form.has('running'), reason: form.get('reason') || undefined };
+    const { cancelled, running } = await post('jobs/cancel/bulk', asked).finally(refresh);
+    const ended = chosen.length - cancelled - running;
+    if (cancelled > 0) notify(`${many(cancelled, 'job is', 'jobs are')} cancelled`);
+    if (ended > 0) notify(`Not cancelled: ${chosen.length === 1 ? `the job of ${name(jobs[chosen[0]])}` : many(ended, 'job')} had already ended.`, true);
+    if (running === 0) return;
+    /** @type {{items: Job[]}} */
+    const { items } = await get(`deliveries/${id}/jobs`);
+    const unfinished = items.filter(({ state }) => STATES[state]).map(name);
+    for (const n of chosen) if (!unfinished.includes(name(jobs[n]))) lines[n].remove();
+    const left = chosen.map((n) => name(jobs[n])).filter((one) => unfinished.includes(one));
     // A job may have started since the dialog opened.
     whileRunning.removeAttribute('hidden');
     throw new Error(`Not cancelled, because it is running or waits for its batch: ${left.join('; ')}.`);

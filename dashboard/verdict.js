@@ -24,6 +24,7 @@ export function verdicts(delivery, { lanes, pauses, breakers }) {
       title: [
         'The job of ',
         h('b', null, job.handler),
+        delivery.events > 1 && ` for event ${job.event + 1}`,
         job.reason === 'cancelled' ? ' was cancelled' : ` is dead after ${many(job.attempt, 'attempt')}`,
       ],
       help: [

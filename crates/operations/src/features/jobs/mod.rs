@@ -19,7 +19,7 @@ use uuid::Uuid;
 
 use super::{BATCH, BATCHES, Command, Feature, must_exist};
 use crate::api::ApiError;
-use api::{CancelListRequest, CancelResult, TOGETHER};
+use api::{CancelListRequest, CancelResult, NamedJob, TOGETHER};
 
 pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Command>()] };
 
@@ -83,7 +83,11 @@ async fn cancel_list(
     actor: &str,
 ) -> sqlx::Result<CancelResult> {
     let picked = sql::named(&mut *single(pool).await?, &asked.jobs).await?;
-    let summary = json!({"jobs": asked.jobs.len(), "running": asked.running});
+    let shared = |of: fn(&NamedJob) -> Value| {
+        asked.jobs.first().map(of).filter(|first| asked.jobs.iter().all(|job| of(job) == *first))
+    };
+    let (delivery, handler) = (shared(|job| json!(job.delivery)), shared(|job| json!(job.handler)));
+    let summary = json!({"jobs": asked.jobs.len(), "delivery": delivery, "handler": handler, "running": asked.running});
     let order = Cancellation { text: &note(reason, actor), actor, asked: &summary, retired: None };
     let cancelled = end_together(pool, &picked, asked.running, order).await?.unwrap_or_default();
     Ok(CancelResult { cancelled, running: picked.len() as i64 - cancelled, ..CancelResult::default() })
