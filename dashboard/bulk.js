@@ -18,8 +18,7 @@ import { instant } from './selection.js';
  */
 
 /**
- * Shows the plan of a replay, and calls `started` if the user starts it. If deliveries were chosen by id and all are
- * finished, only a forced replay would do anything, so that is offered.
+ * Shows the plan of a replay, and calls `started` if the user starts it.
  *
  * @param {Request} request
  * @param {() => void} started
@@ -35,16 +34,9 @@ export async function planReplay(request, started) {
     const plan = await post('replays', { ...fixed, plan: true });
     if (!dialog?.open) return;
     dialog.close();
-    const isOver = isTicked(request) && !request.force && plan.deliveries === 0 && plan.done > 0 && !plan.uncertain;
-    if (isOver) await planReplay({ ...fixed, force: true }, started);
-    else offer(fixed, plan, started);
+    offer(fixed, plan, started);
   });
   dialog?.close();
-}
-
-/** @param {Request} request */
-function isTicked({ filter }) {
-  return Boolean(filter.ids) && Object.entries(filter).every(([name, value]) => !value || name === 'ids' || name === 'handler');
 }
 
 /**
@@ -81,7 +73,7 @@ function offer(request, plan, started) {
     planReplay({ ...request, force: target.checked }, started);
   };
   const force =
-    (request.force ? !isTicked(request) : plan.handlers.some(({ replayed }) => !replayed)) &&
+    (request.force || plan.handlers.some(({ replayed }) => !replayed)) &&
     h('label', null, h('input', { type: 'checkbox', checked: request.force, onchange }), 'Also run finished handlers again');
   if (plan.deliveries === 0) {
     inform('Nothing to replay', selected, h('p', null, uncertain || unguarded || 'No delivery has anything to run again.'), force);

@@ -1,7 +1,7 @@
 // Finds and counts the deliveries that a URL selects. Each request examines only a part of what is stored, so a search
 // is a series of requests, which can be stopped and continued.
 import { Problem, get } from './api.js';
-import { MOST_IDS, instant, justAfter, mistake, selection } from './selection.js';
+import { MOST_IDS, instant, isFiltered, justAfter, mistake, selection } from './selection.js';
 
 /**
  * @typedef {import('./recent.js').Delivery} Delivery
@@ -61,7 +61,7 @@ export class Search {
   /** @returns {import('./selection.js').Filter} */
   get filter() {
     const { search, ...others } = selection(this.#query);
-    return { ...others, [this.isExact ? 'exact' : 'search']: search };
+    return { ...others, [this.isExact ? 'exact' : 'search']: search, bodies: (search && !this.isExact) || undefined };
   }
 
   /** The filter for a replay. A plan has too little time to repeat a long search, so it gets what a finished one found. */
@@ -194,7 +194,7 @@ export class Search {
     // A refresh may have begun the list anew meanwhile.
     if (cursor !== this.#next) return;
     this.#merge(items, () => false);
-    if (this.isExact && !next && this.rows.length === 0) return this.#turnToBodies();
+    if (this.isExact && !next && this.rows.length === 0 && (await this.#turnsToBodies(signal))) return;
     this.#rest(began);
     [this.#next, this.#reached, this.#isWhole] = [next, reached, !cursor && !next];
     if (cursor && !next && !this.total.isAll) this.#tally = { count: this.rows.length, next, at: this.#began, took: Infinity };
@@ -207,13 +207,26 @@ export class Search {
     const { count, next, reached, oldest } = await get('delivery-count', { ...this.filter, cursor: tally.next }, signal);
     signal.throwIfAborted();
     this.#oldest = oldest ?? this.#oldest;
-    if (this.isExact && !next && tally.count + count + this.rows.length === 0) return this.#turnToBodies();
+    if (this.isExact && !next && tally.count + count + this.rows.length === 0 && (await this.#turnsToBodies(signal))) return;
     this.#tally = { count: tally.count + count, next, reached, at: tally.at, took: tally.took + Date.now() - began };
   }
 
-  #turnToBodies() {
+  /**
+   * Searches bodies instead, unless the text names deliveries that the other filters exclude: a filter must never add matches.
+   *
+   * @param {AbortSignal} signal
+   */
+  async #turnsToBodies(signal) {
+    if (isFiltered({ ...this.#query, search: '' })) {
+      /** @type {Page | undefined} */
+      let page;
+      do page = await get('deliveries', { exact: this.#query.search, limit: 1, cursor: page?.next }, signal);
+      while (page?.next && page.items.length === 0);
+      if (page?.items.length) return false;
+    }
     this.isExact = this.#isSparse = false;
     this.#next = this.#reached = this.#tally = undefined;
+    return true;
   }
 
   /** @type {(keepsRows: boolean, signal: AbortSignal) => Promise<void>} */

@@ -46,7 +46,9 @@ export function isFiltered(query) {
  *
  * @param {Query} query
  */
-export function mistake({ since, after = '', before = '', pointer, equals }) {
+export function mistake({ since, after = '', before = '', pointer, equals, ...others }) {
+  if (others.id || others.key) return 'In this address, write search= for an id or a key.';
+  if (others.retrying || others.held) return 'In this address, write state=retrying or state=held.';
   if (since && !startOf(since)) return `“${since}” is not a period such as 30m, 1h or 7d.`;
   if (Date.parse(after) >= Date.parse(before)) return 'The range of dates must end after it begins.';
   if (equals && !pointer) return 'Name the payload field that has this value, such as data.object.id.';

@@ -48,6 +48,9 @@ function ask(title, path, samples) {
   const key = crypto.getRandomValues(new Uint32Array(4)).join('-');
   const run = async () => {
     const isSample = type.value === untouched.event && body.value === untouched.body;
+    if (type.value.trim() !== untouched.event && body.value === untouched.body && body.value.includes(`"${untouched.event}"`)) {
+      throw new Error(`The body still has the type ${untouched.event}. Change it there too.`);
+    }
     const asked = { event: type.value.trim(), body: isSample ? undefined : body.value };
     const { delivery } = await post(`${path}/test-events`, asked, { 'idempotency-key': key }).catch(explained);
     location.hash = to('deliveries', delivery);

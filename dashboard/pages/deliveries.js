@@ -223,7 +223,7 @@ function matches({ items, next }, query) {
   return h(
     'section',
     { class: 'matches', 'aria-label': 'More results' },
-    search.isExact && search.rows.length > 0 && h('p', null, 'The list has the deliveries with exactly this id, key or tenant.', inside),
+    search.isExact && (search.rows.length > 0 || search.isAtEnd) && h('p', null, 'The list has the deliveries with exactly this id, key or tenant.', inside),
     items.map(line),
     next && h('a', { href: to('refused', '', { search: query.search, source, tenant }) }, 'Search earlier refused requests'),
   );

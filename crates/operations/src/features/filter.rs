@@ -90,6 +90,9 @@ pub(super) struct DeliveryFilter {
     /// For a replay: as in `GET /deliveries`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) operation: Option<String>,
+    /// For a replay: as in `GET /deliveries`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) bodies: Option<bool>,
 }
 
 /// Parses a list of delivery ids. The error message quotes the invalid id.
@@ -137,7 +140,7 @@ impl DeliveryFilter {
     /// Whether it has a field that only `deliveries/selection.rs` can decide.
     pub(super) fn is_a_search(&self) -> bool {
         let texts = [&self.pointer, &self.equals, &self.id, &self.exact, &self.search, &self.operation];
-        self.asks_about_attempts() || texts.iter().any(|text| text.is_some())
+        self.asks_about_attempts() || self.bodies.is_some() || texts.iter().any(|text| text.is_some())
     }
 
     pub(super) fn check_ids(&self) -> Result<(), ApiError> {

@@ -15,7 +15,7 @@ use crate::features::filter::DeliveryFilter;
 use crate::features::filter::cli::DeliveryArgs;
 use crate::features::replay::api::{Only, ReplayRequest};
 use crate::terminal::format::{query, text};
-use crate::terminal::{Client, Columns, Context, Exit, Failure, Run, Screen, Table, archived_days};
+use crate::terminal::{Client, Columns, Context, Exit, Failure, Run, Screen, Table, archived_days, print_stderr};
 
 /// See bulk replays, and pause, resume or cancel one
 #[derive(Debug, clap::Parser)]
@@ -145,6 +145,9 @@ impl StartArgs {
     pub(crate) async fn run(&self, screen: Screen, client: &Client, each: ReplayRequest) -> Result<Exit, Failure> {
         let request = self.request(each);
         let DeliveryFilter { source, after, before, .. } = request.filter.clone();
+        if let Some(start) = after.as_ref().filter(|_| self.filter.filter(|_| None).after.is_none() && !screen.json) {
+            print_stderr(format!("note: --since begins at a whole minute, {start}; --after takes an exact time"));
+        }
         archived_days::mention(client, &query([("source", source), ("after", after), ("before", before)])).await;
         if self.plan {
             let plan = client.post::<ReplayPlan>(BulkReplay::PATH, &request).await?;

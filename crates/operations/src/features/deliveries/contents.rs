@@ -1,11 +1,15 @@
 //! Reads stored requests for a search by a field, by any text or by operation id.
 
+use std::borrow::Cow;
 use std::time::Instant;
 
 use hookgate_base::headers;
 use hookgate_base::sealing::{DataKeys, Unopened};
 use hookgate_config::OUTBOX;
-use hookgate_providers::{Provider, Request, decoded, document, element, elements, find};
+use hookgate_providers::fields::layout::Layout;
+use hookgate_providers::fields::{Field, Fields, Found, Reading, Value};
+use hookgate_providers::{Provider, Request, decoded, elements, find};
+use hookgate_store::envelope::Envelope;
 use hookgate_store::sql::deliveries::{self, Stored};
 use sqlx::PgConnection;
 use uuid::Uuid;
@@ -18,6 +22,8 @@ use crate::api::ApiError;
 pub(super) struct BodyCondition {
     /// The ways to read the path.
     pointers: Vec<String>,
+    /// The path as the name of a form's field.
+    name: Field,
     /// If this is `None`, any value matches.
     equals: Option<String>,
 }
@@ -41,34 +47,54 @@ impl BodyCondition {
             Some(path) => {
                 let name = path.trim_end().replace('~', "~0").replace('/', "~1");
                 let steps = name.trim_start_matches("$.").split(['.', '[', ']']).filter(|step| !step.is_empty());
-                // A form has fields such as `data[email]`.
+                // A name may have dots in it.
                 vec![steps.flat_map(|step| ["/", step]).collect(), format!("/{name}")]
             }
         };
-        Ok(Some(Self { pointers, equals: equals.map(str::to_owned) }))
+        Ok(Some(Self {
+            pointers,
+            name: Field::Form(path.unwrap_or_default().trim().trim_start_matches('/').to_owned()),
+            equals: equals.map(str::to_owned),
+        }))
     }
 
-    /// Whether any event of the delivery meets the condition. If the body holds several events, the pointer is
-    /// relative to each event.
+    /// Whether the request meets the condition, or one of its events does.
     fn is_in(&self, stored: &Stored, only_event: Option<i32>) -> bool {
         let headers = headers::decode(&stored.headers);
         let provider = find(&stored.provider).unwrap_or(&Provider::DEFAULT);
-        let request = Request { method: &stored.method, url: &stored.target, headers: &headers, body: &stored.body };
-        let document = document(provider, &request);
+        // A search must not let anybody guess a credential in the query.
+        let url = format!("?{}", Envelope::of(stored).shown_query().unwrap_or_default());
+        let fields = Fields::of(&Request { method: &stored.method, url: &url, headers: &headers, body: &stored.body });
+        let document = fields.document(provider);
         let first = stored.batch.as_ref().and_then(|batch| batch.first()?.pointer.as_deref());
-        match first.and_then(|pointer| pointer.rsplit_once('/')) {
-            None => self.is_at(&document),
-            Some((array, _)) => (0..)
-                .zip(elements(&document, array).unwrap_or_default())
-                .any(|(index, element)| only_event.is_none_or(|only| only == index) && self.is_at(element.as_bytes())),
-        }
+        let events = first.and_then(|pointer| elements(&document, pointer.rsplit_once('/')?.0)).unwrap_or_default();
+        let mut events = (0..).zip(events).filter(|(index, _)| only_event.is_none_or(|only| only == *index));
+        self.is_at(&fields.with_json(&document))
+            || events.any(|(_, event)| self.is_at(&fields.with_json(event.as_bytes())))
     }
 
-    /// Whether `json` meets the condition at the pointer. Strings are compared unquoted, other values as JSON text.
-    fn is_at(&self, json: &[u8]) -> bool {
-        let Some(value) = self.pointers.iter().find_map(|pointer| element(json, pointer)) else { return false };
-        let text = || serde_json::from_str::<String>(value).ok();
-        self.equals.as_ref().is_none_or(|equals| value == equals || text().as_ref() == Some(equals))
+    /// Of a repeated field, each value counts.
+    fn is_at(&self, fields: &Fields<'_>) -> bool {
+        let pointers: Vec<&str> = self.pointers.iter().map(String::as_str).collect();
+        fields.last_values(&pointers).into_iter().chain([fields.find_in_place(&self.name)]).any(|found| match found {
+            Found::Absent => false,
+            Found::Value(value) => self.is(&value),
+            Found::Unclear(doubt) => {
+                doubt.readings.iter().any(|one| matches!(one, Reading::Value(value) if self.is(value)))
+            }
+        })
+    }
+
+    /// Strings are compared with or without quotes, numbers without zeros at the end of a fraction, the rest as JSON text.
+    fn is(&self, value: &Value<'_>) -> bool {
+        fn short(text: &str) -> &str {
+            let is_decimal = text.contains('.') && text.chars().all(|c| matches!(c, '0'..='9' | '.' | '-'));
+            if is_decimal { text.trim_end_matches('0').trim_end_matches('.') } else { text }
+        }
+        self.equals.as_deref().is_none_or(|equals| {
+            value.text().is_some_and(|text| text == equals)
+                || matches!(value, Value::Json(json) if short(json) == short(equals))
+        })
     }
 }
 
@@ -84,13 +110,22 @@ fn belongs_to(stored: &Stored, operation: &str) -> bool {
     }
 }
 
-/// Whether the body has this text, as it was sent or as a form's fields are read.
 fn has_text(stored: &Stored, text: &str) -> bool {
     let headers = headers::decode(&stored.headers);
-    let request = Request { method: &stored.method, url: &stored.target, headers: &headers, body: &stored.body };
-    let has = |bytes: &[u8]| String::from_utf8_lossy(bytes).contains(text);
-    let body = decoded(&request);
-    has(&body) || !body.starts_with(b"{") && stored.method != "GET" && has(&document(&Provider::DEFAULT, &request))
+    contains(&decoded(&Request { method: &stored.method, url: "", headers: &headers, body: &stored.body }), text)
+}
+
+/// Whether the body has this text, as it is or behind the escapes of a form or of JSON. What is not UTF-8 counts as Latin-1.
+fn contains(body: &[u8], text: &str) -> bool {
+    let has = |bytes: &[u8]| {
+        let all = str::from_utf8(bytes).map_or_else(|_| bytes.iter().copied().map(char::from).collect(), Cow::Borrowed);
+        let may_be_escaped = text.contains(|c: char| !c.is_ascii_alphanumeric() && c != '_') && all.contains('\\');
+        all.contains(text)
+            || matches!(all, Cow::Owned(_)) && String::from_utf8_lossy(bytes).contains(text)
+            || may_be_escaped && all.parse::<serde_json::Value>().is_ok_and(|json| json.to_string().contains(text))
+    };
+    let form = || Layout::of("application/x-www-form-urlencoded", body).map(|form| form.slots).unwrap_or_default();
+    has(body) || !body.starts_with(b"{") && form().iter().any(|slot| has(&slot.value))
 }
 
 /// Returns the candidates whose requests match the filter. If the time runs out, also the first that was not read.
@@ -148,10 +183,22 @@ mod tests {
     use super::*;
 
     #[test]
+    fn fields_and_texts_are_found_behind_escapes() {
+        let form = b"tag=a&tag=b&data%5Bname%5D=Jo+M%C3%BCller";
+        let headers = [("content-type", "application/x-www-form-urlencoded")].into_iter().collect();
+        let fields = Fields::new(Cow::Owned(headers), None, form);
+        let is = |path, value| BodyCondition::of(Some(path), Some(value)).unwrap().unwrap().is_at(&fields);
+        assert!(is("tag", "a") && is("tag", "b") && is("data[name]", "Jo Müller") && !is("tag", "c"));
+        for body in [&form[..], br#"{"a":"Jo M\u00fcller"}"#, b"Jo M\xfcller"] {
+            assert!(contains(body, "Jo Müller") && !contains(body, "Muller"));
+        }
+    }
+
+    #[test]
     fn a_value_is_compared_as_people_write_it() {
         let json = br#"{"a": {"id": "cus_1", "n": 5, "b": true, "z": null, "t": "5"}, "l": [{"n": 1}], "f[x]": ""}"#;
         let is = |pointer: &str, equals: Option<&str>| {
-            BodyCondition::of(Some(pointer), equals).unwrap().unwrap().is_at(json)
+            BodyCondition::of(Some(pointer), equals).unwrap().unwrap().is_at(&Fields::new(Cow::default(), None, json))
         };
         assert!(
             is("/a/id", Some("cus_1")) && is("/a/n", Some("5")) && is("/a/t", Some("5")) && is("/a/b", Some("true"))
@@ -159,6 +206,7 @@ mod tests {
         assert!(
             is("a.id", Some("cus_1")) && is("$.l[0].n", Some("1")) && is(".l.0.n", None) && is("f[x]", Some(r#""""#))
         );
+        assert!(is("a.n", Some("5.0")) && !is("a.n", Some("50")) && !is("a.t", Some("5.0")));
         assert!(is("/a/z", None) && is("/a/z", Some("null")) && is("/a", None));
         assert!(!is("/a/id", Some("cus_2")) && !is("/a/x", None) && !is("/a/id", Some("cus")));
     }

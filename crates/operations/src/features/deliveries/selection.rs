@@ -33,6 +33,9 @@ impl Filter {
         if [&asked.id, &asked.exact, &asked.search, &asked.operation].into_iter().flatten().count() > 1 {
             return Err(ApiError::invalid("id, exact, search and operation can't be combined: give one of them"));
         }
+        if asked.bodies.is_some() && asked.search.is_none() {
+            return Err(ApiError::invalid("bodies needs the text to look for: add search"));
+        }
         Ok(Self {
             source: asked.source.clone(),
             tenant: asked.tenant.clone(),
@@ -46,6 +49,7 @@ impl Filter {
             exact: asked.exact.as_deref().map(storable_key),
             or_ids: asked.exact.iter().filter_map(|text| Uuid::parse_str(text).ok()).collect(),
             search: asked.search.clone(),
+            reads_bodies: asked.bodies == Some(true),
             operation: asked.operation.clone(),
             retrying: asked.retrying,
             held: asked.held,
@@ -66,6 +70,7 @@ impl Filter {
         let is_all = !self.or_ids.is_empty()
             && self.tenant.is_none()
             && self.ids.is_none()
+            && !self.reads_bodies
             && (self.search.is_some()
                 || own.is_some_and(|own| self.or_ids.contains(&own))
                 || !sql::has_endpoints(conn).await?);

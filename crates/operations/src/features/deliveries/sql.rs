@@ -43,6 +43,8 @@ pub(in crate::features) struct Filter {
     /// Text to search for. It can match the provider's event id, the ordering key, part of the event type, or part of
     /// the body.
     pub(super) search: Option<String>,
+    /// Whether `search` reads bodies even if it is an id.
+    pub(super) reads_bodies: bool,
     /// Deliveries that count as matches of `provider_id`, `exact` or `search`.
     pub(super) or_ids: Vec<Uuid>,
     /// Selects deliveries that may have this operation id. The filter lets all outbox messages through: their operation

@@ -54,8 +54,17 @@ impl Run for Args {
         let (mut found, next) = client.list::<DeliverySummary>("deliveries", &exact, limit).await?;
         let mut more = next.is_some() || more_refusals.is_some();
         let mut is_cut = false;
-        let reads_bodies = self.bodies || found.is_empty();
+        // A filter must never add matches, as it would if it excluded all exact ones.
+        let is_a_name = !found.is_empty()
+            || exact.len() > 1
+                && !client
+                    .list::<DeliverySummary>("deliveries", &[("exact", self.text.clone())], 1)
+                    .await?
+                    .0
+                    .is_empty();
+        let reads_bodies = self.bodies || !is_a_name;
         if reads_bodies {
+            let text: Vec<_> = text.into_iter().chain(self.bodies.then(|| ("bodies", "true".to_owned()))).collect();
             let began = Instant::now();
             let goes_on = || self.all || began.elapsed() < TIME_LIMIT;
             let (others, next) = client.list_while::<DeliverySummary>("deliveries", &text, limit, goes_on).await?;
@@ -95,6 +104,9 @@ impl Run for Args {
             screen.line("\nThere may be more: --limit N shows them.");
         }
         if found.is_empty() {
+            if !reads_bodies {
+                screen.line("Other deliveries have this id, key or tenant, so no body was read: --bodies reads them.");
+            }
             archived_days::mention(client, &exact).await;
         }
         screen
