@@ -57,7 +57,7 @@ export function view({ items, next, state, isAlone }) {
 
 function job(held) {
   const { id, delivery, event, run, source, handler, event_type: type, held_at: at, expires_at: until, why } = held;
-  const name = `${handler}: ${type ?? 'no type'}`;
+  const name = `${handler}: ${type ?? 'no type'}${held.test ? ' (test event)' : ''}`;
   const { body, query, caller } = bodies.get(delivery) ?? {};
   const isCut = body && (body.truncated || body.preview.length > PREVIEW);
   return h(
@@ -87,6 +87,7 @@ function job(held) {
       until && [', rejected ', moment(until)],
     ),
     why && h('p', { class: 'error' }, why),
+    held.test && h('p', { class: 'error' }, 'This is a test event, which an operator made up.'),
     !why && held.caution && h('p', { class: 'error' }, `${held.caution}.`),
     !why && run > 0 && h('p', { class: 'error' }, 'This is a replay of a finished job. Approving it can repeat its effect.'),
     query && h('p', null, 'Query: ', h('code', null, query)),

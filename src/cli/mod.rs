@@ -218,8 +218,23 @@ fn definition() -> clap::Command {
     Command::augment_subcommands(command)
 }
 
+/// After any option, clap would take the `list` of `replay --json list` for an id.
+fn put_global_options_first(args: &mut [OsString]) {
+    if args.get(1).is_none_or(|command| command != "replay" && command != "repair") {
+        return;
+    }
+    let mut end = 2;
+    while let Some(option @ ("--json" | "--config" | "--env-file")) = args.get(end).and_then(|arg| arg.to_str()) {
+        end += if option == "--json" { 1 } else { 2 };
+    }
+    if let Some(start) = args.get_mut(1..end) {
+        start.rotate_left(1);
+    }
+}
+
 fn parse(version: &'static str, args: impl IntoIterator<Item = OsString>) -> Result<(Cli, ArgMatches), clap::Error> {
     let mut args: Vec<OsString> = args.into_iter().collect();
+    put_global_options_first(&mut args);
     let matches = help::as_asked(definition(), &mut args).version(version).try_get_matches_from(args)?;
     Ok((Cli::from_arg_matches(&matches)?, matches))
 }

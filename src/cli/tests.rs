@@ -48,7 +48,7 @@ fn every_command_of_the_manual_parses() {
         "hookgate replay 0198 --handler a --handler b --force --api http://127.0.0.1:1",
         "hookgate replays list --json",
         "hookgate replays cancel 7",
-        "hookgate replay cancel 7",
+        "hookgate replay --json --config a.toml cancel 7",
         "hookgate repair show 7",
         "hookgate repairs show 7",
         "hookgate erase --key cus_1 --dry-run",

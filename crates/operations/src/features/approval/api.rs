@@ -45,6 +45,10 @@ pub(crate) struct HeldJob {
     /// or that the same request was held with other credentials.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) caution: Option<String>,
+    /// Whether this is a test event, which an operator made up.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[sqlx(default)]
+    pub(crate) test: bool,
     /// The name of the durable step whose call may have taken effect. A decision applies to that call alone.
     pub(crate) step: Option<String>,
     pub(crate) decided_at: Option<Stamp>,

@@ -223,6 +223,7 @@ fn why(job: &HeldJob) -> Option<&str> {
         .as_deref()
         .or((job.run > 0).then_some("a replay of a finished job: approving it can repeat its effect"))
         .or(job.caution.as_deref())
+        .or(job.test.then_some("a test event, which an operator made up"))
 }
 
 /// The lines that describe the call or the request which a decision is about.
@@ -268,7 +269,7 @@ fn table(items: &[ApiResponse<HeldJob>]) -> Table {
             Some(request) => {
                 text(&format!("{} {}", request.method, request.target.split('?').next().unwrap_or_default()))
             }
-            None => text(&job.event_type),
+            None => text(&job.event_type) + if job.test { " (test)" } else { "" },
         })
         .column("DELIVERY", |job| text(&job.request.is_none().then_some(job.delivery)))
         .column("STATE", |job| if is_unsent(job) { "approved, not sent".to_owned() } else { text(&job.state) })

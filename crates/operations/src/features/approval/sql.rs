@@ -51,7 +51,7 @@ pub(super) async fn list(
                 coalesce(d.element ->> 'id', d.provider_id) as provider_id, coalesce(o.decision, 'waiting') as state, o.held_at,
                 o.expires_at, coalesce(o.why, case when {MAY_HAVE_RUN} then $8 end) as why, o.decided_at, o.decided_by, o.reason,
                 case when o.decision is null and o.database_run <> (select hookgate.database_run()) then $9
-                     when o.decision is null then {AFTER_RESTORE} end as caution,
+                     when o.decision is null then {AFTER_RESTORE} end as caution, d.test is true as test,
                 (select name from hookgate.durable_steps where key = o.step) as step
            from (select o.*, h.name as handler, s.name as source
                    from hookgate.holds o
@@ -67,7 +67,7 @@ pub(super) async fn list(
                                      where (j.delivery, j.event, j.subscription, j.run) = (o.delivery, o.event, o.subscription, o.run)
                                        and j.state = 'held'))
                   order by o.id desc limit $4) o
-           left join lateral (select event_type, provider_id, batch -> o.event as element
+           left join lateral (select event_type, provider_id, batch -> o.event as element, sender ? 'test' as test
                                 from hookgate.deliveries where id = o.delivery limit 1) d on true
           order by o.id desc",
         selects_by_name("s.id", "$5::text", "null::text"),

@@ -130,6 +130,8 @@ struct FailingJob<'a> {
     error: Option<&'a str>,
     /// Whether the delivery is erased, so that it can't be replayed.
     erased: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    test: bool,
     lane: Option<&'a str>,
     lane_id: Option<&'a str>,
     stopped: Option<&'a LaneStop>,
@@ -156,6 +158,7 @@ fn failing_jobs(Delivery { summary, jobs, .. }: &Delivery) -> impl Iterator<Item
         attempts: job.attempt,
         next_try: job.next_try(),
         error: job.error.as_deref(),
+        test: summary.test,
         erased: summary.erased_at.is_some(),
         lane: job.lane.as_deref(),
         lane_id: job.lane_id.as_deref(),
@@ -168,7 +171,7 @@ fn table(items: &[FailingJob<'_>]) -> Table {
     Columns::of(items)
         .column("DELIVERY", |item| text(&item.delivery))
         .column("SOURCE", |item| text(&item.source))
-        .column("EVENT", |item| text(&item.event_type))
+        .column("EVENT", |item| text(&item.event_type) + if item.test { " (test)" } else { "" })
         .column("HANDLER", |item| text(&item.handler))
         .column("STATE", |item| text(&item.state))
         .column("ATTEMPTS", |item| text(&item.attempts))
