@@ -13,7 +13,7 @@ import { instant } from './selection.js';
 /**
  * @typedef {{filter: Record<string, unknown>, force?: boolean}} Request
  * @typedef {{deliveries: number, done: number, unguarded: number, oldest: string, newest: string, seconds: number,
- *   uncertain: number, uncertain_ids?: string[],
+ *   cancelled?: number, uncertain: number, uncertain_ids?: string[],
  *   handlers: {handler: string, state: string, deliveries: number, replayed: boolean}[]}} Plan
  */
 
@@ -97,6 +97,7 @@ function offer(request, plan, started) {
       ` again, received ${span}. It takes about ${duration(plan.seconds)}.`,
     ),
     request.force && h('p', null, 'Handlers that have finished run again too.'),
+    plan.cancelled && h('p', { class: 'error' }, `Jobs that were cancelled run too, in ${many(plan.cancelled, 'delivery', 'deliveries')}.`),
     unguarded && h('p', null, unguarded),
     uncertain && h('p', null, uncertain),
     uncertain &&

@@ -94,7 +94,7 @@ export class Search {
   get total() {
     const { length } = this.rows;
     if (this.#isWhole) return { count: length, isAll: true };
-    if (this.#tally?.next === null) return { count: this.#tally.count, isAll: true, at: this.#tally.at };
+    if (this.#tally?.next === null) return { count: Math.max(length, this.#tally.count), isAll: true, at: this.#tally.at };
     return { count: Math.max(length, this.#tally?.count ?? 0), isAll: false };
   }
 

@@ -253,7 +253,8 @@ fn refuse_removals(changes: &Changes) -> Result<(), Error> {
 fn left_behind(change: &str) -> Option<String> {
     let name = change.strip_prefix("- forward ").or_else(|| change.strip_prefix("- pull "))?;
     Some(format!(
-        "{name} keeps its jobs, and may get new ones: if it is gone for good, run `hookgate handlers retire {name}`"
+        "{name} keeps its jobs, and may get new ones: if it is gone for good, run `hookgate handlers retire {name}`, which cancels its jobs; \
+             after a rename, first run `hookgate handlers redrive {name} --to NEW`"
     ))
 }
 

@@ -100,10 +100,11 @@ async fn a_job_is_selected_by_its_own_event_and_not_by_another_of_its_request() 
     let batch = json!({"events": [event("A", "failed"), event("B", "confirmed")]});
     Signed::gocardless(batch.to_string()).send(gateway.ingest_addr().unwrap()).await;
 
-    for filter in ["--event *.confirmed", "--key B", "--field id=B --since 1h"] {
+    for filter in ["--event *.confirmed", "--key B", "--field events[1].id=B", "--field id=B --since 1h"] {
         assert_eq!(run(&gateway, &format!("jobs cancel {filter} --plan")).await["cancelled"], 1, "{filter}");
     }
     assert_eq!(run(&gateway, "jobs cancel --key B --yes").await["cancelled"], 1);
+    assert_eq!(run(&gateway, "replay --state dead --plan").await["cancelled"], 1);
     let left = run(&gateway, "jobs list").await;
     assert_eq!(left["items"].as_array().unwrap().iter().map(|job| &job["event"]).collect::<Vec<_>>(), [0]);
     gateway.shutdown().await;

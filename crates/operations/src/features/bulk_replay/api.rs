@@ -49,6 +49,9 @@ impl RequestBody for BulkReplayRequest {
 pub(super) struct ReplayPlan {
     /// The number of deliveries to replay.
     pub(super) deliveries: i64,
+    /// How many of them have a cancelled job that would run. Left out if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) cancelled: Option<i64>,
     /// When the oldest and the newest of the deliveries to replay were received.
     pub(super) oldest: Option<Stamp>,
     pub(super) newest: Option<Stamp>,

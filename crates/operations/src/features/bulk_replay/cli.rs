@@ -154,6 +154,12 @@ impl StartArgs {
             screen.table(&plan_table(&plan));
             let summary = summary(&plan, request.force || self.run_uncertain);
             screen.line(summary + &unguarded(plan.unguarded, request.force) + &self.uncertain(plan.uncertain, &plan));
+            if let Some(cancelled) = plan.cancelled {
+                screen.line(format!(
+                    "Jobs that were cancelled run too, in {}.",
+                    counted(cancelled, "delivery", "deliveries")
+                ));
+            }
             return Ok(screen.done(&plan));
         }
         let replay = client.post::<BulkReplay>(BulkReplay::PATH, &request).await?;

@@ -42,6 +42,7 @@ pub(super) async fn plan(
                 }
                 _ => {
                     plan.deliveries += count.replayed;
+                    plan.cancelled = Some(plan.cancelled.unwrap_or(0) + count.cancelled).filter(|all| *all > 0);
                     plan.unguarded += count.unguarded;
                     if runs_dead {
                         plan.uncertain += count.uncertain;

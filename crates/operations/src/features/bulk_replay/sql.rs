@@ -197,7 +197,7 @@ fn matching(window: &Window, criteria: &Criteria) -> String {
     format!(
         "from ({rows}) d
          cross join lateral (
-               select t.handler, t.active, z.has_uncertain,
+               select t.handler, t.active, z.has_uncertain, z.has_cancelled,
                       case when z.has_certain then 'dead'
                            when exists (select from hookgate.jobs x
                                          where x.delivery = d.id and x.subscription = t.subscription
@@ -245,8 +245,9 @@ fn matching(window: &Window, criteria: &Criteria) -> String {
                           and exists (select from unnest(p.patterns) as n(pattern) where {} offset 0)
                        offset 0) t
                 cross join lateral (
-                      select bool_or(is_uncertain) is true as has_uncertain, bool_and(is_uncertain) is false as has_certain
-                        from (select {is_uncertain} as is_uncertain from {dead} x
+                      select bool_or(is_uncertain) is true as has_uncertain, bool_and(is_uncertain) is false as has_certain,
+                             bool_or(is_cancelled) is true as has_cancelled
+                        from (select {is_uncertain} as is_uncertain, x.reason = 'cancelled' as is_cancelled from {dead} x
                                where x.delivery = d.id and x.subscription = t.subscription and x.redriven_to is null) x) z
                offset 0) w
          where d.erased_at is null and {among}
@@ -311,6 +312,8 @@ pub(super) struct Count {
     pub(super) deliveries: i64,
     /// How many of the matching deliveries would be replayed.
     pub(super) replayed: i64,
+    /// How many of those have a cancelled job that would run.
+    pub(super) cancelled: i64,
     /// How many have something to replay, but no guards. `replayed` includes them only if the replay is forced.
     pub(super) unguarded: i64,
     /// How many have an uncertain dead job, and the first [`NAMED`] of them.
@@ -331,9 +334,11 @@ pub(super) async fn count(conn: &mut PgConnection, window: &Window, criteria: &C
                 count(distinct id) as deliveries, count(distinct id) filter (where has_uncertain) as uncertain,
                 (array_agg(distinct id order by id) filter (where has_uncertain))[1:{NAMED}] as uncertain_ids,
                 count(distinct id) filter (where runs) as replayed,
+                count(distinct id) filter (where runs and has_cancelled) as cancelled,
                 count(distinct id) filter (where is_due and is_unguarded) as unguarded,
                 min(received_at) filter (where runs) as oldest, max(received_at) filter (where runs) as newest
-           from (select d.id, d.received_at, w.handler, w.state, w.has_uncertain, w.state = any($11::text[]) as is_due,
+           from (select d.id, d.received_at, w.handler, w.state, w.has_uncertain, w.has_cancelled,
+                        w.state = any($11::text[]) as is_due,
                         {UNGUARDED} as is_unguarded {}) f
           cross join lateral (select is_due and ($12 or not is_unguarded) as runs) r
           group by grouping sets ((f.handler, state, is_unguarded), ())",

@@ -58,8 +58,8 @@ impl BodyCondition {
         }))
     }
 
-    /// Whether the request meets the condition, or one of its events does.
-    fn is_in(&self, stored: &Stored, only_event: Option<i32>) -> bool {
+    /// The events that meet the condition. What a batch has outside its events counts for each.
+    fn events_in(&self, stored: &Stored) -> Vec<i32> {
         let headers = headers::decode(&stored.headers);
         let provider = find(&stored.provider).unwrap_or(&Provider::DEFAULT);
         // A search must not let anybody guess a credential in the query.
@@ -67,10 +67,23 @@ impl BodyCondition {
         let fields = Fields::of(&Request { method: &stored.method, url: &url, headers: &headers, body: &stored.body });
         let document = fields.document(provider);
         let first = stored.batch.as_ref().and_then(|batch| batch.first()?.pointer.as_deref());
-        let events = first.and_then(|pointer| elements(&document, pointer.rsplit_once('/')?.0)).unwrap_or_default();
-        let mut events = (0..).zip(events).filter(|(index, _)| only_event.is_none_or(|only| only == *index));
-        self.is_at(&fields.with_json(&document))
-            || events.any(|(_, event)| self.is_at(&fields.with_json(event.as_bytes())))
+        let is_at_root = self.is_at(&fields.with_json(&document));
+        let Some((array, _)) = first.and_then(|pointer| pointer.rsplit_once('/')) else {
+            return is_at_root.then_some(0).into_iter().collect();
+        };
+        let index = |pointer: &String| pointer.strip_prefix(array)?.strip_prefix('/')?.split('/').next()?.parse().ok();
+        let named: Option<i32> = self.pointers.iter().find_map(index);
+        let events = (0..).zip(elements(&document, array).unwrap_or_default()).filter(|(index, event)| {
+            is_at_root && named.is_none_or(|named| named == *index) || self.is_at(&fields.with_json(event.as_bytes()))
+        });
+        events.map(|(index, _)| index).collect()
+    }
+
+    /// Reads a delivery, and returns the events that meet the condition.
+    pub(super) async fn events_of(self, conn: &mut PgConnection, keys: &DataKeys, id: Uuid) -> sqlx::Result<Vec<i32>> {
+        let stored = load(conn, keys, &[id]).await?;
+        let decide = move || stored.iter().flat_map(|stored| self.events_in(stored)).collect();
+        tokio::task::spawn_blocking(decide).await.map_err(|error| sqlx::Error::Decode(error.into()))
     }
 
     /// Of a repeated field, each value counts.
@@ -136,7 +149,7 @@ pub(super) async fn matching(
     candidates: Vec<Candidate>,
     until: Instant,
 ) -> sqlx::Result<(Vec<Uuid>, Option<Uuid>)> {
-    let Filter { field, operation, search, only_event, .. } = filter.clone();
+    let Filter { field, operation, search, .. } = filter.clone();
     let reads_all = field.is_some() || operation.is_some();
     let ids: Vec<Uuid> = candidates.iter().filter(|one| reads_all || !one.has_text).map(|one| one.id).collect();
     let stored = load(conn, keys, &ids).await?;
@@ -151,7 +164,7 @@ pub(super) async fn matching(
                 return (matches, Some(one.id));
             }
             let is_match = stored.map_or(!reads_all && one.has_text, |stored| {
-                field.as_ref().is_none_or(|field| field.is_in(stored, only_event))
+                field.as_ref().is_none_or(|field| !field.events_in(stored).is_empty())
                     && operation.as_ref().is_none_or(|operation| belongs_to(stored, operation))
                     && (one.has_text || search.as_ref().is_some_and(|text| has_text(stored, text)))
             });

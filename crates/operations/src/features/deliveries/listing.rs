@@ -140,12 +140,20 @@ impl ByDelivery {
 
     /// Drops the other rows from a page. `of` gives a row's delivery, handler and event. The caller must hold no connection.
     pub(in crate::features) async fn keep<T>(
-        self,
+        mut self,
         operator: &Operator,
         mut page: Page<T>,
         of: fn(&T) -> (Uuid, (&str, i32)),
     ) -> Result<Page<T>, ApiError> {
         page.items.retain(|row| self.range.contains(of(row).0));
+        if let Some(field) = self.filter.field.take() {
+            let mut reading = operator.read().await?;
+            for id in page.items.iter().map(|row| of(row).0).collect::<BTreeSet<_>>() {
+                let events = field.clone().events_of(&mut reading, &operator.data_keys, id).await?;
+                page.items
+                    .retain(|row| matches!(of(row), (other, (_, event)) if other != id || events.contains(&event)));
+            }
+        }
         let ids = page.items.iter().map(|row| of(row).0);
         let Some((first, last)) = ids.clone().min().zip(ids.max()).filter(|_| !self.filter.is_open()) else {
             return Ok(page);
@@ -167,7 +175,7 @@ impl ByDelivery {
             let filter = Filter { handler: Some(handler.clone()), only_event: Some(event), ..self.filter.clone() };
             filter.narrow(&mut reading, &operator.data_keys, &mut window, (usize::MAX, until)).await?;
             if window.end.is_some() {
-                return Err(ApiError::invalid("the bodies of this page could not be read in 20 s: lower limit"));
+                return Err(ApiError::invalid("the errors of this page could not be read in 20 s: lower limit"));
             }
             page.items.retain(|row| of(row).1 != kind || window.listed().contains(&of(row).0));
         }

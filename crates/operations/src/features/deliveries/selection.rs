@@ -123,6 +123,7 @@ impl Filter {
         if own.is_open() {
             return Ok(None);
         }
+        own.state.clone_from(&self.state);
         let mut matches = Matches::new();
         for handler in sql::handlers(conn, window).await? {
             own.handler = Some(handler.clone());

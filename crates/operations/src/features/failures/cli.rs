@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde_json::json;
 use uuid::Uuid;
 
-use crate::features::deliveries::api::{Delivery, DeliveryState, DeliverySummary, JobState, LaneStop};
+use crate::features::deliveries::api::{AttemptOutcome, Delivery, DeliveryState, DeliverySummary, JobState, LaneStop};
 use crate::features::deliveries::events::DeliveryEvent;
 use crate::features::filter::DeliveryFilter;
 use crate::features::filter::cli::{Filters, refuse_unknown_names};
@@ -78,12 +78,16 @@ impl Run for Args {
             }
         }
         if items.is_empty() {
-            screen.line("No matching failures.");
+            screen.line(if more { "None among the newest deliveries." } else { "No matching failures." });
         } else {
             screen.table(&table(&items));
             screen.line("\n`hookgate deliveries show ID` shows all attempts.");
             if items.iter().any(|item| !item.erased && item.stopped.is_none() && item.state != "held") {
                 screen.line("After you fix the cause, `hookgate replay ID` runs a dead or retrying event now.");
+            }
+            let mut attempts = found.iter().flat_map(|delivery| &delivery.attempts);
+            if attempts.any(|one| one.outcome == AttemptOutcome::Cancelled && one.worker.is_some()) {
+                screen.line("A job was cancelled while it ran, so it may have had its effect: check before a replay.");
             }
             if items.iter().any(|item| item.state == "held") {
                 screen.line("A held event runs only after a person decides: see `hookgate held list`.");
