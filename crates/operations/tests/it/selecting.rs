@@ -94,7 +94,7 @@ async fn a_job_is_selected_by_its_own_event_and_not_by_another_of_its_request() 
     let handler = hookgate::on("gocardless", &["*"]).name("app");
     let database = database().await;
     let (handler, _calls) = crate::support::puppet::puppet(handler);
-    let gateway = start(&database, &source, vec![handler]).await;
+    let gateway = start(&database, source, vec![handler]).await;
     run(&gateway, "pause --all").await;
     let event = |id, action| json!({"id": id, "resource_type": "payments", "action": action, "links": {"payment": id}});
     let batch = json!({"events": [event("A", "failed"), event("B", "confirmed")]});

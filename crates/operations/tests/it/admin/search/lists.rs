@@ -99,7 +99,7 @@ async fn an_event_id_is_found_at_every_source_and_endpoint_that_has_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_command_finds_deliveries_and_refused_requests_but_no_masked_value() {
-    for (more, in_bodies) in [("", 1), (SEALED, 0)] {
+    for more in ["", SEALED] {
         let database = database().await;
         let gateway = start(&database, more, Vec::new()).await;
         let at = gateway.ingest_addr().unwrap();
@@ -112,7 +112,7 @@ async fn the_command_finds_deliveries_and_refused_requests_but_no_masked_value()
         eventually("refusals", 1, async || number(&pool, "select count(*) from hookgate.refusals").await).await;
 
         assert_eq!(numbers(&gateway, &["first"]).await, [1, 0]);
-        assert_eq!(numbers(&gateway, &["needle"]).await, [in_bodies, 1]);
+        assert_eq!(numbers(&gateway, &["needle"]).await, [1, 1]);
         assert_eq!(numbers(&gateway, &["needle", "--source", "stripe"]).await, [0, 0]);
         assert_eq!(numbers(&gateway, &["hidden"]).await, [0, 0]);
         let text = search(&gateway, &["forged"]).await;
