@@ -65,7 +65,9 @@ impl Run for Command {
         match self {
             Command::List => {
                 let items = client.all::<Handler>("handlers").await?;
-                screen.table(&table(&items, &client.all::<Breaker>("breakers").await?));
+                let is_shown = !screen.json && !items.is_empty();
+                let breakers = if is_shown { client.all::<Breaker>("breakers").await? } else { Vec::new() };
+                screen.table(&table(&items, &breakers));
                 screen.value(&serde_json::json!({ "items": items }));
             }
             Command::Retire { name, yes, count } => {
