@@ -262,7 +262,11 @@ impl Forwarder {
                 // Unless the user says otherwise, these may mean that another call has used the key.
                 let may_be_used = proves_no_effect && matches!(status, 409 | 410) && !is_by_rule;
                 cx.notes_mut().sent = (!may_be_used).then_some(!proves_no_effect);
+                let is_test = cx.delivery().facts().envelope.test;
                 match retry {
+                    // A made-up body may be the cause, and real events must not wait for that.
+                    Retry::AfterPause(None) if is_test => HandlerError::because(why),
+                    Retry::AfterPause(Some(wait)) if is_test => HandlerError::because(why).retry_after(wait),
                     Retry::Later(None) => HandlerError::because(why),
                     Retry::Later(Some(wait)) => HandlerError::because(why).retry_after(wait),
                     Retry::AfterPause(asked) => self.pause(&why, asked, cx),

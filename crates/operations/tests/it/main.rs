@@ -24,6 +24,7 @@ mod sent;
 mod sign_in;
 mod steering;
 mod tenants;
+mod test_events;
 mod uncertain_jobs;
 
 use hookgate_test_support as support;

@@ -23,22 +23,31 @@ pub struct Introduction {
 /// the process dead and deleted its row.
 pub async fn introduce(conn: &mut PgConnection, worker: &Introduction) -> sqlx::Result<()> {
     let query = "\
-         insert into hookgate.workers (id, host, release, config_hash, handlers, former_keys, heeds_asking)
-         values ($1, $2, $3, $4, $5, false, true)
+         insert into hookgate.workers (id, host, release, config_hash, handlers, former_keys, heeds_asking, marks_tests)
+         values ($1, $2, $3, $4, $5, false, true, true)
              on conflict (id) do update
             set heartbeat_at = clock_timestamp(), release = excluded.release, config_hash = excluded.config_hash,
                 handlers = excluded.handlers";
     sql!(query, worker.id, &worker.host, worker.release, &worker.config_hash, &worker.handlers).run(conn).await
 }
 
-/// Whether every running worker holds a command that asks for approval. The time limit passes over the rows of a
-/// restored backup.
+/// Whether every running worker holds a command that asks for approval.
 pub async fn all_heed_asking(conn: &mut PgConnection) -> sqlx::Result<bool> {
-    let query = "\
-         select not exists (select from hookgate.workers
-                             where not heeds_asking and leased_until is null
-                               and heartbeat_at > now() - interval '1 minute')";
-    sql!(query).value(conn).await
+    all(conn, "heeds_asking").await
+}
+
+/// Whether every running worker tells its handlers that an event is a test.
+pub async fn all_mark_tests(conn: &mut PgConnection) -> sqlx::Result<bool> {
+    all(conn, "marks_tests").await
+}
+
+/// The time limit passes over the rows of a restored backup.
+async fn all(conn: &mut PgConnection, column: &'static str) -> sqlx::Result<bool> {
+    let query = format!(
+        "select not exists (select from hookgate.workers
+                             where not {column} and leased_until is null and heartbeat_at > now() - interval '1 minute')"
+    );
+    sql!(sqlx::AssertSqlSafe(query)).value(conn).await
 }
 
 const BEAT: &str = "update hookgate.workers set heartbeat_at = clock_timestamp(), handlers = $2 where id = $1";

@@ -9,6 +9,7 @@ use hookgate_providers::{Provider, Secret};
 use hookgate_receive::test_event::Target;
 use hookgate_store::database::query;
 use hookgate_store::sql::audit::audit;
+use hookgate_store::sql::workers;
 use serde_json::json;
 use uuid::Uuid;
 
@@ -70,6 +71,11 @@ async fn send(
 /// Finds the source, and checks that this process can sign for it.
 async fn target(operator: &Operator, name: &str) -> Result<Target, ApiError> {
     let target = operator.receiving.test_target(name).await.map_err(|why| ApiError::Conflict(why.to_owned()))?;
+    if !workers::all_mark_tests(&mut *operator.read().await?).await? {
+        let why =
+            "a worker of an earlier release is running, and would pass a test event on as a real one: upgrade it first";
+        return Err(ApiError::Conflict(why.to_owned()));
+    }
     let event = target.provider().samples.first().map_or(PLAIN, |sample| sample.event);
     sign(&target, event, None).map_err(|why| ApiError::Conflict(told(&why)))?;
     Ok(target)
