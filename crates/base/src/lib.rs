@@ -45,4 +45,4 @@ pub use error::{Error, InternalError, is_of_a_pooler, with_causes};
 pub use lock::locked;
 pub use retry_after::retry_after;
 pub use startup::{Stage, Startup};
-pub use text::{counted, misleads};
+pub use text::{counted, misleads, readable};

@@ -6,7 +6,7 @@ use hookgate_base::answers::{Answer, LARGEST};
 use hookgate_base::judge::{AnswerRules, Extent};
 use hookgate_base::unpack;
 use hookgate_net::http::echoed_secrets::MaskedSecrets;
-use hookgate_net::http::response::{Excerpt, LONGEST_READ, gather};
+use hookgate_net::http::response::{Excerpt, LONGEST_PAGE, LONGEST_READ, gather};
 use hookgate_net::left;
 use http::header::{CACHE_CONTROL, CONTENT_ENCODING, CONTENT_LANGUAGE, CONTENT_TYPE};
 use http::response::Parts;
@@ -41,9 +41,11 @@ impl Read {
     pub(super) async fn of(response: Response<Incoming>, is_wanted: bool, rules: &AnswerRules, end: Instant) -> Self {
         let (head, mut rest) = response.into_parts();
         let kind = head.headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
-        let is_telling = kind.is_some_and(|kind| kind.contains("json") || kind.contains("html"));
+        let is_page = kind.is_some_and(|kind| kind.contains("html"));
+        let is_telling = is_page || kind.is_some_and(|kind| kind.contains("json"));
         let (longest, wait) = match head.status {
             status if rules.reads_body() || status == StatusCode::MULTI_STATUS => (LONGEST_JUDGED, Duration::MAX),
+            status if !status.is_success() && is_page => (LONGEST_PAGE, EXPLAIN),
             status if !status.is_success() => (LONGEST_READ, EXPLAIN),
             _ if is_wanted => (LARGEST, Duration::MAX),
             _ if is_telling => (LONGEST_READ, LOOK),

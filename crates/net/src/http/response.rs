@@ -21,6 +21,9 @@ use crate::{Refusal, Retry};
 /// If the body is longer, the connection is closed instead.
 pub const LONGEST_READ: usize = 64 * 1024;
 
+/// The same for the web page of an error. Frameworks put some hundred kilobytes of styles and scripts before the cause.
+pub const LONGEST_PAGE: usize = 1 << 20;
+
 /// The maximum number of bytes of a response's body that are kept for the operator.
 pub(super) const LONGEST_KEPT: usize = 1024;
 
@@ -52,10 +55,11 @@ pub struct Excerpt {
 impl Excerpt {
     /// Adds a part of the body. Returns `Break` when enough has been read.
     pub fn take(&mut self, chunk: &[u8]) -> ControlFlow<()> {
-        let room = LONGEST_READ - self.kept.len();
+        let room = LONGEST_PAGE - self.kept.len();
         self.kept.extend_from_slice(&chunk[..chunk.len().min(room)]);
         self.read += chunk.len();
-        if self.read >= LONGEST_READ { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        let longest = if web_page::is_markup(&self.kept) { LONGEST_PAGE } else { LONGEST_READ };
+        if self.read >= longest { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 
     /// Marks the body as completely read.
@@ -68,7 +72,7 @@ impl Excerpt {
         // A page may have a secret with entities or without, so both forms are masked.
         let page = web_page::is_markup(&self.kept).then(|| web_page::text(&secrets.mask(&self.kept)));
         let (all, read) = page.as_ref().map_or((&self.kept[..], self.read), |text| (text.as_bytes(), text.len()));
-        let ended = self.ended && self.read <= LONGEST_READ;
+        let ended = self.ended && self.read <= LONGEST_PAGE;
         Self { kept: secrets.mask(&all[..all.len().min(LONGEST_KEPT)]), read, ended }
     }
 

@@ -1,6 +1,7 @@
 //! Reduces an HTML page to the text that a person would read. This module does no I/O.
 
 use hookgate_base::judge::is_web_page;
+use hookgate_base::readable;
 use html5gum::{DefaultEmitter, Token, Tokenizer};
 
 /// Elements whose content is not the page's text.
@@ -15,11 +16,7 @@ pub(super) fn is_markup(body: &[u8]) -> bool {
 
 /// The page's text on one line, after its title unless the text repeats that. The page may be cut off anywhere.
 pub(super) fn text(page: &[u8]) -> String {
-    let page = match str::from_utf8(page) {
-        // What is not UTF-8 is most often Latin-1.
-        Err(error) if error.error_len().is_some() => page.iter().copied().map(char::from).collect(),
-        _ => String::from_utf8_lossy(page),
-    };
+    let page = readable(page);
     let mut emitter = DefaultEmitter::default();
     emitter.naively_switch_states(true);
     let (mut title, mut body, mut data) = (Vec::new(), Vec::new(), Vec::new());
