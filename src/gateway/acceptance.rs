@@ -7,6 +7,7 @@ use hookgate_base::condition::Pattern;
 use hookgate_base::outbound::Resolver;
 use hookgate_config::{
     IntakeLog, Name, Order, Problem, ProcessRole, Settings, Severity, conditions_of_handler, events, events_of_handler,
+    sources_of,
 };
 use hookgate_deliver::handler::{Handler, HandlerKind, pull, refuse_two_answers};
 use hookgate_deliver::internal::*;
@@ -14,6 +15,7 @@ use hookgate_destination::forward;
 use hookgate_net::Dialer;
 use hookgate_proxy::{self as proxy, Proxy};
 use hookgate_store::database::Route;
+use hookgate_store::registry::takes;
 
 use super::Program;
 use crate::Error;
@@ -115,7 +117,7 @@ impl Program {
 /// `pull_request` is extended to match them too.
 fn of_provider(handler: &mut Handler, config: &Settings, remarks: &mut Vec<Problem>) {
     // Skip an invalid pattern here, because the handler's validation reports it.
-    let Ok(from) = handler.sources().parse::<Pattern>() else { return };
+    let Ok(from) = sources_of(handler.sources()) else { return };
     if handler.kind() == HandlerKind::Rust {
         remarks.extend(events_of_handler(config, handler.name(), &from, handler.patterns()));
         remarks.extend(conditions_of_handler(
@@ -149,7 +151,7 @@ fn unhandled_tools<'a>(config: &'a Settings, handlers: &'a [Handler]) -> impl It
     config.tools.iter().filter_map(move |tool| {
         let source = tool.source.as_ref()?.as_str();
         let operation = tool.operation();
-        let mut subscribers = handlers.iter().filter(|handler| matches(handler.sources(), source));
+        let mut subscribers = handlers.iter().filter(|handler| takes(handler.sources(), source));
         let is_handled = subscribers.any(|handler| handler.patterns().iter().any(|it| matches(it, operation)));
         (!is_handled).then(|| Problem {
             severity: Severity::Warning,

@@ -61,6 +61,7 @@ mod sections;
 mod settings;
 mod size;
 mod source;
+mod taken;
 mod tenants;
 mod text;
 pub mod tool;
@@ -79,6 +80,7 @@ pub use encoding::{is_utf16, read_utf8};
 pub use error::{ConfigError, Invalid};
 pub use hookgate_base::condition::Pattern;
 pub use hookgate_base::outbound::Network;
+pub use taken::sources_of;
 
 pub use duration::{parse as parse_duration, show as show_duration};
 pub use forward::batch::{BatchFormat, BatchSettings, batch_events, batch_wait};

@@ -8,6 +8,7 @@ use super::policy::HandlerSettings;
 use super::rules::refuse_if;
 use super::{HandlerPolicy, Name};
 use crate::declare::{Entry, Reader, Stop, Value, options, settings};
+use crate::taken::Taken;
 
 settings! {
     /// A handler whose jobs are run by your own workers, which ask for them at the operator listener.
@@ -32,7 +33,7 @@ options! {
         pub name: Name,
         /// The sources whose events it takes, as for a forward.
         #[option(example = "stripe")]
-        pub from: Pattern,
+        pub from: Pattern as Taken,
         /// The event types to take, as for a forward.
         #[option(default = ["*"], example = ["invoice.*"], require = some_event)]
         pub events: Vec<Pattern>,

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use chrono::{DateTime, Utc};
 use hookgate_base::condition::{Filter, HoldWhen, Pattern};
-use hookgate_config::{OUTBOX, builtin_source, declared_name};
+use hookgate_config::{OUTBOX, builtin_source, declared_name, sources_of};
 use sqlx::{PgConnection, PgPool};
 
 use crate::database::{begin, single};
@@ -190,7 +190,7 @@ pub async fn declare_on(
 /// new name.
 pub async fn new_names(pool: &PgPool, source: &str) -> sqlx::Result<Vec<Pattern>> {
     let patterns = store::patterns_on(&mut *single(pool).await?, source).await?;
-    Ok(patterns.iter().filter(|from| !takes(from, source)).filter_map(|from| from.parse().ok()).collect())
+    Ok(patterns.iter().filter(|from| !takes(from, source)).filter_map(|from| sources_of(from).ok()).collect())
 }
 
 fn is_internal(source: &str) -> bool {
@@ -214,7 +214,7 @@ pub fn internal_source(name: &str) -> SourceRow {
 
 /// Whether a handler's `from`, as it is stored, matches a source.
 pub fn takes(from: &str, source: &str) -> bool {
-    from.parse().is_ok_and(|from| matches(&from, source))
+    sources_of(from).is_ok_and(|from| matches(&from, source))
 }
 
 /// Whether a handler's `from` pattern matches a source. Wildcards never match internal sources. Otherwise a wildcard

@@ -2,32 +2,42 @@
 //! character matches itself.
 
 use std::borrow::Borrow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Bound;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// A wildcard pattern for event types (`invoice.*`), or for source names in the `from` setting (`github-*`).
+/// Stands between the patterns of a list. No name of a source has it.
+const OR: &str = ", ";
+
+/// A wildcard pattern for event types (`invoice.*`), or for source names in the `from` setting (`github-*`). That setting may
+/// list several, and its text then has commas between them.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub struct Pattern(String);
+pub struct Pattern {
+    text: String,
+    is_list: bool,
+}
 
 impl Pattern {
     /// The pattern as it was written.
     pub fn as_str(&self) -> &str {
-        &self.0
+        &self.text
     }
 
-    /// Whether the pattern is a literal, with no `*` wildcard.
+    /// Whether the pattern is one literal, with no `*` wildcard.
     pub fn is_exact(&self) -> bool {
-        !self.0.contains('*')
+        !self.is_list && !self.text.contains('*')
     }
 
     /// Whether some string matches both patterns.
     pub fn overlaps(&self, other: &Self) -> bool {
-        let (one, other) = (self.0.as_bytes(), other.0.as_bytes());
+        if self.is_list || other.is_list {
+            return self.listed().iter().any(|one| other.listed().iter().any(|other| one.overlaps(other)));
+        }
+        let (one, other) = (self.text.as_bytes(), other.text.as_bytes());
         // `fits[o]` is true if some string matches both `other[o..]` and the suffix of `one` processed so far.
         let mut fits = vec![false; other.len() + 1];
         for o in (0..=other.len()).rev() {
@@ -50,8 +60,13 @@ impl Pattern {
 
     /// Whether the pattern matches all of `text`. Matching is case-sensitive.
     pub fn matches(&self, text: &str) -> bool {
-        let pattern = self.0.as_bytes();
-        let text = text.as_bytes();
+        match self.is_list {
+            true => self.text.split(OR).any(|one| Self::fits(one.as_bytes(), text.as_bytes())),
+            false => Self::fits(self.text.as_bytes(), text.as_bytes()),
+        }
+    }
+
+    fn fits(pattern: &[u8], text: &[u8]) -> bool {
         let (mut p, mut t) = (0, 0);
         // The backtracking point: after a mismatch, the last star consumes one more byte and matching resumes after
         // that star. Earlier stars never need backtracking, because the last star can consume any extra bytes instead.
@@ -79,13 +94,33 @@ impl Pattern {
 #[doc(hidden)]
 #[easy_ext::ext(InternalPattern)]
 pub impl Pattern {
+    /// Reads a handler's `from`: a pattern, or several with commas between them. Their order does not matter.
+    fn of_sources(text: &str) -> Result<Pattern, String> {
+        let all: BTreeSet<&str> =
+            if text.contains(',') { text.split(',').map(str::trim).collect() } else { [text].into() };
+        all.iter().try_for_each(|one| one.parse::<Pattern>().map(drop))?;
+        Ok(Pattern { is_list: all.len() > 1, text: Vec::from_iter(all).join(OR) })
+    }
+
+    /// The patterns of a list, or else this one.
+    fn listed(&self) -> Vec<Pattern> {
+        let one = |text: &str| Pattern { text: text.to_owned(), is_list: false };
+        if self.is_list { self.text.split(OR).map(one).collect() } else { vec![self.clone()] }
+    }
+
     /// The values whose keys match, in order. Only the keys that begin like the pattern are looked at.
     fn among<'m, K: Borrow<str> + Ord, T>(&self, map: &'m BTreeMap<K, T>) -> Vec<&'m T> {
-        let Some((start, _)) = self.0.split_once('*') else { return map.get(self.as_str()).into_iter().collect() };
-        let from_start = map.range::<str, _>((Bound::Included(start), Bound::Unbounded));
-        let named = from_start.map(|(key, value)| (<K as Borrow<str>>::borrow(key), value));
-        let alike = named.take_while(|(key, _)| key.starts_with(start));
-        alike.filter(|(key, _)| self.matches(key)).map(|(_, value)| value).collect()
+        let mut found = BTreeMap::new();
+        for one in self.listed() {
+            let (start, end) = match one.text.split_once('*') {
+                Some((start, _)) => (start, Bound::Unbounded),
+                None => (one.as_str(), Bound::Included(one.as_str())),
+            };
+            let from_start = map.range::<str, _>((Bound::Included(start), end));
+            let named = from_start.map(|(key, value)| (<K as Borrow<str>>::borrow(key), value));
+            found.extend(named.take_while(|(key, _)| key.starts_with(start)).filter(|(key, _)| one.matches(key)));
+        }
+        found.into_values().collect()
     }
 }
 
@@ -105,7 +140,7 @@ impl FromStr for Pattern {
                 text.escape_debug()
             ));
         }
-        Ok(Self(text.to_owned()))
+        Ok(Self { text: text.to_owned(), is_list: false })
     }
 }
 
@@ -119,13 +154,13 @@ impl TryFrom<String> for Pattern {
 
 impl From<Pattern> for String {
     fn from(pattern: Pattern) -> Self {
-        pattern.0
+        pattern.text
     }
 }
 
 impl fmt::Display for Pattern {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        f.write_str(&self.text)
     }
 }
 
@@ -184,6 +219,16 @@ mod tests {
     }
 
     #[test]
+    fn a_list_of_sources_matches_what_one_of_them_matches() {
+        let list = Pattern::of_sources("stripe,shop-*, stripe").unwrap();
+        assert_eq!(list.as_str(), "shop-*, stripe");
+        assert!(list.matches("stripe") && list.matches("shop-eu") && !list.matches("github"));
+        assert!(list.overlaps(&pattern("*-eu")) && pattern("stripe").overlaps(&list) && !list.overlaps(&pattern("g*")));
+        assert!(!Pattern::of_sources("a, b").unwrap().is_exact() && Pattern::of_sources("a,").is_err());
+        assert!(!pattern("a,b").matches("a"), "an event's type may have a comma");
+    }
+
+    #[test]
     fn empty_and_spaced_patterns_are_refused() {
         for bad in ["", "a b", "a\n", &"x".repeat(257)] {
             assert!(bad.parse::<Pattern>().is_err(), "{bad:?}");
@@ -239,8 +284,8 @@ mod tests {
     #[test]
     fn a_pattern_selects_from_a_map_what_it_matches() {
         let map: BTreeMap<String, &str> = ["a", "ab", "abc", "b", "bc"].map(|name| (name.to_owned(), name)).into();
-        for text in ["a", "ab", "c", "a*", "ab*", "*c", "a*c", "*", "c*"] {
-            let pattern: Pattern = text.parse().unwrap();
+        for text in ["a", "ab", "c", "a*", "ab*", "*c", "a*c", "*", "c*", "bc,a", "a*, *c"] {
+            let pattern = Pattern::of_sources(text).unwrap();
             let matching: Vec<_> = map.values().filter(|name| pattern.matches(name)).collect();
             assert_eq!(pattern.among(&map), matching, "{text}");
         }

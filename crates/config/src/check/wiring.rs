@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
+use hookgate_base::condition::Pattern;
 use hookgate_base::outbound::Network;
 
 use super::{ConfiguredHandler, Findings};
@@ -187,24 +188,30 @@ fn origin(handler: &ConfiguredHandler<'_>, config: &Settings, found: &mut Findin
     if handler.from.as_str() == builtin_source::SOURCE {
         return own_events(handler, found);
     }
-    if handler.from.as_str() == OUTBOX || !handler.from.among(&config.sources).is_empty() {
+    handler.from.listed().iter().for_each(|from| has_source(handler, from, config, found));
+}
+
+/// Checks one of the patterns in a handler's `from`.
+fn has_source(handler: &ConfiguredHandler<'_>, from: &Pattern, config: &Settings, found: &mut Findings) {
+    let verb = if from == handler.from { "is" } else { "has" };
+    if from.as_str() == OUTBOX || !from.among(&config.sources).is_empty() {
         return;
     }
-    let template = config.sources.get(declared_name(handler.from.as_str())).filter(|source| source.template);
+    let template = config.sources.get(declared_name(from.as_str())).filter(|source| source.template);
     if let Some(template) = template {
         return found.error(format!(
-            "`{}.from` is \"{}\", and a handler takes all endpoints of a template: write from = \"{}\"",
-            handler.section, handler.from, template.name
+            "`{}.from` {verb} \"{from}\", and a handler takes all endpoints of a template: write from = \"{}\"",
+            handler.section, template.name
         ));
     }
-    let sentence = format!("`{}.from` is \"{}\", which matches no [source.NAME]", handler.section, handler.from);
-    if !handler.from.is_exact() {
+    let sentence = format!("`{}.from` {verb} \"{from}\", which matches no [source.NAME]", handler.section);
+    if !from.is_exact() {
         return found.warning(format!("{sentence} yet, so it gets no events"));
     }
     let sources: Vec<&str> = config.sources.keys().map(|name| name.as_str()).collect();
-    found.error(match nearest(handler.from.as_str(), &sources) {
+    found.error(match nearest(from.as_str(), &sources) {
         Some(near) => format!("{sentence}; did you mean \"{near}\"?"),
-        None => format!("{sentence}: add [source.{}] or correct `from`", handler.from),
+        None => format!("{sentence}: add [source.{from}] or correct `from`"),
     });
 }
 

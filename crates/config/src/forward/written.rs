@@ -12,6 +12,7 @@ use crate::aws::hosts::emulator_advice;
 use crate::declare::{Reader, Table, options};
 use crate::rules::refuse_if;
 use crate::secret::{SecretLocation, WrittenSecret};
+use crate::taken::Taken;
 use crate::{HandlerPolicy, Name, SourceSettings};
 
 options! {
@@ -20,10 +21,11 @@ options! {
         /// The handler's name. It is part of a job's identity, so a renamed forward is a new handler.
         #[option(example = "billing")]
         name: Name,
-        /// The name of a source, or a pattern that matches several. `"@outbox"` takes the messages that handlers and
-        /// applications publish, and `"hookgate"` the gateway's own events. No wildcard matches these two.
+        /// The name of a source, a pattern that matches several, or a list such as `["stripe", "shop-*"]`. `"@outbox"` takes
+        /// the messages that handlers and applications publish, and `"hookgate"` the gateway's own events. No wildcard
+        /// matches these two, and no list can have them.
         #[option(example = "stripe")]
-        from: Pattern,
+        from: Pattern as Taken,
         /// The event types to take. If a type has two parts, like GitHub's `pull_request.opened`, the first part alone
         /// matches all types that begin with it.
         #[option(default = ["*"], example = ["invoice.*", "customer.subscription.*"], require = some_event, inherited)]

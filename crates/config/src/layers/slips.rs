@@ -186,10 +186,6 @@ fn remedy(path: &[&str], value: &DeValue<'_>, message: &str, in_file: bool) -> O
         _ if name == "retry" && wants_list => {
             "`retry` lists delays, as in [\"5s\", \"1m\"]; for a number of tries, write `attempts`, as in attempts = 5"
         }
-        // Gateways share `from` through the database, and one of an earlier release would match no source to a list.
-        (DeValue::Array(sources), _) if name == "from" && sources.len() > 1 => {
-            "for several sources, write a pattern such as \"shop-*\" or \"*\", or give each a handler with its own `name`"
-        }
         (_, Some(DeValue::Boolean(_) | DeValue::Integer(_) | DeValue::Float(_)))
             if is_wrong_type && (is_number || message.ends_with("a boolean") || length < path.len()) =>
         {

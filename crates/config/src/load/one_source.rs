@@ -12,6 +12,7 @@ use toml::de::DeValue;
 use super::{merged, read_layers};
 use crate::declare::{Entry, Reader, Stop, Table};
 use crate::secret::{Keyring, SecretLocation, WrittenSecret};
+use crate::taken::Taken;
 use crate::{ConfigError, Mode, Reference, Secret, Settings, SourceSettings, env_file};
 
 /// Takes the place of the source's secrets.
@@ -100,7 +101,7 @@ impl OneSource {
 fn interests(root: &Table<'_>, kind: &str, reader: &mut Reader<'_>) -> Result<Vec<Interest>, Stop> {
     root.each_listed(kind, |table| {
         let handler = table.get("name", reader)?;
-        Ok(Interest { handler, from: table.get("from", reader)?, events: table.get("events", reader)? })
+        Ok(Interest { handler, from: table.get::<Taken>("from", reader)?.0, events: table.get("events", reader)? })
     })
 }
 

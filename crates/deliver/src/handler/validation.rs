@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use hookgate_base::condition::{Filter, Pattern};
 use hookgate_config::internal::*;
-use hookgate_config::{Conflict, Fault, Group, HandlerPolicy, Name, OUTBOX, Order, shared_event};
+use hookgate_config::{Conflict, Fault, Group, HandlerPolicy, Name, OUTBOX, Order, shared_event, sources_of};
 
 use super::Handler;
 
@@ -57,7 +57,8 @@ pub impl Handler {
             return Err(E::Name(name()));
         }
         // `from` may contain wildcards. Replace each `*` with a letter, so that the rest can be validated as a name.
-        if self.from != OUTBOX && self.from.replace('*', "x").parse::<Name>().is_err() {
+        let is_name = |one: &Pattern| one.as_str() == OUTBOX || one.as_str().replace('*', "x").parse::<Name>().is_ok();
+        if !sources_of(&self.from).is_ok_and(|from| from.listed().iter().all(is_name)) {
             return Err(E::From { handler: name(), from: self.from.clone() });
         }
         if self.patterns.is_empty() {
@@ -96,7 +97,7 @@ pub impl Handler {
 pub fn refuse_two_answers(handlers: &[Handler]) -> Result<(), DefinitionError> {
     let parsed = |handler: &Handler| {
         let events: Vec<Pattern> = handler.patterns.iter().filter_map(|pattern| pattern.parse().ok()).collect();
-        Some((handler.name.to_string(), handler.from.parse::<Pattern>().ok()?, events))
+        Some((handler.name.to_string(), sources_of(&handler.from).ok()?, events))
     };
     let responders: Vec<_> = handlers.iter().filter(|handler| handler.responds).filter_map(parsed).collect();
     for (index, (name, from, events)) in responders.iter().enumerate() {

@@ -1,9 +1,9 @@
 //! Decides which handler subscribes to which source. The work grows with the number of subscriptions, and not with the
-//! product of sources and handlers, unless the handlers' `from` has a wildcard.
+//! product of sources and handlers, unless the handlers' `from` has a wildcard or a list.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use hookgate_base::condition::Pattern;
+use hookgate_config::sources_of;
 use sqlx::PgConnection;
 
 use super::{is_internal, matches};
@@ -123,8 +123,8 @@ fn decide(candidates: Candidates, declared: &[HandlerRow], release: i64, in_file
     let mut pairs = BTreeSet::new();
     for link in served() {
         let (Some(old), Some(handler)) = (sources.get(&link.source), handlers.get(&link.handler)) else { continue };
-        // A wildcard also keeps the sources that were removed long ago.
-        if old.is_in_use || !handler.sources.contains('*') {
+        // A wildcard or a list also keeps the sources that were removed long ago.
+        if old.is_in_use || !handler.sources.contains(['*', ',']) {
             let new = renamed_to(link).into_iter().filter_map(|name| ids.0.get(name).copied());
             pairs.extend(new.filter(|new| !with_handlers.contains(new)).map(|new| (old.first, new)));
         }
@@ -151,9 +151,9 @@ impl<'a, T: Copy> Names<'a, T> {
 
     /// Those of the sources that a handler's `from` matches, in no order.
     fn taken_by(&self, from: &str) -> Vec<T> {
-        let Ok(pattern) = from.parse::<Pattern>() else { return Vec::new() };
+        let Ok(pattern) = sources_of(from) else { return Vec::new() };
         if pattern.is_exact() {
-            return self.0.get(from).copied().into_iter().collect();
+            return self.0.get(pattern.as_str()).copied().into_iter().collect();
         }
         self.0.iter().filter(|(name, _)| matches(&pattern, name)).map(|(_, source)| *source).collect()
     }

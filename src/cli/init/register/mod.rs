@@ -30,7 +30,7 @@ use draft::Draft;
 pub(super) use flags::Flags;
 use hookgate_base::condition::Pattern;
 use hookgate_base::git_ignore;
-use hookgate_config::{Interest, OneSource};
+use hookgate_config::{Interest, OneSource, sources_of};
 use hookgate_deliver::internal::*;
 use hookgate_operations::terminal::format::text;
 use hookgate_operations::terminal::{Exit, Failure};
@@ -198,6 +198,6 @@ fn prepare(draft: &Draft<'_>, slot: Option<&Slot>, chosen: Option<&SecretString>
 fn own_handlers(builder: &Builder) -> impl Iterator<Item = Interest> {
     builder.handlers().iter().filter_map(|handler| {
         let events = handler.patterns().iter().filter_map(|text| text.parse::<Pattern>().ok()).collect();
-        Some(Interest { handler: handler.name().to_owned(), from: handler.sources().parse().ok()?, events })
+        Some(Interest { handler: handler.name().to_owned(), from: sources_of(handler.sources()).ok()?, events })
     })
 }

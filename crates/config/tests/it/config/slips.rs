@@ -52,7 +52,12 @@ fn a_value_of_another_form_is_told_what_to_write() {
         (with("order = true"), "found a boolean, where one of \"none\", \"lane\", \"latest\" belongs"),
         (with("[log]\nformat = 1"), "\"json\""),
         (with("retry = 5"), "write `attempts`"),
-        (changed("from = \"stripe\"", "from = [\"a\", \"b\"]"), "for several sources, write a pattern"),
+        (
+            changed("from = \"stripe\"", "from = [\"stripe\", \"strip\"]"),
+            "has \"strip\", which matches no [source.NAME]",
+        ),
+        (changed("from = \"stripe\"", "from = [\"stripe\", \"hookgate\"]"), "can't be listed with other sources"),
+        (changed("from = \"stripe\"", "from = []"), "a pattern is empty"),
         (with("[database]\nurl = \"postgres+ssl://u:hunter2@h/d\""), "postgres:// in place of its scheme"),
         (with("hold = 1"), "write true or false"),
         (with("hold = yes"), "write true or false"),

@@ -1,0 +1,28 @@
+//! A handler's `from`: the sources whose events it takes.
+
+use hookgate_base::condition::Pattern;
+use hookgate_base::internal::*;
+use hookgate_providers::OneOrMore;
+
+use crate::declare::checked;
+use crate::places::listed;
+use crate::{OUTBOX, builtin_source};
+
+/// A name or a pattern, or a list of them.
+pub(crate) struct Taken(pub(crate) Pattern);
+
+checked!(Taken => "pattern or list of patterns", from: |key, written: OneOrMore, _| {
+    sources_of(&listed(written).join(",")).map(Self).map_err(|why| format!("`{key}`: {why}"))
+});
+
+/// Checks a handler's `from`. Hookgate's own sources stand alone, because their handlers are treated apart, as in alerts.
+pub fn sources_of(from: &str) -> Result<Pattern, String> {
+    let pattern = Pattern::of_sources(from)?;
+    let is_own = |one: &Pattern| [OUTBOX, builtin_source::SOURCE].contains(&one.as_str());
+    match pattern.listed().into_iter().find(is_own) {
+        Some(own) if own != pattern => {
+            Err(format!("\"{own}\" can't be listed with other sources: give it its own handler"))
+        }
+        _ => Ok(pattern),
+    }
+}
