@@ -38,16 +38,13 @@ pub(super) fn read(text: &str) -> Result<Listing, String> {
         }
         line += before[..before.len() - rest.len()].matches('\n').count();
     }
+    let mut notes: Vec<String> = notes.into_iter().collect();
     for (index, column) in columns.iter().enumerate() {
-        if is_rounded(records.iter().filter_map(|(_, cells)| Some(id_in(column, cells.get(index)?)))) {
-            return Err(format!(
-                "the long numbers in `{column}` all end in zeros, as a spreadsheet rounds them: {AS_TEXT}"
-            ));
-        }
+        let ids: Vec<&str> = records.iter().filter_map(|(_, cells)| Some(id_in(column, cells.get(index)?))).collect();
+        notes.extend(doubt(column, &ids)?);
     }
     let rows = records.into_iter().map(|(line, cells)| (line, endpoint(&columns, cells))).collect();
     let has_keys = |prefix: &str| columns.iter().any(|column| column.starts_with(prefix));
-    let mut notes: Vec<String> = notes.into_iter().collect();
     // Stored options are never shown, so they can't be merged.
     if has_keys("repair.") {
         notes.push("a line that fills a `repair.KEY` cell replaces all repair options of its endpoint".into());
@@ -146,7 +143,7 @@ fn damage(column: &str, cell: &str) -> Option<&'static str> {
         let is_marked = power.starts_with('+') || base.contains(['.', ',']);
         is_marked && base.splitn(2, ['.', ',']).all(is_digits) && is_digits(power.trim_start_matches('+'))
     };
-    let is_id = matches!(column, "name" | "tenant" | "secret");
+    let is_id = is_id(column);
     if cell.split_once(['E', 'e']).is_some_and(is_power) {
         Some("a number of the form 1.2E+15, which has lost digits")
     } else if is_formula_error(cell, is_id || is_secret(column)) {
@@ -158,6 +155,10 @@ fn damage(column: &str, cell: &str) -> Option<&'static str> {
     } else {
         None
     }
+}
+
+fn is_id(column: &str) -> bool {
+    matches!(column, "name" | "tenant" | "secret")
 }
 
 fn is_secret(column: &str) -> bool {
@@ -194,8 +195,24 @@ fn has_thousands(cell: &str) -> bool {
     first.len() <= 3 && is_digits(first) && rest.split(['.', ',']).all(|group| group.len() == 3 && is_digits(group))
 }
 
-/// Whether a column has only zeros beyond the digits that spreadsheets keep, and too many for chance.
-fn is_rounded<'c>(cells: impl Iterator<Item = &'c str>) -> bool {
-    let ends: String = cells.filter(|cell| is_digits(cell)).filter_map(|cell| cell.get(KEPT_DIGITS..)).collect();
-    ends.len() >= 3 && ends.bytes().all(|digit| digit == b'0')
+/// Says what a spreadsheet may have done to a column's numbers, unless one of them shows that it kept them as text. It is an
+/// error if there are too many zeros for chance.
+fn doubt(column: &str, cells: &[&str]) -> Result<Option<String>, String> {
+    let numbers = || cells.iter().filter(|cell| is_digits(cell));
+    let ends: String = numbers().filter_map(|cell| cell.get(KEPT_DIGITS..)).collect();
+    if ends.bytes().any(|digit| digit != b'0') {
+        return Ok(None);
+    }
+    let rounded = format!("the long numbers in `{column}` all end in zeros, as a spreadsheet rounds them");
+    if ends.len() >= 3 {
+        return Err(format!("{rounded}: {AS_TEXT}"));
+    }
+    let is_text = numbers().any(|cell| cell.len() > 1 && cell.starts_with('0'));
+    let sign = match ends.is_empty() {
+        _ if is_text || numbers().next().is_none() => return Ok(None),
+        false => rounded,
+        true if is_id(column) => format!("no number in `{column}` begins with 0, and a spreadsheet drops such zeros"),
+        true => return Ok(None),
+    };
+    Ok(Some(format!("{sign}: compare them with the original data")))
 }

@@ -89,3 +89,17 @@ fn metadata_is_not_lost_without_a_word() {
     let whole = file::read(br#"{"name": "s.a", "metadata": {"id": 12345678901234567890123}}"#).unwrap();
     assert!(!whole.merges_metadata && whole.notes.concat().contains("loses digits"));
 }
+
+#[test]
+fn numbers_that_a_spreadsheet_may_have_changed_get_a_note() {
+    for (first, second, note) in [
+        ("1234567890123450", "a", Some("all end in zeros")),
+        ("1234567890123450", "1234567890123451", None),
+        ("42", "a", Some("begins with 0")),
+        ("42", "007", None),
+        ("a", "b", None),
+    ] {
+        let notes = file::read(format!("name,tenant\ns.a,{first}\ns.b,{second}").as_bytes()).unwrap().notes.concat();
+        assert!(note.map_or(notes.is_empty(), |note| notes.contains(note)), "{first} {second}: {notes}");
+    }
+}
