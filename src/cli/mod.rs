@@ -26,6 +26,7 @@ mod saved;
 mod send;
 mod serve;
 mod service_manager;
+mod spellings;
 mod tail;
 mod token;
 mod transform;
@@ -59,6 +60,9 @@ struct Cli {
     /// Print one JSON value instead of text
     #[arg(long, global = true)]
     json: bool,
+    // If a subcommand's name was taken for a source or an id: why the line is not valid for that subcommand.
+    #[arg(skip)]
+    as_subcommand: Option<String>,
 }
 
 // The commands that run a gateway or need none. Those for operators are in `operations/`.
@@ -134,7 +138,7 @@ impl Builder {
 
 /// Runs one command line. `builder` holds the program's own handlers.
 pub(crate) async fn run(builder: Builder, version: &'static str, args: impl IntoIterator<Item = OsString>) -> ExitCode {
-    let (cli, matches) = match parse(version, args) {
+    let (mut cli, matches) = match parse(version, args) {
         Ok(parsed) => parsed,
         Err(error) => {
             // clap reports `--help` and `--version` as errors too, but these two must exit with code 0.
@@ -145,9 +149,14 @@ pub(crate) async fn run(builder: Builder, version: &'static str, args: impl Into
     // Select ring as the TLS crypto provider. The call fails only if the user's program has already installed a
     // provider, which then stays in use.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    match dispatch(cli, builder, &matches).await {
-        Ok(exit) => exit.into(),
-        Err(failure) => {
+    let as_subcommand = cli.as_subcommand.take();
+    match (dispatch(cli, builder, &matches).await, as_subcommand) {
+        (Ok(exit), _) => exit.into(),
+        (Err(failure), Some(usage)) if failure.exit == Exit::NotFound => {
+            print_stderr(usage.trim_end());
+            Exit::Usage.into()
+        }
+        (Err(failure), _) => {
             print_stderr(&failure);
             failure.exit.into()
         }
@@ -218,25 +227,20 @@ fn definition() -> clap::Command {
     Command::augment_subcommands(command)
 }
 
-/// After any option, clap would take the `list` of `replay --json list` for an id.
-fn put_global_options_first(args: &mut [OsString]) {
-    if args.get(1).is_none_or(|command| command != "replay" && command != "repair") {
-        return;
-    }
-    let mut end = 2;
-    while let Some(option @ ("--json" | "--config" | "--env-file")) = args.get(end).and_then(|arg| arg.to_str()) {
-        end += if option == "--json" { 1 } else { 2 };
-    }
-    if let Some(start) = args.get_mut(1..end) {
-        start.rotate_left(1);
-    }
-}
-
 fn parse(version: &'static str, args: impl IntoIterator<Item = OsString>) -> Result<(Cli, ArgMatches), clap::Error> {
     let mut args: Vec<OsString> = args.into_iter().collect();
-    put_global_options_first(&mut args);
-    let matches = help::as_asked(definition(), &mut args).version(version).try_get_matches_from(args)?;
-    Ok((Cli::from_arg_matches(&matches)?, matches))
+    let mut program = help::as_asked(definition(), &mut args).version(version);
+    let (matches, as_subcommand) = match spellings::readings(&program, &args) {
+        None => (program.try_get_matches_from(args)?, None),
+        Some(readings) => match program.try_get_matches_from_mut(readings.as_subcommand) {
+            Err(error) if error.use_stderr() => match program.try_get_matches_from_mut(readings.as_name) {
+                Ok(matches) => (matches, Some(error.to_string())),
+                Err(_) => return Err(error),
+            },
+            parsed => (parsed?, None),
+        },
+    };
+    Ok((Cli { as_subcommand, ..Cli::from_arg_matches(&matches)? }, matches))
 }
 
 #[cfg(test)]

@@ -99,6 +99,27 @@ fn every_command_of_the_manual_parses() {
 }
 
 #[test]
+fn a_source_or_an_id_may_be_named_like_a_subcommand() {
+    for (line, subcommand, name) in [
+        ("repair show", None, Some("show")),
+        ("repair list --since 1d", None, Some("list")),
+        ("--json repair --since=1d --dry-run missing", None, Some("missing")),
+        ("replay cancel --force", None, Some("cancel")),
+        ("replay --handler list pause", None, Some("pause")),
+        ("replay -- list", None, Some("list")),
+        ("repair show 7", Some("show"), None),
+        ("replay --api http://127.0.0.1:1 list", Some("list"), None),
+        ("--config replay replay --json --token-env T cancel 7", Some("cancel"), None),
+    ] {
+        let (_, matches) = parsed(&format!("hookgate {line}")).unwrap();
+        let (command, arguments) = matches.subcommand().unwrap();
+        let given = arguments.get_raw(if command == "repair" { "source" } else { "id" });
+        let given = given.and_then(|mut values| values.next()?.to_str());
+        assert_eq!((arguments.subcommand_name(), given), (subcommand, name), "{line}");
+    }
+}
+
+#[test]
 fn what_makes_no_sense_is_refused_before_anything_is_done() {
     for line in [
         "hookgate",
