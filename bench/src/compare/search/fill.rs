@@ -53,7 +53,7 @@ impl History {
         }
         let dead = format!(
             "with failed as (
-                 update hookgate.attempts set outcome = 'permanent', error = 'answered 422'
+                 update hookgate.attempts set outcome = 'permanent', status = 422, error = 'answered 422'
                   where delivery = any(array(select id from hookgate.deliveries order by id limit {DEAD})) returning *
              )
              insert into hookgate.dead (delivery, event, subscription, run, retention, attempt, reason, error)

@@ -25,6 +25,8 @@ const RANGES: [(&str, u64, u64); 6] = [
 enum Question {
     /// Lists of deliveries, by their queries.
     Lists(Vec<String>),
+    /// The first request of a list or a count that shows its progress, by its path.
+    Step(String),
     /// A plan, by its route and its filter.
     Plan(&'static str, Value),
     /// Traffic, by its query.
@@ -64,6 +66,19 @@ pub(super) async fn ask(operator: &Operator, history: History, outcome: &mut Out
         let after = uuid::Uuid::from_u128(u128::from((now / step * step - length + step) * 1000) << 80);
         questions.push((format!("overview_{name}"), Question::Traffic(format!("step={step}s&after={after}")), None));
     }
+    let at = |days_ago: u64| uuid::Uuid::from_u128(u128::from((now / 86_400 - days_ago) * 86_400_000) << 80);
+    let (oldest, second) = (at(history.days as u64 - 1), at(history.days as u64 - 2));
+    questions.push(("list_dates".into(), list(format!("after={oldest}&before={second}")), Some(SHOWN)));
+    for (name, query) in [("status", "status=422"), ("error", "error=422"), ("field", "pointer=id&equals=1")] {
+        questions.push((format!("step_{name}"), Question::Step(format!("deliveries?limit={SHOWN}&{query}")), None));
+    }
+    for (name, query) in [("all", ""), ("event", "event=issues"), ("dead", "state=dead")] {
+        questions.push((format!("step_count_{name}"), Question::Step(format!("delivery-count?{query}")), None));
+    }
+    // These read the attempts of every day, because only the oldest deliveries match.
+    for (name, query) in [("whole_status", "status=4xx"), ("whole_error", "error=422")] {
+        questions.push((name.into(), list(query.into()), Some(DEAD)));
+    }
     let mut longest = 0.0_f64;
     for (name, question, expected) in questions {
         let mut times = Vec::new();
@@ -76,7 +91,9 @@ pub(super) async fn ask(operator: &Operator, history: History, outcome: &mut Out
         }
         let times = Spread::of(times);
         outcome.ours.figure(&format!("{name}_ms"), times.median);
-        longest = longest.max(times.max);
+        if !name.starts_with("whole_") {
+            longest = longest.max(times.max);
+        }
     }
     outcome.ours.figure("longest_answer_ms", longest);
     Ok(())
@@ -95,6 +112,7 @@ impl Question {
                 }
                 Ok(found)
             }
+            Self::Step(path) => operator.call(Method::GET, path, &json!({})).await.map(|_| 0),
             Self::Plan(route, filter) => {
                 let plan = operator.call(Method::POST, route, &json!({"filter": filter, "plan": true})).await?;
                 Ok(plan["deliveries"].as_i64().unwrap_or(-1))
