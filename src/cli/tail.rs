@@ -1,8 +1,7 @@
 //! `tail`: prints a gateway's events as they arrive.
 
 use chrono::Utc;
-use hookgate_config::Name;
-use hookgate_config::internal::*;
+use hookgate_operations::features::Arriving;
 use hookgate_operations::terminal::{Api, Client, Exit, Failure, Invocation};
 
 use super::feed::{Feed, Start};
@@ -11,12 +10,11 @@ use super::watch;
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Prints a line for each event that is received, refused, handled or failed, until Ctrl-C. With --json, one JSON \
-                  line is printed for each delivery."
+                  line is printed for each delivery. With another filter than --source, refusals are left out."
 )]
 pub(super) struct Args {
-    /// Only events of this source
-    #[arg(long, value_parser = Name::of_source)]
-    source: Option<Name>,
+    #[command(flatten)]
+    filters: Arriving,
     #[command(flatten)]
     api: Api,
 }
@@ -24,12 +22,11 @@ pub(super) struct Args {
 pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure> {
     let api = Client::connect(invocation, &args.api)?;
     let screen = invocation.screen;
-    let filters = args.source.iter().map(|source| ("source", source.to_string())).collect();
-    let mut feed = Feed::new(filters, Start::At(Utc::now()));
+    let mut feed = Feed::new(args.filters.query(), Start::At(Utc::now()));
     // Unlike later requests, this first one fails the command if the gateway is unreachable or refuses the token.
     let mut new = feed.next(&api).await?;
     if !screen.json {
-        return Err(watch::print_until_refused(screen, &api, Utc::now(), args.source.as_ref().map(Name::as_str)).await);
+        return Err(watch::print_until_refused(screen, &api, Utc::now(), args.filters.query()).await);
     }
     loop {
         new.iter().for_each(|delivery| screen.record(delivery));

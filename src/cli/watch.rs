@@ -33,7 +33,7 @@ type RefusalKey = (DateTime<Utc>, String, String);
 
 /// Prints the gateway's events until the future is dropped. If the token is refused, says so and prints no more.
 pub(super) async fn print_events(screen: Screen, api: &Client, begun: DateTime<Utc>) {
-    print_until_refused(screen, api, begun, None).await;
+    print_until_refused(screen, api, begun, Vec::new()).await;
     print_stderr("the token that reads the events is no longer accepted: restart to see events again".to_owned());
     std::future::pending().await
 }
@@ -43,10 +43,10 @@ pub(super) async fn print_until_refused(
     screen: Screen,
     api: &Client,
     begun: DateTime<Utc>,
-    source: Option<&str>,
+    filters: Vec<(&'static str, String)>,
 ) -> Failure {
-    let mut watch = Watch { begun, source: source.map(str::to_owned), ..Watch::default() };
-    let mut late = Feed::of_late(source.iter().map(|source| ("source", (*source).to_owned())).collect(), begun);
+    let mut late = Feed::of_late(filters.clone(), begun);
+    let mut watch = Watch { begun, filters, ..Watch::default() };
     let mut contact = Contact::default();
     loop {
         match contact.keep(watch.poll_events(api, &mut late).await) {
@@ -62,8 +62,8 @@ pub(super) async fn print_until_refused(
 struct Watch {
     /// Events and attempts from before this time are not printed.
     begun: DateTime<Utc>,
-    /// Only events of this source are printed.
-    source: Option<String>,
+    /// The query that selects deliveries. A refusal can meet only a source.
+    filters: Vec<(&'static str, String)>,
     /// Maps each known delivery's id to the number of duplicates received for it, and its state.
     deliveries: HashMap<Uuid, (i64, DeliveryState)>,
     /// The attempts seen so far, each identified by delivery, handler, event, run and attempt number.
@@ -79,8 +79,7 @@ struct Watch {
 impl Watch {
     /// Returns output lines for everything that happened since the last call.
     async fn poll_events(&mut self, api: &Client, late: &mut Feed) -> Result<Vec<String>, Failure> {
-        let mut query = vec![("limit", SEEN.to_string())];
-        query.extend(self.source.iter().map(|source| ("source", source.clone())));
+        let query = [vec![("limit", SEEN.to_string())], self.filters.clone()].concat();
         let page = api.get::<Page<DeliverySummary>>("deliveries", &query).await?;
         let refused = api.get::<RecentRefusals>("refusals", &[("limit", SEEN.to_string())]).await?;
         let older = late.next(api).await?;
@@ -105,7 +104,8 @@ impl Watch {
         let mut alike: HashMap<RefusalKey, usize> = HashMap::new();
         for item in recent.items.iter().rev() {
             let at = item.at.0;
-            if at < self.begun || Some(at) <= self.forgotten || (self.source.is_some() && item.source != self.source) {
+            let meets = |(name, value): &(&str, String)| *name == "source" && item.source.as_ref() == Some(value);
+            if at < self.begun || Some(at) <= self.forgotten || !self.filters.iter().all(meets) {
                 continue;
             }
             let key = (at, text(&item.source), text(&item.reason));

@@ -14,6 +14,7 @@ use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{Deserializer, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Serialize};
 
+pub use decimal::is_same_number;
 pub use filter::{ConditionError, Filter, Flaw, Miss, Subject};
 pub use hold::HoldWhen;
 pub use pattern::Pattern;

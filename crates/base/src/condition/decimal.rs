@@ -44,6 +44,11 @@ impl Decimal {
     }
 }
 
+/// Whether both texts are numbers, and have the same value.
+pub fn is_same_number(one: &str, other: &str) -> bool {
+    Decimal::read(one).is_some_and(|one| Some(one) == Decimal::read(other))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,6 +1,7 @@
 //! Selects the deliveries of a list, a bulk replay, an erasure or a legal hold: the filter of a request, and its checks.
 
 pub(super) mod cli;
+pub(super) mod names;
 
 use std::time::{Duration, Instant};
 

@@ -43,8 +43,9 @@ use hookgate_config::declared_name;
 use hookgate_store::sql::registry;
 use sqlx::PgConnection;
 
+pub use self::filter::cli::Arriving;
 use crate::api::{ApiError, Routes};
-use crate::terminal::{Api, Client, Context, Exit, Failure, Invocation, Run};
+use crate::terminal::{Api, Client, Context, Exit, Failure, Invocation, Run, print_stderr};
 
 /// Every feature, in the order of `hookgate help --all` and of the API's index page.
 pub const FEATURES: &[Feature] = &[
@@ -115,11 +116,9 @@ async fn run<C: Run>(invocation: &Invocation, arguments: &ArgMatches) -> Result<
         innermost = inner;
     }
     let client = &Client::connect(invocation, &Api::from_arg_matches(innermost).map_err(usage)?)?;
+    let notes = filter::names::notes(client, C::command().get_name(), innermost, invocation.screen.json).await;
     let exit = command.run(Context { invocation, screen: invocation.screen, client }).await?;
-    // A legal hold covers every name.
-    if !invocation.screen.json && C::command().get_name() != "legal-holds" {
-        sources::other_names::note(client, innermost).await;
-    }
+    notes.into_iter().for_each(print_stderr);
     Ok(exit)
 }
 

@@ -28,7 +28,24 @@ struct Listed {
     id: Uuid,
 }
 
+/// The same for a delivery's event.
+#[derive(Deserialize)]
+struct Event {
+    event: u32,
+    provider_id: Option<String>,
+}
+
 impl Id {
+    /// If this id names one of several events of its `delivery`, returns that event's index and their number.
+    pub(crate) async fn in_batch(&self, client: &Client, delivery: Uuid) -> Result<Option<(u32, usize)>, Failure> {
+        if Uuid::parse_str(&self.0) == Ok(delivery) {
+            return Ok(None);
+        }
+        let events = client.all::<Event>(&format!("deliveries/{delivery}/events")).await?;
+        let named = events.iter().find(|event| event.provider_id.as_ref() == Some(&self.0));
+        Ok(named.filter(|_| events.len() > 1).map(|named| (named.event, events.len())))
+    }
+
     /// Resolves this id to a delivery's UUID. Unlike the user's input, the UUID is safe to put into a URL path.
     pub async fn delivery(&self, client: &Client) -> Result<Uuid, Failure> {
         let (found, _) = client.list::<Listed>("deliveries", &[("id", self.0.clone())], 5).await?;

@@ -100,10 +100,12 @@ async fn a_job_is_selected_by_its_own_event_and_not_by_another_of_its_request() 
     let batch = json!({"events": [event("A", "failed"), event("B", "confirmed")]});
     Signed::gocardless(batch.to_string()).send(gateway.ingest_addr().unwrap()).await;
 
-    for filter in ["--event *.confirmed", "--key B", "--field events[1].id=B", "--field id=B --since 1h"] {
+    for filter in
+        ["--event *.confirmed", "--key B", "--field events[1].id=B", "--field id=B --since 1h", "--delivery A"]
+    {
         assert_eq!(run(&gateway, &format!("jobs cancel {filter} --plan")).await["cancelled"], 1, "{filter}");
     }
-    assert_eq!(run(&gateway, "jobs cancel --key B --yes").await["cancelled"], 1);
+    assert_eq!(run(&gateway, "jobs cancel --delivery B --yes").await["cancelled"], 1);
     assert_eq!(run(&gateway, "replay --state dead --plan").await["cancelled"], 1);
     let left = run(&gateway, "jobs list").await;
     assert_eq!(left["items"].as_array().unwrap().iter().map(|job| &job["event"]).collect::<Vec<_>>(), [0]);
@@ -126,5 +128,53 @@ async fn the_jobs_of_a_lane_are_cancelled_together_so_that_none_starts_in_betwee
         // Each transaction has one record.
         assert_eq!(get(&gateway, "audit", &[]).await.1["items"][0]["detail"]["cancelled"], jobs, "{filter}");
     }
+    gateway.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replay_leaves_alone_what_fails_after_it_was_counted() {
+    for filter in [json!({"status": "500"}), json!({"error": "typeerror"}), json!({"state": "dead"})] {
+        let database = database().await;
+        let pool = database.pool().await;
+        let gateway = start(&database, &forwards().await, Vec::new()).await;
+        let send =
+            async |id| Signed::stripe_event(id, "invoice.paid", "in_1").send(gateway.ingest_addr().unwrap()).await;
+        send("evt_1").await;
+        eventually("the first is dead", 1, async || count(&pool, "dead").await).await;
+        run(&gateway, "pause --handler app").await;
+        send("evt_2").await;
+        // The replay gets no further than this lock until the second has failed too.
+        let mut holding = pool.begin().await.unwrap();
+        sqlx::query("select from hookgate.deliveries order by id limit 1 for update")
+            .execute(&mut *holding)
+            .await
+            .unwrap();
+        let url = format!("http://{}/api/v1/replays", gateway.operator_addr().unwrap());
+        let asked = json!({"filter": filter, "rate": 1});
+        let started: Value = client().post(url).json(&asked).send().await.unwrap().json().await.unwrap();
+        assert_eq!(started["expected"], 1, "{started}");
+        run(&gateway, "resume --handler app").await;
+        eventually("both are dead", 2, async || count(&pool, "dead").await).await;
+        holding.rollback().await.unwrap();
+        eventually("the replay ends", 1, async || count(&pool, "bulk_replays where state = 'done'").await).await;
+        assert_eq!(get(&gateway, "replays", &[]).await.1["items"][0]["replayed"], 1, "{filter}");
+        gateway.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_handler_takes_the_sources_in_its_list_and_no_other() {
+    let database = database().await;
+    let pull = "[[pull]]\nname = 'both'\nfrom = ['stripe', 'git*']\n";
+    let gateway = start(&database, pull, Vec::new()).await;
+    for event in
+        [Signed::stripe_event("list", "a", "b"), Signed::github("1", "push", "{}"), Signed::standard("2", "{}")]
+    {
+        event.send(gateway.ingest_addr().unwrap()).await;
+    }
+    let jobs = run(&gateway, "jobs list").await;
+    let sources: Vec<_> = jobs["items"].as_array().unwrap().iter().map(|job| &job["source"]).collect();
+    assert_eq!(sources, ["github", "stripe"]);
+    assert!(run(&gateway, "replay list").await["delivery"].is_string(), "an event has this id");
     gateway.shutdown().await;
 }

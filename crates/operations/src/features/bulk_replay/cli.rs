@@ -197,8 +197,13 @@ fn whole_minute(now: DateTime<Utc>, ago: Duration) -> Option<String> {
 }
 
 fn result(replay: &BulkReplay) -> String {
+    let is_as_counted = replay.state != BulkState::Done || replay.replayed == replay.expected;
+    let drift = match is_as_counted {
+        true => String::new(),
+        false => format!(" It had counted {}, but jobs have changed since.", replay.expected),
+    };
     format!(
-        "Replay {} is {}: {}; {} new, {} dead, {} waiting.",
+        "Replay {} is {}: {}; {} new, {} dead, {} waiting.{drift}",
         replay.id,
         text(&replay.state),
         counted(replay.replayed, "delivery", "deliveries"),

@@ -2,6 +2,9 @@
 //!
 //! Promise: each delivery is replayed once, oldest first, even if gateways crash or work on the same replay
 //! concurrently. One transaction queues a delivery's jobs and advances the replay's cursor.
+//!
+//! The replay goes by what had happened when it was counted. A job that fails, is cancelled or becomes uncertain later was not
+//! in its plan, and is left alone.
 
 mod api;
 pub(super) mod cli;
@@ -12,6 +15,7 @@ mod sql;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chrono::{DateTime, Utc};
 use hookgate_base::sealing::DataKeys;
 use hookgate_store::database::{begin, single};
 use hookgate_store::lookout::Sign;
@@ -26,9 +30,9 @@ use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
 use super::bulk::{self, BulkOperation, BulkState, EXAMINED};
+use super::deliveries::Filter;
 use super::deliveries::Matches;
 use super::deliveries::api::DeliveryState;
-use super::deliveries::sql::Filter;
 use super::filter::DeliveryFilter;
 use super::replay::api::{Only, ReplayRequest};
 use super::replay::{ReplayError, replay_in_transaction, states_to_run};
@@ -96,7 +100,7 @@ impl ReplaySelection {
     }
 
     /// A name that no longer exists matches nothing. Reads no list of sources or subscriptions, which may be long.
-    async fn criteria(&self, conn: &mut PgConnection) -> sqlx::Result<Criteria> {
+    async fn criteria(&self, conn: &mut PgConnection, as_of: Option<DateTime<Utc>>) -> sqlx::Result<Criteria> {
         let filter = &self.filter;
         let of = filter.handler.clone();
         let received = [DeliveryState::Dead, DeliveryState::Pending, DeliveryState::Done];
@@ -114,13 +118,16 @@ impl ReplaySelection {
         };
         let search = match filter.is_a_search().then(|| Filter::of(filter)) {
             Some(search) => {
-                Some(search.map_err(|error| sqlx::Error::Protocol(error.to_string()))?.resolve(conn).await?)
+                let mut search = search.map_err(|error| sqlx::Error::Protocol(error.to_string()))?;
+                search.as_of = as_of;
+                Some(search.resolve(conn).await?)
             }
             None => None,
         };
         Ok(Criteria {
             search,
             among: None,
+            as_of,
             source,
             tenant: filter.tenant.clone(),
             event: filter.event.as_deref().map(like),
@@ -167,7 +174,7 @@ async fn advance(pool: &PgPool, keys: &DataKeys, wake: &Wake, running: RunningRe
     let selection: ReplaySelection =
         serde_json::from_value(running.request.clone()).map_err(|error| sqlx::Error::Decode(error.into()))?;
     let range = Range { after: running.cursor, last: running.last };
-    let mut criteria = selection.criteria(&mut *single(pool).await?).await?;
+    let mut criteria = selection.criteria(&mut *single(pool).await?, Some(running.asked_at)).await?;
     let (ids, end) = search(pool, keys, &mut criteria, range, limit).await?;
     let request = selection.of_each();
     let mut cursor = running.cursor;

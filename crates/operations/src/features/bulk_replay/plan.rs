@@ -24,7 +24,7 @@ pub(super) async fn plan(
 ) -> sqlx::Result<Option<ReplayPlan>> {
     let started = Instant::now();
     without_jit(&mut *conn).await?;
-    let mut criteria = selection.criteria(&mut *conn).await?;
+    let mut criteria = selection.criteria(&mut *conn, None).await?;
     let runs_dead = criteria.replayed.iter().any(|state| state == PartState::Dead.as_str());
     let mut plan = ReplayPlan::default();
     let mut parts = BTreeMap::new();

@@ -16,8 +16,8 @@ use crate::api::{
     ActionPath, ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, Number, OperatorState, Role, Routes, Segment,
 };
 use crate::features::bulk::{self, Control, Started};
+use crate::features::deliveries::Filter;
 use crate::features::deliveries::api::DeliveryState;
-use crate::features::deliveries::sql::Filter;
 use crate::features::filter::{DeliveryFilter, end_of_arrived, read_keys, stored_key};
 use crate::features::numbered;
 use crate::features::replay::api::Only;

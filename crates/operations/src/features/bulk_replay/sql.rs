@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use chrono::{DateTime, Utc};
 use hookgate_base::sealing::DataKeys;
 use hookgate_store::sql::attempts::SKIPPED;
 use hookgate_store::sql::dead::is_uncertain;
@@ -21,8 +22,8 @@ use uuid::Uuid;
 
 use super::api::BulkReplay;
 use crate::api::ApiError;
+use crate::features::deliveries::Filter;
 use crate::features::deliveries::Matches;
-use crate::features::deliveries::sql::Filter;
 use crate::features::numbered::Numbered;
 use crate::features::replay::PartState;
 use crate::features::replay::api::Replayed;
@@ -92,6 +93,7 @@ pub(super) async fn same(
 #[derive(Debug, Clone, FromRow)]
 pub(super) struct RunningReplay {
     pub(super) id: i64,
+    pub(super) asked_at: DateTime<Utc>,
     pub(super) asked_by: String,
     pub(super) request: Value,
     pub(super) cursor: Uuid,
@@ -102,7 +104,7 @@ pub(super) struct RunningReplay {
 
 /// Selects each [`RunningReplay`]. After a pause or a crash, `allowed` is capped at one second's worth of deliveries.
 pub(super) const RUNNING: &str = "
-    select id, asked_by, request, cursor, last,
+    select id, asked_at, asked_by, request, cursor, last,
            floor(least(extract(epoch from clock_timestamp() - paced_at), 1) * rate)::bigint as allowed
       from hookgate.bulk_replays where state = 'running' order by id";
 
@@ -149,6 +151,8 @@ pub(super) struct Criteria {
     pub(super) search: Option<Filter>,
     /// If the search asks about attempts, the handlers that it selects in the latest window.
     pub(super) among: Option<Matches>,
+    /// When a running replay was asked for. A handler whose job came into its state after that is left out.
+    pub(super) as_of: Option<DateTime<Utc>>,
 }
 
 impl Criteria {
@@ -197,7 +201,7 @@ fn matching(window: &Window, criteria: &Criteria) -> String {
     format!(
         "from ({rows}) d
          cross join lateral (
-               select t.handler, t.active, z.has_uncertain, z.has_cancelled,
+               select t.handler, t.subscription, t.active, z.has_uncertain, z.has_cancelled, z.died_at,
                       case when z.has_certain then 'dead'
                            when exists (select from hookgate.jobs x
                                          where x.delivery = d.id and x.subscription = t.subscription
@@ -246,11 +250,18 @@ fn matching(window: &Window, criteria: &Criteria) -> String {
                        offset 0) t
                 cross join lateral (
                       select bool_or(is_uncertain) is true as has_uncertain, bool_and(is_uncertain) is false as has_certain,
-                             bool_or(is_cancelled) is true as has_cancelled
-                        from (select {is_uncertain} as is_uncertain, x.reason = 'cancelled' as is_cancelled from {dead} x
+                             bool_or(is_cancelled) is true as has_cancelled, min(died_at) as died_at
+                        from (select {is_uncertain} as is_uncertain, x.reason = 'cancelled' as is_cancelled, x.died_at
+                                from {dead} x
                                where x.delivery = d.id and x.subscription = t.subscription and x.redriven_to is null) x) z
                offset 0) w
          where d.erased_at is null and {among}
+           and ($16::timestamptz is null
+                or (case when w.state in ('dead', 'uncertain') then w.died_at
+                         when w.state in ('waiting', 'skipped', 'done')
+                         then (select min(x.ended_at) from hookgate.attempts x
+                                where x.retention = d.retention and x.delivery = d.id and x.subscription = w.subscription)
+                     end > $16) is not true)
            -- A handler that has left a source keeps only the deliveries that it got.
            and w.state is not null and (w.active or w.state in ('dead', 'uncertain', 'waiting', 'queued', 'skipped', 'done'))
            and {}
@@ -277,6 +288,7 @@ fn search(query: String, window: &Window, criteria: &Criteria) -> Statement {
         .bind(tenant)
         .bind(deliveries)
         .bind(names)
+        .bind(criteria.as_of)
 }
 
 /// Returns up to `limit` deliveries of the window that need a replay, oldest first,
@@ -289,7 +301,7 @@ pub(super) async fn next(
 ) -> sqlx::Result<Vec<(Uuid, i32)>> {
     let query = format!(
         "select distinct on (d.id) d.id, d.events {} and w.state = any($11::text[]) and ($12 or not {UNGUARDED})
-          order by d.id limit $16",
+          order by d.id limit $17",
         matching(window, criteria)
     );
     search(query, window, criteria).bind(limit).all(conn).await

@@ -11,10 +11,12 @@ use super::api::{Attempt, Delivery, DeliveryState, DeliverySummary, Job, JobStat
 use super::export::{self, Export};
 use super::sent;
 use crate::features::filter::DeliveryFilter;
-use crate::features::filter::cli::{Filters, refuse_unknown_names};
+use crate::features::filter::cli::Filters;
 use crate::features::sources::api::secret_name;
 use crate::terminal::format::{at_least_one, text, time};
-use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, Id, Run, Screen, Table, archived_days};
+use crate::terminal::{
+    ApiResponse, Client, Columns, Context, Exit, Failure, Id, Run, Screen, Table, archived_days, refuse_unknown_source,
+};
 
 /// The time limit for a search that reads bodies, unless `--all` is given.
 const TIME_LIMIT: Duration = Duration::from_secs(10);
@@ -90,7 +92,7 @@ async fn list(screen: Screen, client: &Client, args: &List) -> Result<Exit, Fail
     asked.extend(args.errors.then(|| ("errors", "true".to_owned())));
     let (mut items, next) = client.list_while("deliveries", &asked, most, goes_on).await?;
     if items.is_empty() {
-        refuse_unknown_names(client, &filter).await?;
+        refuse_unknown_source(client, filter.source.as_deref()).await?;
     }
     if args.oldest_first {
         items.reverse();

@@ -3,8 +3,9 @@
 use std::borrow::Cow;
 use std::time::Instant;
 
-use hookgate_base::headers;
+use hookgate_base::condition::is_same_number;
 use hookgate_base::sealing::{DataKeys, Unopened};
+use hookgate_base::{headers, readable};
 use hookgate_config::OUTBOX;
 use hookgate_providers::fields::layout::Layout;
 use hookgate_providers::fields::{Field, Fields, Found, Reading, Value};
@@ -14,7 +15,8 @@ use hookgate_store::sql::deliveries::{self, Stored};
 use sqlx::PgConnection;
 use uuid::Uuid;
 
-use super::sql::{Candidate, Filter};
+use super::Filter;
+use super::sql::Candidate;
 use crate::api::ApiError;
 
 /// A search condition on a delivery's JSON body: a pointer and, optionally, the value that it must have.
@@ -98,15 +100,11 @@ impl BodyCondition {
         })
     }
 
-    /// Strings are compared with or without quotes, numbers without zeros at the end of a fraction, the rest as JSON text.
+    /// Strings are compared with or without quotes, numbers by value, the rest as JSON text.
     fn is(&self, value: &Value<'_>) -> bool {
-        fn short(text: &str) -> &str {
-            let is_decimal = text.contains('.') && text.chars().all(|c| matches!(c, '0'..='9' | '.' | '-'));
-            if is_decimal { text.trim_end_matches('0').trim_end_matches('.') } else { text }
-        }
         self.equals.as_deref().is_none_or(|equals| {
             value.text().is_some_and(|text| text == equals)
-                || matches!(value, Value::Json(json) if short(json) == short(equals))
+                || matches!(value, Value::Json(json) if **json == *equals || is_same_number(json, equals))
         })
     }
 }
@@ -128,10 +126,10 @@ fn has_text(stored: &Stored, text: &str) -> bool {
     contains(&decoded(&Request { method: &stored.method, url: "", headers: &headers, body: &stored.body }), text)
 }
 
-/// Whether the body has this text, as it is or behind the escapes of a form or of JSON. What is not UTF-8 counts as Latin-1.
+/// Whether the body has this text, as it is or behind the escapes of a form or of JSON.
 fn contains(body: &[u8], text: &str) -> bool {
     let has = |bytes: &[u8]| {
-        let all = str::from_utf8(bytes).map_or_else(|_| bytes.iter().copied().map(char::from).collect(), Cow::Borrowed);
+        let all = readable(bytes);
         let may_be_escaped = text.contains(|c: char| !c.is_ascii_alphanumeric() && c != '_') && all.contains('\\');
         all.contains(text)
             || matches!(all, Cow::Owned(_)) && String::from_utf8_lossy(bytes).contains(text)

@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use super::Range;
 use super::api::{DeliveryCount, DeliveryPage, DeliverySummary};
-use super::sql::{self, Filter};
+use super::{Filter, sql};
 use crate::api::{ApiError, Operator, Page, Parameters, cursor};
 use crate::features::filter::{self, DeliveryFilter};
 

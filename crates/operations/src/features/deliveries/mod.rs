@@ -7,6 +7,7 @@ mod contents;
 mod error_text;
 pub mod events;
 mod export;
+mod filter;
 mod filtered;
 mod jobs_sql;
 mod listing;
@@ -28,6 +29,7 @@ use crate::api::{ApiError, Caller, Operator, Parameters, Segment, cursor, maskin
 use api::{Body, Delivery};
 pub(super) use cli::table;
 pub(crate) use error_text::open_error;
+pub(super) use filter::Filter;
 use hookgate_base::headers;
 use hookgate_store::envelope::Envelope;
 use hookgate_store::hashes::receipt_key;

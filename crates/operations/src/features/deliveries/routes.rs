@@ -6,7 +6,7 @@ use uuid::Uuid;
 use super::api::{Attempt, Delivery, DeliveryCount, DeliveryPage, DeliveryState, DeliverySummary, Job};
 use super::body::Download;
 use super::listing::{self, page};
-use super::sql::{self, Filter};
+use super::{Filter, sql};
 use super::{NO_DELIVERY, ROWS, Range, Visible, events, jobs_sql, must_exist, sent};
 use crate::api::{
     AFTER, ApiError, BEFORE, CURSOR, Caller, Json, JsonResult, LIMIT, OperatorState, Page, Parameter, Parameters,
@@ -33,7 +33,9 @@ pub(super) fn table(routes: Routes) -> Routes {
 
 const LATE: &[Parameter] = &[
     SOURCE,
+    TENANT,
     EVENT,
+    KEY,
     Parameter::time("recorded_after", "Only deliveries that were recorded at this time or later"),
     LIMIT,
     CURSOR,
@@ -106,13 +108,14 @@ async fn conflicts(operator: OperatorState, parameters: Parameters) -> JsonResul
 /// A delivery's id has the time at which it was received. So a delivery that is released, or that waited in an intake
 /// log, appears behind the position of a reader that follows `/deliveries`. Such a reader finds it here.
 async fn late(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<DeliverySummary>> {
-    let [source, event] = ["source", "event"].map(|name| parameters.get(name).map(str::to_owned));
+    let [source, tenant] = ["source", "tenant"].map(|name| parameters.get(name).map(str::to_owned));
     let from = parameters.time("recorded_after")?.unwrap_or_default();
     let limit = parameters.limit()?;
     let below = parameters.get("cursor").map_or(Ok(Uuid::max()), cursor::delivery)?;
     let ids = sql::late(&mut *operator.read().await?, from, below, limit + 1).await?;
     let ids = Page::cut(ids, limit, |id| cursor::of_delivery(*id));
-    let filter = Filter::of(&DeliveryFilter { source, event, ids: Some(ids.items), ..DeliveryFilter::default() })?;
+    let filter =
+        Filter::of(&DeliveryFilter { source, tenant, ids: Some(ids.items), ..DeliveryFilter::shared(&parameters) })?;
     let items = page(&operator, Range { from: Uuid::nil(), below }, filter, limit).await?.items;
     Ok(Json(Page { items, next: ids.next }))
 }

@@ -13,9 +13,10 @@ use hookgate_store::sql::search::scan::Window;
 use sqlx::PgConnection;
 use uuid::Uuid;
 
+use super::Filter;
 use super::contents::{self, BodyCondition};
 use super::open_error;
-use super::sql::{self, Candidate, Filter};
+use super::sql::{self, Candidate};
 use crate::api::ApiError;
 use crate::features::filter::{DeliveryFilter, stored_key};
 
@@ -124,6 +125,7 @@ impl Filter {
             return Ok(None);
         }
         own.state.clone_from(&self.state);
+        own.as_of = self.as_of;
         let mut matches = Matches::new();
         for handler in sql::handlers(conn, window).await? {
             own.handler = Some(handler.clone());

@@ -2,14 +2,12 @@
 //!
 //! A page examines one window of deliveries (`store/sql/search/lookup.rs`), and the caller resumes from the window's end.
 
-use std::ops::RangeInclusive;
-
 use chrono::{DateTime, Utc};
 use hookgate_base::sealing::DataKeys;
 use hookgate_config::OUTBOX;
 use hookgate_store::sql::ordering_keys::has_key;
 use hookgate_store::sql::restored::{UNGUARDED, all_dead};
-use hookgate_store::sql::search::lookup::{self, Clue, Lead};
+use hookgate_store::sql::search::lookup;
 use hookgate_store::sql::search::scan::{Range, Window, just_before};
 use hookgate_store::sql::search::{like, state};
 use hookgate_store::sql::tenants::OF_DELIVERY;
@@ -17,87 +15,11 @@ use hookgate_store::sql::{Statement, scope, sql};
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
+use super::Filter;
 use super::api::{DeliverySummary, Duplicate};
-use super::contents::BodyCondition;
 
 /// The most characters of an error that a summary shows.
 const ERROR: usize = 500;
-
-/// Selects the deliveries to list.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(in crate::features) struct Filter {
-    /// A source, or a template for all of its endpoints.
-    pub(super) source: Option<String>,
-    pub(super) tenant: Option<String>,
-    /// With a handler, only its jobs decide the state, `retrying`, `held` and the error.
-    pub(super) handler: Option<String>,
-    /// A LIKE pattern for the event type.
-    pub(super) event: Option<String>,
-    pub(super) state: Option<String>,
-    pub(super) ids: Option<Vec<Uuid>>,
-    pub(super) provider_id: Option<String>,
-    /// An ordering key in its stored form.
-    pub(super) key: Option<String>,
-    /// An event id, an ordering key or a tenant, in its stored form.
-    pub(super) exact: Option<String>,
-    /// Text to search for. It can match the provider's event id, the ordering key, part of the event type, or part of
-    /// the body.
-    pub(super) search: Option<String>,
-    /// Whether `search` reads bodies even if it is an id.
-    pub(super) reads_bodies: bool,
-    /// Deliveries that count as matches of `provider_id`, `exact` or `search`.
-    pub(super) or_ids: Vec<Uuid>,
-    /// Selects deliveries that may have this operation id. The filter lets all outbox messages through: their operation
-    /// id is in their headers, which may be encrypted, so SQL can't check it.
-    pub(super) operation: Option<String>,
-    pub(super) statuses: Option<RangeInclusive<i16>>,
-    /// A part of an error, in lower case.
-    pub(super) error: Option<String>,
-    pub(super) field: Option<BodyCondition>,
-    /// Of a request with several events, only the one with this index counts.
-    pub(super) only_event: Option<i32>,
-    pub(super) conflicts_only: bool,
-    pub(super) retrying: Option<bool>,
-    pub(super) held: Option<bool>,
-    /// Whether the summaries get their errors. An error may quote the payload, which a list otherwise never shows.
-    pub(super) shows_errors: bool,
-}
-
-impl Filter {
-    /// Whether no filter is set. A search scans a limited number of deliveries, so with a filter, any page may have
-    /// fewer results than requested. Without a filter, this happens only on the last page.
-    pub(super) fn is_open(&self) -> bool {
-        *self == Self { shows_errors: self.shows_errors, ..Self::default() }
-    }
-
-    /// What all matches have in common.
-    pub(in crate::features) async fn lead(&self, conn: &mut PgConnection) -> sqlx::Result<Lead> {
-        let source = match &self.source {
-            // No source has the id 0.
-            Some(name) => Some(scope::source_id(conn, name, self.tenant.as_deref()).await?.unwrap_or(0)),
-            None => None,
-        };
-        let clue = match (self.exact.as_ref().or(self.provider_id.as_ref()), &self.ids, &self.key) {
-            (Some(text), None, _) => {
-                let or_sources = lookup::sources(conn, None, self.exact.as_deref()).await?.unwrap_or_default();
-                Clue::Term { text: text.clone(), or_ids: self.or_ids.clone(), or_sources }
-            }
-            (_, None, None) if self.retrying == Some(true) => Clue::Retrying,
-            (_, None, None) if self.held == Some(true) => Clue::Held,
-            (_, ids, key) => Clue::of(ids.as_deref(), key.as_deref(), self.state.as_deref()),
-        };
-        let clue = match (clue, &self.statuses) {
-            (Clue::None, Some(statuses)) => Clue::Answered(statuses.clone()),
-            (Clue::None, None) if self.error.is_some() => Clue::Failed,
-            (clue, _) => clue,
-        };
-        let mut lead = Lead::of(conn, clue, source, self.tenant.as_deref()).await?;
-        if let (None, Some(handler)) = (&lead.sources, &self.handler) {
-            lead.sources = lookup::sources_of_handler(conn, handler).await?;
-        }
-        Ok(lead)
-    }
-}
 
 /// SQL: the columns `state`, `retrying` and `held` of the delivery `d`. `of` is as for [`state`].
 fn states(of: Option<&str>) -> String {
@@ -252,12 +174,12 @@ pub(super) async fn errors(
           cross join lateral (
                 select distinct x.error from {} x
                  where x.delivery > $1 and x.delivery <= $2 and x.delivery = n.id and x.error is not null
-                   and x.event = coalesce($5, x.event)
+                   and x.event = coalesce($5, x.event) and x.ended_at <= coalesce($6::timestamptz, 'infinity')
                    and ($4::text is null or (select u.handler from hookgate.subscriptions u where u.id = x.subscription)
                                           = (select id from hookgate.handlers where name = $4))) x",
         lookup::errors()
     );
-    sql!(AssertSqlSafe(query), window, &filter.handler, filter.only_event).all(conn).await
+    sql!(AssertSqlSafe(query), window, &filter.handler, filter.only_event, filter.as_of).all(conn).await
 }
 
 /// SQL from `from` to the end of `where`: the deliveries `d` of the window that match the filter, apart from their contents.
@@ -289,7 +211,8 @@ fn matching(window: &Window, filter: &Filter) -> String {
         Some(_) => format!(
             "exists (select from hookgate.attempts x
                       where x.retention = d.retention and x.delivery = d.id and x.delivery > $1 and x.delivery <= $2
-                        and x.status between $20 and $21 and x.event = coalesce($22, x.event) and {} offset 0)",
+                        and x.status between $20 and $21 and x.event = coalesce($22, x.event)
+                        and x.ended_at <= coalesce($23::timestamptz, 'infinity') and {} offset 0)",
             counts(of)
         ),
     };
@@ -341,7 +264,8 @@ fn search(query: String, window: &Window, filter: &Filter, limit: i64) -> Statem
         &filter.or_ids,
         filter.statuses.as_ref().map(|statuses| *statuses.start()),
         filter.statuses.as_ref().map(|statuses| *statuses.end()),
-        filter.only_event
+        filter.only_event,
+        filter.as_of
     )
 }
 

@@ -11,9 +11,9 @@ use uuid::Uuid;
 use crate::features::deliveries::api::{AttemptOutcome, Delivery, DeliveryState, DeliverySummary, JobState, LaneStop};
 use crate::features::deliveries::events::DeliveryEvent;
 use crate::features::filter::DeliveryFilter;
-use crate::features::filter::cli::{Filters, refuse_unknown_names};
+use crate::features::filter::cli::Filters;
 use crate::terminal::format::{text, time};
-use crate::terminal::{Client, Columns, Context, Exit, Failure, Run, Table};
+use crate::terminal::{Client, Columns, Context, Exit, Failure, Run, Table, refuse_unknown_source};
 
 /// How many deliveries are fetched concurrently.
 const TOGETHER: usize = 8;
@@ -55,7 +55,7 @@ impl Run for Args {
             more |= next.is_some();
         }
         if ids.is_empty() {
-            refuse_unknown_names(client, &asked).await?;
+            refuse_unknown_source(client, asked.source.as_deref()).await?;
         }
         more |= ids.len() > self.limit as usize;
         // Ids begin with the arrival time, so the highest are the newest.

@@ -8,9 +8,7 @@ use uuid::Uuid;
 
 use super::DeliveryFilter;
 use crate::features::deliveries::api::DeliveryState;
-use crate::features::handlers::api::Handler;
 use crate::terminal::format::{ago, query};
-use crate::terminal::{Client, Exit, Failure, refuse_unknown_source};
 
 const FILTERS: &str = "Filters";
 
@@ -39,9 +37,10 @@ impl Period {
     }
 }
 
-// What is known of a delivery wherever it is kept, also in the archive or an intake log.
-#[derive(Debug, clap::Args)]
-struct Origin {
+// What is known of a delivery when it arrives.
+#[derive(Debug, Clone, clap::Args)]
+#[allow(missing_docs, reason = "clap would show a doc comment as the help of the command that has these options")]
+pub struct Arriving {
     /// Of this source or endpoint, or of all endpoints of this template
     #[arg(long, help_heading = FILTERS)]
     source: Option<String>,
@@ -54,19 +53,32 @@ struct Origin {
     /// With exactly this ordering key, the source's or a handler's own
     #[arg(long, value_name = "KEY", help_heading = FILTERS)]
     key: Option<String>,
+}
+
+impl Arriving {
+    fn added_to(&self, filter: DeliveryFilter) -> DeliveryFilter {
+        let Self { source, tenant, event, key } = self.clone();
+        DeliveryFilter { source, tenant, event, ordering_key: key, ..filter }
+    }
+
+    /// The options as the query of a list.
+    pub fn query(&self) -> Vec<(&'static str, String)> {
+        self.added_to(DeliveryFilter::default()).query()
+    }
+}
+
+// What is known of a delivery wherever it is kept, also in the archive or an intake log.
+#[derive(Debug, clap::Args)]
+struct Origin {
+    #[command(flatten)]
+    arriving: Arriving,
     #[command(flatten)]
     period: Period,
 }
 
 impl Origin {
     fn filter(&self, start: fn(Duration) -> Option<String>) -> DeliveryFilter {
-        DeliveryFilter {
-            source: self.source.clone(),
-            tenant: self.tenant.clone(),
-            event: self.event.clone(),
-            ordering_key: self.key.clone(),
-            ..self.period.filter(start)
-        }
+        self.arriving.added_to(self.period.filter(start))
     }
 }
 
@@ -175,21 +187,6 @@ impl Filters {
     pub(in crate::features) fn filter(&self) -> DeliveryFilter {
         DeliveryFilter { handler: self.handler.clone(), ..self.deliveries.filter(ago) }
     }
-}
-
-/// Fails if the source or the handler is misspelt, which would look as if nothing matched.
-pub(in crate::features) async fn refuse_unknown_names(client: &Client, filter: &DeliveryFilter) -> Result<(), Failure> {
-    refuse_unknown_source(client, filter.source.as_deref()).await?;
-    // A tenant's token may not list handlers.
-    if let Some(name) = &filter.handler
-        && let Ok(handlers) = client.all::<Handler>("handlers").await
-        && handlers.iter().all(|handler| handler.row.name != *name)
-    {
-        return Err(
-            Failure::new(Exit::NotFound, "there is no handler of this name").advise("see `hookgate handlers list`")
-        );
-    }
-    Ok(())
 }
 
 impl DeliveryFilter {

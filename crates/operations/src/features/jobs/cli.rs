@@ -7,10 +7,11 @@ use serde_json::json;
 use super::api::{CancelListRequest, CancelRequest, CancelResult, NamedJob, QueuedJob, QueuedState, TOGETHER};
 use crate::api::confirmation::confirm_jobs;
 use crate::features::filter::DeliveryFilter;
-use crate::features::filter::cli::{SharedArgs, refuse_unknown_names};
+use crate::features::filter::cli::SharedArgs;
 use crate::terminal::format::{ago, query, text};
 use crate::terminal::{
     ApiResponse, Client, Columns, Context, Exit, Failure, Id, JobCount, Run, Screen, Table, print_stderr,
+    refuse_unknown_source,
 };
 
 /// See unfinished jobs, and cancel them
@@ -54,7 +55,7 @@ pub(crate) struct List {
                   Their effects in other systems are not undone."
 )]
 pub(crate) struct Cancel {
-    /// Jobs of this delivery: its id, or the provider's id of the event. --event then takes an event's index, from 0
+    /// Jobs of this delivery, or of the event with this provider's id. --event then takes an event's index, from 0
     #[arg(long, value_name = "ID", conflicts_with_all = ["key", "since", "after", "before", "status", "error", "field", "pointer"])]
     delivery: Option<Id>,
     /// Jobs of this handler
@@ -112,11 +113,15 @@ async fn cancel(screen: Screen, client: &Client, args: Cancel) -> Result<Exit, F
         return Err(Failure::usage(format!("--{name} is empty: give it a value, or leave it out")));
     }
     let index = filter.event.take_if(|_| args.delivery.is_some()).map(|event| event.parse()).transpose();
-    let index = index.map_err(|_| Failure::usage("with --delivery, --event takes the index of an event, such as 0"))?;
-    let delivery = match &args.delivery {
-        Some(id) => Some(id.delivery(client).await?),
-        None => None,
-    };
+    let mut index =
+        index.map_err(|_| Failure::usage("with --delivery, --event takes the index of an event, such as 0"))?;
+    let mut delivery = None;
+    if let Some(id) = &args.delivery {
+        let found = *delivery.insert(id.delivery(client).await?);
+        if index.is_none() {
+            index = id.in_batch(client, found).await?.map(|(index, _)| index);
+        }
+    }
     let number = |number: Option<u32>| number.map(|number| i32::try_from(number).unwrap_or(i32::MAX));
     let request = CancelRequest {
         delivery: delivery.map(|delivery| delivery.to_string()),
@@ -147,8 +152,8 @@ async fn cancel(screen: Screen, client: &Client, args: Cancel) -> Result<Exit, F
         line += &format!(" {} still running or waiting for a batch: --running cancels them too.", done.running);
     }
     screen.line(line);
-    if done.cancelled > 0 && filter.event.or(filter.ordering_key).or(filter.pointer).is_some() {
-        screen.line("A job that sends several events in one request goes by its first, and is cancelled whole.");
+    if done.cancelled > 0 && (index.is_some() || filter.event.or(filter.ordering_key).or(filter.pointer).is_some()) {
+        screen.line("A job that sends several events in one request is cancelled whole.");
     }
     if args.running && done.cancelled > 0 {
         screen.line("What a running job has sent can arrive until its `timeout`, even behind its key's next event.");
@@ -172,7 +177,7 @@ async fn cancel_listed(
     filter: &DeliveryFilter,
     mut request: CancelRequest,
 ) -> Result<CancelResult, Failure> {
-    refuse_unknown_names(client, filter).await?;
+    refuse_unknown_source(client, filter.source.as_deref()).await?;
     let (jobs, _) = client.list::<QueuedJob>("jobs", &filter.query(), TOGETHER + 1).await?;
     if jobs.len() > TOGETHER {
         let advice = "pause the handler, and cancel them in parts with --after and --before";

@@ -14,7 +14,7 @@ use crate::features::deliveries::api::{DeliverySummary, Job};
 use crate::features::filter::cli::DeliveryArgs;
 use crate::features::handlers::api::Handler;
 use crate::terminal::format::text;
-use crate::terminal::{ApiResponse, Client, Context, Exit, Failure, Id, Run, Table};
+use crate::terminal::{ApiResponse, Client, Context, Exit, Failure, Id, Run, Table, print_stderr};
 
 /// Run the handlers of one delivery again, or of many
 #[derive(Debug, clap::Parser)]
@@ -58,19 +58,28 @@ struct Output<'a> {
 
 impl Run for Args {
     async fn run(self, context: Context<'_>) -> Result<Exit, Failure> {
-        if let Some(command) = self.command {
-            return command.run(context).await;
-        }
         let Context { screen, client, .. } = context;
+        let id = match self.command {
+            // A script that replays an event with this id must not succeed by listing.
+            Some(Command::List) if is_an_id(client, "list").await => "list".parse().ok(),
+            Some(command) => return command.run(context).await,
+            None => self.id,
+        };
         let handlers = (!self.handlers.is_empty()).then_some(self.handlers);
         let request = ReplayRequest { handlers, force: self.force, ..ReplayRequest::default() };
-        let Some(id) = &self.id else {
+        let Some(named) = &id else {
             return self.many.run(screen, client, request).await;
         };
         if self.many.plan {
             return Err(Failure::usage("--plan needs a filter").advise("write `hookgate replay --id ID --plan`"));
         }
-        let id = id.delivery(client).await?;
+        let id = named.delivery(client).await?;
+        // The replay says best why a delivery's events can't be read.
+        if let Ok(Some((_, events))) = named.in_batch(client, id).await {
+            print_stderr(format!(
+                "note: this event came in a request with {events} events, and the replay covers them all"
+            ));
+        }
         let done = client.post::<Replayed>(&format!("deliveries/{id}/replay"), &request).await?;
         screen.line(format!("delivery {id}"));
         if is_empty(&done) {
@@ -82,6 +91,11 @@ impl Run for Args {
         screen.lines(&reasons);
         Ok(screen.done(&Output { done: &done, delivery: id, held: reasons }))
     }
+}
+
+async fn is_an_id(client: &Client, text: &str) -> bool {
+    let found = client.list::<DeliverySummary>("deliveries", &[("id", text.to_owned())], 1).await;
+    found.is_ok_and(|(found, _)| !found.is_empty())
 }
 
 const NOBODY: &str =

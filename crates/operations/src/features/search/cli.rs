@@ -6,11 +6,11 @@ use serde_json::json;
 
 use crate::features::deliveries::api::DeliverySummary;
 use crate::features::filter::DeliveryFilter;
-use crate::features::filter::cli::{Filters, refuse_unknown_names};
+use crate::features::filter::cli::Filters;
 use crate::features::quarantine::api::RefusalSummary;
 use crate::features::{deliveries, quarantine};
 use crate::terminal::format::at_least_one;
-use crate::terminal::{Context, Exit, Failure, Run, archived_days};
+use crate::terminal::{Context, Exit, Failure, Run, archived_days, refuse_unknown_source};
 
 /// The time limit for reading bodies, unless `--all` is given.
 const TIME_LIMIT: Duration = Duration::from_secs(10);
@@ -76,7 +76,7 @@ impl Run for Args {
             found.truncate(limit);
         }
         if found.is_empty() && refusals.is_empty() {
-            refuse_unknown_names(client, &asked).await?;
+            refuse_unknown_source(client, asked.source.as_deref()).await?;
             screen.line(if is_cut {
                 "Nothing is found so far."
             } else {

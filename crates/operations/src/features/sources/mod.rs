@@ -2,7 +2,6 @@
 
 pub mod api;
 mod cli;
-pub(super) mod other_names;
 mod routes;
 mod sql;
 

@@ -44,7 +44,11 @@ async fn commands_keep_to_one_tenant_and_say_what_is_left() {
     let own = items(gateway, ACME, "deliveries?source=shop").await;
     says(ACME, &format!("deliveries show {}", own[0]["id"].as_str().unwrap()), 0, "shop.first").await;
     says(ACME, "status", 4, "a token without a tenant").await;
-    says(ACME, "search globex-mark", 0, "not searched if encrypted").await;
+    says(ACME, "search globex-mark", 0, "No delivery and no stored refused request matches").await;
+    says(ADMIN, "jobs cancel --tenant globx --yes", 0, "has the tenant 'globx', so check its spelling").await;
+    says(ADMIN, "deliveries list --handler nobody", 0, "no handler has the name 'nobody'").await;
+    says(ADMIN, "lanes list --source shopp", 0, "no source has the name 'shopp'").await;
+    assert!(!says(ADMIN, "jobs list --tenant globex --source shop", 0, "shop.").await.contains("spelling"));
 
     says(ADMIN, "jobs cancel --tenant globex --dry-run", 0, "1 job would be cancelled").await;
     says(ADMIN, "jobs cancel --tenant globex --yes", 0, "1 job is cancelled").await;

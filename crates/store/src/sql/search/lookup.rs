@@ -169,7 +169,10 @@ pub async fn window(
 /// SQL: a table of the errors of attempts and dead jobs. An error may be null.
 pub fn errors() -> String {
     let columns = "delivery, event, subscription, error";
-    format!("(select {columns} from hookgate.attempts union all select {columns} from {} x)", all_dead())
+    format!(
+        "(select {columns}, ended_at from hookgate.attempts union all select {columns}, died_at from {} x)",
+        all_dead()
+    )
 }
 
 /// SQL condition: the delivery is of the lead's sources.
