@@ -108,14 +108,21 @@ async fn conflicts(operator: OperatorState, parameters: Parameters) -> JsonResul
 /// A delivery's id has the time at which it was received. So a delivery that is released, or that waited in an intake
 /// log, appears behind the position of a reader that follows `/deliveries`. Such a reader finds it here.
 async fn late(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<DeliverySummary>> {
-    let [source, tenant] = ["source", "tenant"].map(|name| parameters.get(name).map(str::to_owned));
+    let [source, tenant, event, ordering_key] =
+        ["source", "tenant", "event", "key"].map(|name| parameters.get(name).map(str::to_owned));
     let from = parameters.time("recorded_after")?.unwrap_or_default();
     let limit = parameters.limit()?;
     let below = parameters.get("cursor").map_or(Ok(Uuid::max()), cursor::delivery)?;
     let ids = sql::late(&mut *operator.read().await?, from, below, limit + 1).await?;
     let ids = Page::cut(ids, limit, |id| cursor::of_delivery(*id));
-    let filter =
-        Filter::of(&DeliveryFilter { source, tenant, ids: Some(ids.items), ..DeliveryFilter::shared(&parameters) })?;
+    let filter = Filter::of(&DeliveryFilter {
+        source,
+        tenant,
+        event,
+        ordering_key,
+        ids: Some(ids.items),
+        ..DeliveryFilter::default()
+    })?;
     let items = page(&operator, Range { from: Uuid::nil(), below }, filter, limit).await?.items;
     Ok(Json(Page { items, next: ids.next }))
 }
