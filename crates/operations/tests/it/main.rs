@@ -19,6 +19,7 @@ mod pull;
 mod quarantine;
 mod replay;
 mod replays;
+mod replays_as_counted;
 mod selecting;
 mod sent;
 mod sign_in;

@@ -10,7 +10,7 @@ use crate::support::gateway::{Signed, client, start};
 use crate::support::postgres::database;
 use crate::support::rows::count;
 
-async fn run(gateway: &Running, line: &str) -> Value {
+pub(crate) async fn run(gateway: &Running, line: &str) -> Value {
     let api = format!("http://{}", gateway.operator_addr().unwrap());
     let mut command = tokio::process::Command::new(crate::support::built::hookgate());
     command.args(line.split_whitespace()).args(["--json", "--api", &api]).env_remove("HOOKGATE_TOKEN");
@@ -25,7 +25,7 @@ async fn plan(gateway: &Running, route: &str, filter: Value) -> Value {
 }
 
 /// Two forwards, of which `app` gives up at once and `slow` retries.
-async fn forwards() -> String {
+pub(crate) async fn forwards() -> String {
     let answer = async |uri: axum::http::Uri, body: String| match (uri.path(), body.contains("in_1")) {
         ("/app", true) => (StatusCode::INTERNAL_SERVER_ERROR, "<!DOCTYPE html><pre>TypeError: &#39;Müller&#39;</pre>"),
         ("/app", false) => (StatusCode::UNPROCESSABLE_ENTITY, "100% wrong"),
@@ -129,37 +129,6 @@ async fn the_jobs_of_a_lane_are_cancelled_together_so_that_none_starts_in_betwee
         assert_eq!(get(&gateway, "audit", &[]).await.1["items"][0]["detail"]["cancelled"], jobs, "{filter}");
     }
     gateway.shutdown().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_replay_leaves_alone_what_fails_after_it_was_counted() {
-    for filter in [json!({"status": "500"}), json!({"error": "typeerror"}), json!({"state": "dead"})] {
-        let database = database().await;
-        let pool = database.pool().await;
-        let gateway = start(&database, &forwards().await, Vec::new()).await;
-        let send =
-            async |id| Signed::stripe_event(id, "invoice.paid", "in_1").send(gateway.ingest_addr().unwrap()).await;
-        send("evt_1").await;
-        eventually("the first is dead", 1, async || count(&pool, "dead").await).await;
-        run(&gateway, "pause --handler app").await;
-        send("evt_2").await;
-        // The replay gets no further than this lock until the second has failed too.
-        let mut holding = pool.begin().await.unwrap();
-        sqlx::query("select from hookgate.deliveries order by id limit 1 for update")
-            .execute(&mut *holding)
-            .await
-            .unwrap();
-        let url = format!("http://{}/api/v1/replays", gateway.operator_addr().unwrap());
-        let asked = json!({"filter": filter, "rate": 1});
-        let started: Value = client().post(url).json(&asked).send().await.unwrap().json().await.unwrap();
-        assert_eq!(started["expected"], 1, "{started}");
-        run(&gateway, "resume --handler app").await;
-        eventually("both are dead", 2, async || count(&pool, "dead").await).await;
-        holding.rollback().await.unwrap();
-        eventually("the replay ends", 1, async || count(&pool, "bulk_replays where state = 'done'").await).await;
-        assert_eq!(get(&gateway, "replays", &[]).await.1["items"][0]["replayed"], 1, "{filter}");
-        gateway.shutdown().await;
-    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

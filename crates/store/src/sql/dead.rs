@@ -74,9 +74,9 @@ pub enum Requester {
     /// The provider sent the event again. A redelivery requeues neither cancelled jobs nor uncertain ones.
     Sender,
     Operator {
-        /// Whether this is a bulk replay. Its jobs get the replay class, which has lower priority than live jobs and
-        /// retries.
-        is_bulk: bool,
+        /// If this is a bulk replay: when it was counted. Jobs that died later stay dead. The others get the replay class,
+        /// which has lower priority than live jobs and retries.
+        bulk: Option<chrono::DateTime<chrono::Utc>>,
         /// Whether uncertain jobs run too (see [`is_uncertain`]).
         runs_uncertain: bool,
     },
@@ -95,10 +95,10 @@ pub async fn redrive(
     subscriptions: Option<&[i32]>,
     asking: Requester,
 ) -> sqlx::Result<Vec<Redriven>> {
-    let (may_run, is_bulk) = match asking {
-        Requester::Sender => (sender_requeues("x"), false),
-        Requester::Operator { is_bulk, runs_uncertain: false } => (format!("not {}", is_uncertain("x")), is_bulk),
-        Requester::Operator { is_bulk, runs_uncertain: true } => ("true".to_owned(), is_bulk),
+    let (may_run, bulk) = match asking {
+        Requester::Sender => (sender_requeues("x"), None),
+        Requester::Operator { bulk, runs_uncertain: false } => (format!("not {}", is_uncertain("x")), bulk),
+        Requester::Operator { bulk, runs_uncertain: true } => ("true".to_owned(), bulk),
     };
     let tenant_key = super::tenants::key_of("x");
     let query = format!(
@@ -109,7 +109,7 @@ pub async fn redrive(
                 -- $2 may list thousands of events. `in (..) is true` makes Postgres put them in a hash table.
                 and ($2::int[] is null or (event in (select * from unnest($2))) is true or elements && $2)
                 and ($3::int[] is null or subscription = any($3))
-                and redriven_to is null and not erased and {may_run}
+                and redriven_to is null and not erased and {may_run} and (not $4 or died_at <= $5)
              returning *, {tenant_key} as tenant_key
          ), lane as (
              insert into hookgate.lanes as l (lane, subscription, label, state, class, pending, next_seq, due, tenant_key)
@@ -157,5 +157,5 @@ pub async fn redrive(
           where (select count(*) from lane) >= 0
          returning subscription, out_of_order, event, elements"
     );
-    sql!(AssertSqlSafe(query), deliveries, events, subscriptions, is_bulk).all(conn).await
+    sql!(AssertSqlSafe(query), deliveries, events, subscriptions, bulk.is_some(), bulk).all(conn).await
 }

@@ -44,6 +44,8 @@ pub struct ExistingJob {
     pub state: WorkState,
     /// The job's position in its lane, if it had a lane.
     pub seq: Option<i64>,
+    /// When its latest attempt ended, or it died.
+    pub ended_at: Option<chrono::DateTime<chrono::Utc>>,
 }
 
 /// Returns the state of each subscription's past and present jobs for these deliveries. All tables are read in one
@@ -53,18 +55,19 @@ pub async fn existing_jobs(conn: &mut PgConnection, deliveries: &[Uuid]) -> sqlx
     let query = format!(
         "select delivery, e.event, subscription, (array_agg(w.event order by rank, at desc, w.event))[1] as job,
                 (array_agg(w.elements is not null order by rank, at desc, w.event))[1] as is_whole,
-                (array_agg(state order by rank))[1] as state, max(seq) as seq
-           from (select delivery, event, subscription, 'job' as state, 0 as rank, seq, elements, null::timestamptz as at
+                (array_agg(state order by rank))[1] as state, max(seq) as seq, max(greatest(at, died_at)) as ended_at
+           from (select delivery, event, subscription, 'job' as state, 0 as rank, seq, elements, null::timestamptz as at,
+                        null::timestamptz as died_at
                    from hookgate.jobs where delivery = any($1)
                  union all
                  -- A job that was moved to another handler counts as ended for its original handler.
                  select delivery, event, subscription,
                         case when redriven_to is not null then 'ended' when is_uncertain then 'uncertain' else 'dead' end,
-                        case when redriven_to is not null then 3 when is_uncertain then 1 else 2 end, seq, elements, null
+                        case when redriven_to is not null then 3 when is_uncertain then 1 else 2 end, seq, elements, null, died_at
                    from {} x, lateral (select {} as is_uncertain) u where delivery = any($1)
                  union all
                  select delivery, event, subscription, case when is_skipped then 'skipped' else 'ended' end,
-                        case when is_skipped then 4 else 5 end, seq, elements, ended_at
+                        case when is_skipped then 4 else 5 end, seq, elements, ended_at, null
                    from hookgate.attempts a, lateral (select {SKIPPED} as is_skipped) s where delivery = any($1)) w
           cross join lateral unnest(coalesce(w.elements, array[w.event])) as e(event)
           group by delivery, e.event, subscription",

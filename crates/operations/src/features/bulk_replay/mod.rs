@@ -3,8 +3,8 @@
 //! Promise: each delivery is replayed once, oldest first, even if gateways crash or work on the same replay
 //! concurrently. One transaction queues a delivery's jobs and advances the replay's cursor.
 //!
-//! The replay goes by what had happened when it was counted. A job that fails, is cancelled or becomes uncertain later was not
-//! in its plan, and is left alone.
+//! The replay goes by what had happened when it was counted. A job that ends later was not in its plan, and is left alone. So is a
+//! handler that subscribes later.
 
 mod api;
 pub(super) mod cli;
@@ -15,7 +15,6 @@ mod sql;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chrono::{DateTime, Utc};
 use hookgate_base::sealing::DataKeys;
 use hookgate_store::database::{begin, single};
 use hookgate_store::lookout::Sign;
@@ -35,11 +34,11 @@ use super::deliveries::Matches;
 use super::deliveries::api::DeliveryState;
 use super::filter::DeliveryFilter;
 use super::replay::api::{Only, ReplayRequest};
-use super::replay::{ReplayError, replay_in_transaction, states_to_run};
+use super::replay::{Bulk, ReplayError, replay_in_transaction, states_to_run};
 use super::{Command, Feature};
 use crate::api::ApiError;
 use api::BulkReplay;
-use sql::{Criteria, NewBulkReplay, RunningReplay};
+use sql::{Counted, Criteria, Found, NewBulkReplay, RunningReplay};
 
 pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Plural>()] };
 
@@ -100,7 +99,7 @@ impl ReplaySelection {
     }
 
     /// A name that no longer exists matches nothing. Reads no list of sources or subscriptions, which may be long.
-    async fn criteria(&self, conn: &mut PgConnection, as_of: Option<DateTime<Utc>>) -> sqlx::Result<Criteria> {
+    async fn criteria(&self, conn: &mut PgConnection, counted: Option<Counted>) -> sqlx::Result<Criteria> {
         let filter = &self.filter;
         let of = filter.handler.clone();
         let received = [DeliveryState::Dead, DeliveryState::Pending, DeliveryState::Done];
@@ -119,7 +118,7 @@ impl ReplaySelection {
         let search = match filter.is_a_search().then(|| Filter::of(filter)) {
             Some(search) => {
                 let mut search = search.map_err(|error| sqlx::Error::Protocol(error.to_string()))?;
-                search.as_of = as_of;
+                search.as_of = counted.map(|counted| counted.asked_at);
                 Some(search.resolve(conn).await?)
             }
             None => None,
@@ -127,7 +126,7 @@ impl ReplaySelection {
         Ok(Criteria {
             search,
             among: None,
-            as_of,
+            counted,
             source,
             tenant: filter.tenant.clone(),
             event: filter.event.as_deref().map(like),
@@ -174,15 +173,17 @@ async fn advance(pool: &PgPool, keys: &DataKeys, wake: &Wake, running: RunningRe
     let selection: ReplaySelection =
         serde_json::from_value(running.request.clone()).map_err(|error| sqlx::Error::Decode(error.into()))?;
     let range = Range { after: running.cursor, last: running.last };
-    let mut criteria = selection.criteria(&mut *single(pool).await?, Some(running.asked_at)).await?;
-    let (ids, end) = search(pool, keys, &mut criteria, range, limit).await?;
+    let mut criteria = selection.criteria(&mut *single(pool).await?, Some(running.counted)).await?;
+    let (found, end) = search(pool, keys, &mut criteria, range, limit).await?;
+    let ids: Vec<_> = found.iter().map(|one| (one.id, one.events)).collect();
+    let among: Matches =
+        found.into_iter().flat_map(|one| one.handlers.into_iter().map(move |name| (one.id, name))).collect();
+    let bulk = Bulk { only: selection.only, among: &among, counted_at: running.counted.asked_at };
     let request = selection.of_each();
     let mut cursor = running.cursor;
     for batch in batches(&ids) {
         let Some(&last) = batch.last() else { continue };
-        if !replay(pool, keys, &running, (cursor, last), (&batch, criteria.among.as_ref()), (&request, selection.only))
-            .await?
-        {
+        if !replay(pool, keys, &running, (cursor, last), &batch, (&request, &bulk)).await? {
             return Ok(false);
         }
         wake.notify();
@@ -222,7 +223,7 @@ async fn search(
     criteria: &mut Criteria,
     range: Range,
     limit: i64,
-) -> sqlx::Result<(Vec<(Uuid, i32)>, Option<Uuid>)> {
+) -> sqlx::Result<(Vec<Found>, Option<Uuid>)> {
     // The next `limit` candidates often all match, which makes a wider search unnecessary.
     let mut found = (Vec::new(), None);
     for most in [limit, EXAMINED] {
@@ -245,19 +246,19 @@ async fn replay(
     keys: &DataKeys,
     running: &RunningReplay,
     (from, to): (Uuid, Uuid),
-    batch: (&[Uuid], Option<&Matches>),
-    (request, only): (&ReplayRequest, Only),
+    batch: &[Uuid],
+    (request, bulk): (&ReplayRequest, &Bulk<'_>),
 ) -> sqlx::Result<bool> {
     let mut tx = begin(pool).await?;
     if !bulk::move_cursor::<BulkReplay>(&mut tx, running.id, from, Some(to)).await? {
         return Ok(false);
     }
-    let done = match replay_in_transaction(&mut tx, keys, batch, request, Some(only), &running.asked_by).await {
+    let done = match replay_in_transaction(&mut tx, keys, batch, request, Some(bulk), &running.asked_by).await {
         Ok(done) => done,
         Err(ReplayError::Database(error)) => return Err(error),
         Err(refused) => return Err(sqlx::Error::Protocol(refused.to_string())),
     };
-    sql::tally(&mut tx, running.id, batch.0.len(), &done).await?;
+    sql::tally(&mut tx, running.id, batch.len(), &done).await?;
     tx.commit().await?;
     done.count();
     Ok(true)

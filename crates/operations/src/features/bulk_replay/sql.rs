@@ -64,8 +64,10 @@ pub(super) struct NewBulkReplay<'a> {
 /// paused.
 pub(super) async fn insert(conn: &mut PgConnection, new: &NewBulkReplay<'_>) -> sqlx::Result<Option<BulkReplay>> {
     let query = format!(
-        "insert into hookgate.bulk_replays (asked_by, reason, request, key, rate, expected, cursor, last, unguarded, uncertain)
-         values ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10) on conflict do nothing returning {COLUMNS}"
+        "insert into hookgate.bulk_replays (asked_by, reason, request, key, rate, expected, cursor, last, unguarded, uncertain,
+                                            last_subscription)
+         values ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, (select max(id) from hookgate.subscriptions))
+             on conflict do nothing returning {COLUMNS}"
     );
     let NewBulkReplay { asked_by, reason, request, key, rate, expected, unguarded, uncertain, range } = new;
     sql!(AssertSqlSafe(query), asked_by, reason, request, key, rate, expected, range.after, range.last, unguarded)
@@ -89,11 +91,20 @@ pub(super) async fn same(
     sql!(AssertSqlSafe(query), key, request).optional(conn).await
 }
 
+/// What a replay's plan could know.
+#[derive(Debug, Clone, Copy, FromRow)]
+pub(super) struct Counted {
+    pub(super) asked_at: DateTime<Utc>,
+    /// `None` if an earlier release started the replay.
+    last_subscription: Option<i32>,
+}
+
 /// A running bulk replay.
 #[derive(Debug, Clone, FromRow)]
 pub(super) struct RunningReplay {
     pub(super) id: i64,
-    pub(super) asked_at: DateTime<Utc>,
+    #[sqlx(flatten)]
+    pub(super) counted: Counted,
     pub(super) asked_by: String,
     pub(super) request: Value,
     pub(super) cursor: Uuid,
@@ -104,7 +115,7 @@ pub(super) struct RunningReplay {
 
 /// Selects each [`RunningReplay`]. After a pause or a crash, `allowed` is capped at one second's worth of deliveries.
 pub(super) const RUNNING: &str = "
-    select id, asked_at, asked_by, request, cursor, last,
+    select id, asked_at, last_subscription, asked_by, request, cursor, last,
            floor(least(extract(epoch from clock_timestamp() - paced_at), 1) * rate)::bigint as allowed
       from hookgate.bulk_replays where state = 'running' order by id";
 
@@ -151,8 +162,8 @@ pub(super) struct Criteria {
     pub(super) search: Option<Filter>,
     /// If the search asks about attempts, the handlers that it selects in the latest window.
     pub(super) among: Option<Matches>,
-    /// When a running replay was asked for. A handler whose job came into its state after that is left out.
-    pub(super) as_of: Option<DateTime<Utc>>,
+    /// For a running replay. What came to match after its plan is left out.
+    pub(super) counted: Option<Counted>,
 }
 
 impl Criteria {
@@ -198,6 +209,17 @@ fn matching(window: &Window, criteria: &Criteria) -> String {
     let orphaned_call = orphaned_call();
     let pattern = like_stored("n.pattern");
     let state = state(criteria.of.as_ref().map(|_| of));
+    let counts = criteria.of.as_ref().map_or("true".to_owned(), |_| format!("x.subscription = any({of})"));
+    let was_in_state = match criteria.states.as_deref() {
+        Some([only]) if only == "dead" => format!(
+            "exists (select from {dead} x where x.delivery = d.id and x.redriven_to is null and x.died_at <= $16 and {counts})"
+        ),
+        Some([only]) if only == "done" => format!(
+            "not exists (select from hookgate.attempts x
+                          where x.retention = d.retention and x.delivery = d.id and x.ended_at > $16 and {counts})"
+        ),
+        _ => "true".to_owned(),
+    };
     format!(
         "from ({rows}) d
          cross join lateral (
@@ -243,6 +265,7 @@ fn matching(window: &Window, criteria: &Criteria) -> String {
                                                    where (u.source, u.handler) = (d.source, p.handler)), 0) end as subscription
                          from hookgate.subscriptions p
                         where p.source = (select coalesce(s.template, s.id) from hookgate.sources s where s.id = d.source)
+                          and p.id <= coalesce($17, p.id)
                           -- `in (..) is true` makes Postgres put the handlers in a hash table.
                           and (p.handler in (select id from hookgate.handlers
                                               where retired_at is null and ($10::text[] is null or name = any($10)))) is true
@@ -259,9 +282,9 @@ fn matching(window: &Window, criteria: &Criteria) -> String {
            and ($16::timestamptz is null
                 or (case when w.state in ('dead', 'uncertain') then w.died_at
                          when w.state in ('waiting', 'skipped', 'done')
-                         then (select min(x.ended_at) from hookgate.attempts x
+                         then (select max(x.ended_at) from hookgate.attempts x
                                 where x.retention = d.retention and x.delivery = d.id and x.subscription = w.subscription)
-                     end > $16) is not true)
+                     end > $16) is not true and {was_in_state})
            -- A handler that has left a source keeps only the deliveries that it got.
            and w.state is not null and (w.active or w.state in ('dead', 'uncertain', 'waiting', 'queued', 'skipped', 'done'))
            and {}
@@ -288,20 +311,30 @@ fn search(query: String, window: &Window, criteria: &Criteria) -> Statement {
         .bind(tenant)
         .bind(deliveries)
         .bind(names)
-        .bind(criteria.as_of)
+        .bind(criteria.counted.map(|counted| counted.asked_at))
+        .bind(criteria.counted.and_then(|counted| counted.last_subscription))
 }
 
-/// Returns up to `limit` deliveries of the window that need a replay, oldest first,
-/// each as its id and its number of events.
+/// A delivery that needs a replay.
+#[derive(Debug, FromRow)]
+pub(super) struct Found {
+    pub(super) id: Uuid,
+    pub(super) events: i32,
+    /// The handlers that run.
+    pub(super) handlers: Vec<String>,
+}
+
+/// Returns up to `limit` deliveries of the window that need a replay, oldest first.
 pub(super) async fn next(
     conn: &mut PgConnection,
     window: &Window,
     criteria: &Criteria,
     limit: i64,
-) -> sqlx::Result<Vec<(Uuid, i32)>> {
+) -> sqlx::Result<Vec<Found>> {
     let query = format!(
-        "select distinct on (d.id) d.id, d.events {} and w.state = any($11::text[]) and ($12 or not {UNGUARDED})
-          order by d.id limit $17",
+        "select d.id, max(d.events) as events, array_agg((select name from hookgate.handlers where id = w.handler)) as handlers
+             {} and w.state = any($11::text[]) and ($12 or not {UNGUARDED})
+          group by d.id order by d.id limit $18",
         matching(window, criteria)
     );
     search(query, window, criteria).bind(limit).all(conn).await

@@ -153,7 +153,7 @@ async fn cancel(screen: Screen, client: &Client, args: Cancel) -> Result<Exit, F
     }
     screen.line(line);
     if done.cancelled > 0 && (index.is_some() || filter.event.or(filter.ordering_key).or(filter.pointer).is_some()) {
-        screen.line("A job that sends several events in one request is cancelled whole.");
+        screen.line("If a handler takes all events of a request in one job, that job is cancelled with all of them.");
     }
     if args.running && done.cancelled > 0 {
         screen.line("What a running job has sent can arrive until its `timeout`, even behind its key's next event.");

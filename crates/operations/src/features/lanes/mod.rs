@@ -116,7 +116,7 @@ pub async fn act(pool: &PgPool, lane: &LaneKey, act: LaneAction, actor: &str) ->
         }
         (LaneAction::Resume, Some(DeadHead { job, .. })) => {
             let (events, subscriptions) = ([job.event], [job.subscription]);
-            let asking = Requester::Operator { is_bulk: false, runs_uncertain: true };
+            let asking = Requester::Operator { bulk: None, runs_uncertain: true };
             dead::redrive(&mut tx, &[job.delivery], Some(&events), Some(&subscriptions), asking).await?;
             Change::Resume
         }

@@ -10,8 +10,8 @@ use hookgate_store::sql::{holds, lanes, restored, waiting};
 use sqlx::PgConnection;
 use uuid::Uuid;
 
-use super::Part;
 use super::api::{Only, ReplayRequest, Replayed};
+use super::{Bulk, Part};
 use crate::sql::missed;
 
 /// The reason shown when a replay skips a held job. Whoever replays a delivery was not shown why the job is held.
@@ -119,7 +119,7 @@ pub(super) async fn apply(
     tx: &mut PgConnection,
     parts: &[Part<'_>],
     request: &ReplayRequest,
-    bulk: Option<Only>,
+    bulk: Option<&Bulk<'_>>,
     actor: &str,
     done: &mut Replayed,
 ) -> sqlx::Result<()> {
@@ -133,7 +133,8 @@ pub(super) async fn apply(
         let action = Action::on(state, request);
         let job = &part.job;
         let handler = part.subscription.handler.clone();
-        if bulk.is_some_and(|only| !only.allows(action)) {
+        let ended_at = part.existing.and_then(|existing| existing.ended_at).filter(|_| action != Action::RunNow);
+        if bulk.is_some_and(|bulk| !bulk.only.allows(action) || ended_at > Some(bulk.counted_at)) {
             continue;
         }
         events.push((job.delivery, job.event));
@@ -175,7 +176,7 @@ pub(super) async fn apply(
         restored::revive(&mut *tx, deliveries, *subscription, runs_uncertain).await?;
     }
     lanes::lock(&mut *tx, &events, &queued.iter().map(|queued| queued.job).collect::<Vec<_>>()).await?;
-    let asking = Requester::Operator { is_bulk: bulk.is_some(), runs_uncertain };
+    let asking = Requester::Operator { bulk: bulk.map(|bulk| bulk.counted_at), runs_uncertain };
     for (subscription, mut deliveries) in dead {
         deliveries.dedup();
         dead::redrive(&mut *tx, &deliveries, None, Some(&[subscription]), asking).await?;

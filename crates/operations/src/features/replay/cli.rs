@@ -61,7 +61,12 @@ impl Run for Args {
         let Context { screen, client, .. } = context;
         let id = match self.command {
             // A script that replays an event with this id must not succeed by listing.
-            Some(Command::List) if is_an_id(client, "list").await => "list".parse().ok(),
+            Some(Command::List) if is_an_id(client, "list").await => {
+                print_stderr(
+                    "note: an event has the id list, so it is replayed; `hookgate replays list` lists replays",
+                );
+                "list".parse().ok()
+            }
             Some(command) => return command.run(context).await,
             None => self.id,
         };

@@ -86,6 +86,15 @@ struct Part<'a> {
     received_at: DateTime<Utc>,
 }
 
+/// What narrows a batch of a bulk replay.
+pub(super) struct Bulk<'a> {
+    pub(super) only: Only,
+    /// The handlers that run, for each delivery.
+    pub(super) among: &'a Matches,
+    /// A job that has ended since this time was not in the plan.
+    pub(super) counted_at: DateTime<Utc>,
+}
+
 /// Replays a delivery. Transaction: jobs, the replay's record and the audit record commit together.
 pub async fn replay_delivery(
     pool: &PgPool,
@@ -95,7 +104,7 @@ pub async fn replay_delivery(
     actor: &str,
 ) -> Result<Replayed, ReplayError> {
     let mut tx = begin(pool).await?;
-    let done = replay_in_transaction(&mut tx, keys, (&[delivery], None), request, None, actor).await?;
+    let done = replay_in_transaction(&mut tx, keys, &[delivery], request, None, actor).await?;
     let Replayed { run, queued, redriven, hastened, skipped, .. } = &done;
     let skipped: Vec<_> = skipped.iter().map(|one| [&one.handler, &one.why]).collect();
     let result = json!({"run": run, "queued": queued, "redriven": redriven, "hastened": hastened, "skipped": skipped});
@@ -108,13 +117,13 @@ pub async fn replay_delivery(
 
 /// Replays deliveries within the caller's transaction, oldest first. In a bulk replay (`bulk` is set), requeued dead
 /// jobs run in the share of the handler's concurrency that is set aside for replays. A bulk replay also skips missing
-/// deliveries and handlers, instead of returning an error. With `among`, no other handler runs.
+/// deliveries and handlers, instead of returning an error.
 pub(super) async fn replay_in_transaction(
     tx: &mut PgConnection,
     keys: &DataKeys,
-    (ids, among): (&[Uuid], Option<&Matches>),
+    ids: &[Uuid],
     request: &ReplayRequest,
-    bulk: Option<Only>,
+    bulk: Option<&Bulk<'_>>,
     actor: &str,
 ) -> Result<Replayed, ReplayError> {
     // This lock makes a concurrent handler retirement wait, so that the retirement also cancels the jobs queued here.
@@ -143,7 +152,7 @@ pub(super) async fn replay_in_transaction(
             |s: &&SubscriptionRow| s.active || is_named || jobs.iter().any(|existing| existing.subscription == s.id);
         let on_source: Vec<_> = subscriptions.iter().filter(|s| s.source == locked.source).filter(takes_part).collect();
         let mut chosen = choose(&on_source, request, bulk.is_some())?;
-        chosen.retain(|s| among.is_none_or(|among| among.contains(&(locked.id, s.handler.clone()))));
+        chosen.retain(|s| bulk.is_none_or(|bulk| bulk.among.contains(&(locked.id, s.handler.clone()))));
 
         // If a handler sets its own `ordering_key` or `version`, the values must be read from the stored request.
         let looked_into = chosen.iter().any(|subscription| subscription.routing.placement().is_some());
