@@ -7,6 +7,7 @@ use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
+use hookgate_config::declared_name;
 use hookgate_operations::api::cursor::Page;
 use hookgate_operations::features::deliveries::api::{
     Attempt, AttemptOutcome, Delivery, DeliveryState, DeliverySummary, Job, JobState,
@@ -104,7 +105,10 @@ impl Watch {
         let mut alike: HashMap<RefusalKey, usize> = HashMap::new();
         for item in recent.items.iter().rev() {
             let at = item.at.0;
-            let meets = |(name, value): &(&str, String)| *name == "source" && item.source.as_ref() == Some(value);
+            let meets = |(name, value): &(&str, String)| {
+                *name == "source"
+                    && item.source.as_deref().is_some_and(|own| own == value || declared_name(own) == value)
+            };
             if at < self.begun || Some(at) <= self.forgotten || !self.filters.iter().all(meets) {
                 continue;
             }

@@ -6,13 +6,16 @@ use hookgate_providers::OneOrMore;
 
 use crate::declare::checked;
 use crate::places::listed;
+use crate::rules::refuse_if;
 use crate::{OUTBOX, builtin_source};
 
 /// A name or a pattern, or a list of them.
 pub(crate) struct Taken(pub(crate) Pattern);
 
 checked!(Taken => "pattern or list of patterns", from: |key, written: OneOrMore, _| {
-    sources_of(&listed(written).join(",")).map(Self).map_err(|why| format!("`{key}`: {why}"))
+    let all = listed(written);
+    refuse_if(all.is_empty(), format!("`{key}` is an empty list: name a source, or write \"*\" for all"))?;
+    sources_of(&all.join(",")).map(Self).map_err(|why| format!("`{key}`: {why}"))
 });
 
 /// Checks a handler's `from`. Hookgate's own sources stand alone, because their handlers are treated apart, as in alerts.

@@ -116,7 +116,8 @@ async fn run<C: Run>(invocation: &Invocation, arguments: &ArgMatches) -> Result<
         innermost = inner;
     }
     let client = &Client::connect(invocation, &Api::from_arg_matches(innermost).map_err(usage)?)?;
-    let notes = filter::names::notes(client, C::command().get_name(), innermost, invocation.screen.json).await;
+    let given = |option: &str| innermost.try_get_raw(option).ok()??.next()?.to_str();
+    let notes = filter::names::notes(client, C::command().get_name(), given, invocation.screen.json).await;
     let exit = command.run(Context { invocation, screen: invocation.screen, client }).await?;
     notes.into_iter().for_each(print_stderr);
     Ok(exit)

@@ -52,18 +52,14 @@ fn a_value_of_another_form_is_told_what_to_write() {
         (with("order = true"), "found a boolean, where one of \"none\", \"lane\", \"latest\" belongs"),
         (with("[log]\nformat = 1"), "\"json\""),
         (with("retry = 5"), "write `attempts`"),
-        (
-            changed("from = \"stripe\"", "from = [\"stripe\", \"strip\"]"),
-            "has \"strip\", which matches no [source.NAME]",
-        ),
         (changed("from = \"stripe\"", "from = [\"stripe\", \"hookgate\"]"), "can't be listed with other sources"),
-        (changed("from = \"stripe\"", "from = []"), "a pattern is empty"),
+        (changed("from = \"stripe\"", "from = []"), "is an empty list"),
         (with("[database]\nurl = \"postgres+ssl://u:hunter2@h/d\""), "postgres:// in place of its scheme"),
         (with("hold = 1"), "write true or false"),
         (with("hold = yes"), "write true or false"),
         (with("concurrency = -1"), "negative or too large"),
         (with("events = \"a\""), "write [\"a\"]"),
-        (changed("from = \"stripe\"", "from = [\"stripe\"]"), "without [ ]"),
+        (with("timeout = [\"5s\"]"), "without [ ]"),
         (changed(SECRETS, "\"hunter2\""), "write secrets = [{ env = \"NAME\" }]"),
         (changed(SECRETS, "{ env = \"STRIPE\" }"), "write secrets = [{ env = \"NAME\" }]"),
         (with("[server]\ningest = \"localhost:8080\""), "not a host name"),
@@ -167,4 +163,12 @@ fn a_placeholder_of_topics_in_a_url_gets_a_warning() {
         let problems = settings.refuse_contradictions().unwrap();
         assert_eq!(problems.iter().any(|it| it.sentence.contains("not replaced in a URL")), is_warned, "{path}");
     }
+}
+
+#[test]
+fn each_source_in_a_list_must_exist() {
+    let text = changed("from = \"stripe\"", "from = [\"stripe\", \"strip\"]");
+    let settings = Settings::from_toml(&text, &env(&[SECRET]), Mode::Serve).unwrap();
+    let said = settings.refuse_contradictions().unwrap_err().to_string();
+    assert!(said.contains("has \"strip\", which matches no [source.NAME]; did you mean \"stripe\"?"), "{said}");
 }

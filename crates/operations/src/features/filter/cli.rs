@@ -9,6 +9,7 @@ use uuid::Uuid;
 use super::DeliveryFilter;
 use crate::features::deliveries::api::DeliveryState;
 use crate::terminal::format::{ago, query};
+use crate::terminal::{Client, print_stderr};
 
 const FILTERS: &str = "Filters";
 
@@ -59,6 +60,16 @@ impl Arriving {
     fn added_to(&self, filter: DeliveryFilter) -> DeliveryFilter {
         let Self { source, tenant, event, key } = self.clone();
         DeliveryFilter { source, tenant, event, ordering_key: key, ..filter }
+    }
+
+    /// Prints a note for a source or tenant that the gateway does not know.
+    pub async fn note_names(&self, client: &Client, is_json: bool) {
+        let given = |option: &str| match option {
+            "source" => self.source.as_deref(),
+            "tenant" => self.tenant.as_deref(),
+            _ => None,
+        };
+        super::names::notes(client, "tail", given, is_json).await.into_iter().for_each(print_stderr);
     }
 
     /// The options as the query of a list.

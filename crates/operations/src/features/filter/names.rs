@@ -1,6 +1,6 @@
 //! Says that a name on the command line selects less than its user may think: it is misspelt, or its source was renamed.
 
-use clap::ArgMatches;
+use hookgate_config::{OUTBOX, builtin_source};
 use serde::de::IgnoredAny;
 
 use crate::features::handlers::api::Handler;
@@ -11,18 +11,17 @@ use crate::terminal::{Client, Exit, Failure, segment};
 /// These commands take a tenant that is still to come.
 const WITH_NEW_TENANTS: [&str; 4] = ["endpoints", "tenants", "pause", "resume"];
 
-/// The notes for a command with these arguments. Ask before it runs, because an erasure makes its own tenant unknown. If the
+/// The notes for a command whose options are `given` by name. Ask before it runs, because an erasure makes its own tenant unknown. If the
 /// gateway does not say, as for a tenant's token, there is no note.
-pub(in crate::features) async fn notes(
+pub(in crate::features) async fn notes<'a>(
     client: &Client,
     command: &str,
-    arguments: &ArgMatches,
+    given: impl Fn(&str) -> Option<&'a str>,
     is_json: bool,
 ) -> Vec<String> {
-    let given = |option: &str| arguments.try_get_raw(option).ok()??.next()?.to_str();
     let misspelt = |what: &str, name: &str| format!("note: {what} '{}', so check its spelling", text(&name));
     let mut notes = Vec::new();
-    if let Some(name) = given("source") {
+    if let Some(name) = given("source").filter(|name| ![OUTBOX, builtin_source::SOURCE].contains(name)) {
         match client.get::<DeclaredSource>(&format!("sources/{}", segment(name)), &[]).await {
             // A legal hold covers every name.
             Ok(source) if !is_json && command != "legal-holds" => notes.extend(other_names(&source)),
@@ -39,7 +38,7 @@ pub(in crate::features) async fn notes(
     if let Some(name) = given("tenant").filter(|_| !WITH_NEW_TENANTS.contains(&command))
         && is_used(client, name).await == Ok(false)
     {
-        notes.push(misspelt("no endpoint and no stored delivery has the tenant", name));
+        notes.push(misspelt("no source, endpoint or stored delivery has the tenant", name));
     }
     notes
 }
@@ -60,5 +59,5 @@ async fn is_used(client: &Client, tenant: &str) -> Result<bool, Failure> {
             return Ok(true);
         }
     }
-    Ok(false)
+    Ok(client.all::<DeclaredSource>("sources").await?.iter().any(|source| source.tenant.as_deref() == Some(tenant)))
 }
