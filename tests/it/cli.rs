@@ -339,6 +339,7 @@ fn the_api_is_described_without_a_gateway() {
 }
 
 #[test]
+#[ignore = "slow: .ci/long slow"]
 fn the_demo_happens_as_told_twice_on_the_same_data() {
     let folder = fresh_folder();
     let _watchdog = Watchdog::over(&folder);

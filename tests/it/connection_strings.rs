@@ -222,6 +222,7 @@ impl Scene {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/long slow"]
 async fn hookgate_connects_where_psql_does_and_otherwise_says_why() {
     let Some(scene) = Scene::new().await else { return };
     let has_ipv6 = std::net::TcpListener::bind("[::1]:0").is_ok();

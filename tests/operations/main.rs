@@ -206,13 +206,13 @@ const WRITTEN: &[(&str, &str, &[&str])] = &[
 ];
 
 /// The histories share one server with 200 connections, which is too few for all of them at once.
-const WRITTEN_AT_ONCE: usize = 7;
+const WRITTEN_AT_ONCE: usize = 8;
 
-/// A history spends much of its time waiting for timeouts and for background tasks, so several run at once, however few
-/// threads the test harness has.
-#[test]
-fn written_histories_keep_the_invariants() {
-    for histories in WRITTEN.chunks(WRITTEN_AT_ONCE) {
+/// Runs every third of the written histories, from this one on. A history spends much of its time waiting for timeouts and for
+/// background tasks, so several run at once, however few threads the test harness has.
+fn third_passes(first: usize) {
+    let third: Vec<_> = WRITTEN.iter().skip(first).step_by(3).collect();
+    for histories in third.chunks(WRITTEN_AT_ONCE) {
         std::thread::scope(|scope| {
             for (name, text, effects) in histories {
                 let thread = std::thread::Builder::new().name((*name).to_owned());
@@ -220,4 +220,15 @@ fn written_histories_keep_the_invariants() {
             }
         });
     }
+}
+
+#[test]
+fn written_histories_keep_the_invariants() {
+    third_passes(0);
+}
+
+#[test]
+#[ignore = "slow: .ci/long slow"]
+fn the_other_written_histories_keep_the_invariants() {
+    (1..3).for_each(third_passes);
 }

@@ -50,11 +50,13 @@ async fn every_pool_and_the_listener_follow_the_primary_past_a_silent_host_and_a
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/long slow"]
 async fn several_hosts_lead_past_a_frozen_and_a_killed_primary() {
     follows_a_freeze_and_a_kill(false).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/long slow"]
 async fn one_address_leads_past_a_frozen_and_a_killed_primary() {
     follows_a_freeze_and_a_kill(true).await;
 }

@@ -48,6 +48,7 @@ async fn what_is_damaged_forged_or_foreign_is_set_aside_and_holds_up_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/long slow"]
 async fn what_one_gateway_cannot_record_is_kept_for_one_that_can() {
     let site = Site::with(Log::Bucket).await;
     let (new_key, old_keys) = (format!("{}A=", "B".repeat(42)), format!("[{SEALING_KEY:?}]"));

@@ -69,6 +69,7 @@ async fn a_snapshot_revives_no_approval_although_no_gateway_saw_the_restore() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/long slow"]
 async fn a_gateway_that_sees_a_snapshot_come_back_tells_of_holds_and_keys() {
     let site = Site::new().await;
     let port = server(&site, "main");

@@ -10,6 +10,7 @@ use crate::support::pgbouncer::PgBouncer;
 use crate::support::puppet::puppet;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/long slow"]
 async fn a_setting_that_skips_the_standby_is_named_and_refused_until_it_is_mended() {
     let pair = Pair::new().await;
     let (handler, mut calls) = puppet(on("stripe", &["*"]).name("book"));

@@ -158,6 +158,7 @@ async fn cost(order: Order, known: bool) -> (Written, i64) {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/long slow"]
 async fn one_delivery_for_one_handler_costs_at_most_four_tuples_and_six_index_entries() {
     let cases = [
         ("unordered", Order::None, false, Written { tuples: 3, index_entries: 4 }),

@@ -17,6 +17,7 @@ const EVENTS: usize = 10_000;
 const TRIES: u32 = 20;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/long slow"]
 async fn ten_thousand_events_are_answered_in_time_whenever_they_come_and_each_counts_once() {
     for order in [Order::None, Order::Lane] {
         let database = database().await;

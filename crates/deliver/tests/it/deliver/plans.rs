@@ -158,6 +158,7 @@ fn length(log: &Path) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/long slow"]
 async fn among_a_hundred_thousand_rows_each_statement_reads_its_own_whatever_was_analysed() {
     let Some((server, _watchdog, database, pool)) = stage().await else { return };
     let log = server.data_folder().join("postgres.log");
@@ -179,6 +180,7 @@ async fn among_a_hundred_thousand_rows_each_statement_reads_its_own_whatever_was
 /// Postgres may cache a query plan while the tables are empty. The cached plan must stay efficient after a burst of new
 /// rows.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/long slow"]
 async fn a_gateway_that_had_little_to_do_is_ready_for_a_hundred_thousand_rows() {
     let Some((server, _watchdog, database, pool)) = stage().await else { return };
     let log = server.data_folder().join("postgres.log");

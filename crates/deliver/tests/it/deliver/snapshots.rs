@@ -25,6 +25,7 @@ async fn entries_read(pool: &PgPool) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/long slow"]
 async fn while_a_snapshot_is_held_looks_do_not_read_all_that_was_done_since() {
     let (server, _watchdog, database) = server_of_its_own().await;
     let pool = database.pool().await;

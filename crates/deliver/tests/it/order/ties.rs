@@ -78,6 +78,7 @@ async fn endings(order: Order, steps: [Step; 5], is_one_by_one: bool) -> [i64; 2
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/long slow"]
 async fn every_permutation_of_a_subscriptions_life_ends_in_its_last_state() {
     assert_eq!(endings(Order::Latest, LIFE, true).await, [120, 0]);
     assert_eq!(endings(Order::Latest, LIFE, false).await, [120, 0]);

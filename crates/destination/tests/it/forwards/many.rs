@@ -11,6 +11,7 @@ use crate::support::gateway::{Signed, toml};
 use crate::support::postgres::database;
 
 #[tokio::test]
+#[ignore = "slow: .ci/long slow"]
 async fn a_thousand_forwards_run_within_the_usual_limit_of_open_files() {
     let database = database().await;
     let mut destination = Destination::answering(&[]).await;

@@ -143,6 +143,7 @@ fn rows_read(node: &Value) -> f64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/long slow"]
 async fn among_a_hundred_thousand_deliveries_the_dashboard_reads_a_few_thousand() {
     let Some((server, _watchdog, database, pool)) = plans::stage().await else { return };
     pool.close().await;

@@ -43,6 +43,7 @@ pub(super) async fn searched(pool: &PgPool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/long slow"]
 async fn the_newest_survivor_takes_over_from_a_killed_release_and_gets_what_it_missed_in_order_or_marked() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
@@ -76,6 +77,7 @@ async fn the_newest_survivor_takes_over_from_a_killed_release_and_gets_what_it_m
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/long slow"]
 async fn what_a_stand_in_of_an_earlier_step_has_delivered_waits_for_a_person() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let (pool, stand_in) = (database.pool().await, forward("stand-in", "shop", "push", &destination.url()));
@@ -95,6 +97,7 @@ async fn what_a_stand_in_of_an_earlier_step_has_delivered_waits_for_a_person() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/long slow"]
 async fn a_process_that_was_only_frozen_gets_its_settings_and_its_events_back() {
     use rustix::process::{Pid, Signal, kill_process};
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
@@ -182,6 +185,7 @@ async fn events_whose_type_the_file_can_not_read_are_named_until_they_run() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/long slow"]
 async fn a_survivor_reads_the_types_of_a_release_again_and_runs_what_they_kept_from_a_handler() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let (pool, mut everything) = (database.pool().await, Destination::answering(&[]).await);

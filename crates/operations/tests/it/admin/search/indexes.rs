@@ -27,6 +27,7 @@ fn rows_read(node: &Value) -> f64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/long slow"]
 async fn lookups_find_the_same_with_indexes_and_read_only_the_nearest_deliveries() {
     let Some((server, _watchdog, database, pool)) = plans::stage().await else { return };
     pool.close().await;

@@ -66,6 +66,7 @@ async fn moves_in<F: Fake>() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/long slow"]
 async fn what_the_former_url_got_runs_only_on_purpose() {
     Box::pin(moves_in::<Stripe>()).await;
     Box::pin(moves_in::<GitHub>()).await;
@@ -144,6 +145,7 @@ async fn stays_disabled<F: Fake>() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/long slow"]
 async fn each_time_of_being_disabled_is_one_gap_which_stays_dismissed() {
     Box::pin(stays_disabled::<Stripe>()).await;
     Box::pin(stays_disabled::<GitHub>()).await;
