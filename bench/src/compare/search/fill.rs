@@ -19,7 +19,7 @@ pub(super) const DEAD: i64 = 20;
 /// SQL: today, in UTC.
 const TODAY: &str = "(now() at time zone 'UTC')::date";
 /// SQL condition: the relation `c` is an index that maintenance has built.
-const IS_BUILT: &str = "c.relname ~ '^deliveries_.*_(terms|sources)$'";
+const IS_BUILT: &str = "c.relname ~ '^(deliveries|attempts)_.*_(terms|sources|statuses|errors)$'";
 
 /// Deliveries are numbered from 0, oldest first. Today has as many as every other day, however early it is.
 #[derive(Debug, Clone, Copy)]
@@ -95,8 +95,8 @@ impl History {
                  insert into hookgate.copies (retention, delivery, event, received_at, act)
                  select 'standard', id, 0, received_at, 'noted' from new where events = 2
              )
-             insert into hookgate.attempts (retention, delivery, event, subscription, run, attempt, outcome, started_at, ended_at)
-             select 'standard', d.id, 0, u.id, 0, 1, 'ok', d.received_at, d.received_at + interval '20 ms'
+             insert into hookgate.attempts (retention, delivery, event, subscription, run, attempt, outcome, status, started_at, ended_at)
+             select 'standard', d.id, 0, u.id, 0, 1, 'ok', 200, d.received_at, d.received_at + interval '20 ms'
                from new d join hookgate.subscriptions u on u.source = d.source order by d.id"
         )
     }
@@ -105,7 +105,7 @@ impl History {
     pub(super) async fn wait_for_upkeep(self, pool: &PgPool) -> Result<(), Failed> {
         // In the first minutes of a day, yesterday is not closed yet.
         let left = format!(
-            "select greatest(0, 2 * ($1 - 1 - ({TODAY} - (now() at time zone 'UTC' - interval '7 min')::date))
+            "select greatest(0, 4 * ($1 - 1 - ({TODAY} - (now() at time zone 'UTC' - interval '7 min')::date))
                                 - (select count(*) from pg_index i join pg_class c on c.oid = i.indexrelid
                                     where i.indisvalid and {IS_BUILT}))
                     + (select case when count(*) = 0 then 1000 else count(*) filter (where basis = '') end
@@ -139,8 +139,9 @@ impl History {
     pub(super) async fn undo_yesterday(self, pool: &PgPool) -> Result<(), Failed> {
         let statement = format!(
             "do $$ begin
-                 execute format('drop index if exists hookgate.%1$s_terms, hookgate.%1$s_sources',
-                                'deliveries_standard_' || to_char({TODAY} - 1, 'YYYYMMDD'));
+                 execute format('drop index if exists hookgate.deliveries_%1$s_terms, hookgate.deliveries_%1$s_sources,
+                                                      hookgate.attempts_%1$s_statuses, hookgate.attempts_%1$s_errors',
+                                'standard_' || to_char({TODAY} - 1, 'YYYYMMDD'));
              end $$"
         );
         run(pool, statement).await

@@ -75,7 +75,7 @@ pub(super) async fn ask(operator: &Operator, history: History, outcome: &mut Out
     for (name, query) in [("all", ""), ("event", "event=issues"), ("dead", "state=dead")] {
         questions.push((format!("step_count_{name}"), Question::Step(format!("delivery-count?{query}")), None));
     }
-    // These read the attempts of every day, because only the oldest deliveries match.
+    // These go through every day, because only the oldest deliveries match.
     for (name, query) in [("whole_status", "status=4xx"), ("whole_error", "error=422")] {
         questions.push((name.into(), list(query.into()), Some(DEAD)));
     }
@@ -91,9 +91,7 @@ pub(super) async fn ask(operator: &Operator, history: History, outcome: &mut Out
         }
         let times = Spread::of(times);
         outcome.ours.figure(&format!("{name}_ms"), times.median);
-        if !name.starts_with("whole_") {
-            longest = longest.max(times.max);
-        }
+        longest = longest.max(times.max);
     }
     outcome.ours.figure("longest_answer_ms", longest);
     Ok(())

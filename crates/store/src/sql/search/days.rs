@@ -1,4 +1,4 @@
-//! Lists the daily partitions of `deliveries`, and gives closed days the indexes that would slow down recording.
+//! Lists the daily partitions of `deliveries` and `attempts`, and gives closed days the indexes that would slow down recording.
 //!
 //! The indexes belong to the partitions, not to their parent, so a new day has none. Postgres keeps them current when a
 //! closed day gets a late delivery, a restore or an erasure, and they go with the partition.
@@ -25,15 +25,28 @@ pub enum Index {
     /// By event ids and ordering keys.
     Terms,
     Sources,
+    /// Attempts by the status of their answer.
+    Statuses,
+    /// The attempts that have an error.
+    Errors,
 }
 
 impl Index {
-    pub const ALL: [Self; 2] = [Self::Terms, Self::Sources];
+    pub const ALL: [Self; 4] = [Self::Terms, Self::Sources, Self::Statuses, Self::Errors];
+
+    fn parent(self) -> &'static str {
+        match self {
+            Self::Terms | Self::Sources => "deliveries",
+            Self::Statuses | Self::Errors => "attempts",
+        }
+    }
 
     fn suffix(self) -> &'static str {
         match self {
             Self::Terms => "terms",
             Self::Sources => "sources",
+            Self::Statuses => "statuses",
+            Self::Errors => "errors",
         }
     }
 
@@ -43,13 +56,17 @@ impl Index {
             // <https://www.postgresql.org/docs/current/gin.html#GIN-FAST-UPDATE>.
             Self::Terms => format!("using gin ({TERMS}) with (fastupdate = off)"),
             Self::Sources => "(source, id)".to_owned(),
+            // Equal entries are stored together: <https://www.postgresql.org/docs/15/btree-implementation.html#BTREE-DEDUPLICATION>.
+            Self::Statuses => "(status) where status is not null".to_owned(),
+            Self::Errors => "(delivery) where error is not null".to_owned(),
         }
     }
 }
 
-/// An attached partition of `deliveries` that is not empty.
+/// An attached partition that is not empty.
 #[derive(Debug, Clone, FromRow)]
 pub struct Partition {
+    pub(super) parent: String,
     pub class: String,
     pub day: NaiveDate,
     pub(super) bytes: i64,
@@ -64,7 +81,7 @@ impl Partition {
     }
 
     fn table(&self) -> String {
-        name("deliveries", &self.class, self.day)
+        name(&self.parent, &self.class, self.day)
     }
 
     fn name_of(&self, index: Index) -> String {
@@ -77,7 +94,7 @@ impl Partition {
 
     /// Whether it is large enough for this index, and does not have it.
     pub fn lacks(&self, index: Index) -> bool {
-        self.bytes >= SMALL && !self.has(index)
+        self.parent == index.parent() && self.bytes >= SMALL && !self.has(index)
     }
 
     /// Builds the index, and first drops what an interrupted build has left. Must run outside a transaction. Neither
@@ -101,15 +118,15 @@ impl Partition {
 pub async fn partitions(conn: &mut PgConnection) -> sqlx::Result<Vec<Partition>> {
     let query = "\
          select * from (
-             select k.class, to_date(right(c.relname, 8), 'YYYYMMDD') as day, pg_relation_size(c.oid) as bytes,
+             select t.parent, k.class, to_date(right(c.relname, 8), 'YYYYMMDD') as day, pg_relation_size(c.oid) as bytes,
                     array(select n.relname::text from pg_index x join pg_class n on n.oid = x.indexrelid
                            where x.indrelid = c.oid and x.indisvalid) as indexes
-               from unnest($1::text[]) as k(class)
-               join pg_inherits i on i.inhparent = ('hookgate.deliveries_' || k.class)::regclass
+               from unnest($1::text[]) as k(class) cross join unnest(array['deliveries', 'attempts']) as t(parent)
+               join pg_inherits i on i.inhparent = ('hookgate.' || t.parent || '_' || k.class)::regclass
                join pg_class c on c.oid = i.inhrelid
               where not i.inhdetachpending and c.relname ~ '_[0-9]{8}$'
              offset 0) p
-          where bytes > 0 order by day, class";
+          where bytes > 0 order by day, class, parent";
     sql!(query, CLASSES.as_slice()).all(conn).await
 }
 
@@ -121,7 +138,7 @@ pub async fn reserve(conn: &mut PgConnection, within: Duration) -> sqlx::Result<
           where reserved_until not between clock_timestamp() and clock_timestamp() + $1
             and not exists (select from pg_stat_activity
                              where datname = current_database() and state = 'active'
-                               and query ~ '^(create|drop) index concurrently .*hookgate[.]deliveries_')";
+                               and query ~ '^(create|drop) index concurrently .*hookgate[.](deliveries|attempts)_')";
     Ok(sql!(query, within).affected(conn).await? == 1)
 }
 

@@ -22,8 +22,6 @@ const SCANNED: i64 = 500_000;
 const FEW_ROWS: i64 = SCANNED * 100;
 /// A window ends with the day in which this many bytes without an index have been scanned.
 const SCANNED_BYTES: i64 = 1 << 30;
-/// The most deliveries whose attempts one statement scans.
-const ATTEMPTED: i64 = 100_000;
 /// The most sources that are looked up in an index one by one.
 const SOURCES: usize = 1_000;
 
@@ -92,6 +90,15 @@ impl Clue {
             _ => Self::None,
         }
     }
+
+    /// If the clue is in `attempts`, its SQL condition and the index for it.
+    fn of_attempts(&self) -> Option<(String, Index)> {
+        match self {
+            Self::Answered(of) => Some((format!("status between {} and {}", of.start(), of.end()), Index::Statuses)),
+            Self::Failed => Some(("error is not null".to_owned(), Index::Errors)),
+            _ => None,
+        }
+    }
 }
 
 /// The sources that [`crate::sql::scope::selects`] may select, or `None` if that may be any. A template with many
@@ -145,17 +152,16 @@ pub async fn window(
             let end = scan::nth(conn, range, order, most).await?;
             return Ok(Window { range: range.up_to(end, order), order, ids: None, end });
         }
-        Clue::None => search.deliveries(conn, range).await?,
+        Clue::None | Clue::Answered(_) => search.deliveries(conn, range).await?,
         Clue::Ids(ids) => search.ids.clone_from(ids),
         Clue::Dead => search.jobs(conn, range, &all_dead(), "redriven_to is null").await?,
         Clue::Unfinished => search.jobs(conn, range, "hookgate.jobs", "true").await?,
         Clue::Retrying => search.some_jobs(conn, range, "failures > 0").await?,
         Clue::Held => search.some_jobs(conn, range, "state = 'held'").await?,
-        Clue::Answered(statuses) => {
-            let condition = format!("status between {} and {}", statuses.start(), statuses.end());
-            search.attempts(conn, range, "hookgate.attempts", &condition).await?;
+        Clue::Failed => {
+            search.deliveries(conn, range).await?;
+            search.jobs(conn, range.up_to(search.end, order), &all_dead(), "error is not null").await?;
         }
-        Clue::Failed => search.attempts(conn, range, &errors(), "error is not null").await?,
         Clue::Term { or_ids, .. } => {
             search.deliveries(conn, range).await?;
             search.ids.extend(or_ids);
@@ -184,6 +190,15 @@ const HAS_TERM: &str = "(provider_id = $5 or ordering_key = $5 or source = any($
     or batch @> (select jsonb_build_array(jsonb_build_object('key', $5)))
     or jsonb_path_exists(handler_keys, '$.*[*] ? (@ == $key || @ == $tenant)',
                          (select jsonb_build_object('key', $5, 'tenant', chr(1) || $5))))";
+
+/// A query for the deliveries that have such a row in a table of jobs or attempts.
+fn of_jobs(table: &str, condition: &str) -> String {
+    format!(
+        "select delivery as id from {table} j
+          where delivery > $1 and delivery <= $2 and {condition}
+            and ($4::int[] is null or subscription = any(array(select id from hookgate.subscriptions where source = any($4))))"
+    )
+}
 
 /// A search for one window.
 struct Search<'l> {
@@ -225,13 +240,7 @@ impl Search<'_> {
     }
 
     async fn jobs(&mut self, conn: &mut PgConnection, range: Range, table: &str, condition: &str) -> sqlx::Result<()> {
-        let found = format!(
-            "select delivery as id from {table} j
-              where delivery > $1 and delivery <= $2 and {condition}
-                and ($4::int[] is null
-                     or subscription = any(array(select id from hookgate.subscriptions where source = any($4))))"
-        );
-        self.ids = self.first(&found, range).values(conn).await?;
+        self.ids.extend(self.first(&of_jobs(table, condition), range).values::<Uuid>(conn).await?);
         Ok(())
     }
 
@@ -248,18 +257,6 @@ impl Search<'_> {
         self.jobs(conn, range.up_to(self.end, self.order), "hookgate.jobs", condition).await
     }
 
-    /// Like [`Search::jobs`], for a table that has rows of every delivery.
-    async fn attempts(
-        &mut self,
-        conn: &mut PgConnection,
-        range: Range,
-        table: &str,
-        condition: &str,
-    ) -> sqlx::Result<()> {
-        self.end = scan::border(conn, range, self.order, ATTEMPTED).await?;
-        self.jobs(conn, range.up_to(self.end, self.order), table, condition).await
-    }
-
     /// Searches the nearest deliveries, and then day by day.
     async fn deliveries(&mut self, conn: &mut PgConnection, range: Range) -> sqlx::Result<()> {
         let near = scan::border(conn, range, self.order, NEAR).await?;
@@ -271,7 +268,8 @@ impl Search<'_> {
         }
         let rest = range.past(near, self.order);
         let mut partitions = days::partitions(conn).await?;
-        partitions.retain(|partition| !rest.within(partition.range()).is_empty());
+        let parent = if self.lead.clue.of_attempts().is_some() { "attempts" } else { "deliveries" };
+        partitions.retain(|partition| partition.parent == parent && !rest.within(partition.range()).is_empty());
         if self.order == Order::NewestFirst {
             partitions.reverse();
         }
@@ -311,6 +309,9 @@ impl Search<'_> {
 
     /// A query that needs no index. `offset 0` lets Postgres read the table in its own order, which is quicker.
     fn scanning(&self, class: &str) -> String {
+        if let Some((condition, _)) = self.lead.clue.of_attempts() {
+            return of_jobs("hookgate.attempts", &format!("{class} and {condition}")) + " offset 0";
+        }
         let term = if matches!(self.lead.clue, Clue::Term { .. }) { HAS_TERM } else { "true" };
         format!(
             "select id from hookgate.deliveries where {class} and id > $1 and id <= $2 and {OF_SOURCES} and {term} offset 0"
@@ -319,6 +320,9 @@ impl Search<'_> {
 
     /// A query for the partition's indexes, if it has those that the lead needs.
     fn indexed(&self, partition: &Partition, class: &str) -> Option<String> {
+        if let Some((_, index)) = self.lead.clue.of_attempts() {
+            return partition.has(index).then(|| self.scanning(class));
+        }
         // `OF_SOURCES` stays outside the scans, or the planner would read a large source's whole index for it.
         let rows = format!("select id, source from hookgate.deliveries where {class} and id > $1 and id <= $2");
         let order = self.order.sql();

@@ -104,6 +104,40 @@ async fn lookups_find_the_same_with_indexes_and_read_only_the_nearest_deliveries
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn statuses_and_errors_are_found_alike_before_and_after_their_days_are_indexed() {
+    let history = History::on(database().await, 3_000).await;
+    let pool = history.pool();
+    let answer = async |n: i64, status: i16, error: Option<&str>| {
+        let update = sqlx::query("update hookgate.attempts set status = $2, error = $3 where delivery = $1");
+        update.bind(history.id(n)).bind(status).bind(error).execute(pool).await.unwrap();
+    };
+    answer(3, 422, Some("no such plan")).await;
+    answer(4, 204, None).await;
+    answer(5_990, 404, Some("no such page")).await;
+    rows::dead(pool, history.id(9), number(pool, "select min(id)::bigint from hookgate.subscriptions").await as i32)
+        .await;
+    execute(pool, "update hookgate.dead set error = 'no such worker'").await;
+    let check = async |query: &str, numbers: &[i64]| {
+        assert_eq!(history.found(query).await, numbers.iter().map(|n| history.id(*n)).collect::<Vec<_>>(), "{query}");
+    };
+    let check_all = async || {
+        check("status=4xx", &[5_990, 3]).await;
+        check("status=204", &[4]).await;
+        check("error=such&limit=1", &[5_990, 9, 3]).await;
+        check("error=such&source=github", &[]).await;
+    };
+    check_all().await;
+
+    let gateway = start_receiving(&history.database, "").await;
+    let built = "select count(*) from pg_index where indisvalid and indexrelid::regclass::text ~ '_(statuses|errors)$'";
+    eventually("indexes of attempts", 4, async || number(pool, built).await).await;
+    gateway.shutdown().await;
+    check_all().await;
+    answer(20, 503, None).await;
+    check("status=5xx", &[20]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn indexed_days_show_late_deliveries_and_unread_keys_and_forget_what_is_erased() {
     let history = History::on(database().await, 3_000).await;
     history.maintain().await;
