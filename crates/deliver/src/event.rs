@@ -69,7 +69,7 @@ pub fn placed_delivery(stored: Stored, job: &Job, placement: Option<&Placement>)
     let type_of = |index: &i32| request_events::nth(stored.batch.as_ref(), *index)?.event_type.clone();
     Delivery::of(DeliveryFacts {
         types: indexes.iter().map(type_of).collect(),
-        asks_approval: stored.sender.as_ref().is_some_and(|sender| sender.asks_approval),
+        asks_approval: stored.sender.as_ref().is_some_and(|sender| sender.asks_approval && !sender.test),
         id: stored.id,
         event: job.event,
         event_id,

@@ -16,6 +16,8 @@ async fn count_replay(gateway: &Running, pool: &PgPool, asked: &Value, expected:
     let url = format!("http://{}/api/v1/replays", gateway.operator_addr().unwrap());
     let started: Value = client().post(url).json(asked).send().await.unwrap().json().await.unwrap();
     assert_eq!(started["expected"], expected, "{started}");
+    let as_earlier_release = sqlx::query("update hookgate.bulk_replays set cursor = last").execute(pool).await;
+    assert!(as_earlier_release.unwrap_err().to_string().contains("only a newer release"));
 }
 
 /// Lets the replay run. Returns its deliveries, and the jobs that were new or dead.

@@ -147,3 +147,30 @@ async fn a_handler_takes_the_sources_in_its_list_and_no_other() {
     assert!(run(&gateway, "replay list").await["delivery"].is_string(), "an event has this id");
     gateway.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_earlier_release_takes_no_source_from_a_handler_with_a_list() {
+    let database = database().await;
+    let pool = database.pool().await;
+    let file = |from: &str| format!("[[pull]]\nname = 'app'\nfrom = {from}\n");
+    start(&database, &file("['stripe', 'git*']"), Vec::new()).await.shutdown().await;
+    let active = async || crate::support::rows::count(&pool, "subscriptions where active").await;
+    let before = active().await;
+
+    sqlx::query("update hookgate.subscriptions set active = false").execute(&pool).await.unwrap();
+    assert_eq!(active().await, before);
+    let add = async |lock: &str, name: &str| {
+        let script = format!(
+            "lock hookgate.registry in {lock} mode;
+             insert into hookgate.sources (name, provider, release) values ('{name}', 'github', 0)"
+        );
+        sqlx::raw_sql(sqlx::AssertSqlSafe(script)).execute(&pool).await
+    };
+    add("exclusive", "other").await.unwrap();
+    add("access share", "git_restored").await.unwrap();
+    let refused = add("exclusive", "git_eu").await.unwrap_err().to_string();
+    assert!(refused.contains("the handler app has it in a list"), "{refused}");
+
+    start(&database, &file("'stripe'"), Vec::new()).await.shutdown().await;
+    assert_eq!(active().await, 1, "a shorter list gives sources up");
+}

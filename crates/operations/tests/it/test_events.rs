@@ -34,6 +34,7 @@ async fn its_429_is_its_own_failure_and_pauses_no_real_event() {
     assert_eq!(send_test(&gateway).await.0, 201);
     eventually("the test event is refused", 1, async || count(&pool, "attempts where status = 429").await).await;
     assert_eq!(count(&pool, "attempts where error like '%: TypeError: no'").await, 1, "behind 500 kB of styles");
+    assert_eq!(count(&pool, "deliveries where sender ? 'asks_approval'").await, 1, "an earlier release holds it");
     Signed::stripe_event("evt_1", "invoice.paid", "in_1").send(gateway.ingest_addr().unwrap()).await;
     eventually("the real one is done", 1, async || count(&pool, "attempts where outcome = 'ok'").await).await;
     gateway.shutdown().await;

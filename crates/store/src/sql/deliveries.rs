@@ -64,7 +64,8 @@ pub struct Sender {
     /// Whether an operator made the request up.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub test: bool,
-    /// Whether each job for this command waits for a person, whatever its handler says.
+    /// Whether each job for this command waits for a person, whatever its handler says. With `test`, it is meant only for
+    /// earlier releases.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub asks_approval: bool,
     /// How long such a job waits at most. `store/sql/holds.rs` reads it.

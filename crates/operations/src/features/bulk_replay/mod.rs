@@ -190,9 +190,9 @@ async fn advance(pool: &PgPool, keys: &DataKeys, wake: &Wake, running: RunningRe
         cursor = last;
     }
     if (ids.len() as i64) < limit {
-        let mut conn = single(pool).await?;
-        bulk::move_cursor::<BulkReplay>(&mut conn, running.id, cursor, end).await?;
-        conn.done().await?;
+        let mut tx = begin(pool).await?;
+        sql::move_cursor(&mut tx, running.id, cursor, end).await?;
+        tx.commit().await?;
     }
     Ok(true)
 }
@@ -250,7 +250,7 @@ async fn replay(
     (request, bulk): (&ReplayRequest, &Bulk<'_>),
 ) -> sqlx::Result<bool> {
     let mut tx = begin(pool).await?;
-    if !bulk::move_cursor::<BulkReplay>(&mut tx, running.id, from, Some(to)).await? {
+    if !sql::move_cursor(&mut tx, running.id, from, Some(to)).await? {
         return Ok(false);
     }
     let done = match replay_in_transaction(&mut tx, keys, batch, request, Some(bulk), &running.asked_by).await {
