@@ -14,11 +14,11 @@ mod hookgate;
 mod idle;
 mod intake;
 mod many;
-mod node;
 mod outcome;
 mod print;
 mod proxy;
 mod qhook;
+mod queues;
 mod race;
 mod replay;
 pub(crate) mod search;
@@ -74,6 +74,9 @@ pub(crate) struct Options {
     /// Another hookgate binary, to compare with this build in the scenarios `drain-forward` and `idle`.
     #[arg(long)]
     baseline: Option<PathBuf>,
+    /// Peers to leave out, by their names in the results.
+    #[arg(long, value_delimiter = ',')]
+    without: Vec<String>,
     /// The kinds of the scenario `destinations` [default: all; smoke without a scenario: nats, redis, table].
     #[arg(long, value_enum, value_delimiter = ',')]
     kinds: Vec<Kind>,
@@ -174,6 +177,7 @@ async fn compare(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
         time_limits: TimeLimits { stalled: Duration::from_secs(20), longest: Duration::from_secs(300) },
         peers: TimeLimits { stalled: Duration::from_secs(20), longest: Duration::from_secs(40) },
         smoke: options.smoke,
+        without: &options.without,
     };
     let rounds = options.rounds.unwrap_or(if options.smoke { 1 } else { 3 });
     let version: String = sqlx::query_scalar("show server_version").fetch_one(&postgres.pool).await?;
@@ -187,7 +191,7 @@ async fn compare(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
     println!("{machine}; load average {load:.2}");
     let settings = json!({
         "rounds": rounds, "jobs": stage.jobs, "places": stage.places, "smoke": stage.smoke, "load_average_before": load,
-        "node": node::version().await,
+        "node": queues::version().await,
     });
     let report = |outcomes: &[Outcome]| json!({"machine": machine, "settings": settings, "scenarios": outcomes});
     let mut outcomes = Vec::new();

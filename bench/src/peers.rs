@@ -1,4 +1,4 @@
-//! Installs the competing systems and the real payloads, with npm and cargo.
+//! Installs the competing systems and the real payloads, with npm, go and cargo.
 
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
@@ -21,6 +21,14 @@ const SCRIPTS: [(&str, &str); 4] = [
     ("pgboss.mjs", include_str!("../peers/pgboss.mjs")),
 ];
 
+const RIVER: [(&str, &str); 5] = [
+    ("go.mod", include_str!("../peers/river/go.mod")),
+    ("go.sum", include_str!("../peers/river/go.sum")),
+    ("main.go", include_str!("../peers/river/main.go")),
+    ("backlog.go", include_str!("../peers/river/backlog.go")),
+    ("receiver.go", include_str!("../peers/river/receiver.go")),
+];
+
 /// The folder where the competing systems are installed. It is reused across runs.
 #[derive(Debug, Clone)]
 pub(crate) struct Peers(PathBuf);
@@ -38,13 +46,28 @@ impl Peers {
 
     /// Installs the npm packages if they are missing, and returns the folder with the scripts.
     pub(crate) async fn node(&self) -> Result<PathBuf, Failed> {
-        let folder = self.0.join("node");
+        let folder = self.unpack("node", &SCRIPTS)?;
+        install_packages(&PACKAGES, &folder).await?;
+        Ok(folder)
+    }
+
+    /// Builds the program `river`, and returns its folder.
+    pub(crate) async fn river(&self) -> Result<PathBuf, Failed> {
+        let folder = self.unpack("river", &RIVER)?;
+        let mut go = Command::new("go");
+        go.args(["build", "-o", "river"]);
+        install(go, &folder).await?;
+        Ok(folder)
+    }
+
+    /// Writes these files and the generated payloads into a folder.
+    fn unpack(&self, name: &str, files: &[(&str, &str)]) -> Result<PathBuf, Failed> {
+        let folder = self.0.join(name);
         std::fs::create_dir_all(&folder)?;
-        for (name, script) in SCRIPTS {
+        for (name, script) in files {
             std::fs::write(folder.join(name), script)?;
         }
         std::fs::write(folder.join("documents.json"), format!("[{}]", documents::all().join(",")))?;
-        install_packages(&PACKAGES, &folder).await?;
         Ok(folder)
     }
 

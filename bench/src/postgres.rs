@@ -1,5 +1,5 @@
 //! Runs the Postgres server that all compared systems share. It is hookgate's embedded server, with fsync on, in a
-//! temporary folder.
+//! temporary folder. Every system reaches it over TCP, as it would reach a database on another host.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use hookgate::embedded::{Embedded, Options};
 use sqlx::postgres::{PgPool, PgPoolOptions};
+use sqlx::{AssertSqlSafe, ConnectOptions};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 
@@ -20,6 +21,7 @@ pub(crate) struct Postgres {
     folder: PathBuf,
     pub(crate) pool: PgPool,
     programs: PathBuf,
+    password: String,
 }
 
 impl Postgres {
@@ -38,12 +40,15 @@ impl Postgres {
         std::fs::create_dir_all(&folder)?;
         // If the benchmark runs as root, Postgres runs as another user, who needs access to the folder.
         std::fs::set_permissions(&folder, std::fs::Permissions::from_mode(0o755))?;
-        let server = Embedded::start(&change(Options::new(folder.join("data")))).await?;
+        let options = change(Options::new(folder.join("data")));
+        let password = uuid::Uuid::new_v4().simple().to_string();
+        open_to_tcp(Embedded::start(&options).await?, &password).await?;
+        let server = Embedded::start(&options).await?;
         let pool = PgPoolOptions::new().max_connections(2).connect_with(server.connect_options()).await?;
         // Use the programs installed with the server, so that pgbench has the same version.
         let programs: String =
             sqlx::query_scalar("select setting from pg_config where name = 'BINDIR'").fetch_one(&pool).await?;
-        Ok(Self { server, folder, pool, programs: programs.into() })
+        Ok(Self { server, folder, pool, programs: programs.into(), password })
     }
 
     /// The folder for scratch files. It is removed with the server.
@@ -58,25 +63,24 @@ impl Postgres {
 
     /// Returns the URL of the named database on this server.
     pub(crate) fn url_of(&self, database: &str) -> Result<String, Failed> {
-        let (socket, port) = self.socket()?;
-        // Slashes of a path must be escaped in the host part of a URL.
-        let host = socket.replace('/', "%2F");
-        Ok(format!("postgres://hookgate@{host}:{port}/{database}?sslmode=disable"))
+        Ok(format!("postgres://hookgate:{}@127.0.0.1:{}/{database}?sslmode=disable", self.password, self.port()))
     }
 
     /// Builds a command that runs the Postgres client program `name` against this server.
     pub(crate) fn client(&self, name: &str) -> Result<Command, Failed> {
-        let (socket, port) = self.socket()?;
         let mut command = self.program(name)?;
-        command.args(["-h", &socket, "-p", &port.to_string(), "-U", "hookgate"]);
+        self.lead_here(&mut command);
         Ok(command)
     }
 
-    /// The folder of the server's socket, and its port.
-    pub(crate) fn socket(&self) -> Result<(String, u16), Failed> {
-        let options = self.server.connect_options();
-        let socket = options.get_socket().ok_or("the embedded server has no socket")?;
-        Ok((socket.display().to_string(), options.get_port()))
+    /// Sets libpq's variables, which the peers' drivers read too.
+    pub(crate) fn lead_here(&self, command: &mut Command) {
+        command.envs([("PGHOST", "127.0.0.1"), ("PGUSER", "hookgate"), ("PGSSLMODE", "disable")]);
+        command.env("PGPORT", self.port().to_string()).env("PGPASSWORD", &self.password);
+    }
+
+    fn port(&self) -> u16 {
+        self.server.connect_options().get_port()
     }
 
     fn program(&self, name: &str) -> Result<Command, Failed> {
@@ -124,4 +128,21 @@ impl Postgres {
         std::fs::remove_dir_all(&self.folder)?;
         Ok(())
     }
+}
+
+/// Stops the server, and lets its next start listen on a free port of the loopback address.
+async fn open_to_tcp(server: Embedded, password: &str) -> Result<(), Failed> {
+    let port = std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
+    let mut conn = server.connect_options().connect().await?;
+    for statement in [
+        "alter system set listen_addresses = '127.0.0.1'".to_owned(),
+        format!("alter system set port = {port}"),
+        format!("alter role hookgate password '{password}'"),
+    ] {
+        sqlx::query(AssertSqlSafe(statement)).execute(&mut conn).await?;
+    }
+    let rules: String = sqlx::query_scalar("show hba_file").fetch_one(&mut conn).await?;
+    std::fs::write(rules, "local all all trust\nhost all all 127.0.0.1/32 scram-sha-256\n")?;
+    drop(conn);
+    Ok(server.stop().await?)
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::hookgate::{Handlers, Hookgate, Program};
-use super::node::{GRAPHILE, PG_BOSS, Queue};
+use super::queues::{GRAPHILE, PG_BOSS, Queue, RIVER};
 use super::race::{Entrant, Runs};
 use super::stage::Stage;
 use super::transaction::Statements;
@@ -20,24 +20,28 @@ fn in_lanes(name: &'static str, stage: &Stage<'_>, keys: usize) -> Entrant {
     Entrant { name, backlog: format!("lanes_{keys}"), runs: Runs::Hookgate(Hookgate::idle_handler(stage.jobs, keys)) }
 }
 
-fn node(name: &'static str, queue: Queue) -> Entrant {
-    Entrant { name, backlog: format!("{}_{}", name.replace('-', "_"), queue.queues), runs: Runs::Node(queue) }
+fn queue(name: &'static str, queue: Queue) -> Entrant {
+    Entrant { name, backlog: format!("{}_{}", name.replace('-', "_"), queue.queues), runs: Runs::Queue(queue) }
 }
 
 /// Adds the competing systems (`peers`) to the list. Smoke runs skip them to avoid installing them.
 fn with_peers(stage: &Stage<'_>, mut entrants: Vec<Entrant>, peers: Vec<Entrant>) -> Vec<Entrant> {
     if !stage.smoke {
-        entrants.extend(peers);
+        entrants.extend(peers.into_iter().filter(|peer| stage.wants(peer.name)));
     }
     entrants
 }
 
 pub(crate) fn plain(stage: &Stage<'_>) -> Vec<Entrant> {
-    with_peers(stage, vec![unordered("hookgate", stage)], vec![node("graphile", GRAPHILE), node("pg-boss", PG_BOSS)])
+    with_peers(
+        stage,
+        vec![unordered("hookgate", stage)],
+        vec![queue("graphile", GRAPHILE), queue("river", RIVER), queue("pg-boss", PG_BOSS)],
+    )
 }
 
 pub(crate) fn lanes(stage: &Stage<'_>, keys: usize) -> Vec<Entrant> {
-    let peers = if keys == 200 { vec![node("graphile", GRAPHILE.with_queues(keys))] } else { Vec::new() };
+    let peers = if keys == 200 { vec![queue("graphile", GRAPHILE.with_queues(keys))] } else { Vec::new() };
     with_peers(stage, vec![in_lanes("hookgate", stage, keys), unordered("unordered", stage)], peers)
 }
 

@@ -6,29 +6,38 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::hookgate::UNFINISHED;
-use super::outcome::{Outcome, Side};
+use super::hookgate::{Handlers, UNFINISHED};
+use super::outcome::{Outcome, Side, Spread};
 use super::stage::{Stage, emptied_with};
-use super::{drains, node, qhook};
+use super::{drains, qhook, queues};
 use crate::Failed;
 use crate::load::{HOOKGATE, Signed};
 use crate::payloads::Payloads;
 use crate::runner::Runner;
+use crate::tally::KEY;
 use stream::{CONNECTIONS, Plan, Stream};
 
 const NAME: &str = "end-to-end";
 const UNIT: &str = "events/s";
 const DATABASE: &str = "leg";
 /// The window has room for twice what graphile-worker fetches at once.
-const PLAN: Plan = Plan { window: 1000, twice: 20, warming: Duration::from_secs(4), length: Duration::from_secs(8) };
-const SMOKE: Plan = Plan { window: 100, twice: 20, warming: Duration::ZERO, length: Duration::from_millis(500) };
+const PLAN: Plan =
+    Plan { window: 1000, keys: 20_000, twice: 20, warming: Duration::from_secs(4), length: Duration::from_secs(8) };
+const SMOKE: Plan =
+    Plan { window: 100, keys: 20, twice: 20, warming: Duration::ZERO, length: Duration::from_millis(500) };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum System {
     Hookgate,
+    /// Hookgate with 20,000 ordering keys, so that an event finds its lane idle.
+    Lanes,
+    /// Hookgate with 200 ordering keys.
+    BusyLanes,
     Express,
     /// Express with group commit.
     Grouped,
+    /// A receiver in Go with group commit, and River.
+    River,
     Qhook,
 }
 
@@ -36,6 +45,9 @@ impl System {
     fn name(self) -> &'static str {
         match self {
             Self::Hookgate => "hookgate",
+            Self::Lanes => "lanes-20k",
+            Self::BusyLanes => "lanes-200",
+            Self::River => "river",
             Self::Express => "express",
             Self::Grouped => "grouped",
             Self::Qhook => "qhook",
@@ -45,8 +57,9 @@ impl System {
     /// The path that takes webhooks, and the query that counts unfinished jobs.
     fn path_and_count(self) -> (&'static str, &'static str) {
         match self {
-            Self::Hookgate => (HOOKGATE, UNFINISHED),
-            Self::Express | Self::Grouped => (HOOKGATE, node::GRAPHILE.unfinished),
+            Self::Hookgate | Self::Lanes | Self::BusyLanes => (HOOKGATE, UNFINISHED),
+            Self::River => (HOOKGATE, queues::RIVER.unfinished),
+            Self::Express | Self::Grouped => (HOOKGATE, queues::GRAPHILE.unfinished),
             Self::Qhook => (qhook::PATH, qhook::UNFINISHED),
         }
     }
@@ -54,13 +67,21 @@ impl System {
     /// Starts the system on a new database. It forwards to the address `to`.
     async fn start(self, stage: &Stage<'_>, to: &str) -> Result<(Runner, SocketAddr), Failed> {
         match self {
-            Self::Hookgate => {
-                let gateway = drains::plain_forward(stage, 0);
+            Self::Hookgate | Self::Lanes | Self::BusyLanes => {
+                let mut gateway = drains::plain_forward(stage, 0);
+                if self != Self::Hookgate {
+                    gateway.handlers = Handlers::Elsewhere(format!(
+                        "to = 'http://{to}/0'\nsign = 'none'\norder = 'lane'\nordering_key = ['header:{KEY}']"
+                    ));
+                }
                 gateway.declare(stage, DATABASE).await?;
                 let (runner, at) = gateway.start_gateway(stage, DATABASE, r#"["ingest", "worker"]"#, Some(to)).await?;
                 Ok((runner, at.ingest.ok_or("the gateway has no ingest listener")?))
             }
-            Self::Express | Self::Grouped => node::start_express(stage, DATABASE, to, self == Self::Grouped).await,
+            Self::Express | Self::Grouped => {
+                queues::start_receiver("express.mjs", stage, DATABASE, to, self == Self::Grouped).await
+            }
+            Self::River => queues::start_receiver("river", stage, DATABASE, to, true).await,
             Self::Qhook => qhook::start_forwarding(stage, DATABASE, to, CONNECTIONS).await,
         }
     }
@@ -71,7 +92,8 @@ async fn trial(system: System, stage: &Stage<'_>, signed: &Arc<Signed>, outcome:
     let plan = if stage.smoke { SMOKE } else { PLAN };
     // qhook deduplicates only by a value in the body, and drops the headers with GitHub's id and the event's number.
     let keeps_headers = system != System::Qhook;
-    let stream = Stream::open(Plan { twice: if keeps_headers { plan.twice } else { 0 }, ..plan }).await?;
+    let keys = if system == System::BusyLanes { 200 } else { plan.keys };
+    let stream = Stream::open(Plan { keys, twice: if keeps_headers { plan.twice } else { 0 }, ..plan }).await?;
     let (running, address) = system.start(stage, &stream.destination.to_string()).await?;
     sqlx::query("checkpoint").execute(&stage.postgres.pool).await?;
     let (path, count) = system.path_and_count();
@@ -83,7 +105,7 @@ async fn trial(system: System, stage: &Stage<'_>, signed: &Arc<Signed>, outcome:
     stage.remove(DATABASE).await?;
     let fault = (left > 0).then(|| format!("left {left} jobs unfinished")).or_else(|| stream.fault(keeps_headers));
     match (system, fault) {
-        (System::Hookgate, fault) => {
+        (System::Hookgate | System::Lanes | System::BusyLanes, fault) => {
             outcome.check("every event is forwarded once", fault.is_none(), fault.unwrap_or_default());
             Ok(rate)
         }
@@ -103,8 +125,18 @@ pub(super) async fn run(stage: &Stage<'_>, rounds: usize) -> Result<Outcome, Fai
     let systems: &[System] = if stage.smoke {
         &[System::Hookgate]
     } else {
-        &[System::Hookgate, System::Express, System::Grouped, System::Qhook]
+        &[
+            System::Hookgate,
+            System::Grouped,
+            System::Lanes,
+            System::BusyLanes,
+            System::River,
+            System::Express,
+            System::Qhook,
+        ]
     };
+    let systems: Vec<_> =
+        systems.iter().copied().filter(|it| *it == System::Hookgate || stage.wants(it.name())).collect();
     let mut results: Vec<Result<Vec<f64>, String>> = vec![Ok(Vec::new()); systems.len()];
     for round in 0..rounds {
         for turn in 0..systems.len() {
@@ -118,7 +150,13 @@ pub(super) async fn run(stage: &Stage<'_>, rounds: usize) -> Result<Outcome, Fai
             }
         }
     }
+    let unordered = results[0].clone()?;
     for (system, rates) in systems.iter().zip(results) {
+        if let (System::Lanes | System::BusyLanes, Ok(rates)) = (system, &rates) {
+            let shares = rates.iter().zip(&unordered).map(|(lanes, unordered)| lanes / unordered).collect();
+            outcome.quotients.insert(system.name(), Spread::of(shares));
+            continue;
+        }
         let side = rates.map_or_else(Side::skipped, |rates| Side::rates(UNIT, rates));
         if *system == System::Hookgate {
             outcome.ours = side;

@@ -104,6 +104,9 @@ pub(crate) async fn latency(stage: &Stage<'_>, rounds: usize) -> Result<Outcome,
     let flowed = flow(stage, idle).await?;
     check(&mut outcome, false, &flowed.drained);
     times(&mut outcome.ours, "idle_", &flowed.drained.books.waited);
+    times(&mut outcome.ours, "idle_ack_", &flowed.acked);
+    let [started, acked] = [&flowed.drained.books.waited, &flowed.acked].map(|times| f64::from(percentile(times, 50)));
+    outcome.ours.figure("idle_after_ack_p50_ms", (started - acked) / 1e3);
 
     let stream = half_load(stage).await?;
     let (mut waited, mut acked, mut quotients, mut usual) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());

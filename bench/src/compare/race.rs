@@ -1,8 +1,8 @@
 //! Compares several systems (sides). In each round, they drain their backlogs one after another.
 
 use super::hookgate::{Drained, Hookgate};
-use super::node::Queue;
 use super::outcome::{Outcome, Side};
+use super::queues::Queue;
 use super::stage::Stage;
 use super::{qhook, transaction};
 use crate::Failed;
@@ -11,7 +11,7 @@ use crate::Failed;
 #[derive(Debug, Clone)]
 pub(crate) enum Runs {
     Hookgate(Hookgate),
-    Node(Queue),
+    Queue(Queue),
     /// pgbench, with one job per transaction.
     Pgbench(transaction::Statements),
     Qhook,
@@ -32,7 +32,7 @@ impl Entrant {
         }
         let filled = match &self.runs {
             Runs::Hookgate(hookgate) => hookgate.fill(stage, &self.backlog).await,
-            Runs::Node(queue) => queue.fill(stage, &self.backlog).await,
+            Runs::Queue(queue) => queue.fill(stage, &self.backlog).await,
             Runs::Pgbench(_) => transaction::fill(stage, &self.backlog).await,
             Runs::Qhook => qhook::fill(stage, &self.backlog).await,
         };
@@ -45,7 +45,7 @@ impl Entrant {
     async fn drain(&self, stage: &Stage<'_>) -> Result<Drained, Failed> {
         match &self.runs {
             Runs::Hookgate(hookgate) => hookgate.drain(stage, &self.backlog).await,
-            Runs::Node(queue) => queue.drain(stage, &self.backlog).await,
+            Runs::Queue(queue) => queue.drain(stage, &self.backlog).await,
             Runs::Pgbench(statements) => transaction::drain(stage, &self.backlog, *statements).await,
             Runs::Qhook => qhook::drain(stage, &self.backlog).await,
         }

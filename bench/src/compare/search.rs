@@ -55,7 +55,7 @@ pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
 
 async fn each_size(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
     let time_limits = TimeLimits { stalled: Duration::from_secs(20), longest: Duration::from_secs(300) };
-    let stage = Stage { postgres, jobs: 0, places: 10, time_limits, peers: time_limits, smoke: false };
+    let stage = Stage { postgres, jobs: 0, places: 10, time_limits, peers: time_limits, smoke: false, without: &[] };
     println!("{}; load average {:.2}", processor::machine(), processor::load_average());
     for &deliveries in &options.deliveries {
         println!("\n{deliveries} deliveries over 30 days, bodies of {} bytes", options.body_bytes);

@@ -28,6 +28,8 @@ pub(crate) struct Stage<'a> {
     /// finished.
     pub(crate) peers: TimeLimits,
     pub(crate) smoke: bool,
+    /// The names of the peers to leave out.
+    pub(crate) without: &'a [String],
 }
 
 /// The result of waiting for a backlog to drain. The wait also ends if the backlog stops shrinking.
@@ -43,6 +45,10 @@ impl Stage<'_> {
     /// The folder for scratch files of all processes.
     pub(crate) fn folder(&self) -> &Path {
         self.postgres.folder()
+    }
+
+    pub(crate) fn wants(&self, peer: &str) -> bool {
+        self.without.iter().all(|name| name != peer)
     }
 
     /// Creates an empty database.

@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::load::{Signed, connect};
-use crate::tally::{EVENT, number};
+use crate::tally::{EVENT, KEY, number};
 use crate::{Failed, sink};
 
 pub(super) const CONNECTIONS: usize = 64;
@@ -27,6 +27,8 @@ const TIME_LIMIT: Duration = Duration::from_secs(20);
 pub(super) struct Plan {
     /// The most events that may have been sent and not yet forwarded.
     pub(super) window: usize,
+    /// The number of ordering keys, which take turns.
+    pub(super) keys: usize,
     /// One in this many events is sent twice. With 0, none is.
     pub(super) twice: usize,
     /// The time before the measurement, which fills the window and warms up compilers, pools and plans.
@@ -79,7 +81,7 @@ impl Stream {
     pub(super) async fn send(&self, signed: &Arc<Signed>, to: SocketAddr, path: &'static str) -> Result<f64, Failed> {
         let mut senders = JoinSet::new();
         for _ in 0..CONNECTIONS {
-            senders.spawn(sender(to, path, Arc::clone(signed), Arc::clone(&self.counts), self.plan.twice));
+            senders.spawn(sender(to, path, Arc::clone(signed), Arc::clone(&self.counts), self.plan));
         }
         let counted = || [&self.counts.acked, &self.counts.arrived].map(|count| count.load(Relaxed));
         sleep(self.plan.warming).await;
@@ -111,7 +113,7 @@ async fn sender(
     path: &'static str,
     signed: Arc<Signed>,
     counts: Arc<Counts>,
-    twice: usize,
+    Plan { keys, twice, .. }: Plan,
 ) -> Result<(), Failed> {
     let mut connection = connect(to).await?;
     while let Ok(room) = counts.room.acquire().await {
@@ -120,6 +122,7 @@ async fn sender(
         let mut request = signed.request(event)?;
         *request.uri_mut() = Uri::from_static(path);
         request.headers_mut().insert(EVENT, event.into());
+        request.headers_mut().insert(KEY, (event % keys).into());
         let again = (twice > 0 && event.is_multiple_of(twice)).then(|| request.clone());
         for request in std::iter::once(request).chain(again) {
             let posting = timeout(TIME_LIMIT, post(&mut connection, to, request));
@@ -151,10 +154,10 @@ mod tests {
 
     /// Sends straight to the destination, which is a system that does not deduplicate.
     async fn fault_with(twice: usize) -> Option<String> {
-        let plan = Plan { window: 10, twice, warming: Duration::ZERO, length: Duration::ZERO };
+        let plan = Plan { window: 10, keys: 1, twice, warming: Duration::ZERO, length: Duration::ZERO };
         let stream = Stream::open(plan).await.unwrap();
         let signed = Arc::new(Signed::of(vec!["{}".to_owned()]).unwrap());
-        let sending = tokio::spawn(sender(stream.destination, "/0", signed, Arc::clone(&stream.counts), twice));
+        let sending = tokio::spawn(sender(stream.destination, "/0", signed, Arc::clone(&stream.counts), plan));
         while stream.counts.acked.load(Relaxed) < 30 && !sending.is_finished() {
             tokio::task::yield_now().await;
         }

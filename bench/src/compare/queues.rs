@@ -1,4 +1,4 @@
-//! Runs the Node.js job queues that hookgate is compared with.
+//! Runs the job queues in Node.js and Go that hookgate is compared with.
 
 use std::net::SocketAddr;
 
@@ -10,7 +10,7 @@ use crate::peers::Peers;
 use crate::runner::Runner;
 use crate::{Failed, documents};
 
-/// A Node.js job queue to benchmark, with the SQL query that counts its unfinished jobs.
+/// A job queue to benchmark, with the SQL query that counts its unfinished jobs.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Queue {
     script: &'static str,
@@ -25,6 +25,12 @@ pub(crate) const GRAPHILE: Queue =
 pub(crate) const PG_BOSS: Queue = Queue {
     script: "pgboss.mjs",
     unfinished: "select count(*) from pgboss.job where name = 'nothing' and state < 'completed'",
+    queues: 0,
+};
+
+pub(crate) const RIVER: Queue = Queue {
+    script: "river",
+    unfinished: "select count(*) from river_job where state in ('available', 'retryable', 'running', 'scheduled')",
     queues: 0,
 };
 
@@ -67,24 +73,26 @@ impl Queue {
     }
 
     async fn command(&self, what: &str, stage: &Stage<'_>, database: &str) -> Result<Command, Failed> {
-        let mut command = node(self.script, stage, database).await?;
+        let mut command = program(self.script, stage, database).await?;
         command.arg(what).env("BENCH_JOBS", stage.jobs.to_string());
         command.env("BENCH_QUEUES", self.queues.to_string()).env("BENCH_DOCUMENTS", "documents.json");
         Ok(command)
     }
 }
 
-/// Starts Express and graphile-worker on a new database. They forward to the address `to`. If `grouped`, concurrent
+/// Starts a receiver and its queue on a new database. They forward to the address `to`. If `grouped`, concurrent
 /// requests share a commit.
-pub(crate) async fn start_express(
+pub(crate) async fn start_receiver(
+    script: &str,
     stage: &Stage<'_>,
     database: &str,
     to: &str,
     grouped: bool,
 ) -> Result<(Runner, SocketAddr), Failed> {
     stage.create(database).await?;
-    let mut command = node("express.mjs", stage, database).await?;
+    let mut command = program(script, stage, database).await?;
     command
+        .arg("serve")
         .env("NODE_ENV", "production")
         .env("BENCH_GROUPED", if grouped { "yes" } else { "" })
         .env("BENCH_SECRET", documents::SECRET)
@@ -100,11 +108,16 @@ pub(crate) async fn version() -> Option<String> {
     Some(String::from_utf8(said).ok()?.trim().to_owned())
 }
 
-async fn node(script: &str, stage: &Stage<'_>, database: &str) -> Result<Command, Failed> {
-    let folder = Peers::folder()?.node().await?;
-    let (socket, port) = stage.postgres.socket()?;
-    let mut command = Command::new("node");
-    command.arg(script).current_dir(&folder).kill_on_drop(true).env("BENCH_PLACES", stage.places.to_string());
-    command.env("PGHOST", socket).env("PGPORT", port.to_string()).env("PGUSER", "hookgate").env("PGDATABASE", database);
+async fn program(script: &str, stage: &Stage<'_>, database: &str) -> Result<Command, Failed> {
+    let (mut command, folder) = if script == RIVER.script {
+        let folder = Peers::folder()?.river().await?;
+        (Command::new(folder.join(script)), folder)
+    } else {
+        let mut node = Command::new("node");
+        node.arg(script);
+        (node, Peers::folder()?.node().await?)
+    };
+    command.current_dir(folder).kill_on_drop(true).env("BENCH_PLACES", stage.places.to_string());
+    stage.postgres.lead_here(command.env("PGDATABASE", database));
     Ok(command)
 }
