@@ -129,6 +129,7 @@ enum Scenario {
     #[value(name = "drain-lanes-20k")]
     DrainLanes20k,
     DrainBlocked,
+    DrainRetries,
     DrainTx,
     DrainBatch,
     DrainForward,
@@ -259,6 +260,7 @@ impl Scenario {
             Self::DrainForward => {
                 race(stage, rounds, "drain-forward", drains::forward(stage, options.baseline.as_deref())).await
             }
+            Self::DrainRetries => race(stage, rounds, "drain-retries", drains::retries(stage)).await,
             Self::DrainTx => race(stage, rounds, "drain-tx", drains::transaction(stage)).await,
             Self::DrainBatch => race(stage, rounds, "drain-batch", drains::batches(stage)).await,
             Self::EndToEnd => end_to_end::run(stage, rounds).await,

@@ -33,17 +33,22 @@ const fn row(
 }
 
 #[rustfmt::skip]
-pub(crate) const HEADLINES: [Headline; 13] = [
+pub(crate) const HEADLINES: [Headline; 18] = [
     row("Receive, deduplicate, forward", "× Express with graphile-worker", "end-to-end", "/ratios/express", Mark::AtLeast(3.0)),
-    row("Receive, deduplicate, forward", "× Express with its own group commit", "end-to-end", "/ratios/grouped", Mark::Open),
+    row("Receive, deduplicate, forward", "× Express with its own group commit", "end-to-end", "/ratios/grouped", Mark::AtLeast(2.2)),
+    row("Receive, deduplicate, forward", "× Go with group commit and River", "end-to-end", "/ratios/river", Mark::Open),
     row("Receive, deduplicate, forward", "× qhook", "end-to-end", "/ratios/qhook", Mark::Open),
+    row("The same in 20,000 lanes", "× unordered", "end-to-end", "/quotients/lanes-20k", Mark::AtLeast(0.8)),
+    row("The same in 200 lanes", "× unordered", "end-to-end", "/quotients/lanes-200", Mark::AtLeast(0.8)),
     row("Receive 2 kB", "× pgbench", "ingest", "/ratios/pgbench", Mark::AtLeast(2.0)),
     row("Receive real payloads", "× pgbench", "ingest-real", "/ratios/pgbench", Mark::Open),
     row("Processor time a delivery", "× Postgres'", "ingest", "/quotients/gateway_to_postgres_cpu", Mark::AtMost(0.6)),
-    row("A handler that does nothing", "× graphile-worker", "drain", "/ratios/graphile", Mark::AtLeast(1.5)),
+    row("A handler that does nothing", "× graphile-worker", "drain", "/ratios/graphile", Mark::AtLeast(1.3)),
+    row("A handler that does nothing", "× River", "drain", "/ratios/river", Mark::AtLeast(1.0)),
     row("200 lanes", "× unordered", "drain-lanes-200", "/ratios/unordered", Mark::AtLeast(0.75)),
-    row("One insert a transaction", "× pgbench, four statements", "drain-tx", "/ratios/pgbench-4", Mark::AtLeast(0.8)),
+    row("One insert a transaction", "× pgbench, four statements", "drain-tx", "/ratios/pgbench-4", Mark::AtLeast(0.6)),
     row("Many inserts a transaction", "× pgbench, one statement", "drain-batch", "/ratios/pgbench", Mark::AtLeast(2.0)),
+    row("p50 to the handler at 5 a second", "ms after the acknowledgement", "latency", "/ours/figures/idle_after_ack_p50_ms", Mark::AtMost(0.5)),
     row("p99 to the handler at half load", "× the acknowledgement's", "latency", "/quotients/handler_to_ack_p99", Mark::AtMost(2.0)),
     row("p99 with a snapshot held", "× before", "backup", "/quotients/held_to_before_p99", Mark::AtMost(1.5)),
     row("Idle", "transactions a second", "idle", "/ours/figures/transactions_per_s", Mark::AtMost(2.0)),

@@ -35,6 +35,8 @@ pub(crate) struct Options {
 pub(crate) enum Work {
     /// Does no work, but fails for events with the blocked key.
     Nothing,
+    /// Fails once, and does nothing in the retry that follows at once.
+    Retry,
     /// Inserts one small row in the job's transaction.
     Insert,
     /// Inserts those rows for many events, in one statement and one transaction.
@@ -71,6 +73,7 @@ fn handler(work: Work, options: &Options) -> Handler {
     };
     match work {
         Work::Nothing => named.run(do_nothing),
+        Work::Retry => named.retry(&[Duration::from_millis(1)]).run(fail_once),
         Work::Insert => named.run(insert),
         Work::InsertMany => named.run_batch(Batch::new(), insert_many),
     }
@@ -83,6 +86,10 @@ async fn do_nothing(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
         return Err(HandlerError::because("its key is blocked"));
     }
     Ok(())
+}
+
+async fn fail_once(raw: Raw, cx: &mut Context) -> Result<(), HandlerError> {
+    if cx.attempt() == 1 { Err(HandlerError::because("not yet")) } else { do_nothing(raw, cx).await }
 }
 
 async fn insert(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {

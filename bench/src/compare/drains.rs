@@ -55,15 +55,20 @@ pub(crate) fn blocked(stage: &Stage<'_>, blocked: usize) -> Vec<Entrant> {
 
 /// Returns the systems for the scenario in which each job makes one small insert in its own transaction.
 pub(crate) fn transaction(stage: &Stage<'_>) -> Vec<Entrant> {
-    vec![inserting(stage, "insert"), pgbench("pgbench", Statements::One), pgbench("pgbench-4", Statements::Four)]
+    vec![doing(stage, "insert"), pgbench("pgbench", Statements::One), pgbench("pgbench-4", Statements::Four)]
+}
+
+/// Compares jobs that fail once with jobs that don't.
+pub(crate) fn retries(stage: &Stage<'_>) -> Vec<Entrant> {
+    vec![doing(stage, "retry"), unordered("unordered", stage)]
 }
 
 /// The same insert, by a handler that takes many events in one transaction.
 pub(crate) fn batches(stage: &Stage<'_>) -> Vec<Entrant> {
-    vec![inserting(stage, "insert-many"), pgbench("pgbench", Statements::One)]
+    vec![doing(stage, "insert-many"), pgbench("pgbench", Statements::One)]
 }
 
-fn inserting(stage: &Stage<'_>, work: &'static str) -> Entrant {
+fn doing(stage: &Stage<'_>, work: &'static str) -> Entrant {
     let runs = Hookgate { handlers: Handlers::Rust { work, lanes: false }, ..Hookgate::idle_handler(stage.jobs, 0) };
     Entrant { name: "hookgate", backlog: format!("for_{}", work.replace('-', "_")), runs: Runs::Hookgate(runs) }
 }
