@@ -18,7 +18,7 @@ use hookgate_receive::arrival::{Arrival, RawRequest, Verification};
 use hookgate_store::registry::RoutingTable;
 use hookgate_store::sql::deliveries::Stored;
 use hookgate_store::sql::jobs::Job;
-use hookgate_store::sql::record::{NewJob, NewRows};
+use hookgate_store::sql::record::NewRows;
 use hookgate_store::sql::registry::{Snapshot, SubscriptionRow};
 use serde_json::{Value, json};
 use sqlx::types::Json;
@@ -93,6 +93,7 @@ fn routing_table() -> &'static RoutingTable {
             active: true,
         };
         RoutingTable::from_snapshot(Snapshot {
+            labels: Vec::new(),
             generation: 1,
             sources: vec![(
                 "x".to_owned(),
@@ -113,31 +114,6 @@ fn handler() -> &'static Handler {
         on("*", &["*"]).name("h1").ordering_key(&["json:/data/id"]).run(async |_: Raw, _: &mut Context| Ok(()))
     });
     &HANDLER
-}
-
-/// Converts a newly recorded job to the form in which a worker would receive it for its first attempt.
-fn first_try(new: &NewJob) -> Job {
-    Job {
-        tenant_key: new.tenant_key,
-        delivery: new.delivery,
-        event: new.event,
-        subscription: new.subscription,
-        run: 0,
-        retention: new.retention.to_owned(),
-        lane: new.lane.as_ref().map(|(key, _)| *key),
-        seq: Some(1),
-        elements: new.elements.clone(),
-        due: DateTime::UNIX_EPOCH,
-        attempt: 1,
-        failures: 0,
-        rescues: 0,
-        snoozed_ms: 0,
-        failing_ms: None,
-        out_of_order: false,
-        ambiguous: false,
-        version: new.version,
-        is_due: true,
-    }
 }
 
 /// Processes the bytes as a request. Returns whether it was authentic.
@@ -184,7 +160,7 @@ pub fn receive_any(bytes: &[u8]) -> bool {
         reused: None,
     };
     for new in arrival.jobs(source, table).take(4) {
-        let delivery = deliver::delivery(stored.clone(), &first_try(&new), handler());
+        let delivery = deliver::delivery(stored.clone(), &Job { seq: Some(1), ..new.first_attempt() }, handler());
         let raw = Raw::from_delivery(&delivery);
         assert!(raw.is_ok() || delivery.event() > 0 || row.events > 0, "whatever came, its bytes can be had");
         let _ = (Value::from_delivery(&delivery), Vec::<Arc<str>>::from_delivery(&delivery));

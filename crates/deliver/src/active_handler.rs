@@ -36,6 +36,9 @@ pub struct ActiveHandler {
     pub(super) batches: OpenBatches,
     pub(super) stages: Stages,
     pub(super) schedule: Mutex<Schedule>,
+    /// The registry's generation, if the last search left no due job of this handler behind, and it has not been full since. Only
+    /// then are new jobs handed over. Slots are counted under this lock, so that none is freed unnoticed.
+    pub(super) caught_up: Mutex<Option<i64>>,
     /// Several requests from pull workers may be waiting for jobs. Only the request that holds this lock keeps
     /// searching the database.
     pub(super) pull_turn: tokio::sync::Mutex<()>,
@@ -59,6 +62,7 @@ impl ActiveHandler {
             handler,
             stages: Stages::default(),
             schedule: Mutex::new(Schedule::new(shares)),
+            caught_up: Mutex::default(),
             pull_turn: tokio::sync::Mutex::default(),
             pulled_at: Mutex::default(),
             is_replaced: AtomicBool::new(false),
@@ -95,6 +99,17 @@ impl ActiveHandler {
         if self.is_pulled() { 0 } else { self.slots.free(self.ahead(handlers)).min(most) }
     }
 
+    /// Like [`Self::free_slots`], and keeps the slots for a search. Only jobs that are short enough to be prefetched are still
+    /// handed over meanwhile: a busy worker is always searching until that has begun.
+    pub(super) fn slots_for_search(&self, handlers: usize) -> usize {
+        let mut caught_up = locked(&self.caught_up);
+        let free = self.free_slots(handlers);
+        if free == 0 || self.ahead(handlers) == 0 {
+            *caught_up = None;
+        }
+        free
+    }
+
     /// How many claims to prefetch. A handler with a rate limit prefetches nothing: its jobs use up the rate when they
     /// are claimed, so they must start at once.
     pub(super) fn ahead(&self, handlers: usize) -> usize {
@@ -110,8 +125,15 @@ impl ActiveHandler {
 #[derive(Debug, Default)]
 pub struct HandlerList {
     pub all: Vec<Arc<ActiveHandler>>,
+    by_name: HashMap<Arc<str>, Arc<ActiveHandler>>,
     release: i64,
     config_hash: String,
+}
+
+impl HandlerList {
+    pub(super) fn named(&self, name: &str) -> Option<&Arc<ActiveHandler>> {
+        self.by_name.get(name)
+    }
 }
 
 impl Worker {
@@ -148,7 +170,9 @@ impl Worker {
                 }
             }
         });
-        let list = Arc::new(HandlerList { all: all.collect(), release, config_hash });
+        let all: Vec<_> = all.collect();
+        let by_name = all.iter().map(|active| (Arc::clone(&active.handler.name), Arc::clone(active))).collect();
+        let list = Arc::new(HandlerList { all, by_name, release, config_hash });
         self.handlers.store(list);
         for old in replaced.into_iter().chain(former.into_values()) {
             old.is_replaced.store(true, Ordering::Release);

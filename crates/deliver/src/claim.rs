@@ -34,6 +34,8 @@ pub struct Claim {
     pub(super) payload: Option<PayloadRow>,
     /// Whether this claim is the circuit breaker's probe, which tests if the destination has recovered.
     pub(super) is_probe: bool,
+    /// Whether the statement that recorded the job has claimed it, so that no other worker has heard of the job.
+    pub(super) is_handed_over: bool,
     /// The permit to run a job that is suspected of crashing workers, if this claim has such a job. The process has
     /// only one permit, so it never runs two such jobs at once.
     pub(super) suspect: Option<OwnedSemaphorePermit>,
@@ -70,6 +72,7 @@ impl Claim {
             jobs,
             payload: None,
             is_probe: false,
+            is_handed_over: false,
             suspect: None,
             endpoint,
             own_slots,

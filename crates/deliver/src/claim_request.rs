@@ -302,6 +302,9 @@ impl ClaimRequest {
             front_in = front_in.max(schedule.low_water.learn(scan.queue, (from, first), self.made_at, took));
         }
         let is_cut = (left <= 0 && !mine.is_empty()) || read.iter().any(|(_, _, may_have_more)| *may_have_more);
+        // Endpoints and tenants take turns, which only a search gives out.
+        let is_caught_up = !is_cut && self.turn.is_none() && self.blocked_for.is_none();
+        *locked(&self.active.caught_up) = is_caught_up.then_some(self.generation);
         match &self.turn {
             Some(turn) => {
                 read.extend(mine.iter().filter(|row| row.is_fresh).map(|row| (row.queue(), 1, true)));

@@ -26,6 +26,9 @@ const FALL_BACK_AFTER: Duration = Duration::from_millis(250);
 /// How long a heartbeat may take before the database is taken to be away.
 const LATE: Duration = Duration::from_secs(2);
 
+/// A statement whose connection broke may still be running, so its claims are looked for again after this time.
+const COMMITS_LATER: Duration = Duration::from_millis(250);
+
 /// Tracks this worker's successful heartbeats, by its own monotonic clock.
 #[derive(Debug)]
 pub(crate) struct Heartbeats {
@@ -109,7 +112,15 @@ pub async fn beat(worker: &Worker, pool: &PgPool) {
             outage::noted("sweep", &with_timeout(worker.timeout(), sweep(worker, pool)).await);
         }
     };
-    tokio::join!(heartbeats, sweeps);
+    let unconfirmed = async {
+        loop {
+            worker.own_claims.unconfirmed.notified().await;
+            sent.notify_one();
+            tokio::time::sleep(COMMITS_LATER).await;
+            sent.notify_one();
+        }
+    };
+    tokio::join!(heartbeats, sweeps, unconfirmed);
 }
 
 async fn connection(worker: &Worker, operator: &PgPool) -> sqlx::Result<Single<'static>> {

@@ -26,6 +26,7 @@ pub mod claiming;
 mod cut_off;
 pub mod dead_calls;
 mod event;
+mod hand_over;
 pub mod handler;
 mod heartbeat;
 pub mod internal;

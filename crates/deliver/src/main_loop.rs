@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 
 use super::claim::Claim;
 use super::claim_request::ClaimRequest;
-use super::unclaim::{unclaim_stopped, unclaim_stretch};
+use super::unclaim::{sweep, unclaim_stopped, unclaim_stretch};
 use super::{Worker, attempt, claiming, sooner};
 
 /// The minimum sleep between two searches for work, even if a job is due sooner.
@@ -26,6 +26,9 @@ const WHILE_FULL: Duration = Duration::from_millis(50);
 
 /// How long the worker pauses after it failed to claim jobs.
 const AFTER_FAILURE: Duration = Duration::from_secs(1);
+
+/// How long a worker that stops tries to hand back unconfirmed claims.
+const LAST_SWEEP: Duration = Duration::from_secs(2);
 
 /// The registry as the main loop knows it.
 #[derive(Default)]
@@ -45,6 +48,7 @@ impl Worker {
     /// Claims and runs jobs until `stop` is cancelled. Claimed jobs that have not started are then requeued at once.
     /// Running jobs get the time `grace` to finish. After that they are cancelled and requeued as interrupted.
     pub async fn run(self: Arc<Self>, grace: Duration) {
+        self.wake.hand_over_to(&self);
         let mut known = Known::default();
         let mut round = 0;
         while !self.stop.is_cancelled() {
@@ -60,6 +64,7 @@ impl Worker {
                     self.running.spawn(async move { claims.into_iter().for_each(|claim| drop(worker.start(claim))) });
                 }
                 Err(_) => {
+                    self.handlers.load().all.iter().for_each(|active| *locked(&active.caught_up) = None);
                     metrics::counter!(telemetry::CLAIM_FAILURES).increment(1);
                     // Back off after the error. Notifications of new jobs do not end this pause early.
                     let _stopped = tokio::time::timeout(AFTER_FAILURE, self.stop.cancelled()).await;
@@ -81,6 +86,10 @@ impl Worker {
                     "worker.blocked: some handlers block their thread and can't be stopped; the process ends without them"
                 );
             }
+        }
+        // Only this process knows that such a job has not run. Crash recovery would have to doubt that.
+        if self.own_claims.has_unstarted() {
+            outage::noted("sweep", &with_timeout(LAST_SWEEP, sweep(&self, &self.pool)).await);
         }
     }
 
@@ -108,7 +117,9 @@ impl Worker {
             // wake-ups are ignored until `WHILE_FULL` has passed. After that, the worker searches even if it is still
             // full, because a search also notices changes that operators have made.
             let list = self.handlers.load();
-            if began.elapsed() >= WHILE_FULL || list.all.iter().any(|active| active.free_slots(list.all.len()) > 0) {
+            if began.elapsed() >= WHILE_FULL
+                || list.all.iter().any(|active| active.slots_for_search(list.all.len()) > 0)
+            {
                 return;
             }
         }
@@ -187,9 +198,13 @@ impl Worker {
         let mut requests = Vec::new();
         let mut blocked_for = None;
         for active in list.all.iter().filter(|active| !active.is_pulled()) {
-            match ClaimRequest::new(self, active, active.free_slots(list.all.len()), table, now) {
+            match ClaimRequest::new(self, active, active.slots_for_search(list.all.len()), table, now) {
                 Ok(request) => requests.push(request),
-                Err(wait) => blocked_for = sooner(blocked_for, wait),
+                Err(wait) => {
+                    // This search will not see what waits.
+                    *locked(&active.caught_up) = None;
+                    blocked_for = sooner(blocked_for, wait);
+                }
             }
         }
         (requests, blocked_for)
@@ -209,20 +224,25 @@ impl Worker {
                     tokio::time::sleep(overtime).await;
                 }
             };
-            tokio::select! {
-                () = attempt::run_claim(&worker, &mut claim) => {}
+            let is_emptied = tokio::select! {
+                is_emptied = attempt::run_claim(&worker, &mut claim) => is_emptied,
                 () = aborted => {
                     if claim.active.handler.batching.is_some() {
                         Box::pin(unclaim_stretch(&worker, &claim)).await;
                     }
                     Box::pin(unclaim_stopped(&worker, &claim, None)).await;
+                    false
                 }
+            };
+            let is_handed_over = claim.is_handed_over;
+            if is_handed_over && is_emptied {
+                return worker.free_slot(claim);
             }
             // Drop the claim before waking the worker, so that the next search sees the free slot.
             drop(claim);
             // The lane may have further jobs.
             worker.wake.hint_local(lane);
-            worker.wake.notify_local();
+            if is_handed_over { worker.wake.notify() } else { worker.wake.notify_local() }
         })
     }
 

@@ -1,12 +1,13 @@
 //! Tracks the claims that this process is working on. If the database assigns any other claim to this worker, that
 //! claim is orphaned. That happens when the response to a COMMIT is lost, or a task exits without ending its claim.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use hookgate_base::locked;
 use hookgate_store::sql::ClaimTarget;
+use tokio::sync::Notify;
 
 /// A claim number, and one lane or job that was claimed under that number. `None` stands for every lane and job with
 /// that number. It is used while the claim transaction is still running, and its lanes and jobs are not known yet.
@@ -17,7 +18,13 @@ type NumberedClaim = (i64, Option<ClaimTarget>);
 pub(super) struct OwnClaims {
     next: AtomicI64,
     in_use: Mutex<HashSet<NumberedClaim>>,
+    unstarted: Mutex<BTreeSet<i64>>,
+    /// Asks for a sweep before the next heartbeat.
+    pub(super) unconfirmed: Notify,
 }
+
+/// A claim that is forgotten counts as one whose job may have run.
+const MOST_UNSTARTED: usize = 10_000;
 
 impl OwnClaims {
     /// Allocates the number that all claims of one transaction share. Keep the returned guard until each of those
@@ -30,6 +37,23 @@ impl OwnClaims {
     pub(super) fn register(self: &Arc<Self>, n: i64, target: Option<ClaimTarget>) -> InUse {
         locked(&self.in_use).insert((n, target));
         InUse((n, target), Arc::clone(self))
+    }
+
+    /// Notes that no job will start under the number `n`, should the database have granted it.
+    pub(super) fn note_unstarted(&self, n: i64) {
+        let mut unstarted = locked(&self.unstarted);
+        unstarted.insert(n);
+        if unstarted.len() > MOST_UNSTARTED {
+            unstarted.pop_first();
+        }
+    }
+
+    pub(super) fn has_unstarted(&self) -> bool {
+        !locked(&self.unstarted).is_empty()
+    }
+
+    pub(super) fn is_unstarted(&self, n: i64) -> bool {
+        locked(&self.unstarted).contains(&n)
     }
 
     /// Whether a task holds this lane or job under claim number `n`, or the claim transaction `n` is still running.

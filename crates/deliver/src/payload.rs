@@ -171,9 +171,9 @@ async fn as_stored(
 ) -> sqlx::Result<Loaded> {
     // `and_then` consumes `row`, so that it is not kept while `load` waits for memory. A row keeps its connection's
     // read buffer allocated, and that buffer can be large.
-    let is_first = job.attempt == 1 && job.run == 0;
+    let knows_key = job.began_by_origin || job.attempt == 1 && job.run == 0;
     let opened = match row.and_then(|row| row.borrow().open(&worker.data_keys)) {
-        Some(stored) if is_first || stored.origins.is_none() => return Ok((Ok(stored), None)),
+        Some(stored) if knows_key || stored.origins.is_none() => return Ok((Ok(stored), None)),
         opened => opened,
     };
     let loaded = Box::pin(async {
@@ -181,7 +181,7 @@ async fn as_stored(
             Some(stored) => (Ok(stored), None),
             None => load(worker, job, unpacked).await?,
         };
-        if !is_first && let Ok(stored) = &mut loaded.0 {
+        if !knows_key && let Ok(stored) = &mut loaded.0 {
             keep_first_key(worker, job, stored).await?;
         }
         Ok(loaded)

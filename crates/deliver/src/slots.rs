@@ -90,6 +90,7 @@ pub struct Slots {
     troubled: Arc<Semaphore>,
     health: Mutex<HashMap<EndpointKey, Health>>,
     runs: AtomicU64,
+    last_run_ended: Mutex<Option<Instant>>,
     /// A moving average of the handler's run time, in nanoseconds.
     run_time: AtomicU64,
     /// The most jobs that share a slot, which is more than one for a handler that takes batches.
@@ -121,6 +122,7 @@ impl Slots {
             troubled: Arc::new(Semaphore::new(1)),
             health: Mutex::default(),
             runs,
+            last_run_ended: Mutex::default(),
             run_time,
             most_each: None,
             most_per_slot: 1,
@@ -264,6 +266,13 @@ impl Slots {
         let after = if took > before { took / 2 + before / 2 } else { before - (before - took) / 16 };
         self.run_time.store(after, Ordering::Relaxed);
         self.runs.fetch_add(1, Ordering::Relaxed);
+        *locked(&self.last_run_ended) = Some(Instant::now());
+    }
+
+    /// Whether a slot is free, or can be expected to be in a moment. The estimate alone learns of slow runs only when they end.
+    pub(super) fn has_room(&self, ahead: usize, now: Instant) -> bool {
+        let is_moving = locked(&self.last_run_ended).is_some_and(|at| now < at + AHEAD_FOR);
+        self.free(if is_moving { ahead } else { 0 }) > 0
     }
 
     /// How many claims to prefetch. `handlers` is the worker's total number of handlers, which share `MOST_AHEAD`.
@@ -301,6 +310,16 @@ async fn acquire(permits: &Arc<Semaphore>, within: Duration, stop: &Cancellation
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn full_slots_have_room_only_while_runs_keep_ending() {
+        let (slots, before) = (Slots::new(1, None), Instant::now());
+        slots.note_run(Duration::ZERO);
+        let later = Instant::now() + AHEAD_FOR;
+        assert!(slots.has_room(8, later));
+        let _claim = Arc::clone(&slots.claims);
+        assert!(slots.has_room(8, before) && !slots.has_room(8, later));
+    }
 
     #[test]
     fn only_short_runs_are_claimed_ahead_and_one_long_run_ends_it() {

@@ -159,7 +159,10 @@ pub async fn sweep(worker: &Worker, pool: &PgPool) -> sqlx::Result<()> {
         let token = Token { worker: worker.id, n };
         // During a shutdown, this may come between the end of a batch and `unclaim_stretch`.
         let is_stopped = worker.abort.is_cancelled();
-        let reason = UnclaimReason::Interrupted(if is_stopped { STOPPED } else { WHY });
+        let reason = match worker.own_claims.is_unstarted(n) {
+            true => UnclaimReason::NotStarted(Duration::ZERO),
+            false => UnclaimReason::Interrupted(if is_stopped { STOPPED } else { WHY }),
+        };
         if try_unclaim(pool, target, token, reason, None).await? && !is_stopped {
             tracing::warn!(claim = n, "claim.stray: handed back");
             worker.wake.notify();

@@ -52,7 +52,7 @@ async fn write_batches(mut kept: KeptConnection, timeout: Duration, mut batches:
         // the connection need not return to the pool in between.
         batches.top_up(&mut batch).await;
         if batch.is_empty() {
-            kept.rest(true);
+            kept.vouch();
             let Some(first) = batches.next().await else { return };
             batch = first;
             batches.top_up(&mut batch).await;
@@ -65,6 +65,7 @@ async fn write_batches(mut kept: KeptConnection, timeout: Duration, mut batches:
         })
         .await;
         kept.note(&written);
+        kept.rest(written.is_err());
         for (n, (_, reply)) in batch.drain(..).enumerate() {
             let _ = reply.send(match &mut written {
                 Ok(applied) => Ok(applied[n].take()),

@@ -144,7 +144,7 @@ impl Relay {
         for arrival in &arrivals {
             arrival.push_into(&mut batch, source, table);
         }
-        let written = record::record(&mut tx, table.generation, &batch).await?;
+        let written = record::record(&mut tx, table.generation, &batch, None).await?;
         if written.generation != table.generation {
             tx.rollback().await?;
             return Ok(None);

@@ -27,7 +27,6 @@ pub(super) fn report(writer: &Arc<Writer>, batch: Vec<Pending>, written: &Record
     // A parked event is stored, but given to no handler.
     let parked_events = count(written.repeats.iter().filter(|repeat| repeat.parked).map(|repeat| repeat.delivery));
     note_repeats(&batch, &written.repeats);
-    let mut has_jobs = false;
     let mut known = Vec::new();
     for mut pending in batch {
         pending.arrival.apply_conditions(&table);
@@ -40,7 +39,6 @@ pub(super) fn report(writer: &Arc<Writer>, batch: Vec<Pending>, written: &Record
         if stored.contains(&arrival.id) {
             let is_parked = parked_events.get(&arrival.id) == Some(&arrival.events());
             let status = if is_parked { Status::Conflict } else { arrival.status(source, &table) };
-            has_jobs |= status == Status::Accepted;
             count_filtered(arrival, source, &table, written);
             let delivery = arrival.id;
             if new_events.get(&delivery).copied().unwrap_or(0) == arrival.receipts(source).count() {
@@ -58,8 +56,10 @@ pub(super) fn report(writer: &Arc<Writer>, batch: Vec<Pending>, written: &Record
         known.push(pending);
     }
     duplicates::look_up(writer, known);
-    if has_jobs {
+    if written.has_queued {
         writer.wake.notify();
+    } else if !written.taken.is_empty() {
+        writer.wake.notify_in_passing();
     }
 }
 

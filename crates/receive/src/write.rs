@@ -10,7 +10,7 @@ use hookgate_base::Startup;
 use hookgate_base::sealing::DataKeys;
 use hookgate_base::sqlstate::ErrorClass;
 use hookgate_config::Retention;
-use hookgate_store::database::{Continuity, Replication, acquire, partition_creation, single_on, without_rows};
+use hookgate_store::database::{Continuity, Replication, acquire, partition_creation, single_on, vouch, without_rows};
 use hookgate_store::outage;
 use hookgate_store::registry::{self, RoutingTable};
 use hookgate_store::sql::receipts::of_objects;
@@ -219,20 +219,29 @@ impl Writer {
                     former.extend(pending.arrival.object_receipts(pending.arrival.source_id(source)));
                 }
             }
+            let reservation = self.wake.taker().and_then(|worker| worker.reserve(&batch, &table));
+            let offer = reservation.as_ref().map(|reservation| reservation.offer());
             let started = Instant::now();
             let outcome = with_ingest_timeout(async {
                 placed?;
                 let mut single = single_on(&self.pool, &mut conn).await?;
                 let examined = self.replication.examine(&mut single).await?;
                 of_objects::carry_over(&mut single, &former, self.oldest_receipt()).await?;
-                let written = store::record(&mut single, table.generation, &batch).await?;
+                let written = store::record(&mut single, table.generation, &batch, offer).await?;
                 single.done().await?;
                 self.replication.confirm(&self.pool, &mut conn, examined).await?;
                 Ok(written)
             })
             .await;
-            give_back(conn, &outcome);
+            match &outcome {
+                // The generation also stands for the server's run and the database's files.
+                Ok(written) if written.generation == table.generation => vouch(conn),
+                _ => give_back(conn, &outcome),
+            }
             let written = outcome?;
+            if let Some(reservation) = reservation {
+                reservation.start(&batch, &table, &written);
+            }
             outage::went_well("record");
             self.recording.worked();
             metrics::histogram!(telemetry::RECORD_SECONDS).record(started.elapsed());

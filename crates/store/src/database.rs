@@ -39,7 +39,7 @@ pub use replication::{Replication, Unreplicated};
 pub use route::Route;
 pub use route::{Addresses, failure_of_relay};
 pub(crate) use unchecked::LookConnection;
-pub use unchecked::sparing;
+pub use unchecked::{sparing, vouch};
 
 /// A connection that was idle for longer than this is checked before use.
 const RESTED: Duration = Duration::from_secs(1);

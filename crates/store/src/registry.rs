@@ -30,6 +30,7 @@ pub use routing::{Placement, RequestParts};
 pub struct RoutingTable {
     pub generation: i64,
     sources: HashMap<String, RoutedSource>,
+    labels: HashMap<i32, store::SourceLabels>,
     subscriptions: HashMap<i32, Vec<Arc<Subscription>>>,
     by_handler: HashMap<String, Vec<Arc<Subscription>>>,
 }
@@ -105,7 +106,12 @@ impl RoutingTable {
             let tenants = place.map(|place| Arc::new(Placement::of(&place, &[])));
             (name, RoutedSource { id, retention, parks_conflicts: on_conflict == "park", repaired_since, tenants })
         });
-        Self { generation: snapshot.generation, sources: sources.collect(), subscriptions, by_handler }
+        let labels = snapshot.labels.into_iter().map(|source| (source.id, source)).collect();
+        Self { generation: snapshot.generation, sources: sources.collect(), labels, subscriptions, by_handler }
+    }
+
+    pub fn labels(&self, source: i32) -> Option<&store::SourceLabels> {
+        self.labels.get(&source)
     }
 
     pub fn source(&self, name: &str) -> Option<&RoutedSource> {

@@ -9,8 +9,8 @@
 //! for its survey (`deliver/survey.rs`). Hints may be lost or wrong.
 
 use std::collections::HashSet;
-use std::sync::{Arc, Mutex, OnceLock};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::time::{Duration, Instant};
 
 use hookgate_base::locked;
 use sqlx::postgres::{PgListener, PgPoolOptions};
@@ -19,6 +19,7 @@ use tokio::sync::Notify;
 
 use crate::database::{Pools, with_timeout};
 use crate::lookout::Lookout;
+use crate::offer::Taker;
 use crate::outage;
 use crate::sql::pick::Queue;
 use crate::sql::session;
@@ -26,6 +27,8 @@ use crate::sql::session;
 const CHANNEL: &str = "hookgate_wake";
 /// The shortest time between two notifications.
 const DEBOUNCE: Duration = Duration::from_millis(50);
+/// How often jobs that are handed over still cause a search.
+const IN_PASSING: Duration = Duration::from_millis(100);
 /// After this long without a notification, a listener checks its connection. This interval, `TIME_LIMIT` and `RETRY`
 /// together ensure that a dead connection is replaced within 15 seconds.
 const SILENCE: Duration = Duration::from_secs(5);
@@ -49,15 +52,36 @@ pub struct Wake {
     outward_hints: Mutex<HashSet<Queue>>,
     /// Lets this process recognise its own notifications.
     sender: OnceLock<String>,
+    taker: Mutex<Option<Weak<dyn Taker>>>,
+    passed_at: Mutex<Option<Instant>>,
     /// Finds the work that nobody has signalled.
     pub lookout: Lookout,
 }
 
 impl Wake {
+    /// Names the worker that takes this process's new jobs without a signal.
+    pub fn hand_over_to(&self, worker: &Arc<impl Taker + 'static>) {
+        *locked(&self.taker) = Some(Arc::downgrade(worker) as _);
+    }
+
+    pub fn taker(&self) -> Option<Arc<dyn Taker>> {
+        locked(&self.taker).as_ref()?.upgrade()
+    }
+
     /// Wakes the workers of all processes. Call this after committing new jobs.
     pub fn notify(&self) {
         self.local.notify_one();
         self.outward.notify_one();
+    }
+
+    /// Call this when all new jobs were handed over. Nothing signals a retry or a delay that falls due, and new events
+    /// must not pass those until the next poll.
+    pub fn notify_in_passing(&self) {
+        let mut last = locked(&self.passed_at);
+        if last.is_none_or(|at| at.elapsed() >= IN_PASSING) {
+            *last = Some(Instant::now());
+            self.notify();
+        }
     }
 
     /// Wakes only this process's worker: a concurrency slot became free, or another process sent a notification.

@@ -189,7 +189,7 @@ async fn a_job_that_came_back_while_the_one_after_it_was_to_be_started_is_not_ov
     while world.stage.waiting().await.expect("a count") == 0 {}
     world.stage.hold("commit").await.expect("a commit");
     let stored = storing.await.expect("no panic");
-    assert!(matches!(stored, Applied::Unclaimed), "{stored:?}");
+    assert!(matches!(stored, Applied::Unclaimed | Applied::Emptied), "{stored:?}");
 }
 
 #[tokio::main(flavor = "current_thread")]

@@ -11,6 +11,8 @@
 
 mod count;
 mod found;
+#[cfg(test)]
+mod hand_over;
 mod history;
 mod operation;
 mod process;

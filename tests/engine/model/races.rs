@@ -368,8 +368,9 @@ async fn write(conn: &mut PgConnection, table: &RoutingTable, arrivals: &[Arriva
     for arrival in arrivals {
         arrival.push_into(&mut batch, source, table);
     }
-    let written =
-        record::record(&mut *conn, table.generation, &batch).await.map_err(|error| format!("recording: {error}"))?;
+    let written = record::record(&mut *conn, table.generation, &batch, None)
+        .await
+        .map_err(|error| format!("recording: {error}"))?;
     match written.new.len() == arrivals.len() {
         true => Ok(()),
         false => Err(format!("recording found {} of {} new", written.new.len(), arrivals.len())),

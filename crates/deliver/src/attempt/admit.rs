@@ -56,7 +56,7 @@ pub(super) fn next_in_turn<'c>(worker: &Worker, claim: &'c Claim, turn_began: In
 
 /// Whether a job of this claim may start now. Since the claim was made, a reload may have replaced the handler, the
 /// breaker may have opened, or the claim may have been revoked while heartbeats failed.
-pub(super) fn may_start(worker: &Worker, claim: &Claim) -> bool {
+pub(crate) fn may_start(worker: &Worker, claim: &Claim) -> bool {
     let breaker = claim.active.handler.breaker.as_ref().filter(|_| !claim.is_probe);
     !claim.active.is_replaced.load(Ordering::Acquire)
         && breaker.is_none_or(|name| worker.breakers.availability(name) == Availability::Closed)

@@ -21,6 +21,7 @@ use chrono::{DateTime, Utc};
 
 use super::Worker;
 use super::claim::Claim;
+pub(super) use admit::may_start;
 use admit::{admit, next_in_turn};
 pub(super) use batch::OpenBatches;
 use hookgate_store::job::{self, History, Transition};
@@ -41,19 +42,26 @@ pub struct Attempt<'a> {
 
 /// Runs the claim's jobs in sequence until all are done or one fails. Stops early if the time slice `lane_turn`
 /// expires, the worker shuts down, an operator pauses the subscription, or the claim is lost.
-pub(super) async fn run_claim(worker: &Worker, claim: &mut Claim) {
+///
+/// Returns whether the claim is known to have left no job behind.
+pub(super) async fn run_claim(worker: &Worker, claim: &mut Claim) -> bool {
     if let Some(batching) = claim.active.handler.batching.clone() {
-        return Box::pin(batch::run_claim(worker, claim, &batching)).await;
+        Box::pin(batch::run_claim(worker, claim, &batching)).await;
+        return false;
     }
     let turn_began = Instant::now();
     while let Some(job) = claim.jobs.pop_front() {
         let row = claim.payload.take();
-        let Some(Applied::Next(started, row)) = perform(worker, claim, &job, row, turn_began).await else { return };
+        let (started, row) = match perform(worker, claim, &job, row, turn_began).await {
+            Some(Applied::Next(started, row)) => (started, row),
+            ended => return matches!(ended, Some(Applied::Emptied)),
+        };
         claim.payload = Some(row);
         if let Some(next) = claim.jobs.front_mut() {
             next.started(started);
         }
     }
+    false
 }
 
 /// Makes one attempt in this process. Returns `None` if the job did not start, or if its result could not be stored.

@@ -214,7 +214,7 @@ impl Attempt<'_> {
         let is_lent = transaction.is_some();
         let transaction = match transaction {
             Some(tx) if result.answer.is_none() && result.messages.is_empty() => {
-                let Some(tx) = self.commit_at_once(update, tx).await? else { return Ok((Applied::Unclaimed, false)) };
+                let Some(tx) = self.commit_at_once(update, tx).await? else { return Ok((Applied::Emptied, false)) };
                 Some(tx)
             }
             other => other,

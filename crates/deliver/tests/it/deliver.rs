@@ -5,6 +5,7 @@ mod crowded;
 mod cut_off;
 mod forwards;
 mod forwards_resigned;
+mod hand_over;
 mod lanes;
 mod log_lines;
 mod lost_commits;

@@ -68,8 +68,8 @@ pub(crate) async fn note(conn: &mut PgConnection, came: &[Copy], gateway: Uuid) 
         return Ok(HashSet::new());
     }
     let (deliveries, events): (Vec<Uuid>, Vec<i32>) = came.iter().map(|copy| copy.event).unzip();
-    let requeued = sender_requeues("d");
-    let query = format!("\
+    // Whether a dead job may be requeued is left to the next pass. Asking that here would plan for every day of `attempts`.
+    let query = "\
          with came as materialized (
              select * from unnest($1::int[], $2::uuid[], $3::int[], $6::timestamptz[]) as c(arrival, delivery, event, received_at)
          ), unfinished as materialized (
@@ -78,7 +78,7 @@ pub(crate) async fn note(conn: &mut PgConnection, came: &[Copy], gateway: Uuid) 
                from (select distinct delivery from came) c
               cross join lateral (
                     select d.event, d.elements from hookgate.dead d
-                     where d.delivery = c.delivery and d.redriven_to is null and not d.erased and {requeued}
+                     where d.delivery = c.delivery and d.redriven_to is null and not d.erased
                      union all
                     select j.event, j.elements from hookgate.jobs j
                      where j.delivery = c.delivery and j.state = 'waiting'
@@ -93,8 +93,8 @@ pub(crate) async fn note(conn: &mut PgConnection, came: &[Copy], gateway: Uuid) 
               -- The ids are passed again as an array, so that Postgres reads only their daily partitions.
               where d.id = any($5) and c.arrival not in (select arrival from unsettled)
          )
-         select arrival from unsettled");
-    let unsettled: Vec<i32> = sql!(AssertSqlSafe(query))
+         select arrival from unsettled";
+    let unsettled: Vec<i32> = sql!(query)
         .bind_column(came, |copy| copy.arrival)
         .bind(&deliveries)
         .bind(&events)

@@ -202,6 +202,11 @@ impl KeptConnection {
         }
     }
 
+    /// Returns the cached connection to the pool [unchecked](super::vouch).
+    pub fn vouch(&mut self) {
+        self.conn.take().into_iter().for_each(super::vouch);
+    }
+
     /// If `is_idle` is set, returns the cached connection to the pool, where other tasks may be waiting for it.
     pub fn rest(&mut self, is_idle: bool) {
         if is_idle {

@@ -1,4 +1,4 @@
-//! Spares an idle gateway the pools' checks, each of which is a transaction too.
+//! Spares a gateway the pools' checks, each of which is a transaction too.
 //!
 //! The lookout borrows a connection of the operator pool without them, because a look finds out the same. A pool hands
 //! out its idle connections in turn, so the looks keep all of them checked. Maintenance relies on that.
@@ -46,6 +46,12 @@ impl LookConnection {
     pub(crate) fn vouch(mut self) {
         give_back(&mut self.conn);
     }
+}
+
+/// Returns a connection without a check, because a write has just committed on it. The check is not prepared, and would keep the
+/// connection from the next batch.
+pub fn vouch(mut conn: PoolConnection<Postgres>) {
+    give_back(&mut conn);
 }
 
 /// Within `work`, the connections of [`super::single`] return to their pool unchecked. `work` must use only the operator

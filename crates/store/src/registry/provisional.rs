@@ -16,7 +16,7 @@ impl RoutingTable {
     /// and none of `handlers` does.
     pub fn provisional(config: &Settings, handlers: &[HandlerRow]) -> Self {
         let responding: Vec<&HandlerRow> = handlers.iter().filter(|handler| handler.routing.respond).collect();
-        let mut snapshot = Snapshot { generation: NO_GENERATION, sources: Vec::new(), subscriptions: Vec::new() };
+        let mut snapshot = Snapshot { generation: NO_GENERATION, ..Snapshot::default() };
         for (source, id) in config.sources.values().zip(1..) {
             let name = source.name.as_str();
             snapshot.sources.push((

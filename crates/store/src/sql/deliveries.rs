@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::fmt;
 
-use chrono::{DateTime, Utc};
+use chrono::{DateTime, SubsecRound, Utc};
 use hookgate_base::sealing::{Cipher, DataKeys, SealedRequest};
 use hookgate_base::sqlstate::ErrorClass;
 use serde::{Deserialize, Serialize};
@@ -15,6 +15,7 @@ use uuid::Uuid;
 use super::jobs::Job;
 use super::receipts::origins::NO_FORMER_WORKER;
 use super::record::{NewDelivery, NewReceipt};
+use super::registry::SourceLabels;
 use super::request_events::RequestEvents;
 use super::restored::UNGUARDED;
 use super::{data_keys, partitions, sql};
@@ -86,16 +87,55 @@ impl fmt::Debug for Stored {
     }
 }
 
-/// A row with the columns of the SQL function `hookgate.small_deliveries`. They are null if that function did not return
-/// the payload. The row is decoded only when its job runs, so that the tasks that claim jobs and store results don't
-/// spend time on it.
-pub struct PayloadRow(pub(super) PgRow);
+/// The payload that came with a claim. It is decoded only when its job runs, so that the tasks that claim jobs and store
+/// results don't spend time on it.
+pub struct PayloadRow(Carried);
+
+enum Carried {
+    Read(PgRow),
+    Written(Box<Row>),
+}
 
 impl PayloadRow {
+    /// A row with the columns of the SQL function `hookgate.small_deliveries`. They are null if that function did not
+    /// return the payload.
+    pub(super) fn read(row: PgRow) -> Self {
+        Self(Carried::Read(row))
+    }
+
+    /// What that function would return for a delivery whose job was handed over (`record/offer.rs`).
+    pub fn of_new(new: &NewDelivery<'_>, source: &SourceLabels) -> Self {
+        let stored = Stored {
+            id: new.id,
+            source: source.name.clone(),
+            provider: source.provider.clone(),
+            received_at: new.received_at.trunc_subsecs(6),
+            target: new.target.to_owned(),
+            headers: new.headers.to_vec(),
+            body: new.body.to_vec(),
+            content_type: new.content_type.map(str::to_owned),
+            provider_id: new.provider_id.map(str::to_owned),
+            event_type: new.event_type.map(str::to_owned),
+            ordering_key: new.ordering_key.map(str::to_owned),
+            version: new.version,
+            batch: new.batch.cloned(),
+            method: new.method.to_owned(),
+            tenant: source.tenant.clone(),
+            metadata: None,
+            sender: new.sender.cloned().map(Json),
+            origins: Some(new.origins.clone()),
+            reused: None,
+        };
+        Self(Carried::Written(Box::new(Row { stored, data_key: new.data_key })))
+    }
+
     /// Decodes and decrypts the payload without a query. Returns `None` if the row has no valid payload, or the
     /// payload's data key is not cached.
     pub fn open(&self, keys: &DataKeys) -> Option<Stored> {
-        let row = Row::from_row(&self.0).ok()?;
+        let row = match &self.0 {
+            Carried::Read(row) => Row::from_row(row).ok()?,
+            Carried::Written(row) => Row::clone(row),
+        };
         match row.data_key {
             Some(number) => row.decrypt(number, &keys.known(number)?).ok(),
             None => Some(row.stored),
@@ -110,7 +150,7 @@ impl fmt::Debug for PayloadRow {
 }
 
 /// A stored request as the database returns it. Its content is still encrypted if `data_key` is set.
-#[derive(FromRow)]
+#[derive(Clone, FromRow)]
 struct Row {
     #[sqlx(flatten)]
     stored: Stored,
@@ -187,7 +227,7 @@ pub async fn small_by_id(
     largest: i32,
 ) -> sqlx::Result<HashMap<Uuid, PayloadRow>> {
     let rows = sql!("select * from hookgate.small_deliveries($1, $2, $3)", ids, retentions, largest).rows(conn).await?;
-    rows.into_iter().map(|row| Ok((row.try_get("id")?, PayloadRow(row)))).collect()
+    rows.into_iter().map(|row| Ok((row.try_get("id")?, PayloadRow::read(row)))).collect()
 }
 
 /// Loads and decrypts the given deliveries, except those that were purged.

@@ -122,6 +122,8 @@ pub enum Applied {
     Next(Started, PayloadRow),
     /// The update was stored, and the claim has ended.
     Unclaimed,
+    /// Like `Unclaimed`, and no job is left of what was claimed.
+    Emptied,
     /// Nothing was stored, because the worker no longer holds the claim.
     Fenced,
     /// Nothing was stored, although the worker still holds the lane. There are two causes: an earlier try of this
@@ -131,7 +133,7 @@ pub enum Applied {
 
 impl Applied {
     pub fn is_stored(&self) -> bool {
-        matches!(self, Self::Next(..) | Self::Unclaimed)
+        matches!(self, Self::Next(..) | Self::Unclaimed | Self::Emptied)
     }
 }
 
@@ -158,7 +160,9 @@ pub async fn apply(
         let has_started = row.len() > 1 && row.try_get::<Option<i32>, _>("attempt")?.is_some();
         if let Some(applied) = applied.get_mut(row.try_get::<i32, _>("n")? as usize) {
             *applied = Some(if has_started {
-                Applied::Next(Started::from_row(&row)?, PayloadRow(row))
+                Applied::Next(Started::from_row(&row)?, PayloadRow::read(row))
+            } else if row.len() == 1 || row.try_get("is_emptied")? {
+                Applied::Emptied
             } else {
                 Applied::Unclaimed
             });

@@ -16,7 +16,7 @@ with step as materialized (
     -- empty, a plain join would be planned as a scan of all jobs. Postgres would keep using that cached plan even with
     -- 100,000 jobs.
     select s.*,
-           l.ctid as lane_at, l.pausing, l.snoozed, l.done_seq, l.version as lane_version, l.raises,
+           l.ctid as lane_at, l.pending, l.pausing, l.snoozed, l.done_seq, l.version as lane_version, l.raises,
            j.ctid as job_at, j.retention, j.home, j.seq, j.version as job_version, j.attempt, j.elements, j.ambiguous,
            j.out_of_order, j.started_at as job_started_at, b.ctid as next_at
       from json_to_recordset($1::json) as s(
@@ -44,7 +44,7 @@ with step as materialized (
                -- The size limit for the next job's payload, in bytes.
                next_largest int)
       left join lateral (
-               select l.ctid, l.tenant_key, l.pausing, l.snoozed, l.done_seq, l.version,
+               select l.ctid, l.pending, l.tenant_key, l.pausing, l.snoozed, l.done_seq, l.version,
                       -- `raises` is true if the finished job is newer than every job that the lane has handled.
                       coalesce(s.mark is not null
                                and (l.mark_seq is null
@@ -110,6 +110,8 @@ with step as materialized (
            claim = null,
            attempt = j.attempt + coalesce(s.attempts, 0),
            failures = j.failures + coalesce(s.failures, 0),
+           -- A lost attempt was another worker's.
+           began_by_origin = j.began_by_origin or (j.run = 0 and j.attempt = 1 and s.outcome <> 'lost') is true,
            rescues = j.rescues + coalesce(s.rescues, 0),
            class = case when s.failures > 0 then greatest(j.class, 1::smallint) else j.class end,
            failing_since = case when s.failures > 0 or s.starts_timer then coalesce(j.failing_since, clock_timestamp())
@@ -210,9 +212,10 @@ gone as (
            hookgate.small_deliveries(b.ids, b.retentions, b.largest) p
 )
 select *
-  from (select * from begun
+  from (select *, false as is_emptied from begun
          union all
-        select n, null, false, false, 0, 0, null, null, null, null from step where n not in (select n from begun)) r
+        select n, null, false, false, 0, 0, null, null, null, null, leaves and coalesce(pending, 1) = 1
+          from step where n not in (select n from begun)) r
   -- This full join gives the same rows as a left join, because every payload has a job. A left join might run as a
   -- nested loop, which compares each job with each payload. A full join never does.
   full join payloads p on p.id = r.delivery

@@ -11,7 +11,7 @@ use super::pick::Queue;
 use super::{ClaimTarget, JobKey, LaneKey, Token, sql};
 
 /// The columns of a job that a worker needs.
-#[derive(Debug, Clone, PartialEq, FromRow)]
+#[derive(Debug, Clone, Default, PartialEq, FromRow)]
 pub struct Job {
     pub delivery: Uuid,
     pub event: i32,
@@ -38,6 +38,9 @@ pub struct Job {
     pub version: Option<i64>,
     /// Whether the job is due, by the database's clock.
     pub is_due: bool,
+    /// Whether its first attempt is known not to be a former worker's. See `receipts/origins.rs`.
+    #[sqlx(default)]
+    pub began_by_origin: bool,
 }
 
 /// The columns of a [`Job`] that can change after its lane is claimed. They are read again when the job starts.
@@ -52,6 +55,11 @@ pub struct Started {
 }
 
 impl Job {
+    /// A job outside lanes during its first attempt.
+    pub fn first_attempt(delivery: Uuid, event: i32) -> Self {
+        Self { delivery, event, attempt: 1, is_due: true, ..Self::default() }
+    }
+
     pub fn key(&self) -> JobKey {
         JobKey { delivery: self.delivery, event: self.event, subscription: self.subscription, run: self.run }
     }
@@ -112,7 +120,7 @@ pub async fn heads(conn: &mut PgConnection, lanes: &[LaneKey], limits: &[i64]) -
           cross join lateral (select done_seq, version from hookgate.lanes where lane = c.lane offset 0) l
           cross join lateral (
                 select j.delivery, j.event, j.subscription, j.run, j.retention, j.lane, j.seq, j.elements, j.due, j.attempt, j.failures,
-                       j.rescues, j.snoozed_ms, j.ambiguous, j.version, j.tenant_key,
+                       j.rescues, j.snoozed_ms, j.ambiguous, j.version, j.tenant_key, j.began_by_origin,
                        j.due <= clock_timestamp() and j.state <> 'held' and hookgate.is_paused(j.tenant_key) is not true as is_due,
                        -- A job of a stretch gets its message before it starts.
                        (j.out_of_order or l.done_seq > j.seq or l.version > j.version) is true as out_of_order,

@@ -178,7 +178,7 @@ pub async fn pick(conn: &mut PgConnection, groups: &[&Group], terms: Terms) -> s
     for row in rows {
         found.picked.push(Picked::from_row(&row)?);
         if row.try_get::<Option<i32>, _>("attempt")?.is_some() {
-            found.jobs.push((Job::from_row(&row)?, PayloadRow(row)));
+            found.jobs.push((Job::from_row(&row)?, PayloadRow::read(row)));
         }
     }
     Ok(Some(found))
@@ -228,7 +228,7 @@ fn statement(has_tenants: bool) -> String {
                   group by job_at) p
           where j.ctid = p.job_at
          returning p.n, j.delivery, j.event, j.run, j.retention, j.seq, j.elements, j.attempt,
-                   j.failures, j.rescues, j.snoozed_ms, j.out_of_order, j.ambiguous, j.version, true as is_due,
+                   j.failures, j.rescues, j.snoozed_ms, j.out_of_order, j.ambiguous, j.version, j.began_by_origin, true as is_due,
                    (extract(epoch from clock_timestamp() - j.failing_since) * 1000)::bigint as failing_ms
          ), payloads as (
          select p.*

@@ -4,6 +4,7 @@
 //! For providers whose dedup keys have changed, a second statement runs first: `receipts::carry_over`. It commits on
 //! its own, unless the caller has opened a transaction. Behind a connection pooler, the caller always opens one.
 
+mod offer;
 mod statement;
 
 use std::collections::HashMap;
@@ -14,8 +15,10 @@ use sqlx::types::Json;
 use sqlx::{PgConnection, Row};
 use uuid::Uuid;
 
+pub use self::offer::{Offer, Taken};
 use self::statement::Needs;
 use super::deliveries::Sender;
+use super::jobs::Job;
 use super::place::Place;
 use super::repeats::{Guard, Repeat};
 use super::request_events::RequestEvents;
@@ -109,6 +112,19 @@ pub struct NewJob {
 }
 
 impl NewJob {
+    /// The job during its first attempt, without the `seq` and `due` that the database gives it.
+    pub fn first_attempt(&self) -> Job {
+        Job {
+            subscription: self.subscription,
+            tenant_key: self.tenant_key,
+            retention: self.retention.clone(),
+            lane: self.lane.as_ref().map(|(lane, _)| *lane),
+            elements: self.elements.clone(),
+            version: self.version,
+            ..Job::first_attempt(self.delivery, self.event)
+        }
+    }
+
     /// The queue of first attempts that the job joins.
     pub fn queue(&self) -> super::pick::Queue {
         super::pick::Queue {
@@ -132,6 +148,9 @@ pub struct RecordedRows {
     pub stored: Vec<Uuid>,
     /// The events whose signed content came before under another id, or whose type contradicts their body.
     pub repeats: Vec<Repeat>,
+    pub taken: Taken,
+    /// Whether any of the new jobs still needs a worker.
+    pub has_queued: bool,
     /// The database's current time, which the gateway uses for the timestamps in new delivery ids.
     pub at: DateTime<Utc>,
 }
@@ -140,13 +159,18 @@ pub struct RecordedRows {
 pub const OTHER_IDS: i64 = -2;
 
 /// The most parameters that the statement has.
-const ARGUMENTS: usize = 51;
+const ARGUMENTS: usize = 56;
 /// Approximate size in bytes of the SQL parameters for one delivery and its job, excluding headers and body.
 const REST_OF_A_ROW: usize = 640;
 
 /// Writes a batch of deliveries. Writes nothing if the registry has changed since `generation`, because the batch's
-/// jobs were planned for that version.
-pub async fn record(conn: &mut PgConnection, generation: i64, batch: &NewRows<'_>) -> sqlx::Result<RecordedRows> {
+/// jobs were planned for that version. Claims those jobs of the `offer` that may start.
+pub async fn record(
+    conn: &mut PgConnection,
+    generation: i64,
+    batch: &NewRows<'_>,
+    offer: Option<&Offer>,
+) -> sqlx::Result<RecordedRows> {
     let rekeyed: Vec<_> = batch.receipts.iter().filter(|receipt| receipt.former_key.is_some()).copied().collect();
     receipts::carry_over(&mut *conn, &rekeyed).await?;
     let needs = Needs {
@@ -156,15 +180,19 @@ pub async fn record(conn: &mut PgConnection, generation: i64, batch: &NewRows<'_
         tenants: batch.jobs.iter().any(|job| job.tenant_key.is_some()),
         delays: batch.jobs.iter().any(|job| job.is_delayed),
         lanes: batch.jobs.iter().any(|job| job.lane.is_some()),
+        offer: offer.is_some(),
     };
     if batch.deliveries.is_empty() {
         // An empty batch prepares a connection for the first requests, whose jobs may be in lanes.
-        query(generation, batch, Needs { lanes: true, ..needs }).run(&mut *conn).await?;
+        query(generation, batch, offer, Needs { lanes: true, ..needs }).run(&mut *conn).await?;
     }
-    let row = query(generation, batch, needs).row(conn).await?;
+    let row = query(generation, batch, offer, needs).row(conn).await?;
     let deliveries: Vec<Uuid> = row.try_get("deliveries")?;
     let events: Vec<i32> = row.try_get("events")?;
+    let taken = if needs.offer { offer::taken(&row)? } else { Taken::new() };
     Ok(RecordedRows {
+        has_queued: row.try_get::<i64, _>("jobs")? > taken.len() as i64,
+        taken,
         generation: row.try_get("generation")?,
         new: deliveries.into_iter().zip(events).collect(),
         stored: row.try_get("stored")?,
@@ -174,7 +202,7 @@ pub async fn record(conn: &mut PgConnection, generation: i64, batch: &NewRows<'_
 }
 
 /// Chooses the statement, and binds each column of the batch as an array.
-fn query(generation: i64, batch: &NewRows<'_>, needs: Needs) -> Statement {
+fn query(generation: i64, batch: &NewRows<'_>, offer: Option<&Offer>, needs: Needs) -> Statement {
     let NewRows { deliveries, receipts, jobs, endpoints } = batch;
     let size = deliveries.iter().map(|d| d.headers.len() + d.body.len() + REST_OF_A_ROW).sum();
     let places = places(batch);
@@ -236,6 +264,9 @@ fn query(generation: i64, batch: &NewRows<'_>, needs: Needs) -> Statement {
     }
     if needs.tenants {
         query = query.bind_column(jobs, |j| j.tenant_key);
+    }
+    if let Some(offer) = offer {
+        query = offer.bind_to(query);
     }
     if endpoints.is_empty() {
         return query;

@@ -150,11 +150,21 @@ pub(crate) async fn patterns_on(conn: &mut PgConnection, source: &str) -> sqlx::
 /// is empty if it no longer applies.
 pub type SourceInSnapshot = (String, i32, String, String, Option<DateTime<Utc>>, Option<Json<Vec<String>>>);
 
+/// What handlers are told of a source.
+#[derive(Debug, Clone, PartialEq, Eq, FromRow)]
+pub struct SourceLabels {
+    pub id: i32,
+    pub name: String,
+    pub provider: String,
+    pub tenant: Option<String>,
+}
+
 /// A consistent copy of the sources and subscriptions at one version (generation) of the registry.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Snapshot {
     pub generation: i64,
     pub sources: Vec<SourceInSnapshot>,
+    pub labels: Vec<SourceLabels>,
     pub subscriptions: Vec<SubscriptionRow>,
 }
 
@@ -164,13 +174,15 @@ pub async fn snapshot(conn: &mut PgConnection) -> sqlx::Result<Snapshot> {
         let generation = generation(conn).await?;
         let query = "\
              select name, id, retention, on_conflict, repaired_since,
-                    case when reads_tenants or tenant_place is null then tenant_place else '[]' end
+                    case when reads_tenants or tenant_place is null then tenant_place else '[]' end, provider, tenant
                from hookgate.sources
               where template is null order by id";
-        let sources = sql!(query).all(conn).await?;
+        let rows = sql!(query).rows(conn).await?;
+        let sources = rows.iter().map(FromRow::from_row).collect::<Result<_, _>>()?;
+        let labels = rows.iter().map(FromRow::from_row).collect::<Result<_, _>>()?;
         let subscriptions = subscriptions(&mut *conn, false).await?;
         if self::generation(conn).await? == generation {
-            return Ok(Snapshot { generation, sources, subscriptions });
+            return Ok(Snapshot { generation, sources, labels, subscriptions });
         }
     }
 }

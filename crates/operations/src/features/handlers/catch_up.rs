@@ -159,7 +159,7 @@ fn table_of(selections: [&Selection; 2]) -> RoutingTable {
         active: true,
     };
     let subscriptions = (1..).zip(selections).map(row).collect();
-    RoutingTable::from_snapshot(Snapshot { generation: 0, sources: Vec::new(), subscriptions })
+    RoutingTable::from_snapshot(Snapshot { subscriptions, ..Snapshot::default() })
 }
 
 /// For each event of a delivery, whether a condition of [`table_of`] filters it out.

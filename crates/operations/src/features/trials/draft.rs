@@ -16,7 +16,7 @@ use hookgate_store::sql::jobs::Job;
 
 use super::api::{DeployedText, Trial, TrialOutcome, TrialRequest, TrialResult};
 use super::deployed::Handler;
-use super::message::{Maker, first_job, without_secret};
+use super::message::{Maker, without_secret};
 use super::written;
 use crate::api::configured::Configured;
 
@@ -185,7 +185,7 @@ impl Draft {
             }
             return TrialResult::of(TrialOutcome::Filtered, reasons);
         }
-        let job = Job { elements: is_whole.then_some(passing), ..first_job(arrived.stored.id, first) };
+        let job = Job { elements: is_whole.then_some(passing), ..Job::first_attempt(arrived.stored.id, first) };
         let mut result = match maker {
             Some(maker) => maker.make(arrived.stored, &job, arrived.provider).await,
             None => TrialResult::of(TrialOutcome::Matched, Vec::new()),

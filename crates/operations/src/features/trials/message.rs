@@ -1,6 +1,5 @@
 //! Makes the message that a forward would send for a stored event, without what the API masks elsewhere.
 
-use chrono::Utc;
 use hookgate_base::unpack::{Packed, polled_aside};
 use hookgate_config::ForwardSettings;
 use hookgate_deliver::handler::downstream_key;
@@ -12,7 +11,6 @@ use hookgate_store::registry::Placement;
 use hookgate_store::sql::deliveries::Stored;
 use hookgate_store::sql::jobs::Job;
 use hookgate_transform::of_delivery::without_token;
-use uuid::Uuid;
 
 use super::api::{TrialMessage, TrialOutcome, TrialResult};
 use crate::api::masking;
@@ -111,29 +109,4 @@ fn with_masked(url: &str, is_secret: impl Fn(&str) -> bool) -> String {
         _ => pair.to_owned(),
     });
     format!("{path}?{}", pairs.collect::<Vec<_>>().join("&"))
-}
-
-/// An event's job before its first attempt, as far as it decides what its handler gets.
-pub(crate) fn first_job(delivery: Uuid, event: i32) -> Job {
-    Job {
-        tenant_key: None,
-        delivery,
-        event,
-        subscription: 0,
-        run: 0,
-        retention: String::new(),
-        elements: None,
-        lane: None,
-        seq: None,
-        due: Utc::now(),
-        attempt: 1,
-        failures: 0,
-        rescues: 0,
-        snoozed_ms: 0,
-        failing_ms: None,
-        out_of_order: false,
-        ambiguous: false,
-        version: None,
-        is_due: true,
-    }
 }

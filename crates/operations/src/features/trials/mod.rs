@@ -28,7 +28,6 @@ use crate::api::{ApiError, Body, Json, JsonResult, Operator, OperatorState, Role
 use api::{Trial, TrialOutcome, TrialRequest, TrialResult, TriedEvent};
 pub(crate) use deployed::Deployed;
 use draft::{Arrived, Draft};
-pub(super) use message::first_job;
 
 pub(super) const FEATURE: Feature = Feature { routes: table, commands: &[] };
 

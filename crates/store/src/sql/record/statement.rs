@@ -12,10 +12,15 @@
 //!
 //! The deliveries' arrays are unnested in a select list. In `from`, Postgres would first copy them into tuple stores.
 //! <https://www.postgresql.org/docs/current/xfunc-sql.html#XFUNC-SQL-FUNCTIONS-RETURNING-SET>
+//!
+//! The first array of each `unnest` is in a subquery, which hides its length. Otherwise a plan for a small batch looks
+//! cheaper than the general one, and Postgres plans every batch anew.
+//! <https://www.postgresql.org/docs/current/sql-prepare.html#SQL-PREPARE-NOTES>
 
 use std::sync::OnceLock;
 
 use super::OTHER_IDS;
+use super::offer::{self, Claiming};
 use crate::sql::deliveries::NOTE_LATE;
 use crate::sql::place::{self, FIRST};
 use crate::sql::receipts::origins::NO_FORMER_WORKER;
@@ -39,13 +44,15 @@ pub(super) struct Needs {
     pub(super) delays: bool,
     /// Jobs of a source with `tenant_from`.
     pub(super) tenants: bool,
+    /// Jobs that are claimed at once.
+    pub(super) offer: bool,
 }
 
 /// The statement with these parts. It accepts the parameters of those that it lacks, because sqlx declares their types.
 pub(super) fn text(needs: Needs) -> &'static str {
-    static TEXTS: [OnceLock<String>; 64] = [const { OnceLock::new() }; 64];
-    let Needs { repeats, endpoints, whole, lanes, delays, tenants } = needs;
-    let index = [repeats, endpoints, whole, lanes, delays, tenants]
+    static TEXTS: [OnceLock<String>; 128] = [const { OnceLock::new() }; 128];
+    let Needs { repeats, endpoints, whole, lanes, delays, tenants, offer } = needs;
+    let index = [repeats, endpoints, whole, lanes, delays, tenants, offer]
         .into_iter()
         .fold(0, |index, part| 2 * index + usize::from(part));
     TEXTS[index].get_or_init(|| statement(needs))
@@ -56,9 +63,9 @@ pub(super) fn text(needs: Needs) -> &'static str {
 fn unless_other_ids(first: usize) -> String {
     let [sources, names, subscriptions, of_sources, parents]: [usize; 5] = std::array::from_fn(|n| first + n);
     format!(
-        "case when exists (select from unnest(${sources}::int[], ${names}::text[]) as e(id, name)
+        "case when exists (select from unnest((select ${sources}::int[]), ${names}::text[]) as e(id, name)
                             where (select s.name from hookgate.sources s where s.id = e.id) is distinct from e.name)
-                or exists (select from unnest(${subscriptions}::int[], ${of_sources}::int[], ${parents}::int[])
+                or exists (select from unnest((select ${subscriptions}::int[]), ${of_sources}::int[], ${parents}::int[])
                                        as e(id, source, parent)
                             where (select u.source = e.source and u.parent = e.parent
                                      from hookgate.subscriptions u where u.id = e.id) is not true)
@@ -72,10 +79,19 @@ fn statement(needs: Needs) -> String {
     let tenant_key =
         if needs.tenants { format!("(${next_parameter}::bigint[])[j.ord]") } else { "null::bigint".to_owned() };
     let next_parameter = next_parameter + usize::from(needs.tenants);
+    let claiming = if needs.offer { Claiming::at(next_parameter) } else { Claiming::none() };
+    let Claiming { worker, claim, may_start, .. } = &claiming;
+    let next_parameter = next_parameter + if needs.offer { offer::PARAMETERS } else { 0 };
     let generation = if needs.endpoints { unless_other_ids(next_parameter) } else { GENERATION.to_owned() };
     let whole = if needs.whole { WHOLE } else { "" };
     let times = if needs.delays { DELAYED } else { "now(), null, null" };
-    let (lanes, last) = if needs.lanes { (in_lanes(times), "ordered") } else { (String::new(), "unordered") };
+    let lanes = if needs.lanes { in_lanes(times, &claiming) } else { String::new() };
+    let jobs = if needs.lanes { "(table unordered union all table ordered) j" } else { "unordered" };
+    let taken = match needs.offer {
+        true => format!("array(select (delivery, subscription, seq) from {jobs} where attempt = 1) as taken,"),
+        false => String::new(),
+    };
+    let start = start_if("may_start");
     format!(
         "
 with registry_lock as materialized (
@@ -88,7 +104,7 @@ with registry_lock as materialized (
 ), receipt as (
     insert into hookgate.receipts (source, key, delivery, event, fingerprint, by_id)
     select i.source, i.key, i.delivery, i.event, i.fingerprint, i.by_id
-      from unnest($2::int[], $3::bytea[], $4::uuid[], $5::int[], $6::bytea[], $42::bool[])
+      from unnest((select $2::int[]), $3::bytea[], $4::uuid[], $5::int[], $6::bytea[], $42::bool[])
            with ordinality as i(source, key, delivery, event, fingerprint, by_id, ord)
      where (select generation from plan) = $1
      -- If several events in the batch have the same key, the first is recorded. The others count as duplicates.
@@ -116,7 +132,7 @@ with registry_lock as materialized (
            case when d.events > 1
                 then (select array_agg(r.event order by r.event) from receipt r where r.delivery = d.id) end
            {values}
-      from (select unnest($7::text[]), unnest($8::uuid[]), unnest($9::int[]), unnest($10::timestamptz[]),
+      from (select unnest((select $7::text[])), unnest($8::uuid[]), unnest($9::int[]), unnest($10::timestamptz[]),
                    unnest($11::text[]), unnest($12::text[]), unnest($13::bytea[]), unnest($14::bytea[]),
                    unnest($15::text[]), unnest($16::smallint[]), unnest($17::text[]), unnest($18::text[]),
                    unnest($19::text[]), unnest($20::bigint[]), unnest($21::int[]), unnest($22::jsonb[]),
@@ -138,8 +154,8 @@ with registry_lock as materialized (
 ), late as (
     {NOTE_LATE}
 ), wanted as (
-    select j.*, {tenant_key} as tenant_key
-      from unnest($24::uuid[], $25::int[], $26::int[], $27::text[], $28::bytea[], $29::text[], $30::bigint[],
+    select j.*, {tenant_key} as tenant_key, {may_start} as may_start
+      from unnest((select $24::uuid[]), $25::int[], $26::int[], $27::text[], $28::bytea[], $29::text[], $30::bigint[],
                   $31::bool[], $32::int[], $33::bool[], $39::timestamptz[], $40::timestamptz[], $41::bool[])
            with ordinality as j(delivery, event, subscription, retention, lane, label, version, whole, wait_ms, eager,
                                 received_at, answered_at, is_unsure, ord)
@@ -148,23 +164,25 @@ with registry_lock as materialized (
        {not_held}
 ), job as (
     select delivery, event, subscription, retention, lane, label, version, null::int[] as elements, wait_ms, eager,
-           received_at, answered_at, is_unsure, ord, tenant_key
+           received_at, answered_at, is_unsure, ord, tenant_key, may_start
       from wanted where not whole
 {whole}
 ), unordered as (
     insert into hookgate.jobs (delivery, event, subscription, run, retention, class, version, elements, tenant_key,
-                               due, waits_since, quiet_ms)
-    select delivery, event, subscription, 0, retention, 0, version, elements, tenant_key, {times}
+                               due, waits_since, quiet_ms, state, attempt, started_at, worker, claim)
+    select delivery, event, subscription, 0, retention, 0, version, elements, tenant_key, {times},
+           {start}, case when may_start then {worker} end, case when may_start then {claim} end
       from job j where lane is null
      order by delivery, event, subscription
-    returning 1
+    returning delivery, subscription, seq, attempt
 {lanes}
 )
 select (select generation from plan) as generation,
        coalesce((select array_agg(delivery) from receipt), '{{}}') as deliveries,
        coalesce((select array_agg(event) from receipt), '{{}}') as events,
        coalesce((select array_agg(id) from delivery), '{{}}') as stored,
-       (select count(*) from {last}) as jobs,
+       (select count(*) from {jobs}) as jobs,
+       {taken}
        {found}
        -- Read the clock last, after any waits for lane locks.
        clock_timestamp() as at"
@@ -177,30 +195,40 @@ const DELAYED: &str = "
     (select now() from hookgate.routes where id = j.subscription and routing ? 'delay_ms'),
     (select (routing ->> 'quiet_ms')::int from hookgate.routes where id = j.subscription)";
 
+/// A new job's `state`, `attempt` and `started_at`.
+fn start_if(is_claimed: &str) -> String {
+    format!(
+        "case when {is_claimed} then 'running' else 'ready' end, ({is_claimed})::int, case when {is_claimed} then now() end"
+    )
+}
+
 /// The rest of the CTE `job`.
 const WHOLE: &str = "
      union all
     -- A handler that processes whole batches gets one job, at the position of the first new event.
     select delivery, event, subscription, retention, lane, label, version, elements, wait_ms, eager,
-           received_at, answered_at, is_unsure, ord, tenant_key
+           received_at, answered_at, is_unsure, ord, tenant_key, may_start
       from (select w.*, array_agg(event) over (partition by delivery, subscription) as elements,
                    row_number() over (partition by delivery, subscription order by event) as place
               from wanted w where whole) w
      where place = 1";
 
 /// The CTEs `lane` and `ordered`.
-fn in_lanes(times: &str) -> String {
+fn in_lanes(times: &str, Claiming { worker, claim, takes_lane, .. }: &Claiming) -> String {
+    let start = start_if("l.is_taken");
     let end =
         "l.next_seq - count(*) over (partition by j.lane) + row_number() over (partition by j.lane order by j.ord) - 1";
     let (seq, out_of_order) = place::of_job(end);
     format!(
         "
 ), lane as (
-    insert into hookgate.lanes as l (lane, subscription, label, state, class, pending, next_seq, due, eager, tenant_key)
+    insert into hookgate.lanes as l (lane, subscription, label, state, class, pending, next_seq, due, eager, tenant_key,
+                                     worker, claim)
     -- Sequence numbers start at the current time in microseconds, so a purged and recreated lane never reuses a number.
-    select lane, min(subscription), min(label), 'ready', 0, count(*),
+    select lane, min(subscription), min(label), case when bool_and(may_start) then 'claimed' else 'ready' end, 0, count(*),
            {FIRST} + count(*),
-           now() + max(wait_ms) * interval '1 millisecond', bool_or(eager), min(tenant_key)
+           now() + max(wait_ms) * interval '1 millisecond', bool_or(eager), min(tenant_key),
+           case when bool_and(may_start) then {worker} end, case when bool_and(may_start) then {claim} end
       from job j
      where lane is not null and (select count(*) from unordered) >= 0
      group by lane
@@ -212,22 +240,24 @@ fn in_lanes(times: &str) -> String {
            -- The lane stays locked until the commit, so sequence numbers are assigned in commit order.
            -- They also keep up with the clock, so that a late request can be placed by its time (`place.rs`).
            next_seq = greatest(l.next_seq + excluded.pending, excluded.next_seq),
-           state = case l.state when 'idle' then 'ready' else l.state end,
+           state = case when {takes_lane} then 'claimed' when l.state = 'idle' then 'ready' else l.state end,
+           worker = case when {takes_lane} then excluded.worker else l.worker end,
+           claim = case when {takes_lane} then excluded.claim else l.claim end,
            -- A lane with snoozed jobs also becomes due, because such a job may be waiting for the new event.
            due = case when l.state = 'idle' then excluded.due
                       when l.snoozed > 0 then least(greatest(l.due, now()), excluded.due)
                       when excluded.eager then least(l.due, excluded.due)
                       else l.due end,
            class = least(l.class, excluded.class)
-    returning lane, next_seq
+    returning lane, next_seq, (worker = {worker} and claim = {claim}) is true as is_taken
 ), ordered as (
     insert into hookgate.jobs (delivery, event, subscription, run, retention, class, lane, seq, version, elements,
-                               tenant_key, out_of_order, due, waits_since, quiet_ms)
+                               tenant_key, out_of_order, due, waits_since, quiet_ms, state, attempt, started_at)
     select j.delivery, j.event, j.subscription, 0, j.retention, 0, j.lane,
-           {seq}, j.version, j.elements, j.tenant_key, {out_of_order}, {times}
+           {seq}, j.version, j.elements, j.tenant_key, {out_of_order}, {times}, {start}
       -- Every row has a match. A full join is never a nested loop, which would compare every job with every lane.
       from (select * from job where lane is not null) j full join lane l using (lane)
-    returning 1"
+    returning delivery, subscription, seq, attempt"
     )
 }
 
@@ -243,11 +273,12 @@ mod tests {
     async fn one_plan_serves_all_batches_and_does_not_compare_every_event_with_every_other() {
         let database = database().await;
         let pool = database.pool().await;
-        for (whole, lanes) in [(false, false), (false, true), (true, false), (true, true)] {
-            let execute = format!("execute recording(-1{});", ", '{}'".repeat(44));
+        for [whole, lanes, offer] in (0..8).map(|bits| [1, 2, 4].map(|bit| bits & bit > 0)) {
+            let offered = if offer { ", gen_random_uuid(), 1, '{}', '{}', '{}'" } else { "" };
+            let execute = format!("execute recording(-1{}{offered});", ", '{null}'".repeat(44));
             let script = format!(
                 "set enable_seqscan = off; set jit = off; prepare recording as {}; {} explain {execute} deallocate recording",
-                text(Needs { repeats: true, endpoints: false, whole, lanes, delays: whole, tenants: false }),
+                text(Needs { repeats: true, endpoints: false, whole, lanes, delays: whole, tenants: false, offer }),
                 execute.repeat(5),
             );
             let rows = sqlx::raw_sql(AssertSqlSafe(script)).fetch_all(&pool).await.unwrap();

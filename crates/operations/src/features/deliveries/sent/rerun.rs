@@ -16,7 +16,6 @@ use super::api::{SentMessage, SentState};
 use super::sql::Alike;
 use crate::api::{Operator, masking};
 use crate::features::deliveries::api::Body;
-use crate::features::trials::first_job;
 
 /// Returns `None` if the delivery is gone. No connection is held while the script runs.
 pub(super) async fn explain(
@@ -82,7 +81,7 @@ fn job(delivery: Uuid, alike: &Alike) -> Job {
         elements: alike.elements.clone(),
         out_of_order: alike.out_of_order,
         ambiguous: alike.ambiguous,
-        ..first_job(delivery, alike.event)
+        ..Job::first_attempt(delivery, alike.event)
     }
 }
 

@@ -1,0 +1,19 @@
+//! Lets the statement that records a job also claim it, for the worker of the same process. Receiving and the engine
+//! don't know each other, so they meet here. `deliver/hand_over.rs` has the promise.
+
+use crate::registry::RoutingTable;
+use crate::sql::record::{NewRows, Offer, RecordedRows};
+
+/// A worker that takes jobs as they are recorded.
+pub trait Taker: Send + Sync {
+    /// Reserves slots for those of the jobs that could start now. Returns `None` if there are none.
+    fn reserve(self: std::sync::Arc<Self>, rows: &NewRows<'_>, table: &RoutingTable) -> Option<Box<dyn Reservation>>;
+}
+
+/// Slots for the jobs of one statement. Dropping it says that the statement's result is unknown.
+pub trait Reservation: Send + Sync {
+    fn offer(&self) -> &Offer;
+
+    /// Starts the jobs that were claimed, and frees the other slots. Call this once the commit is confirmed.
+    fn start(self: Box<Self>, rows: &NewRows<'_>, table: &RoutingTable, written: &RecordedRows);
+}

@@ -1,0 +1,128 @@
+//! What speaks against handing a job over.
+
+use std::collections::BTreeSet;
+
+use hookgate_config::Order;
+use hookgate_deliver::handler::{Batch, BatchContext, BatchEvent, Handler, HandlerError, Raw, on};
+use hookgate_deliver::internal::*;
+use uuid::Uuid;
+
+use crate::model::process::{self, LEASE, PLACES};
+
+/// The options with which a handler gets no job this way, and whether it then has lanes.
+pub(super) const HANDLERS: [(&str, bool); 6] =
+    [("delay", false), ("window", true), ("latest", true), ("rate", false), ("batch", false), ("turns", false)];
+
+const OPEN: &str = "insert into hookgate.breakers (name, state, open_until) values ('b', 'open', now() + '1 day')";
+const CLOSE: &str = "delete from hookgate.breakers";
+
+/// What can be special about one recording, with the SQL that brings it about and that ends it.
+#[rustfmt::skip]
+pub(super) const TWISTS: [(&str, &str, &str); 15] = [
+    ("large", "select", "select"),
+    ("events", "select", "select"),
+    ("late", "select", "select"),
+    ("twin", "select", "select"),
+    ("registry", "select", "select"),
+    ("search", "select", "select"),
+    ("unconfirmed", "select", "select"),
+    ("pause", "update hookgate.subscriptions set paused = true", "update hookgate.subscriptions set paused = false"),
+    ("breaker", OPEN, CLOSE),
+    ("known breaker", OPEN, CLOSE),
+    ("former worker", "update hookgate.workers set former_keys = true", "update hookgate.workers set former_keys = false"),
+    ("reused id", r"insert into hookgate.expired_receipts select id, '\xKEY', gen_random_uuid() from hookgate.sources", "select"),
+    ("lane ahead", "update hookgate.lanes set done_seq = 9e18", "update hookgate.lanes set done_seq = 0"),
+    ("lane version", "update hookgate.lanes set version = 1", "update hookgate.lanes set version = null"),
+    ("lane reordered", "update hookgate.lanes set in_order_to = 1", "update hookgate.lanes set in_order_to = null"),
+];
+
+/// A lost confirmation is none, and "stop", "full", "behind" and "busy lane" come on top.
+pub(super) const OBJECTIONS: usize = HANDLERS.len() + TWISTS.len() - 1 + 4;
+
+#[derive(Debug)]
+pub(super) struct Job {
+    pub(super) delivery: Uuid,
+    key: u8,
+    is_running: bool,
+}
+
+impl Job {
+    pub(super) fn new(delivery: Uuid, key: u8) -> Self {
+        Self { delivery, key, is_running: false }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Reference {
+    pub(super) option: &'static str,
+    pub(super) has_lanes: bool,
+    /// The unfinished jobs, oldest first.
+    pub(super) jobs: Vec<Job>,
+    /// The keys whose lanes have a row.
+    lanes: BTreeSet<u8>,
+    /// Whether the worker can't rule out that an older job waits for a slot.
+    is_behind: bool,
+}
+
+async fn many(_: &[BatchEvent<Raw>], _: &mut BatchContext) -> Result<(), HandlerError> {
+    Ok(())
+}
+
+impl Reference {
+    pub(super) fn new(option: &'static str, has_lanes: bool) -> Self {
+        Self { option, has_lanes, ..Self::default() }
+    }
+
+    pub(super) fn handler(&self) -> Handler {
+        let order = if self.has_lanes { Order::Lane } else { Order::None };
+        let named = on("s", &["*"]).name("ordered").order(order).concurrency(PLACES).timeout(LEASE);
+        let named = match self.option {
+            "delay" => named.delay(LEASE),
+            "window" => named.reorder_window(LEASE),
+            "latest" => named.order(Order::Latest),
+            "rate" => named.rate(1, LEASE),
+            "turns" => named.concurrency_per_tenant(2),
+            "batch" => return named.run_batch(Batch::new(), many),
+            _ => named,
+        };
+        named.run(process::ordered).forwarding(Some("b".into()), false, None, None)
+    }
+
+    fn is_full(&self) -> bool {
+        self.jobs.iter().filter(|job| job.is_running).count() == PLACES
+    }
+
+    pub(super) fn objections(&self, key: u8, twist: &'static str) -> Vec<&'static str> {
+        let matters = match twist {
+            "" | "unconfirmed" => false,
+            "twin" | "late" => self.has_lanes,
+            _ => !twist.starts_with("lane") || self.has_lanes && self.lanes.contains(&key),
+        };
+        let all = [
+            (self.option, !self.option.is_empty()),
+            (twist, matters),
+            ("full", self.is_full()),
+            ("behind", self.is_behind),
+            ("busy lane", self.has_lanes && self.jobs.iter().any(|job| job.key == key)),
+        ];
+        all.into_iter().filter_map(|(name, applies)| applies.then_some(name)).collect()
+    }
+
+    pub(super) fn note(&mut self, new: impl Iterator<Item = Job>, twist: &str) {
+        let wants_slot = !(matches!(twist, "large" | "events") || twist == "twin" && self.has_lanes);
+        self.is_behind |= wants_slot && self.is_full() || matches!(twist, "registry" | "search");
+        self.jobs.extend(new);
+        self.lanes.extend(self.jobs.iter().map(|job| job.key));
+    }
+
+    pub(super) fn searched(&mut self, has_slots_left: bool) {
+        self.is_behind = !has_slots_left;
+    }
+
+    /// Returns whether the job waited, and was the first of its lane.
+    pub(super) fn start(&mut self, delivery: Uuid) -> bool {
+        let Some(at) = self.jobs.iter().position(|job| job.delivery == delivery) else { return false };
+        let is_first = !self.has_lanes || self.jobs[..at].iter().all(|job| job.key != self.jobs[at].key);
+        is_first && !std::mem::replace(&mut self.jobs[at].is_running, true)
+    }
+}
