@@ -36,6 +36,8 @@ pub struct Claim {
     pub(super) is_probe: bool,
     /// Whether the statement that recorded the job has claimed it, so that no other worker has heard of the job.
     pub(super) is_handed_over: bool,
+    /// Whether that statement took so long that its job must return to the queue.
+    pub(super) is_stale: bool,
     /// The permit to run a job that is suspected of crashing workers, if this claim has such a job. The process has
     /// only one permit, so it never runs two such jobs at once.
     pub(super) suspect: Option<OwnedSemaphorePermit>,
@@ -73,6 +75,7 @@ impl Claim {
             payload: None,
             is_probe: false,
             is_handed_over: false,
+            is_stale: false,
             suspect: None,
             endpoint,
             own_slots,

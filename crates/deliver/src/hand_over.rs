@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use hookgate_base::locked;
 use hookgate_store::offer::{Reservation, Taker};
@@ -22,6 +22,9 @@ use super::active_handler::ActiveHandler;
 use super::claim::Claim;
 use super::{Worker, attempt, payload};
 use crate::internal::*;
+
+/// Unlike a search, a recording waits for locks. After this long, it may have missed a pause or an open breaker.
+const STALE: Duration = Duration::from_millis(200);
 
 /// The claims that a statement is about to make.
 struct Reserved {
@@ -126,6 +129,7 @@ impl Reservation for Reserved {
                 continue;
             };
             (job.seq, job.due) = (seq, written.at);
+            claim.is_stale = claim.made_at.elapsed() > STALE;
             let delivery = &rows.deliveries[at];
             claim.payload = table.labels(delivery.source).map(|source| PayloadRow::of_new(delivery, source));
             drop(self.worker.start(claim));

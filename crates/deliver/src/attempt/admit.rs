@@ -58,7 +58,8 @@ pub(super) fn next_in_turn<'c>(worker: &Worker, claim: &'c Claim, turn_began: In
 /// breaker may have opened, or the claim may have been revoked while heartbeats failed.
 pub(crate) fn may_start(worker: &Worker, claim: &Claim) -> bool {
     let breaker = claim.active.handler.breaker.as_ref().filter(|_| !claim.is_probe);
-    !claim.active.is_replaced.load(Ordering::Acquire)
+    !claim.is_stale
+        && !claim.active.is_replaced.load(Ordering::Acquire)
         && breaker.is_none_or(|name| worker.breakers.availability(name) == Availability::Closed)
         && breaker
             .and_then(|name| worker.breakers.pause_of(name, claim.endpoint))

@@ -9,7 +9,7 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start, start_with};
 use crate::support::lost_answer::Line;
 use crate::support::postgres::{TestDatabase, database};
-use crate::support::puppet::puppet;
+use crate::support::puppet::{Calls, puppet};
 use crate::support::work::{execute, number, unfinished};
 
 async fn start_without_timers(database: &TestDatabase, handler: Handler) -> Running {
@@ -24,6 +24,25 @@ async fn is_handed_over(pool: &PgPool) -> bool {
     let query = "select count(*) from hookgate.jobs j join hookgate.receipts r using (delivery)
                   where j.state = 'running' and j.xmin = r.xmin";
     number(pool, query).await == 1
+}
+
+async fn send(gateway: &Running, id: &str) -> u16 {
+    Signed::stripe_event(id, "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await.status
+}
+
+async fn until_handed_over(gateway: &Running, pool: &PgPool, calls: &mut Calls) {
+    for n in 0..100 {
+        send(gateway, &format!("evt_{n}")).await;
+        let call = calls.next().await;
+        let is_handed_over = is_handed_over(pool).await;
+        call.succeed();
+        eventually("no unfinished job", 0, async || unfinished(pool).await).await;
+        if is_handed_over {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(5 * n)).await;
+    }
+    panic!("no job was handed over");
 }
 
 #[tokio::test]
@@ -70,22 +89,10 @@ async fn a_job_whose_recording_was_not_confirmed_runs_before_the_next_heartbeat_
         let (line, through) = Line::to(&database).await;
         let (handler, mut calls) = puppet(on("stripe", &["*"]).name("book").order(order));
         let gateway = start_without_timers(&through, handler).await;
-        let send = async |id: &str| Signed::stripe_event(id, "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
-        for n in 0.. {
-            assert!(n < 100, "no job was handed over");
-            send(&format!("evt_{n}")).await;
-            let call = calls.next().await;
-            let is_handed_over = is_handed_over(&pool).await;
-            call.succeed();
-            eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
-            if is_handed_over {
-                break;
-            }
-            tokio::time::sleep(Duration::from_millis(5 * n)).await;
-        }
+        until_handed_over(&gateway, &pool, &mut calls).await;
 
         line.lose_the_answer_to(b"evt_unheard");
-        assert_eq!(send("evt_unheard").await.status, 202);
+        assert_eq!(send(&gateway, "evt_unheard").await, 202);
         let call = calls.next().await;
         assert!(line.has_lost_it() && call.attempt == 1);
         call.succeed();
@@ -116,5 +123,28 @@ async fn new_events_do_not_keep_passing_a_retry_that_is_due() {
         number(&pool, "select count(*) from hookgate.attempts where attempt = 2").await
     })
     .await;
+    gateway.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_pause_holds_for_a_job_whose_recording_was_waiting_for_a_lock() {
+    let database = database().await;
+    let pool = database.pool().await;
+    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("book").order(Order::Lane));
+    let gateway = start_without_timers(&database, handler).await;
+    until_handed_over(&gateway, &pool, &mut calls).await;
+    let mut slow = pool.begin().await.unwrap();
+    sqlx::query("select from hookgate.lanes for update").execute(&mut *slow).await.unwrap();
+    let pause = async {
+        sqlx::raw_sql("select pg_sleep(0.6); update hookgate.subscriptions set paused = true")
+            .execute(&mut *slow)
+            .await
+            .unwrap();
+        slow.commit().await.unwrap();
+    };
+    assert_eq!(tokio::join!(send(&gateway, "evt_late"), pause).0, 202);
+    let queued = "select count(*) from hookgate.jobs where state = 'ready' and attempt = 0";
+    eventually("the job is queued", 1, async || number(&pool, queued).await).await;
+    assert!(!calls.has_more());
     gateway.shutdown().await;
 }
