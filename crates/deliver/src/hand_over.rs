@@ -75,9 +75,9 @@ impl Taker for Worker {
     }
 }
 
-/// Whether the job neither waits on purpose, nor is compared with the versions of others.
+/// Whether the job neither waits on purpose, nor is compared with the versions of others. `wait_ms` includes a delay.
 fn starts_at_once(job: &NewJob) -> bool {
-    !job.is_delayed && job.wait_ms == 0 && !job.eager
+    job.wait_ms == 0 && !job.eager
 }
 
 /// Whether the payload needs no memory of its own. Each job gets a copy.
