@@ -7,10 +7,10 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use hookgate_base::locked;
-use hookgate_store::offer::{Reservation, Taker};
+use hookgate_store::offer::{Reservation, STALE, Taker};
 use hookgate_store::registry::RoutingTable;
 use hookgate_store::sql::Token;
 use hookgate_store::sql::deliveries::PayloadRow;
@@ -22,9 +22,6 @@ use super::active_handler::ActiveHandler;
 use super::claim::Claim;
 use super::{Worker, attempt, payload};
 use crate::internal::*;
-
-/// Unlike a search, a recording waits for locks. After this long, it may have missed a pause or an open breaker.
-const STALE: Duration = Duration::from_millis(200);
 
 /// The claims that a statement is about to make.
 struct Reserved {
@@ -122,6 +119,11 @@ impl Reservation for Reserved {
     }
 
     fn start(mut self: Box<Self>, rows: &NewRows<'_>, table: &RoutingTable, written: &RecordedRows) {
+        // All claims have one number, so either all are stale or none.
+        let is_stale = self.claims.first().is_some_and(|(_, claim)| claim.made_at.elapsed() > STALE);
+        if is_stale {
+            self.worker.own_claims.note_unstarted(self.offer.token.n);
+        }
         for (at, mut claim) in std::mem::take(&mut self.claims) {
             let job = &mut claim.jobs[0];
             let Some(&seq) = written.taken.get(&(job.delivery, job.subscription)) else {
@@ -129,7 +131,7 @@ impl Reservation for Reserved {
                 continue;
             };
             (job.seq, job.due) = (seq, written.at);
-            claim.is_stale = claim.made_at.elapsed() > STALE;
+            claim.is_stale = is_stale;
             let delivery = &rows.deliveries[at];
             claim.payload = table.labels(delivery.source).map(|source| PayloadRow::of_new(delivery, source));
             drop(self.worker.start(claim));

@@ -1,6 +1,7 @@
 //! Records a batch of requests from `recorder.rs` in one transaction: decides which jobs to create, writes the
 //! rows, and handles database errors.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Instant;
 
@@ -11,6 +12,7 @@ use hookgate_base::sealing::DataKeys;
 use hookgate_base::sqlstate::ErrorClass;
 use hookgate_config::Retention;
 use hookgate_store::database::{Continuity, Replication, acquire, partition_creation, single_on, vouch, without_rows};
+use hookgate_store::offer::STALE;
 use hookgate_store::outage;
 use hookgate_store::registry::{self, RoutingTable};
 use hookgate_store::sql::receipts::of_objects;
@@ -47,6 +49,8 @@ pub struct Writer {
     /// Until the start is complete, nothing is written, and an arrival must not be prepared: it would stay unsealed.
     pub startup: Startup,
     table: RwLock<Arc<RoutingTable>>,
+    /// Whether the last write took so long that jobs which are handed over would only be handed back.
+    is_slow: AtomicBool,
     pub(crate) endpoint_ids: Arc<EndpointIds>,
     /// Duplicates are looked up in separate tasks, so they never block a writer.
     pub(super) duplicates: Duplicates,
@@ -75,6 +79,7 @@ impl Writer {
             continuity: Arc::default(),
             startup,
             table,
+            is_slow: AtomicBool::new(false),
             endpoint_ids: Arc::default(),
             duplicates,
         }
@@ -219,7 +224,8 @@ impl Writer {
                     former.extend(pending.arrival.object_receipts(pending.arrival.source_id(source)));
                 }
             }
-            let reservation = self.wake.taker().and_then(|worker| worker.reserve(&batch, &table));
+            let taker = self.wake.taker().filter(|_| !self.is_slow.load(Ordering::Relaxed));
+            let reservation = taker.and_then(|worker| worker.reserve(&batch, &table));
             let offer = reservation.as_ref().map(|reservation| reservation.offer());
             let started = Instant::now();
             let outcome = with_ingest_timeout(async {
@@ -233,6 +239,7 @@ impl Writer {
                 Ok(written)
             })
             .await;
+            self.is_slow.store(started.elapsed() > STALE, Ordering::Relaxed);
             match &outcome {
                 // The generation also stands for the server's run and the database's files.
                 Ok(written) if written.generation == table.generation => vouch(conn),

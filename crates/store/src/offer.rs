@@ -1,13 +1,20 @@
 //! Lets the statement that records a job also claim it, for the worker of the same process. Receiving and the engine
 //! don't know each other, so they meet here. `deliver/hand_over.rs` has the promise.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use crate::registry::RoutingTable;
 use crate::sql::record::{NewRows, Offer, RecordedRows};
+
+/// Unlike a search, a recording waits for locks. After this long, it may have missed a pause or an open breaker, so its jobs
+/// return to the queue.
+pub const STALE: Duration = Duration::from_millis(200);
 
 /// A worker that takes jobs as they are recorded.
 pub trait Taker: Send + Sync {
     /// Reserves slots for those of the jobs that could start now. Returns `None` if there are none.
-    fn reserve(self: std::sync::Arc<Self>, rows: &NewRows<'_>, table: &RoutingTable) -> Option<Box<dyn Reservation>>;
+    fn reserve(self: Arc<Self>, rows: &NewRows<'_>, table: &RoutingTable) -> Option<Box<dyn Reservation>>;
 }
 
 /// Slots for the jobs of one statement. Dropping it says that the statement's result is unknown.

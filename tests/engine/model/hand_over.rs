@@ -111,7 +111,18 @@ impl World<'_> {
         breakers.refresh().await;
         self.reference.note(arrivals.iter().map(|arrival| Job::new(arrival.id, key)), twist);
         if let Some(reservation) = reservation.filter(|_| twist != "unconfirmed") {
+            let is_slow = twist == "slow" && is_taken;
+            if is_slow {
+                tokio::time::sleep(hookgate_store::offer::STALE).await;
+                self.execute("alter table hookgate.jobs add constraint no_return check (false) not valid").await;
+            }
             reservation.start(&rows, &table, &written);
+            if is_slow {
+                let before = self.running.len();
+                self.settle().await;
+                self.demand(self.running.len() == before, "a job has started after a slow recording");
+                self.execute("alter table hookgate.jobs drop constraint no_return").await;
+            }
         }
         sweep(&self.process.worker, &self.stage.pool).await.unwrap();
         if written.has_queued {

@@ -18,7 +18,7 @@ const CLOSE: &str = "delete from hookgate.breakers";
 
 /// What can be special about one recording, with the SQL that brings it about and that ends it.
 #[rustfmt::skip]
-pub(super) const TWISTS: [(&str, &str, &str); 15] = [
+pub(super) const TWISTS: [(&str, &str, &str); 16] = [
     ("large", "select", "select"),
     ("events", "select", "select"),
     ("late", "select", "select"),
@@ -26,6 +26,7 @@ pub(super) const TWISTS: [(&str, &str, &str); 15] = [
     ("registry", "select", "select"),
     ("search", "select", "select"),
     ("unconfirmed", "select", "select"),
+    ("slow", "select", "select"),
     ("pause", "update hookgate.subscriptions set paused = true", "update hookgate.subscriptions set paused = false"),
     ("breaker", OPEN, CLOSE),
     ("known breaker", OPEN, CLOSE),
@@ -36,8 +37,8 @@ pub(super) const TWISTS: [(&str, &str, &str); 15] = [
     ("lane reordered", "update hookgate.lanes set in_order_to = 1", "update hookgate.lanes set in_order_to = null"),
 ];
 
-/// A lost confirmation is none, and "stop", "full", "behind" and "busy lane" come on top.
-pub(super) const OBJECTIONS: usize = HANDLERS.len() + TWISTS.len() - 1 + 4;
+/// A lost or slow confirmation is none, and "stop", "full", "behind" and "busy lane" come on top.
+pub(super) const OBJECTIONS: usize = HANDLERS.len() + TWISTS.len() - 2 + 4;
 
 #[derive(Debug)]
 pub(super) struct Job {
@@ -94,7 +95,7 @@ impl Reference {
 
     pub(super) fn objections(&self, key: u8, twist: &'static str) -> Vec<&'static str> {
         let matters = match twist {
-            "" | "unconfirmed" => false,
+            "" | "unconfirmed" | "slow" => false,
             "twin" | "late" => self.has_lanes,
             _ => !twist.starts_with("lane") || self.has_lanes && self.lanes.contains(&key),
         };
