@@ -82,9 +82,9 @@ fn is_small(delivery: &NewDelivery<'_>, largest: usize) -> bool {
     delivery.events == 1 && delivery.target.len() + delivery.headers.len() + delivery.body.len() <= largest
 }
 
-/// A rate's tokens are in the database, and a batch is better filled by one claim of many jobs.
+/// A pull handler runs elsewhere, a rate's tokens are in the database, and a batch is better filled by one claim of many jobs.
 fn takes_new_jobs(active: &ActiveHandler) -> bool {
-    active.handler.limit().is_none() && active.handler.batching.is_none()
+    !active.is_pulled() && active.handler.limit().is_none() && active.handler.batching.is_none()
 }
 
 impl Worker {
