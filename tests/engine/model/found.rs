@@ -295,3 +295,19 @@ async fn a_lane_whose_next_job_was_cancelled_is_released_with_the_result() {
     ];
     history::run_operations(&mut stage, 11597, &history).await.expect("as the reference says");
 }
+
+#[tokio::test]
+async fn a_skip_cancels_the_job_that_halted_the_lane_and_not_one_that_snoozed_before_it() {
+    use Operation::{Lane, PassTime, Poll, Receive, Store};
+    for has_failed_before in [false, true] {
+        let mut stage = Stage::set(postgres::database().await.options()).await.expect("a stage");
+        let mut history = vec![Receive(vec![Sending::New { key: 0, subscribers: Subscribers::Ordered }; 2])];
+        if has_failed_before {
+            history.extend([Poll(0), Store(0, End::Short), Lane(0, LaneAction::Resume)]);
+        }
+        history.extend([Poll(0), Store(0, End::Snooze), Poll(0), Store(0, End::Short), PassTime]);
+        history.push(Lane(0, LaneAction::Skip));
+        let ledger = history::run_operations(&mut stage, 4, &history).await.expect("as the reference says");
+        assert_eq!(ledger.count("queued → dead, cancelled by an operator"), 1);
+    }
+}

@@ -92,14 +92,15 @@ pub async fn resume(conn: &mut PgConnection, lane: &LaneKey) -> sqlx::Result<()>
 }
 
 /// Returns the lane's running job, or its next job if none is running. The flag says whether that job has failed
-/// before.
+/// and is not snoozed.
 pub async fn head(conn: &mut PgConnection, lane: &LaneKey, latest: bool) -> sqlx::Result<Option<(JobKey, bool)>> {
     let query = "\
-         select delivery, event, subscription, run, failing_since is not null from hookgate.jobs
+         select delivery, event, subscription, run, has_failed
+           from hookgate.jobs, lateral (select failing_since is not null and snoozed_until is null) f(has_failed)
           where lane = $1
           order by state <> 'running', coalesce(snoozed_until > clock_timestamp(), false),
-                   -- An event that was recorded late may stand before the job that has halted the lane.
-                   failing_since is null and (select state = 'halted' from hookgate.lanes where lane = $1),
+                   -- A job that was snoozed or recorded late may stand before the job that has halted the lane.
+                   not has_failed and (select state = 'halted' from hookgate.lanes where lane = $1),
                    case when $2 then version end desc nulls last, case when $2 then -seq else seq end, run
           limit 1";
     let found: Option<(uuid::Uuid, i32, i32, i32, bool)> = sql!(query, lane.as_slice(), latest).optional(conn).await?;

@@ -39,9 +39,10 @@ impl Reference {
             (LaneAction::Skip, LaneState::Claimed) => return Err(LaneError::Running),
             (LaneAction::Skip, state) => {
                 let head = self.head(key).ok_or(LaneError::Empty)?;
-                if state == LaneState::Halted && self.jobs[&head].failures == 0 {
-                    return Err(LaneError::HeadIsDead);
-                }
+                let head = match state {
+                    LaneState::Halted => self.failed_head(key).ok_or(LaneError::HeadIsDead)?,
+                    _ => head,
+                };
                 self.cancel(key, vec![head]);
                 if state == LaneState::Halted {
                     self.resume(key);
@@ -101,6 +102,12 @@ impl Reference {
             .get(&key)
             .filter(|_| self.lanes.get(&key).is_some_and(|lane| lane.state == LaneState::Halted))?;
         self.dead.get(id).filter(|dead| dead.reason != CANCELLED).map(|_| *id)
+    }
+
+    /// The lane's first job whose last attempt has failed. Jobs that snoozed or came back may stand before it.
+    fn failed_head(&self, key: Key) -> Option<JobId> {
+        let failed = self.in_lane(key).filter(|(_, job)| job.failures > 0 && job.snoozed_until.is_none());
+        failed.min_by_key(|(id, job)| (job.seq, id.run)).map(|(id, _)| *id)
     }
 
     fn resume(&mut self, key: Key) {
