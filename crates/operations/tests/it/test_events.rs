@@ -7,8 +7,13 @@ use serde_json::json;
 
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, start};
+use crate::support::operator::erase;
 use crate::support::postgres::database;
 use crate::support::rows::count;
+
+pub(crate) const EARLIER_WORKER: &str =
+    "insert into hookgate.workers (id, host, release, config_hash, handlers, heartbeat_at)
+                              values (gen_random_uuid(), 'old', 0, '', '{}', now() + interval '1 hour')";
 
 async fn send_test(gateway: &Running) -> (u16, String) {
     let url = format!("http://{}/api/v1/sources/stripe/test-events", gateway.operator_addr().unwrap());
@@ -45,11 +50,23 @@ async fn none_is_sent_while_a_worker_of_an_earlier_release_runs() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, "", Vec::new()).await;
-    let earlier = "insert into hookgate.workers (id, host, release, config_hash, handlers, heartbeat_at)
-                   values (gen_random_uuid(), 'old', 0, '', '{}', now() + interval '1 hour')";
-    sqlx::query(earlier).execute(&pool).await.unwrap();
+    sqlx::query(EARLIER_WORKER).execute(&pool).await.unwrap();
     let (status, said) = send_test(&gateway).await;
     assert!(status == 409 && said.contains("earlier release"), "{status} {said}");
     assert_eq!(count(&pool, "deliveries").await, 0);
+    gateway.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_worker_that_would_not_hold_it_starts_only_after_its_erasure() {
+    let database = database().await;
+    let pool = database.pool().await;
+    let gateway = start(&database, "", Vec::new()).await;
+    let sent: serde_json::Value = serde_json::from_str(&send_test(&gateway).await.1).unwrap();
+    let said = sqlx::query(EARLIER_WORKER).execute(&pool).await.unwrap_err().to_string();
+    let advice = format!("hookgate erase --unfinished --id {}", sent["delivery"].as_str().unwrap());
+    assert!(said.contains(&advice), "{said}");
+    erase(&gateway, json!({"filter": {"source": "stripe"}, "unfinished": true})).await;
+    sqlx::query(EARLIER_WORKER).execute(&pool).await.unwrap();
     gateway.shutdown().await;
 }

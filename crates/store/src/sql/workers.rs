@@ -23,8 +23,8 @@ pub struct Introduction {
 /// the process dead and deleted its row.
 pub async fn introduce(conn: &mut PgConnection, worker: &Introduction) -> sqlx::Result<()> {
     let query = "\
-         insert into hookgate.workers (id, host, release, config_hash, handlers, former_keys, heeds_asking, marks_tests)
-         values ($1, $2, $3, $4, $5, false, true, true)
+         insert into hookgate.workers (id, host, release, config_hash, handlers, former_keys, heeds_asking, marks_tests, keeps_plans)
+         values ($1, $2, $3, $4, $5, false, true, true, true)
              on conflict (id) do update
             set heartbeat_at = clock_timestamp(), release = excluded.release, config_hash = excluded.config_hash,
                 handlers = excluded.handlers";

@@ -64,6 +64,8 @@ async fn send(
     let arrival = verified.map_err(ApiError::Invalid)?;
     let detail = json!({"delivery": arrival.id, "own_body": body.is_some()});
     query(&operator.pool, async |conn| audit(conn, &caller.name, "source.test", &name, &detail).await).await?;
+    // From now on, the trigger `check_test_events` keeps out the workers that would not hold it.
+    check_workers(&operator).await?;
     let recorded = target.record(arrival).await.map_err(|_| sqlx::Error::PoolTimedOut)?;
     Ok(Created(TestEvent { delivery: recorded.delivery, status: recorded.status.as_str().to_owned() }))
 }
@@ -71,14 +73,19 @@ async fn send(
 /// Finds the source, and checks that this process can sign for it.
 async fn target(operator: &Operator, name: &str) -> Result<Target, ApiError> {
     let target = operator.receiving.test_target(name).await.map_err(|why| ApiError::Conflict(why.to_owned()))?;
+    check_workers(operator).await?;
+    let event = target.provider().samples.first().map_or(PLAIN, |sample| sample.event);
+    sign(&target, event, None).map_err(|why| ApiError::Conflict(told(&why)))?;
+    Ok(target)
+}
+
+async fn check_workers(operator: &Operator) -> Result<(), ApiError> {
     if !workers::all_mark_tests(&mut *operator.read().await?).await? {
         let why =
             "a worker of an earlier release is running, and would pass a test event on as a real one: upgrade it first";
         return Err(ApiError::Conflict(why.to_owned()));
     }
-    let event = target.provider().samples.first().map_or(PLAIN, |sample| sample.event);
-    sign(&target, event, None).map_err(|why| ApiError::Conflict(told(&why)))?;
-    Ok(target)
+    Ok(())
 }
 
 /// Signs with the first secret that can. A public key, for example, only verifies.
