@@ -70,7 +70,9 @@ pub async fn claim(
     let generation = requests.first().map_or(0, |request| request.generation);
     let terms = pick::Terms { token, generation, within: worker.timeout() / 2, payloads };
     let groups: Vec<_> = requests.iter().map(|request| &request.group).collect();
+    let unconfirmed = worker.own_claims.awaiting(n);
     let Some(pick::Found { picked, jobs, took }) = pick::pick(&mut tx, &groups, terms).await? else {
+        unconfirmed.settle();
         return tx.done().await.map(|()| (Vec::new(), Some(TRY_AGAIN)));
     };
     let mut seen = HashSet::new();
@@ -109,9 +111,11 @@ pub async fn claim(
         && !workers::lend(&mut tx, lease).await?
     {
         // The pull worker sent this claim request twice, and the other request stored its lease first.
+        unconfirmed.settle();
         return tx.undo().await.map(|()| (Vec::new(), Some(Duration::ZERO)));
     }
     tx.done().await?;
+    unconfirmed.settle();
     worker.wake.hint_local(retried.into_iter().flat_map(pick::Queue::all_of));
     for request in requests {
         request.is_confirmed = true;

@@ -119,11 +119,6 @@ impl Reservation for Reserved {
     }
 
     fn start(mut self: Box<Self>, rows: &NewRows<'_>, table: &RoutingTable, written: &RecordedRows) {
-        // All claims have one number, so either all are stale or none.
-        let is_stale = self.claims.first().is_some_and(|(_, claim)| claim.made_at.elapsed() > STALE);
-        if is_stale {
-            self.worker.own_claims.note_unstarted(self.offer.token.n);
-        }
         for (at, mut claim) in std::mem::take(&mut self.claims) {
             let job = &mut claim.jobs[0];
             let Some(&seq) = written.taken.get(&(job.delivery, job.subscription)) else {
@@ -131,7 +126,7 @@ impl Reservation for Reserved {
                 continue;
             };
             (job.seq, job.due) = (seq, written.at);
-            claim.is_stale = is_stale;
+            claim.is_stale = claim.made_at.elapsed() > STALE;
             let delivery = &rows.deliveries[at];
             claim.payload = table.labels(delivery.source).map(|source| PayloadRow::of_new(delivery, source));
             drop(self.worker.start(claim));
@@ -140,12 +135,10 @@ impl Reservation for Reserved {
 }
 
 impl Drop for Reserved {
-    /// The statement may have committed, or may still do so. `unclaim::sweep` then finds its claims.
     fn drop(&mut self) {
         if !self.claims.is_empty() {
-            self.worker.own_claims.note_unstarted(self.offer.token.n);
+            self.worker.own_claims.note_unconfirmed(self.offer.token.n);
             self.claims.drain(..).for_each(|(_, claim)| self.worker.free_slot(claim));
-            self.worker.own_claims.unconfirmed.notify_one();
         }
     }
 }

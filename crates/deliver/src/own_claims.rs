@@ -1,7 +1,7 @@
 //! Tracks the claims that this process is working on. If the database assigns any other claim to this worker, that
 //! claim is orphaned. That happens when the response to a COMMIT is lost, or a task exits without ending its claim.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{HashSet, VecDeque};
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -18,7 +18,7 @@ type NumberedClaim = (i64, Option<ClaimTarget>);
 pub(super) struct OwnClaims {
     next: AtomicI64,
     in_use: Mutex<HashSet<NumberedClaim>>,
-    unstarted: Mutex<BTreeSet<i64>>,
+    unstarted: Mutex<VecDeque<NumberedClaim>>,
     /// Asks for a sweep before the next heartbeat.
     pub(super) unconfirmed: Notify,
 }
@@ -39,21 +39,33 @@ impl OwnClaims {
         InUse((n, target), Arc::clone(self))
     }
 
-    /// Notes that no job will start under the number `n`, should the database have granted it.
-    pub(super) fn note_unstarted(&self, n: i64) {
+    /// Notes that the job which the database may have as running under this claim has not started, and never will.
+    pub(super) fn note_unstarted(&self, n: i64, target: Option<ClaimTarget>) {
         let mut unstarted = locked(&self.unstarted);
-        unstarted.insert(n);
+        unstarted.push_back((n, target));
         if unstarted.len() > MOST_UNSTARTED {
-            unstarted.pop_first();
+            unstarted.pop_front();
         }
+    }
+
+    /// The claims with the number `n` may have committed, or may still do so. `unclaim::sweep` then finds them.
+    pub(super) fn note_unconfirmed(&self, n: i64) {
+        self.note_unstarted(n, None);
+        self.unconfirmed.notify_one();
+    }
+
+    /// Watches the statement or transaction that claims under the number `n`. Drop the result before that claim's [`InUse`].
+    pub(super) fn awaiting(self: &Arc<Self>, n: i64) -> Unconfirmed {
+        Unconfirmed(Some(n), Arc::clone(self))
     }
 
     pub(super) fn has_unstarted(&self) -> bool {
         !locked(&self.unstarted).is_empty()
     }
 
-    pub(super) fn is_unstarted(&self, n: i64) -> bool {
-        locked(&self.unstarted).contains(&n)
+    pub(super) fn is_unstarted(&self, n: i64, target: ClaimTarget) -> bool {
+        let unstarted = locked(&self.unstarted);
+        unstarted.contains(&(n, None)) || unstarted.contains(&(n, Some(target)))
     }
 
     /// Whether a task holds this lane or job under claim number `n`, or the claim transaction `n` is still running.
@@ -71,6 +83,24 @@ pub(super) struct InUse(NumberedClaim, Arc<OwnClaims>);
 impl Drop for InUse {
     fn drop(&mut self) {
         locked(&self.1.in_use).remove(&self.0);
+    }
+}
+
+/// Claims whose commit is awaited. An error or a timeout drops this, which notes them as unconfirmed.
+pub(super) struct Unconfirmed(Option<i64>, Arc<OwnClaims>);
+
+impl Unconfirmed {
+    /// Call this once the result is known, and before any of the jobs starts.
+    pub(super) fn settle(mut self) {
+        self.0 = None;
+    }
+}
+
+impl Drop for Unconfirmed {
+    fn drop(&mut self) {
+        if let Some(n) = self.0 {
+            self.1.note_unconfirmed(n);
+        }
     }
 }
 

@@ -45,6 +45,9 @@ impl UnclaimReason {
 /// Tries once to end a claim. After a failure, the next [`sweep`] ends it.
 pub async fn unclaim(worker: &Worker, target: ClaimTarget, token: Token, reason: UnclaimReason) {
     if let Err(error) = with_timeout(worker.timeout(), try_unclaim(&worker.pool, target, token, reason, None)).await {
+        if matches!(reason, UnclaimReason::NotStarted(_)) && token.worker == worker.id {
+            worker.own_claims.note_unstarted(token.n, Some(target));
+        }
         outage::failed("hand_back", &error);
     }
 }
@@ -159,7 +162,7 @@ pub async fn sweep(worker: &Worker, pool: &PgPool) -> sqlx::Result<()> {
         let token = Token { worker: worker.id, n };
         // During a shutdown, this may come between the end of a batch and `unclaim_stretch`.
         let is_stopped = worker.abort.is_cancelled();
-        let reason = match worker.own_claims.is_unstarted(n) {
+        let reason = match worker.own_claims.is_unstarted(n, target) {
             true => UnclaimReason::NotStarted(Duration::ZERO),
             false => UnclaimReason::Interrupted(if is_stopped { STOPPED } else { WHY }),
         };

@@ -156,7 +156,11 @@ impl Writer {
         let mut todo = vec![(batch, Tries::default())];
         while let Some((mut batch, tries)) = todo.pop() {
             match self.try_write(&mut batch, tries).await {
-                Ok(written) => outcome::report(self, batch, &written),
+                Ok(mut written) => {
+                    // The first try may have queued the jobs.
+                    written.has_queued |= tries.again;
+                    outcome::report(self, batch, &written);
+                }
                 Err(error) => match ErrorClass::of(&error) {
                     Some(ErrorClass::NoPartition) if !tries.partitions => {
                         outage::noted("partitions", &with_ingest_timeout(partition_creation::ensure(&self.pool)).await);

@@ -7,12 +7,14 @@ mod reference;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use chrono::{TimeDelta, Utc};
 use futures_util::FutureExt;
 use hookgate_deliver::internal::*;
 use hookgate_deliver::introduce;
 use hookgate_deliver::unclaim::sweep;
+use hookgate_store::offer::STALE;
 use hookgate_store::registry;
 use hookgate_store::sql::place::Place;
 use hookgate_store::sql::record::{self, NewRows};
@@ -53,7 +55,7 @@ impl World<'_> {
     /// Waits until each claim is in its handler or has ended.
     async fn settle(&mut self) {
         while self.claims() > self.running.len() {
-            tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+            tokio::time::sleep(Duration::from_millis(1)).await;
             while let Ok(started) = self.process.started.try_recv() {
                 let is_its_turn = self.reference.start(started.delivery);
                 self.demand(is_its_turn && started.attempt == 1, "a job runs twice, or out of order");
@@ -84,10 +86,23 @@ impl World<'_> {
         let (_, before, after) = TWISTS.iter().find(|(name, ..)| *name == twist).unwrap_or(&("", "select", "select"));
         self.execute(&before.replace("KEY", &hex::encode(rows.receipts[0].key))).await;
         let breakers = Arc::clone(&self.process.worker.breakers);
-        if twist == "known breaker" {
+        let read_breakers = async || {
             breakers.expire();
             breakers.refresh().await;
+        };
+        if twist == "known breaker" {
+            read_breakers().await;
             self.execute(after).await;
+        }
+        // A search sees no job, and then the breaker closes.
+        if matches!(twist, "blind search" | "probe elsewhere") {
+            read_breakers().await;
+            self.execute("begin; select from hookgate.breakers for update").await;
+            if let Some(poll) = self.process.poll().await.unwrap() {
+                assert!(poll.await.unwrap().unwrap().claims.is_empty());
+            }
+            self.execute(&format!("{after}; commit")).await;
+            read_breakers().await;
         }
         if twist == "search" {
             drop(self.process.worker.claim_requests(&table, std::time::Instant::now()));
@@ -107,13 +122,12 @@ impl World<'_> {
             self.decisive.insert(objections.first().unwrap_or(&""));
         }
         self.execute(after).await;
-        breakers.expire();
-        breakers.refresh().await;
+        read_breakers().await;
         self.reference.note(arrivals.iter().map(|arrival| Job::new(arrival.id, key)), twist);
         if let Some(reservation) = reservation.filter(|_| twist != "unconfirmed") {
             let is_slow = twist == "slow" && is_taken;
             if is_slow {
-                tokio::time::sleep(hookgate_store::offer::STALE).await;
+                tokio::time::sleep(STALE).await;
                 self.execute("alter table hookgate.jobs add constraint no_return check (false) not valid").await;
             }
             reservation.start(&rows, &table, &written);
@@ -173,6 +187,35 @@ impl World<'_> {
         self.demand(self.reference.jobs.is_empty(), "nobody was told of a job");
     }
 
+    /// After many short runs, the worker prefetches. That gives no room once its runs have stopped ending.
+    async fn with_prefetching(&mut self) {
+        for twist in [""; 60].into_iter().chain(["blind search"]) {
+            self.send(0, twist).await;
+            self.work_off().await;
+        }
+        tokio::time::sleep(STALE).await;
+        for _ in 0..=PLACES {
+            self.send(0, "").await;
+        }
+    }
+
+    /// After a slow recording, the real writer makes no offer.
+    async fn with_a_slow_database(&mut self) {
+        let slow = format!("check (pg_sleep({}) is not null)", STALE.as_secs_f64());
+        self.execute(&format!("alter table hookgate.jobs add constraint slow {slow}")).await;
+        for is_first in [true, false] {
+            let arrival = self.stage.arrival(&is_first.to_string(), 0, Subscribers::Ordered, 0).unwrap();
+            self.reference.note([Job::new(arrival.id, 0)].into_iter(), "");
+            self.stage.send(&self.stage.gateway, arrival).await.unwrap();
+            self.settle().await;
+            self.demand(self.running.is_empty(), "a job is handed over although the database is slow");
+            if is_first {
+                self.execute("alter table hookgate.jobs drop constraint slow").await;
+            }
+            self.work_off().await;
+        }
+    }
+
     async fn run(mut self) {
         let mut random = StdRng::seed_from_u64(self.seed);
         self.search().await;
@@ -182,9 +225,19 @@ impl World<'_> {
             let polled = self.process.poll().await.unwrap().unwrap().await.unwrap().unwrap();
             self.demand(polled.claims.len() == 1, "the survey has missed a job");
         }
+        if self.reference.option == "pull" {
+            self.process.worker.lend("ordered", "claim", 1, Duration::ZERO, || false).await.unwrap();
+            self.reference.searched(true);
+        }
         // The other models run the jobs of such handlers.
         if !self.reference.option.is_empty() {
             return self.send(0, "").await;
+        }
+        // These seeds have no lanes.
+        match self.seed % 120 {
+            9 => return self.with_prefetching().await,
+            12 => return self.with_a_slow_database().await,
+            _ => {}
         }
         for _ in 0..50 {
             let key = random.random_range(0..3);

@@ -21,6 +21,8 @@ mod reference;
 mod rows;
 mod stage;
 #[cfg(test)]
+mod unstarted;
+#[cfg(test)]
 mod waits;
 mod world;
 

@@ -2,23 +2,32 @@
 
 use std::collections::BTreeSet;
 
-use hookgate_config::Order;
-use hookgate_deliver::handler::{Batch, BatchContext, BatchEvent, Handler, HandlerError, Raw, on};
+use hookgate_config::{Mode, Order, Settings};
+use hookgate_deliver::handler::{Batch, BatchContext, BatchEvent, Handler, HandlerError, Raw, on, pull};
 use hookgate_deliver::internal::*;
 use uuid::Uuid;
 
 use crate::model::process::{self, LEASE, PLACES};
 
 /// The options with which a handler gets no job this way, and whether it then has lanes.
-pub(super) const HANDLERS: [(&str, bool); 6] =
-    [("delay", false), ("window", true), ("latest", true), ("rate", false), ("batch", false), ("turns", false)];
+pub(super) const HANDLERS: [(&str, bool); 7] = [
+    ("delay", false),
+    ("window", true),
+    ("latest", true),
+    ("rate", false),
+    ("batch", false),
+    ("turns", false),
+    ("pull", false),
+];
 
+const PULL: &str =
+    "source.s = { provider = 'stripe', secrets = ['whsec_x'] }\npull = [{ name = 'ordered', from = 's' }]";
 const OPEN: &str = "insert into hookgate.breakers (name, state, open_until) values ('b', 'open', now() + '1 day')";
 const CLOSE: &str = "delete from hookgate.breakers";
 
 /// What can be special about one recording, with the SQL that brings it about and that ends it.
 #[rustfmt::skip]
-pub(super) const TWISTS: [(&str, &str, &str); 16] = [
+pub(super) const TWISTS: [(&str, &str, &str); 19] = [
     ("large", "select", "select"),
     ("events", "select", "select"),
     ("late", "select", "select"),
@@ -30,6 +39,9 @@ pub(super) const TWISTS: [(&str, &str, &str); 16] = [
     ("pause", "update hookgate.subscriptions set paused = true", "update hookgate.subscriptions set paused = false"),
     ("breaker", OPEN, CLOSE),
     ("known breaker", OPEN, CLOSE),
+    ("blind search", OPEN, CLOSE),
+    ("probe elsewhere", "insert into hookgate.breakers (name, state, open_until) values ('b', 'open', now() - interval '1 day')", CLOSE),
+    ("failures", "insert into hookgate.breakers (name, state, failures, counting_since) values ('b', 'closed', 1, now())", CLOSE),
     ("former worker", "update hookgate.workers set former_keys = true", "update hookgate.workers set former_keys = false"),
     ("reused id", r"insert into hookgate.expired_receipts select id, '\xKEY', gen_random_uuid() from hookgate.sources", "select"),
     ("lane ahead", "update hookgate.lanes set done_seq = 9e18", "update hookgate.lanes set done_seq = 0"),
@@ -84,6 +96,7 @@ impl Reference {
             "rate" => named.rate(1, LEASE),
             "turns" => named.concurrency_per_tenant(2),
             "batch" => return named.run_batch(Batch::new(), many),
+            "pull" => return pull::configured(&Settings::from_toml(PULL, &[].into(), Mode::Dev).unwrap().pulls[0]),
             _ => named,
         };
         named.run(process::ordered).forwarding(Some("b".into()), false, None, None)
@@ -111,7 +124,8 @@ impl Reference {
 
     pub(super) fn note(&mut self, new: impl Iterator<Item = Job>, twist: &str) {
         let wants_slot = !(matches!(twist, "large" | "events") || twist == "twin" && self.has_lanes);
-        self.is_behind |= wants_slot && self.is_full() || matches!(twist, "registry" | "search");
+        self.is_behind |=
+            wants_slot && self.is_full() || matches!(twist, "registry" | "search" | "blind search" | "probe elsewhere");
         self.jobs.extend(new);
         self.lanes.extend(self.jobs.iter().map(|job| job.key));
     }

@@ -148,3 +148,18 @@ async fn a_pause_holds_for_a_job_whose_recording_was_waiting_for_a_lock() {
     assert!(!calls.has_more());
     gateway.shutdown().await;
 }
+
+#[tokio::test]
+async fn a_job_that_an_unconfirmed_recording_has_queued_does_not_wait_for_the_poll() {
+    let database = database().await;
+    let (line, through) = Line::to(&database).await;
+    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("book").rate(100, Duration::from_secs(1)));
+    let gateway = start_without_timers(&through, handler).await;
+    // Let the worker's first search pass, which would find the job too.
+    tokio::time::sleep(Duration::from_millis(500)).await;
+    line.lose_the_answer_to(b"evt_unheard");
+    assert_eq!(send(&gateway, "evt_unheard").await, 202);
+    calls.next().await.succeed();
+    assert!(line.has_lost_it());
+    gateway.shutdown().await;
+}

@@ -1,0 +1,59 @@
+//! A job that its worker has claimed and never started is not in doubt, whatever became of the claim.
+
+use hookgate_deliver::unclaim::sweep;
+use hookgate_test_support::eventually::eventually;
+use hookgate_test_support::rows::count;
+use hookgate_test_support::work::execute;
+use hookgate_testkit::postgres::database;
+use sqlx::Executor;
+
+use super::operation::Subscribers;
+use super::process::Process;
+use super::stage::Stage;
+
+async fn with_one_job(subscribers: Subscribers) -> (Stage, Process) {
+    let stage = Stage::set(database().await.options()).await.unwrap();
+    stage.send(&stage.gateway, stage.arrival("evt_1", 0, subscribers, 0).unwrap()).await.unwrap();
+    let process = stage.process(0);
+    (stage, process)
+}
+
+async fn returns_untried(Stage { pool, .. }: &Stage, process: &Process) {
+    eventually("the claim has committed", 1, async || count(pool, "jobs where state = 'running'").await).await;
+    sweep(&process.worker, pool).await.unwrap();
+    assert_eq!((count(pool, "jobs where attempt = 0").await, count(pool, "attempts").await), (1, 0));
+}
+
+#[tokio::test]
+async fn a_claim_that_commits_after_its_timeout_costs_no_attempt() {
+    for subscribers in [Subscribers::Free, Subscribers::Ordered] {
+        let (mut stage, mut process) = with_one_job(subscribers).await;
+        let slow_commit = "
+            create function wait() returns trigger language plpgsql as 'begin perform pg_advisory_xact_lock(7); return null; end';
+            create constraint trigger fault after update on hookgate.jobs initially deferred for each row execute function wait();
+            select pg_advisory_lock(7)";
+        stage.holder.execute(slow_commit).await.unwrap();
+        let poll = process.poll().await.unwrap().unwrap();
+        while stage.waiting().await.unwrap() == 0 {
+            assert!(!poll.is_finished());
+        }
+        poll.abort();
+        assert!(poll.await.is_err());
+        stage.holder.execute("select pg_advisory_unlock(7)").await.unwrap();
+        returns_untried(&stage, &process).await;
+    }
+}
+
+#[tokio::test]
+async fn a_claim_that_could_not_be_handed_back_costs_no_attempt() {
+    for subscribers in [Subscribers::Free, Subscribers::Ordered] {
+        let (stage, mut process) = with_one_job(subscribers).await;
+        let claim = process.poll().await.unwrap().unwrap().await.unwrap().unwrap().claims.remove(0);
+        execute(&stage.pool, "alter table hookgate.jobs add constraint fault check (false) not valid").await;
+        // A reload removes the handler.
+        process.worker.set_handlers(Vec::new(), &[].into(), 1, String::new());
+        process.worker.start(claim).await.unwrap();
+        execute(&stage.pool, "alter table hookgate.jobs drop constraint fault").await;
+        returns_untried(&stage, &process).await;
+    }
+}
