@@ -251,10 +251,19 @@ impl Slots {
         }
         if ahead == 0 {
             let own = first.saturating_sub(if account.is_some() { held } else { held + planned });
-            return own + most.saturating_sub(first + all.further + planned);
+            return own + most.saturating_sub(first + all.further.max(self.further_in_use(key, held)) + planned);
         }
         let room = (most + ahead / 2).saturating_sub(held);
         if room <= ahead / 4 { 0 } else { room }
+    }
+
+    /// A job keeps its further slot when the job in its endpoint's first slot ends. Only that endpoint can make up for it.
+    fn further_in_use(&self, key: EndpointKey, held: usize) -> usize {
+        let own = locked(&self.endpoints).get(&key).and_then(Weak::upgrade);
+        let first = if self.account(key).is_some() { own.as_ref().map(|own| &own.first) } else { Some(&self.troubled) };
+        let free =
+            self.further.available_permits() + first.filter(|_| held > 0).map_or(0, |first| first.available_permits());
+        (most_for_one(self.concurrency) - 1).saturating_sub(free)
     }
 
     /// Adds a job's duration to the estimate that controls prefetching.
@@ -373,6 +382,20 @@ mod tests {
             assert_eq!((running.len(), slots.room(&slots.held(), 99, 0, 0)), (most, 1));
             assert!(slots.acquire_for(Some(&slots.of_endpoint(99)), Duration::ZERO, &stop).await.is_some());
         }
+    }
+
+    #[tokio::test]
+    async fn no_job_is_claimed_for_a_further_slot_that_an_endpoints_last_job_still_has() {
+        let (slots, stop) = (Slots::new(3, None), CancellationToken::new());
+        let own = slots.of_endpoint(1);
+        let first = slots.acquire_for(Some(&own), Duration::ZERO, &stop).await.unwrap();
+        let further = slots.acquire_for(Some(&own), Duration::ZERO, &stop).await.unwrap();
+        drop(first);
+        slots.note_health(&slots.of_endpoint(2), Duration::ZERO, &Outcome::Ok);
+        slots.note_health(&own, Duration::ZERO, &Outcome::Ok);
+        assert_eq!([1, 2].map(|key| slots.room(&slots.held(), key, 0, 0)), [1, 1]);
+        drop(further);
+        assert_eq!(slots.room(&slots.held(), 2, 0, 0), 2);
     }
 
     #[test]
