@@ -2,7 +2,7 @@
 //! verification, evaluating conditions, building the database rows and decoding the handler's input. Compiled only for
 //! the fuzzer and the tests.
 //!
-//! `tests/fuzz/run` generates inputs; the test below runs those in `tests/fuzz/seeds`.
+//! `tests/long/fuzz/run` generates inputs; the test below runs those in `tests/long/fuzz/seeds`.
 
 use std::sync::{Arc, LazyLock};
 
@@ -181,7 +181,7 @@ mod tests {
 
     /// Each seed's path and bytes.
     static SEEDS: LazyLock<Vec<(String, Vec<u8>)>> = LazyLock::new(|| {
-        let folder = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fuzz/seeds")).expect("the seeds");
+        let folder = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/long/fuzz/seeds")).expect("the seeds");
         let paths = folder.map(|seed| seed.expect("a seed").path());
         paths.map(|path| (path.display().to_string(), std::fs::read(&path).expect("readable"))).collect()
     });

@@ -1,5 +1,5 @@
 //! Signs and verifies for a program in another language: it reads one JSON command per line from standard input, and
-//! writes one JSON result per line to standard output. `tests/interop/` compares these answers with those of the
+//! writes one JSON result per line to standard output. `tests/system/interop/` compares these answers with those of the
 //! providers' own packages.
 //!
 //! ```json

@@ -70,12 +70,12 @@ fn every_file_that_the_architecture_and_design_pages_name_exists() {
     }
 }
 
-/// Checks that each mutation patch still applies. The full `tests/mutants/run` takes minutes, and runs too rarely to
+/// Checks that each mutation patch still applies. The full `tests/long/mutants/run` takes minutes, and runs too rarely to
 /// catch outdated patches.
 #[test]
 fn every_mutant_fits_the_code_as_it_is() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    for patch in fs::read_dir(root.join("tests/mutants")).unwrap().map(|file| file.unwrap().path()) {
+    for patch in fs::read_dir(root.join("tests/long/mutants")).unwrap().map(|file| file.unwrap().path()) {
         let text = fs::read_to_string(&patch).unwrap();
         for change in text.split("\n--- a/").skip(1) {
             let (file, hunks) = change.split_once('\n').unwrap();

@@ -35,7 +35,7 @@ def scripts(exempt: set[Path]) -> dict[str, list[Path]]:
 
 
 def without_tests(paths: Iterable[Path]) -> list[Path]:
-    """Also leaves out packages/, whose types tests/handlers/run checks, with the libraries that they import."""
+    """Also leaves out packages/, whose types tests/system/handlers/run checks, with the libraries that they import."""
     return [path for path in paths if "tests" not in path.parts and path.parts[0] != "packages"]
 
 

@@ -6,5 +6,5 @@ export default [
   js.configs.recommended,
   { ignores: ['dashboard/**'], languageOptions: { globals: globals.node } },
   // The dashboard's tests hand functions to the browser.
-  { files: ['dashboard/**', 'tests/dashboard/**'], languageOptions: { globals: globals.browser } },
+  { files: ['dashboard/**', 'tests/system/dashboard/**'], languageOptions: { globals: globals.browser } },
 ];

@@ -4,7 +4,7 @@
 //! and opens a [`Destination`], which sends one [`Message`] and reports what became of it. All else is the same for
 //! every kind: `compose/` has the script, headers and signatures, and `forward.rs` pauses, safe retries and the breaker.
 //!
-//! Guarantees, which `tests/it/destinations/` checks for every kind:
+//! Guarantees, which `tests/it/destination/` checks for every kind:
 //!
 //! - Without a script, the body and the end-to-end headers arrive unchanged. With tracing, the trace headers are replaced.
 //! - Only an HTTP endpoint gets the sender's credentials. The other kinds store what they get.

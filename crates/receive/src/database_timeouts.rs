@@ -9,7 +9,7 @@ use sqlx::pool::PoolConnection;
 use sqlx::{PgConnection, PgPool, Postgres};
 
 /// The client-side query timeout: the `statement_timeout` of ingest sessions, plus one second for the network. The model
-/// test (`tests/engine/model`) raises it, because it delays ingest on purpose and may run on slow machines.
+/// test (`tests/system/engine/model`) raises it, because it delays ingest on purpose and may run on slow machines.
 pub static QUERY_SECONDS: AtomicU64 = AtomicU64::new(3);
 /// The timeout for a connection's health check. The query is trivial, so this only has to cover network latency.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(1);

@@ -1,4 +1,4 @@
-"""What needs no server. tests/handlers has the rest, for both languages."""
+"""What needs no server. tests/system/handlers has the rest, for both languages."""
 
 import asyncio
 import json

@@ -1,4 +1,4 @@
-// What needs no database. tests/handlers has the rest, for both languages.
+// What needs no database. tests/system/handlers has the rest, for both languages.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';

@@ -1,4 +1,4 @@
-//! Formats that the providers' official libraries require or allow. `tests/interop` runs the libraries themselves.
+//! Formats that the providers' official libraries require or allow. `tests/system/interop` runs the libraries themselves.
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;

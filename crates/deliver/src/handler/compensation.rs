@@ -36,6 +36,7 @@ pub struct Compensation<P, R> {
 /// [`Context::idempotency_key`] with each external call.
 ///
 /// ```
+/// # use hookgate_deliver::handler as hookgate;
 /// # use hookgate::{Compensation, Context, HandlerError, compensation};
 /// async fn refund(undo: Compensation<(), String>, cx: &mut Context) -> Result<(), HandlerError> {
 ///     println!("refund charge {} once, by the key {}", undo.result, cx.idempotency_key());

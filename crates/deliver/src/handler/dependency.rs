@@ -23,6 +23,7 @@ use crate::internal::*;
 /// breaker is open, run up to that call, and are postponed. The attempt is recorded as `snoozed`.
 ///
 /// ```no_run
+/// # use hookgate_deliver::handler as hookgate;
 /// # use hookgate::{Context, HandlerError};
 /// # async fn post(_: u32) -> Result<u32, std::io::Error> { Ok(1) }
 /// async fn credit(amount: u32, cx: &mut Context) -> Result<(), HandlerError> {

@@ -140,6 +140,7 @@ impl fmt::Debug for HandlerError {
 /// Works on errors, on text, on [`HandlerError`], and on the `Err` of a `Result`:
 ///
 /// ```
+/// # use hookgate_deliver::handler as hookgate;
 /// use hookgate::{Fail, HandlerError};
 ///
 /// fn check(amount: i64) -> Result<(), HandlerError> {

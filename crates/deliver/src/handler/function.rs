@@ -52,6 +52,7 @@ impl Named {
     /// For a function, or an `async` closure that captures nothing, use [`Named::run`] instead.
     ///
     /// ```
+    /// # use hookgate_deliver::handler as hookgate;
     /// # use std::sync::Arc;
     /// # struct Mailer;
     /// # impl Mailer { async fn send(&self, _: &str) -> std::io::Result<()> { Ok(()) } }

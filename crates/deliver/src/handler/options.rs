@@ -17,6 +17,7 @@ use super::definition::{Approval, Handler, HandlerKind};
 /// sequence of characters, including dots. All other characters must match exactly.
 ///
 /// ```
+/// # use hookgate_deliver::handler as hookgate;
 /// # use hookgate::{Context, HandlerError};
 /// #[derive(serde::Deserialize)]
 /// struct InvoicePaid {

@@ -31,6 +31,7 @@ impl Context {
     /// Forwards and handlers receive the message from the source `@outbox`, with the topic as the event type:
     ///
     /// ```no_run
+    /// # use hookgate_deliver::handler as hookgate;
     /// # use hookgate::{Context, HandlerError, Raw, on};
     /// # async fn pay(order_id: &str, cx: &mut Context) -> Result<(), HandlerError> {
     /// cx.publish("order.paid", serde_json::json!({ "order": order_id })).key(order_id).await?;

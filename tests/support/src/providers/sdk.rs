@@ -7,12 +7,12 @@ use serde_json::Value;
 
 use crate::skipped::skipped;
 
-/// Runs `tests/interop/fakes/SCRIPT` with `input` as JSON in its argument, and returns the JSON that it prints. `None`
+/// Runs `tests/system/interop/fakes/SCRIPT` with `input` as JSON in its argument, and returns the JSON that it prints. `None`
 /// if the npm package is not installed.
 pub async fn run_sdk(package: &str, script: &str, input: &Value) -> Option<Value> {
-    let interop = Path::new(env!("CARGO_MANIFEST_DIR")).join("../interop");
+    let interop = Path::new(env!("CARGO_MANIFEST_DIR")).join("../system/interop");
     if !interop.join("node_modules").join(package).exists() {
-        skipped(&format!("the npm package {package} is not installed: run `tests/interop/run install`"));
+        skipped(&format!("the npm package {package} is not installed: run `tests/system/interop/run install`"));
         return None;
     }
     let mut node = Command::new("node");

@@ -38,6 +38,7 @@ impl Named {
     /// completion of all their jobs.
     ///
     /// ```
+    /// # use hookgate_deliver::handler as hookgate;
     /// use hookgate::{Batch, BatchContext, BatchEvent, HandlerError, on};
     ///
     /// #[derive(serde::Deserialize)]

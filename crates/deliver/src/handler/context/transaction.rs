@@ -77,6 +77,7 @@ impl Context {
     /// scope.
     ///
     /// ```no_run
+    /// # use hookgate_deliver::handler as hookgate;
     /// # use hookgate::{Context, HandlerError};
     /// # async fn ship(order_id: &str, cx: &mut Context) -> Result<(), HandlerError> {
     /// if !cx.once("shipment", order_id).await? {

@@ -54,6 +54,7 @@ impl Context {
     /// [`Step::key_ttl`] and [`Step::verify`].
     ///
     /// ```no_run
+    /// # use hookgate_deliver::handler as hookgate;
     /// # use hookgate::{Context, HandlerError};
     /// # struct Bank;
     /// # impl Bank { async fn charge(&self, _: &str, _: i64) -> Result<String, std::io::Error> { Ok(String::new()) } }
@@ -156,6 +157,7 @@ impl<'a, T> Step<'a, T> {
     /// contains the step's result and `payload`.
     ///
     /// ```no_run
+    /// # use hookgate_deliver::handler as hookgate;
     /// # use hookgate::{Context, HandlerError};
     /// # async fn charge(_: &str) -> Result<String, std::io::Error> { Ok(String::new()) }
     /// # async fn pay(order: &str, cx: &mut Context) -> Result<(), HandlerError> {

@@ -1,0 +1,5 @@
+//! The integration tests of forwards, and of each kind of destination against its real server.
+
+mod destinations;
+mod forwards;
+

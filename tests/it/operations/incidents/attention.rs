@@ -1,0 +1,185 @@
+//! Tests that `status`, the API, the metric and the alert events give the same answer to "what needs attention".
+
+use std::collections::BTreeSet;
+use std::process::Stdio;
+
+use hookgate::config::ProcessRole;
+use hookgate::{HandlerError, Running, on};
+use serde_json::{Value, json};
+use tokio::process::Command;
+
+use super::incident_types;
+use crate::operations::quarantine::{WRONG, order, shop};
+use crate::support::eventually::eventually;
+use crate::support::gateway::{Signed, client, config, start, start_with, toml};
+use crate::support::postgres::{TestDatabase, database};
+use crate::support::puppet::puppet;
+use crate::support::rows::count;
+use crate::support::witness::witness;
+use crate::support::work::execute;
+
+const BILLING: &str = "[[pull]]\nname = \"billing\"\nfrom = \"stripe\"\n";
+
+fn api(gateway: &Running) -> String {
+    format!("http://{}", gateway.operator_addr().unwrap())
+}
+
+fn hookgate() -> Command {
+    let mut command = Command::new(crate::support::built::hookgate());
+    command.env_remove("HOOKGATE_CONFIG").env_remove("HOOKGATE_TOKEN").kill_on_drop(true);
+    command
+}
+
+/// Returns the exit code of `status --json`, and the kinds of its findings.
+async fn status(gateway: &Running) -> (i32, BTreeSet<String>) {
+    let output = hookgate().args(["status", "--json", "--api", &api(gateway)]).output().await.unwrap();
+    let shown: Value = serde_json::from_slice(&output.stdout).expect("JSON");
+    assert_eq!(shown["ok"], output.status.success(), "{shown}");
+    let kinds = shown["findings"].as_array().into_iter().flatten().map(|found| found["kind"].as_str().unwrap().into());
+    (output.status.code().unwrap(), kinds.collect())
+}
+
+fn answer(code: i32, kinds: &[&str]) -> (i32, BTreeSet<String>) {
+    (code, kinds.iter().map(|kind| (*kind).to_owned()).collect())
+}
+
+async fn post(gateway: &Running, path: &str, body: Value) {
+    let answer = client().post(format!("{}/api/v1/{path}", api(gateway))).json(&body).send().await.unwrap();
+    assert!(answer.status().is_success(), "{path}: {}", answer.text().await.unwrap());
+}
+
+async fn send(gateway: &Running, id: &str) -> String {
+    Signed::stripe_event(id, "a.b", id).send(gateway.ingest_addr().unwrap()).await.id().to_owned()
+}
+
+async fn without_worker(database: &TestDatabase, more: &str) -> Running {
+    let mut config = config(database, more);
+    config.server.roles = [ProcessRole::Ingest, ProcessRole::Operator].into();
+    start_with(config, Vec::new()).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn late_jobs_without_a_worker_are_in_the_status_the_metric_and_the_alerts() {
+    let database = database().await;
+    let pool = database.pool().await;
+    let settings = format!("{}[[pull]]\nname = \"pager\"\nfrom = \"hookgate\"\n", BILLING.replace("billing", "lonely"));
+    // Only a worker registers handlers.
+    start(&database, &settings, Vec::new()).await.shutdown().await;
+    let gateway = without_worker(&database, &settings).await;
+    assert_eq!(status(&gateway).await, answer(1, &["workers.none"]));
+    send(&gateway, "evt_1").await;
+    gateway.shutdown().await;
+    execute(&pool, "update hookgate.jobs set due = now() - interval '3 hours'").await;
+    execute(&pool, "update hookgate.handlers set unserved_since = now() - interval '3 hours'").await;
+
+    let gateway = without_worker(&database, &settings).await;
+    assert_eq!(status(&gateway).await, answer(1, &["handler.unserved", "queue.old", "workers.none"]));
+    eventually("alerts", answer(1, &["handler.unserved", "queue.old"]).1, async || incident_types(&pool).await).await;
+    let series = r#"hookgate_attention{kind="queue.old",about="lonely",severity="warning"} 1"#;
+    let metrics = async || client().get(format!("{}/metrics", api(&gateway))).send().await.unwrap().text().await;
+    eventually("the metric", true, async || metrics().await.unwrap().contains(series)).await;
+    gateway.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cancelled_and_erased_jobs_need_no_attention() {
+    let database = database().await;
+    let pool = database.pool().await;
+    let (mail, mut calls) = puppet(on("stripe", &["*"]).name("mail"));
+    let gateway = start(&database, BILLING, vec![mail]).await;
+    let id = send(&gateway, "evt_1").await;
+    let call = calls.next().await;
+    post(&gateway, "jobs/cancel", json!({ "delivery": id, "handler": "billing" })).await;
+    assert_eq!(count(&pool, "dead").await, 1);
+    assert_eq!(status(&gateway).await, answer(0, &[]));
+
+    call.end(HandlerError::because("hopeless").permanent());
+    eventually("it is dead", 2, async || count(&pool, "dead").await).await;
+    execute(&pool, "update hookgate.dead set died_at = now() - interval '2 days'").await;
+    assert_eq!(status(&gateway).await, answer(1, &["job.dead"]));
+    crate::support::operator::erase(&gateway, json!({ "filter": { "source": "stripe" } })).await;
+    assert_eq!(status(&gateway).await, answer(0, &[]));
+    gateway.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_parked_delivery_is_named_until_it_runs() {
+    let database = database().await;
+    let pool = database.pool().await;
+    let (mail, _runs) = witness(on("stripe", &["*"]).name("mail"));
+    let gateway = start(&database, "", vec![mail]).await;
+    send(&gateway, "evt_1").await;
+    Signed::stripe_event("evt_1", "a.c", "other").send(gateway.ingest_addr().unwrap()).await;
+    assert_eq!(status(&gateway).await, answer(1, &["delivery.conflict", "delivery.parked"]));
+    let parked = "select id::text from hookgate.deliveries where conflict_with is not null";
+    let id: String = sqlx::query_scalar(parked).fetch_one(&pool).await.unwrap();
+    post(&gateway, &format!("deliveries/{id}/replay"), json!({})).await;
+    assert_eq!(status(&gateway).await, answer(0, &["delivery.conflict"]));
+    gateway.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn refusals_count_although_their_source_keeps_none() {
+    let gateway = start(&database().await, &shop(WRONG, "quarantine = false"), Vec::new()).await;
+    assert_eq!(order("evt_1").send(gateway.ingest_addr().unwrap()).await.status, 401);
+    assert_eq!(status(&gateway).await, answer(1, &["request.refused"]));
+    gateway.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_process_whose_file_is_not_in_force_needs_attention() {
+    let database = database().await;
+    let gateway = start(&database, "[retention]\nlong = \"400d\"\nreceipts = \"500d\"", Vec::new()).await;
+    assert_eq!(status(&gateway).await, answer(0, &[]));
+    let mut other = config(&database, "");
+    other.server.roles = [ProcessRole::Operator].into();
+    let other = start_with(other, Vec::new()).await;
+    eventually("it is named", true, async || status(&gateway).await.1.contains("config.not_in_force")).await;
+    assert_eq!(status(&other).await.0, 1);
+    other.shutdown().await;
+    gateway.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_check_that_fails_is_a_finding_and_hides_no_other() {
+    let database = database().await;
+    let gateway = start(&database, BILLING, Vec::new()).await;
+    post(&gateway, "pause", json!({ "all": true })).await;
+    execute(&database.pool().await, "alter table hookgate.conflicts rename to hidden").await;
+    assert_eq!(status(&gateway).await, answer(1, &["check.failing", "pause.active"]));
+    gateway.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slow_plan_is_no_outage_of_the_database() {
+    let database = database().await;
+    let folder = tempfile::tempdir().unwrap();
+    let settings = format!("{}operator_connections = 1\n", toml(&database, ""));
+    std::fs::write(folder.path().join("hookgate.toml"), settings).unwrap();
+    let written = folder.path().join("log");
+    let file = std::fs::File::create(&written).unwrap();
+    let mut serve = hookgate();
+    serve.args(["dev", "--json"]).current_dir(folder.path()).stdout(Stdio::piped()).stderr(file);
+    let mut gateway = serve.spawn().unwrap();
+    let log = || std::fs::read_to_string(&written).unwrap();
+    let mut lines = tokio::io::AsyncBufReadExt::lines(tokio::io::BufReader::new(gateway.stdout.take().unwrap()));
+    let api = loop {
+        let line = lines.next_line().await.unwrap().unwrap_or_else(|| panic!("it did not start: {}", log()));
+        if let Some((_, rest)) = line.split_once("\"operator\"") {
+            let address = rest.split("127.0.0.1:").nth(1).expect("an address");
+            break format!("http://127.0.0.1:{}", address.split(|c: char| !c.is_ascii_digit()).next().unwrap());
+        }
+    };
+
+    let mut lock = database.pool().await.begin().await.unwrap();
+    sqlx::query("lock table hookgate.deliveries").execute(&mut *lock).await.unwrap();
+    let plan = json!({ "filter": { "source": "stripe" }, "plan": true });
+    eventually("a timeout is logged", true, async || {
+        let planned = client().post(format!("{api}/api/v1/replays")).json(&plan).send();
+        let _ = tokio::join!(planned, client().get(format!("{api}/readyz")).send());
+        log().contains("database.slow") || log().contains("database.away")
+    })
+    .await;
+    assert!(!log().contains("database.away"), "{}", log());
+    gateway.kill().await.unwrap();
+}

@@ -1,0 +1,160 @@
+"""A gateway, an application with its own database, and a bank that honours idempotency keys."""
+
+import base64
+import contextlib
+import hmac
+import json
+import os
+import re
+import sys
+import time
+from collections import defaultdict
+from pathlib import Path
+
+import sqlalchemy as sa
+from hookgate_handler.sqlalchemy import guards_table
+
+HERE = Path(__file__).resolve().parent
+sys.path += [str(HERE.parents[1] / folder) for folder in ("system/guides", "long/repair")]
+
+from gateway import Gateway  # noqa: E402
+from programs import eventually, free_address, request, run, running, wait_until_listening  # noqa: E402
+from web import Response, serving  # noqa: E402
+
+HOOKGATE = Path(os.environ["HOOKGATE_BINARY"])
+SECRET = "whsec_" + base64.b64encode(bytes(range(32))).decode()
+CONFIGURATION = """
+[source.stripe]
+provider = "{provider}"
+secrets = [{{ env = "APP_SECRET" }}]
+
+{handler}
+name = "app"
+from = "stripe"
+breaker = false
+backoff_base = "200ms"
+backoff_cap = "1s"
+{options}
+"""
+
+
+def documented(page, language):
+    return re.findall(rf"^```{language}\n(.*?)^```", (HERE.parents[2] / "docs" / page).read_text(), re.S | re.M)
+
+
+def generate_prisma(folder, dialect):
+    provider = dialect.replace("mariadb", "mysql")
+    generator = 'generator client {\nprovider = "prisma-client-js"\noutput = "client"\n}'
+    [model] = documented("reference/handler-packages.md", "prisma")
+    (folder / "schema.prisma").write_text(f'{generator}\ndatasource db {{\nprovider = "{provider}"\n}}\n{model}')
+    # Only migrations need this engine, which Prisma would download.
+    env = os.environ | {"PRISMA_SCHEMA_ENGINE_BINARY": "/bin/false", "CHECKPOINT_DISABLE": "1"}
+    run([HERE / "node_modules/.bin/prisma", "generate"], folder, env)
+
+
+class Scene(contextlib.ExitStack):
+    def __init__(self, server, variant, mariadb=None):
+        super().__init__()
+        self.store, self.dialect, self.mount = variant.split("-")
+        self.gateway = self.enter_context(Gateway(HOOKGATE, server))
+        self.folder, self.address = self.gateway.folder, free_address()
+        self.log = self.folder / "app.log"
+        # For each event: the keys of its calls, and what the bank does at the next ones.
+        self.calls, self.script = defaultdict(list), defaultdict(list)
+        self.command = [sys.executable, str(HERE / "apps/app.py")]
+        if self.mount == "express":
+            self.command = ["node", str(HERE / "apps/app.mjs")]
+        self.env = self.gateway.env | {"STORE": self.store, "DIALECT": self.dialect, "MOUNT": self.mount}
+        self.env |= {"APP_SECRET": SECRET, "PORT": self.address.split(":")[1], "PYTHONDONTWRITEBYTECODE": "1"}
+        self.env["BANK"] = f"http://{self.enter_context(serving(self.charge))}"
+        self.env["OPERATOR"] = f"http://{self.gateway.operator}"
+        self.make_database(server / "hookgate-data/socket", mariadb)
+
+    def make_database(self, socket, mariadb):
+        name = f"app_{self.folder.name}"
+        if self.dialect == "sqlite":
+            url, own = f"file:{self.folder}/app.db", f"sqlite:///{self.folder}/app.db"
+        else:
+            form = mariadb or f"postgresql+psycopg://hookgate@localhost/{{}}?host={socket}"
+            first = sa.create_engine(form.format("" if mariadb else "hookgate"), poolclass=sa.NullPool)
+            with first.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
+                connection.exec_driver_sql(f"create database {name}")
+            own = form.format(name)
+            url = re.sub(r"\+\w+", "", own)
+        if self.store == "postgresjs":
+            url = f"postgres:///{name}"
+            self.env |= {"PGHOST": str(socket), "PGUSER": "hookgate"}
+        self.env["DATABASE_URL"], self.database = url, sa.create_engine(own)
+        self.callback(self.database.dispose)
+        if self.dialect == "sqlite":
+            self.sql("pragma journal_mode = wal")
+        tables = sa.MetaData()
+        columns = (sa.Column(name, sa.Text) for name in ("object", "event", "charge"))
+        sa.Table("credits", tables, sa.Column("n", sa.Integer, primary_key=True), *columns)
+        if "sqlalchemy" in self.store:
+            guards_table(tables)
+        elif self.store != "django":
+            for statement in documented("reference/handler-packages.md", "sql")[0].split(";")[:-1]:
+                self.sql(statement)
+        tables.create_all(self.database)
+        if self.store == "prisma":
+            (self.folder / "node_modules").symlink_to(HERE / "node_modules")
+            generate_prisma(self.folder, self.dialect)
+
+    def charge(self, call):
+        event, key = call.body.decode(), call.headers["idempotency-key"]
+        act = self.script[event].pop(0) if self.script[event] else 200
+        self.calls[event].append(key)
+        if callable(act):
+            act()
+        return Response({"id": key}, 200 if callable(act) else act)
+
+    def start(self, options="", way="forward", provider="stripe"):
+        handler = f'[[forward]]\nto = "http://{self.address}/hooks"\nsecret = {{ env = "APP_SECRET" }}'
+        if way == "pull":
+            handler, self.env["MOUNT"] = "[[pull]]", "pull"
+        elif way != "forward":
+            handler += f'\nbatch = {{ format = "{way}" }}'
+        self.file = CONFIGURATION.format(handler=handler, options=options, provider=provider)
+        self.gateway.configure(self.file, APP_SECRET=SECRET)
+        self.gateway.start()
+        self.start_app()
+
+    def change(self, old, new):
+        self.gateway.process.terminate()
+        self.gateway.process.wait(60)
+        self.file = self.file.replace(old, new)
+        self.gateway.configure(self.file, APP_SECRET=SECRET)
+        self.gateway.start()
+
+    def start_app(self):
+        self.app = self.enter_context(running(self.command, self.folder, self.env, self.log))
+        self.callback(self.app.kill)
+        if self.env["MOUNT"] != "pull":
+            wait_until_listening(self.address, self.app, self.log)
+
+    def send(self, event, about=None, **more):
+        data = {"object": {"id": about or event}}
+        body = json.dumps({"id": event, "object": "event", "type": "invoice.paid", "created": 1, "data": data} | more)
+        now = int(time.time())
+        mac = hmac.digest(SECRET.encode(), f"{now}.{body}".encode(), "sha256").hex()
+        headers = {"stripe-signature": f"t={now},v1={mac}", "content-type": "application/json"}
+        assert request(self.gateway.ingest, "/in/stripe", headers, body)
+
+    def sql(self, statement):
+        with self.database.begin() as connection:
+            result = connection.execute(sa.text(statement))
+            return list(result.scalars()) if result.returns_rows else None
+
+    def in_gateway(self, statement):
+        return run(["psql", "-XtAc", statement, self.env["HOOKGATE__DATABASE__URL"]], self.folder, self.env).split()
+
+    def written(self):
+        """The events of all rows, once the gateway has no more work."""
+        self.gateway.drain()
+        return self.sql("select event from credits order by n")
+
+    def decide(self, action, about, *more):
+        [held] = eventually("a held job", lambda: self.gateway.items("held"))
+        assert about in json.dumps(held)
+        self.gateway.run("held", action, str(held["id"]), "--reason", "checked", *more)
