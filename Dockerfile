@@ -18,14 +18,14 @@ WORKDIR /build
 # Replaces the flags in .cargo/config.toml, so that jemalloc is compiled with all its inlining.
 ENV EXTRA_CFLAGS=-g0
 COPY --from=manifests /build/ ./
-RUN cargo build --profile dist --locked --package hookgate
+RUN cargo build --profile dist --locked --package hookgate --features jemalloc
 COPY . .
 # The commit for `hookgate --version`. Without an argument, it comes from the files of .git that .dockerignore keeps.
 ARG HOOKGATE_COMMIT
 ARG RAILWAY_GIT_COMMIT_SHA
 # Copied files keep their times, which may be older than the empty crates': cargo must see them as changed.
 RUN find . -path ./target -prune -o -name '*.rs' -exec touch {} + \
- && HOOKGATE_COMMIT="${HOOKGATE_COMMIT:-$RAILWAY_GIT_COMMIT_SHA}" cargo build --profile dist --locked --package hookgate \
+ && HOOKGATE_COMMIT="${HOOKGATE_COMMIT:-$RAILWAY_GIT_COMMIT_SHA}" cargo build --profile dist --locked --package hookgate --features jemalloc \
  && python3 packaging/licenses /licenses \
  && HOOKGATE_LICENSES=/licenses bash packaging/image/rootfs target/dist/hookgate /image
 

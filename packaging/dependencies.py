@@ -33,12 +33,13 @@ class Crate:
 
 def linked(platform: Platform) -> list[Crate]:
     """The first is hookgate. `cargo metadata` alone would also list what only tests or other features need."""
-    described = run("cargo", "metadata", "--locked", "--format-version=1", "--filter-platform", platform.triple)
+    features = "--features=jemalloc"
+    described = run("cargo", "metadata", "--locked", features, "--format-version=1", "--filter-platform", platform.triple)
     packages = {(package["name"], package["version"]): package for package in json.loads(described)["packages"]}
     lock = tomllib.loads((ROOT / "Cargo.lock").read_text(encoding="utf-8"))["package"]
     hashes = {(package["name"], package["version"]): package.get("checksum") for package in lock}
     options = "--locked --package hookgate --edges normal,no-proc-macro --prefix depth --color never --target"
-    tree = run("cargo", "tree", *options.split(), platform.triple)
+    tree = run("cargo", "tree", features, *options.split(), platform.triple)
 
     crates: dict[tuple[str, str], Crate] = {}
     path: list[Crate] = []

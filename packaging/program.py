@@ -76,7 +76,8 @@ def build() -> Path:
     else:
         env["MACOSX_DEPLOYMENT_TARGET"] = dotted(MACOS)
         command, oldest = ["build", "--target", platform.triple], MACOS
-    run("cargo", *command, "--profile", "dist", "--locked", "--bin", "hookgate", cwd=ROOT, env=env, show=True)
+    options = ["--profile", "dist", "--locked", "--bin", "hookgate", "--features", "jemalloc"]
+    run("cargo", *command, *options, cwd=ROOT, env=env, show=True)
 
     binary = TARGET / platform.triple / "dist" / "hookgate"
     if (needed := oldest_system(binary, platform)) > oldest:
