@@ -181,7 +181,8 @@ mod tests {
 
     /// Each seed's path and bytes.
     static SEEDS: LazyLock<Vec<(String, Vec<u8>)>> = LazyLock::new(|| {
-        let folder = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/long/fuzz/seeds")).expect("the seeds");
+        let folder =
+            std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/long/fuzz/seeds")).expect("the seeds");
         let paths = folder.map(|seed| seed.expect("a seed").path());
         paths.map(|path| (path.display().to_string(), std::fs::read(&path).expect("readable"))).collect()
     });

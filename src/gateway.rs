@@ -187,6 +187,11 @@ impl Builder {
         self
     }
 
+    pub(crate) fn without_housekeeping(mut self) -> Self {
+        self.program.skips_housekeeping = true;
+        self
+    }
+
     /// Brings the database's schema up to date. Safe to run while gateways of the previous release run.
     pub async fn migrate(&self) -> Result<(), Error> {
         let config = self.complete_settings()?;
@@ -304,6 +309,8 @@ struct Program {
     provided: Provided,
     /// See [`Builder::wait_for_database`].
     waits: Option<bool>,
+    /// See [`crate::testing::without_housekeeping`].
+    skips_housekeeping: bool,
 }
 
 /// The connection pools, and the Postgres server if hookgate runs its own.

@@ -185,6 +185,14 @@ pub fn with_moving_names(
     builder.names(Names { lead: Arc::new(lead), recheck })
 }
 
+/// For hookgate's own tests, and not a stable API. Leaves out the work that dominates the cost of a short-lived gateway:
+/// retention, archiving, search indexes, sampled gauges and the warm-up of connections. Crash recovery still runs.
+#[doc(hidden)]
+#[must_use]
+pub fn without_housekeeping(builder: Builder) -> Builder {
+    builder.without_housekeeping()
+}
+
 /// The result of running a handler in a test.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]

@@ -278,6 +278,9 @@ impl Completion {
         self.judge().await?;
         if let Some((writer, pairing, directory)) = &self.ingest {
             writer.catch_up().await.map_err(Error::database("the database can't be reached"))?;
+            if !self.reload.program.skips_housekeeping {
+                writer.warm().await;
+            }
             pairing.refresh().await.map_err(Error::database("the database can't be reached"))?;
             directory.read().await.map_err(Error::database("the endpoints can't be read"))?;
         }

@@ -38,11 +38,14 @@ pub(super) fn start(
     reload: Arc<Reload>,
 ) -> Result<Option<Router>, Error> {
     let shares_port = process.config.server.platform && !reload.program.provided.server;
+    let samples_gauges = !reload.program.skips_housekeeping;
     let operator = Arc::new(operator(process, ingest_state, Arc::clone(&reload))?);
     let reloader = Reloader(Arc::new(move |actor, asked| Box::pin(Arc::clone(&reload).run(actor, asked))));
     let settings = process.config.server.clone();
     let stop = running.stop_operator.clone();
-    running.background(admin::sample_forever(Arc::clone(&operator), stop.clone()));
+    if samples_gauges {
+        running.background(admin::sample_forever(Arc::clone(&operator), stop.clone()));
+    }
     running.at_once(admin::miss_samples(Arc::clone(&operator), process.startup.clone()));
     let router = admin::router(Arc::clone(&operator)).layer(axum::Extension(reloader));
     let router = router.layer(axum::Extension(process.startup.clone()));

@@ -103,6 +103,7 @@ pub(super) async fn start(
     let watch = database.embedded.as_ref().map(Embedded::keep);
     let is_embedded = watch.is_some();
     let waits = !is_embedded && program.waits.unwrap_or(super::buffers(&config));
+    let runs_housekeeping = !program.skips_housekeeping;
     let mut running = Running::new(database, startup.clone(), config.server.shutdown_grace);
     if let Some(watch) = watch {
         running.background(watch);
@@ -237,17 +238,16 @@ pub(super) async fn start(
     }
     running.background(key_rotation::keep(Arc::clone(data_keys), pool.clone(), Arc::clone(&pools.continuity)));
     let config::Worker { lease, rescues, .. } = *config.worker;
-    let retention_changed = Arc::clone(&own.retention_changed);
-    let archive = process.archive.clone();
-    running.background(maintenance::run(
-        pools.clone(),
-        lookout,
-        (lease, rescues),
-        Arc::clone(data_keys),
-        retention_changed,
-        archive,
-        process.startup.clone(),
-    ));
+    running.background(maintenance::watch_jobs(pool.clone(), lookout, lease, rescues, process.startup.clone()));
+    if runs_housekeeping {
+        running.background(maintenance::run_housekeeping(
+            pools.clone(),
+            lease,
+            Arc::clone(data_keys),
+            Arc::clone(&own.retention_changed),
+            process.archive.clone(),
+        ));
+    }
     match process.startup.opened().await {
         Ok(()) => Ok(running),
         Err(error) => {

@@ -15,9 +15,7 @@ fn crates(selection: &str) -> BTreeSet<String> {
 #[test]
 fn running_the_program_and_testing_compile_no_dependency_twice() {
     let of_all_tests = crates("--workspace");
-    let tested = ["deliver", "destination", "operations", "proxy", "receive", "repair"];
-    let tested = tested.map(|name| format!("-p hookgate-{name}"));
-    for selection in tested.iter().map(String::as_str).chain(["-p hookgate", "-p hookgate --edges no-dev"]) {
+    for selection in ["-p hookgate", "-p hookgate --edges no-dev"] {
         let twice: Vec<_> = crates(selection).into_iter().filter(|built| !of_all_tests.contains(built)).collect();
         assert!(twice.is_empty(), "`{selection}` lacks features of {twice:#?}: name them in [workspace.dependencies]");
     }

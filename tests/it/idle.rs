@@ -127,11 +127,13 @@ async fn rests_and_finds_work_that_nobody_announces(pooler: bool) {
 }
 
 #[tokio::test]
+#[ignore = "system: measures an idle process"]
 async fn an_idle_gateway_makes_one_transaction_a_second_and_finds_work_that_nobody_announces() {
     tokio::join!(rests_and_finds_work_that_nobody_announces(false), rests_and_finds_work_that_nobody_announces(true));
 }
 
 #[tokio::test]
+#[ignore = "system: measures an idle process"]
 async fn a_lookout_that_keeps_failing_says_so() {
     let (database, pool) = database_with_ledger().await;
     let gateway = Ledger::start(&database);

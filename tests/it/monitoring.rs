@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, client, config, start, start_with};
+use crate::support::gateway::{enable_housekeeping, Signed, client, config, start, start_with};
 use crate::support::postgres::{database, fresh_folder};
 use crate::support::providers::Served;
 use crate::support::providers::stripe::Stripe;
@@ -170,6 +170,7 @@ async fn metrics_with(metric: &str, operator: std::net::SocketAddr) -> String {
 
 #[tokio::test]
 async fn alerts_and_panels_use_only_metrics_and_labels_that_a_gateway_exports() {
+    enable_housekeeping();
     let text = metrics_after_trouble().await;
     let exported = exported(&text);
     let page = std::fs::read_to_string(deploy().join("../docs/METRICS.md")).unwrap();

@@ -39,6 +39,7 @@ async fn get(gateway: &Running, path: &str) -> (u16, Value) {
 }
 
 #[tokio::test]
+#[ignore = "system: needs PgBouncer"]
 async fn a_pooler_that_is_not_said_to_be_one_is_told_by_its_option() {
     let (database, _) = database_with_effects().await;
     let Some(through) = before(&database) else { return };
@@ -48,6 +49,7 @@ async fn a_pooler_that_is_not_said_to_be_one_is_told_by_its_option() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: needs PgBouncer"]
 async fn a_pooler_that_drops_the_limits_must_be_declared_and_then_they_hold() {
     let (database, _) = database_with_effects().await;
     for mode in ["session", "transaction"] {
@@ -71,6 +73,7 @@ async fn a_pooler_that_drops_the_limits_must_be_declared_and_then_they_hold() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: needs PgBouncer"]
 async fn an_event_is_recorded_once_and_its_effect_commits_with_it() {
     for order in [Order::None, Order::Lane] {
         let Some((gateway, mut calls, _, pool)) = scene(on("stripe", &["*"]).name("book").order(order)).await else {
@@ -92,6 +95,7 @@ async fn an_event_is_recorded_once_and_its_effect_commits_with_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: needs PgBouncer"]
 async fn two_gateways_run_each_key_in_order_while_many_sessions_are_shared() {
     let Some((first, mut calls, through, pool)) =
         scene(on("stripe", &["*"]).name("book").order(Order::Lane).concurrency(3)).await
@@ -132,6 +136,7 @@ async fn two_gateways_run_each_key_in_order_while_many_sessions_are_shared() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: needs PgBouncer"]
 async fn what_fails_is_tried_again_and_what_is_dead_comes_back_by_redelivery_and_by_replay() {
     for order in [Order::None, Order::Lane] {
         let handler = on("stripe", &["*"]).name("book").order(order).attempts(2);
@@ -167,6 +172,7 @@ async fn what_fails_is_tried_again_and_what_is_dead_comes_back_by_redelivery_and
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: needs PgBouncer"]
 async fn the_work_of_a_worker_that_vanished_is_rescued_and_its_result_refused() {
     for order in [Order::None, Order::Lane] {
         let Some((gateway, mut calls, _, pool)) = scene(on("stripe", &["*"]).name("book").order(order)).await else {
@@ -194,6 +200,7 @@ async fn the_work_of_a_worker_that_vanished_is_rescued_and_its_result_refused() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: needs PgBouncer"]
 async fn operators_are_answered_and_maintenance_keeps_the_days() {
     let (database, pool) = database_with_effects().await;
     let Some(through) = before(&database) else { return };
@@ -229,6 +236,7 @@ async fn operators_are_answered_and_maintenance_keeps_the_days() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: needs PgBouncer"]
 async fn a_burst_through_two_gateways_is_handled_once_each_and_no_statement_meets_another_clients() {
     let Some((first, mut calls, through, pool)) = scene(on("stripe", &["*"]).name("book").concurrency(8)).await else {
         return;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use hookgate::config::{Config, Mode};
-use hookgate::{Gateway, Running};
+use hookgate::{Running};
 use hookgate_providers::Headers;
 use http::StatusCode;
 use serde_json::{Value, json};
@@ -14,7 +14,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, client, toml};
+use crate::support::gateway::{gateway_builder, Signed, client, toml};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::rows::count;
 use crate::support::work::number;
@@ -35,7 +35,7 @@ impl Reloaded {
             move || Config::from_toml(&text.lock().expect("no panic"), &BTreeMap::new(), Mode::Dev)
         };
         let config = read().expect("a configuration");
-        let running = Gateway::builder().config(config).reload_with(read).start().await.expect("start the gateway");
+        let running = gateway_builder().config(config).reload_with(read).start().await.expect("start the gateway");
         Self { database, text, running }
     }
 
@@ -305,7 +305,7 @@ async fn the_breaker_of_a_former_destination_is_forgotten_at_a_reload_and_at_a_s
     gateway.running.shutdown().await;
 
     let config = Config::from_toml(&toml(&gateway.database, &forwards(2, 2)), &BTreeMap::new(), Mode::Dev);
-    let running = Gateway::builder().config(config.expect("a configuration")).start().await.expect("started");
+    let running = gateway_builder().config(config.expect("a configuration")).start().await.expect("started");
     assert_eq!(names().await, ["ledger#app"]);
     running.shutdown().await;
 }

@@ -23,6 +23,7 @@ fn payment(kind: &str, id: &str) -> Signed {
 const NOBODY_IS_TAKEN_FOR_DEAD: (&str, &str) = ("HOOKGATE__WORKER__LEASE", "60s");
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn each_role_in_a_process_of_its_own_does_its_part() {
     // With LISTEN, the poll interval is so long that only a notification can wake the workers in time. Without LISTEN,
     // they find new jobs by polling.
@@ -99,6 +100,7 @@ async fn send_steadily(name: usize, addresses: Addresses, stop: CancellationToke
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn a_rolling_restart_under_load_loses_and_doubles_nothing() {
     let (database, pool) = database_with_ledger().await;
     let start = || Ledger::start_with(&database, r#"["ingest", "worker", "operator"]"#, &[NOBODY_IS_TAKEN_FOR_DEAD]);

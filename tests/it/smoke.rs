@@ -5,17 +5,19 @@ use std::sync::{Arc, Mutex};
 use hookgate::{Context, HandlerError, Raw, on};
 use tokio::sync::mpsc;
 
-use crate::support::gateway::{Signed, start};
+use crate::support::gateway::{enable_housekeeping, Signed, start};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::work::number;
 
 #[tokio::test]
 async fn a_signed_webhook_is_stored_acknowledged_and_handled() {
+    enable_housekeeping();
     assert!(handles_a_webhook(&database().await).await > 0, "the tests' gateways connect over TCP");
 }
 
 #[tokio::test]
 async fn so_it_is_over_a_unix_socket() {
+    enable_housekeeping();
     assert_eq!(handles_a_webhook(&database().await.on_the_socket()).await, 0);
 }
 

@@ -101,7 +101,6 @@ impl Writer {
         let table = registry::load(&self.pool).await?;
         self.clock.replace_guess(query_time(&self.pool).await?);
         *self.table.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(table);
-        self.warm().await;
         Ok(())
     }
 
@@ -134,7 +133,7 @@ impl Writer {
 
     /// Opens every pooled connection and prepares the insert statement on each by writing an empty batch, so that the
     /// first requests after startup are not delayed.
-    async fn warm(&self) {
+    pub async fn warm(&self) {
         // Run the writes concurrently. If they ran one after another, they would get the same connection from the pool
         // every time.
         let connections = 0..self.pool.options().get_max_connections();

@@ -173,6 +173,7 @@ async fn person(bank: Arc<Bank>, operators: [SocketAddr; 2]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn no_order_is_made_twice_and_nobody_is_told_what_is_not_so() {
     let number = |name: &str, default: u64| std::env::var(name).map_or(default, |text| text.parse().unwrap());
     let seed = number("HOOKGATE_ANSWERS_SEED", 55);

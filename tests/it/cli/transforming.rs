@@ -3,13 +3,12 @@
 use std::io::Write as _;
 use std::process::Stdio;
 
-use hookgate::Gateway;
 use hookgate::config::{Mode, Settings};
 use serde_json::json;
 
 use super::{code, err, folder, hookgate, json, out, run};
 use crate::support::destination::Destination;
-use crate::support::gateway::{GITHUB_SECRET, Signed, toml};
+use crate::support::gateway::{gateway_builder, GITHUB_SECRET, Signed, toml};
 use crate::support::postgres::database;
 
 #[test]
@@ -75,7 +74,7 @@ async fn a_stored_delivery_gives_what_the_forward_sent() {
     let text = toml(&database, &more);
     std::fs::write(folder.path().join("hookgate.toml"), &text).unwrap();
     let settings = Settings::from_toml(&text, &Default::default(), Mode::Dev).unwrap();
-    let running = Gateway::builder().settings(settings).start().await.unwrap();
+    let running = gateway_builder().settings(settings).start().await.unwrap();
     let batch = json!({"events": [{"id": "EV1", "group": "g"}, {"id": "EV2", "group": "g"}]});
     Signed::gocardless(batch.to_string()).with("x-a", "1").insist(running.ingest_addr().unwrap()).await;
     let sent = [to.next().await, to.next().await];

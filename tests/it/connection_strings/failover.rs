@@ -15,6 +15,7 @@ use crate::support::puppet::puppet;
 use crate::support::site::Site;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn every_pool_and_the_listener_follow_the_primary_past_a_silent_host_and_a_standby() {
     let site = Site::new().await;
     site.create("first");

@@ -4,12 +4,12 @@ use std::future::pending;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use hookgate::{Context, Gateway, Handler, HandlerError, Raw, on};
+use hookgate::{Context, Handler, HandlerError, Raw, on};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, client, config, start, start_with};
+use crate::support::gateway::{gateway_builder, Signed, client, config, start, start_with};
 use crate::support::postgres::database;
 use crate::support::proxy::Proxy;
 
@@ -87,7 +87,7 @@ async fn a_handler_that_blocks_its_thread_does_not_keep_its_gateway_from_ending(
     let (release, released) = std::sync::mpsc::channel();
     let mut impatient = config(&database, "");
     impatient.server.shutdown_grace = Duration::from_millis(50);
-    let builder = Gateway::builder().config(impatient).state(Block(told, Mutex::new(released)));
+    let builder = gateway_builder().config(impatient).state(Block(told, Mutex::new(released)));
     let blocking = on("stripe", &["invoice.*"]).name("credit").run(block);
     let gateway = builder.handler(blocking).start().await.expect("start the gateway");
     let answer = Signed::stripe_event("evt_1", "invoice.paid", "in_1").send(gateway.ingest_addr().unwrap()).await;

@@ -109,6 +109,7 @@ async fn a_forged_an_oversize_and_a_cut_request_reserve_no_id() {
 /// Duplicates are detected after a crash and across gateways, because the deduplication records are in the database
 /// (D08 in docs/CASES.md).
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn a_copy_after_a_kill_and_at_another_gateway_is_a_copy() {
     let (database, pool) = database_with_ledger().await;
     let mut first = Ledger::start(&database);

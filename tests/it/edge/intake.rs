@@ -5,13 +5,13 @@ use std::process::Command;
 use std::time::Instant;
 
 use hookgate::config::{Mode, Settings, Severity};
-use hookgate::{Gateway, Handler, Order, Running, on};
+use hookgate::{Handler, Order, Running, on};
 use serde_json::json;
 use sqlx::PgPool;
 use uuid::Uuid;
 
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Answer, Signed, config, start, start_receiving, toml};
+use crate::support::gateway::{gateway_builder, Answer, Signed, config, start, start_receiving, toml};
 use crate::support::operator::get;
 use crate::support::postgres::{TestDatabase, database, fresh_folder};
 use crate::support::proxy::Proxy;
@@ -87,7 +87,7 @@ impl Site {
         variables: &[(&str, &str)],
         handlers: Vec<Handler>,
     ) -> Running {
-        let builder = Gateway::builder().settings(self.loaded(database, more, variables));
+        let builder = gateway_builder().settings(self.loaded(database, more, variables));
         handlers
             .into_iter()
             .fold(builder, |builder, handler| builder.handler(handler))
@@ -233,7 +233,7 @@ async fn two_gateways_share_no_log() {
     let site = Site::new().await;
     let gateway = site.start("", Vec::new()).await;
     let second = config(&site.through, &site.settings(""));
-    let error = Gateway::builder().config(second).start().await.expect_err("it is in use").to_string();
+    let error = gateway_builder().config(second).start().await.expect_err("it is in use").to_string();
     assert!(error.contains("another process uses it") && error.contains("intake.folder"), "{error}");
     gateway.shutdown().await;
 }

@@ -3,13 +3,13 @@
 use std::cell::Cell;
 
 use futures_util::future::join_all;
-use hookgate::{Gateway, Order, Running, on};
+use hookgate::{Order, Running, on};
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
 use super::intake::{Log, Site, assert_spooled, event, ran_as_sent};
 use crate::support::eventually::eventually;
-use crate::support::gateway::Answer;
+use crate::support::gateway::{gateway_builder, Answer};
 use crate::support::metric::{counter, counting};
 use crate::support::operator::get;
 use crate::support::pgbouncer;
@@ -208,6 +208,7 @@ async fn an_object_that_cannot_be_deleted_holds_up_nothing_and_goes_later() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: needs PgBouncer"]
 async fn a_gateway_behind_a_pooler_empties_the_bucket_and_keeps_no_lock() {
     let site = Site::with(Log::Bucket).await;
     let Some(pooler) = pgbouncer::before(&site.database) else { return };
@@ -225,7 +226,7 @@ async fn a_gateway_behind_a_pooler_empties_the_bucket_and_keeps_no_lock() {
 async fn a_lasting_fault_of_the_bucket_stops_the_start_and_its_absence_does_not() {
     let site = Site::with(Log::Bucket).await;
     site.s3().quirk(Quirk::Versioning);
-    let starting = Gateway::builder().settings(site.loaded(&site.database, "", &[])).start();
+    let starting = gateway_builder().settings(site.loaded(&site.database, "", &[])).start();
     let error = starting.await.expect_err("versioning is on").to_string();
     assert!(error.contains("s3://hooks/intake") && error.contains("versioning"), "{error}");
 

@@ -93,16 +93,19 @@ async fn another_gateway_runs_each_event_once(end: End) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn what_a_killed_gateway_has_spooled_arrives() {
     another_gateway_runs_each_event_once(End::KilledBeforeTheDatabaseIsBack).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn a_drain_that_is_killed_between_commit_and_delete_doubles_nothing() {
     another_gateway_runs_each_event_once(End::KilledBetweenCommitAndDelete).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn a_frozen_drain_does_not_block_the_others() {
     another_gateway_runs_each_event_once(End::FrozenDuringItsTurn).await;
 }

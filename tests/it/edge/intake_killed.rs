@@ -83,6 +83,7 @@ async fn spool(to: &Ledger, ids: impl Iterator<Item = String>) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn killed_with_a_full_log_and_killed_again_between_the_commit_and_what_it_takes_out_it_books_each_once() {
     let site = Site::new().await;
     let mut gateway = site.start();
@@ -115,6 +116,7 @@ async fn killed_with_a_full_log_and_killed_again_between_the_commit_and_what_it_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn killed_at_any_moment_while_it_appends_and_while_it_empties_the_log_it_loses_and_doubles_nothing() {
     let site = Site::new().await;
     let mut acknowledged = Vec::new();

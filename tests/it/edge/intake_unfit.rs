@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use hookgate::{Gateway, Running, on};
+use hookgate::{Running, on};
 
 use super::intake::{Log, Site, SmallDisk, assert_spooled};
 use super::intake_bucket::send;
@@ -13,6 +13,7 @@ use crate::support::operator::get;
 use crate::support::rows::count;
 use crate::support::s3::{Action, Fault};
 use crate::support::witness::witness;
+use crate::support::gateway::{enable_housekeeping, gateway_builder};
 
 /// Waits for a finding with these words. That takes up to a minute, which is too long for `eventually`.
 async fn names(gateway: &Running, kind: &str, words: &str) {
@@ -81,12 +82,13 @@ async fn any_process_names_a_disk_that_fails_and_its_gateway_is_ready_only_with_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bucket_that_demands_an_encryption_header_gets_it_or_the_option_is_named() {
+    enable_housekeeping();
     let site = Site::with(Log::Bucket).await;
     let demanded = ["aws:kms", "the-key"].map(|value| Some(value.to_owned()));
     site.s3().fault(move |request| {
         (request.action == Action::Put && request.encryption != demanded).then_some(Fault::Refuse(403, "AccessDenied"))
     });
-    let starting = Gateway::builder().settings(site.loaded(&site.database, "", &[])).start();
+    let starting = gateway_builder().settings(site.loaded(&site.database, "", &[])).start();
     let error = starting.await.expect_err("it is refused").to_string();
     assert!(error.contains("set `s3.encryption`"), "{error}");
 

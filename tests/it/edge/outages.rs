@@ -247,6 +247,7 @@ async fn a_locked_table_a_slow_disk_and_one_that_refuses_cost_503_in_time_and_no
 /// After a failover, pooled connections may still lead to the old primary, which is now a read-only standby. The
 /// gateway must reconnect to reach the new primary.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn connections_that_lead_to_a_standby_are_given_up_for_the_new_primary() {
     for order in [Order::None, Order::Lane] {
         let database = database().await;

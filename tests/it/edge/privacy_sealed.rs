@@ -8,7 +8,7 @@ use sqlx::PgPool;
 
 use super::intake::Site;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Answer, Signed, client, config, pooled, start, start_receiving, start_with};
+use crate::support::gateway::{gateway_builder, Answer, Signed, client, config, pooled, start, start_receiving, start_with};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::rows::{count, tables_with};
 use crate::support::sealing::{KEY, NEXT_KEY, rewrap};
@@ -152,7 +152,7 @@ async fn what_was_stored_before_sealing_began_or_ended_is_read_all_the_same() {
 
 /// Starts a gateway that is expected to fail at startup, and returns the error.
 async fn refused(database: &TestDatabase, settings: &str) -> String {
-    let started = hookgate::Gateway::builder().config(config(database, settings)).start().await;
+    let started = gateway_builder().config(config(database, settings)).start().await;
     started.map(|_| ()).expect_err("it starts").to_string()
 }
 

@@ -2,13 +2,14 @@
 
 use serde_json::Value;
 
-use crate::support::gateway::{Signed, client, start};
+use crate::support::gateway::{enable_housekeeping, Signed, client, start};
 use crate::support::postgres::database;
 
 const SCRIPT: &str = "</script><script>alert(1)</script><img src=x onerror=alert(1)>";
 
 #[tokio::test]
 async fn f05_a_payload_that_is_a_script_is_never_more_than_data() {
+    enable_housekeeping();
     let database = database().await;
     let gateway = start(&database, "", vec![]).await;
     let body = format!("{{\"note\":\"{SCRIPT}\u{2028}\"}}");

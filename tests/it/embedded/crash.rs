@@ -17,6 +17,7 @@ use crate::support::postgres::TestDatabase;
 use super::{Place, connect, is_root, is_running, postmaster_pid, rows_kept, signal, write_a_row};
 
 #[tokio::test]
+#[ignore = "system: kills processes"]
 async fn a_server_outlives_its_killed_gateway_and_is_reused_and_then_stopped() {
     let place = Place::new();
     let mut gateway = spawn_gateway(&place);
@@ -68,6 +69,7 @@ async fn a_gateway_that_stays() {
 }
 
 #[tokio::test]
+#[ignore = "system: kills processes"]
 async fn a_killed_postmaster_is_recovered_with_its_data_while_its_backends_still_live() {
     let place = Place::new();
     let server = Embedded::start(&place.options()).await.expect("start");
@@ -93,6 +95,7 @@ async fn a_killed_postmaster_is_recovered_with_its_data_while_its_backends_still
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn a_running_gateway_starts_its_killed_server_again_and_goes_on() {
     let place = Place::new();
     let elsewhere = PgConnectOptions::new_without_pgpass().socket("/nowhere");
@@ -112,6 +115,7 @@ async fn a_running_gateway_starts_its_killed_server_again_and_goes_on() {
 }
 
 #[tokio::test]
+#[ignore = "system: kills processes"]
 async fn a_pid_file_that_names_a_stranger_does_not_keep_the_server_from_starting() {
     let place = Place::new();
     let server = Embedded::start(&place.options()).await.expect("start");
@@ -138,6 +142,7 @@ async fn a_pid_file_that_names_a_stranger_does_not_keep_the_server_from_starting
 }
 
 #[tokio::test]
+#[ignore = "system: kills processes"]
 async fn an_initdb_cut_short_leaves_nothing_in_the_way() {
     let place = Place::new();
     let unfinished = place.folder.join("data/postgres.new-1");

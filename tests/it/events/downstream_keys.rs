@@ -13,7 +13,7 @@ use super::{
 };
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{GITHUB_SECRET, Signed, client, start, start_receiving};
+use crate::support::gateway::{enable_housekeeping, GITHUB_SECRET, Signed, client, start, start_receiving};
 use crate::support::postgres::database;
 use crate::support::rows::count;
 use crate::support::work::{execute, let_time_pass};
@@ -97,6 +97,7 @@ async fn expire_receipts(pool: &PgPool, round: u8) {
 
 #[tokio::test]
 async fn an_id_that_is_used_again_after_its_receipt_expired_has_a_new_key() {
+    enable_housekeeping();
     let (database, mut app) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
     let more = source("pay", "api", "") + &forward("*", &app) + "[source_defaults]\non_conflict = 'process'\n";

@@ -13,7 +13,7 @@ use super::{all_done, forward};
 use crate::support::days::{day, maintained, old_day};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, start, start_receiving};
+use crate::support::gateway::{enable_housekeeping, Signed, start, start_receiving};
 use crate::support::postgres::database;
 use crate::support::rows::count;
 use crate::support::witness::witness;
@@ -79,6 +79,7 @@ async fn a_resent_event_never_overrides_a_newer_one_and_does_override_an_older_o
 /// Without a legal hold, the whole day is dropped. With one, its other rows are deleted.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_resent_event_is_marked_if_a_newer_delivery_has_expired() {
+    enable_housekeeping();
     for has_hold in [false, true] {
         let database = database().await;
         let pool = database.pool().await;

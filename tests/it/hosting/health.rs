@@ -1,12 +1,11 @@
 //! The health checks outside the operator listener, and `hookgate health`.
 
 use futures_util::future::join_all;
-use hookgate::Gateway;
 use hookgate::config::IntakeLog;
 
 use super::{free_address, load, run, status};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, client, config, start, start_receiving, start_with, toml};
+use crate::support::gateway::{gateway_builder, Signed, client, config, start, start_receiving, start_with, toml};
 use crate::support::postgres::database;
 use crate::support::proxy::Proxy;
 
@@ -68,7 +67,7 @@ async fn the_command_finds_a_process_of_any_role_and_needs_no_secrets() {
     let (health, file) = (free_address().to_string(), toml(&database, ""));
     let variables =
         [("HOOKGATE__SERVER__ROLES", "['worker']"), ("HOOKGATE_TOML", &file), ("HOOKGATE__SERVER__HEALTH", &health)];
-    let worker = Gateway::builder().settings(load(&variables).unwrap()).start().await.unwrap();
+    let worker = gateway_builder().settings(load(&variables).unwrap()).start().await.unwrap();
     eventually("the worker is ready", 0, async || run("health", &variables).await.0).await;
     let (code, said) = run("health", &variables[..2]).await;
     assert!(code == 1 && said.contains("`server.health`"), "{said}");

@@ -5,12 +5,12 @@ use std::sync::{Arc, Mutex};
 
 use futures_util::future::join_all;
 use hookgate::config::Settings;
-use hookgate::{Gateway, Running};
+use hookgate::{Running};
 use serde_json::{Value, json};
 
 use super::{empty_database, load, run, status};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{GITHUB_SECRET, Signed, client};
+use crate::support::gateway::{gateway_builder, GITHUB_SECRET, Signed, client};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::wire::{Connection, exchange};
 
@@ -25,7 +25,7 @@ fn settings(database: &TestDatabase, more: &str) -> Settings {
 }
 
 async fn start(database: &TestDatabase, more: &str) -> (Running, SocketAddr) {
-    let running = Gateway::builder().settings(settings(database, more)).start().await.unwrap();
+    let running = gateway_builder().settings(settings(database, more)).start().await.unwrap();
     let at = address(&running);
     (running, at)
 }
@@ -70,7 +70,7 @@ async fn the_operator_side_needs_a_token_and_goes_with_the_last_one() {
     let database = database().await;
     let next = Arc::new(Mutex::new(settings(&database, TOKEN)));
     let read = Arc::clone(&next);
-    let builder = Gateway::builder().settings(settings(&database, TOKEN));
+    let builder = gateway_builder().settings(settings(&database, TOKEN));
     let running = builder.reload_settings_with(move || Ok(read.lock().unwrap().clone())).start().await.unwrap();
     let at = address(&running);
     let open = ["/login", "/logout", "/oidc-start", "/oidc-finish"];
@@ -176,7 +176,7 @@ async fn a_worker_answers_the_health_checks_on_its_port_and_nothing_else() {
     let (url, port) = (database.url(), at.port().to_string());
     let toml = format!("[server]\nplatform = true\nroles = ['worker']\n{TOKEN}");
     let settings = load(&[("PORT", &port), ("DATABASE_URL", &url), ("HOOKGATE_TOML", &toml)]).unwrap();
-    let running = Gateway::builder().settings(settings).start().await.unwrap();
+    let running = gateway_builder().settings(settings).start().await.unwrap();
     eventually("it is ready", 200, async || status(at, "/readyz").await).await;
     assert_eq!((status(at, "/metrics").await, status(at, "/in/github").await), (404, 404));
     running.shutdown().await;

@@ -22,7 +22,7 @@ use uuid::Uuid;
 
 use crate::support::days::{day, id, old_day, tables};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, toml};
+use crate::support::gateway::{enable_housekeeping, Signed, toml};
 use crate::support::operator::{erase, get, post};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::rows::count;
@@ -33,6 +33,7 @@ pub(crate) const ARCHIVE: &str = "[archive]\nurl = 's3://hooks/archive'\n";
 
 /// Starts a gateway, which makes a pass at once. `more` is TOML, such as [`ARCHIVE`].
 pub(crate) async fn gateway(database: &TestDatabase, s3: &S3, more: &str, handlers: Vec<Handler>) -> Running {
+    enable_housekeeping();
     let builder = Gateway::builder().settings(settings(database, &format!("{more}\n{}", s3.section())));
     handlers.into_iter().fold(builder, |builder, handler| builder.handler(handler)).start().await.unwrap()
 }

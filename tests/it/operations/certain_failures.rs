@@ -5,7 +5,7 @@ use sqlx::PgPool;
 
 use crate::support::days::{day, id, maintained, old_day, tables};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, config, start};
+use crate::support::gateway::{enable_housekeeping, Signed, config, start};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::rows::count;
 use crate::support::told::Told;
@@ -32,6 +32,7 @@ async fn migrate(database: &TestDatabase) {
 
 #[tokio::test]
 async fn tables_of_another_role_are_refused_at_the_start_until_migrate_hands_them_over() {
+    enable_housekeeping();
     let administrator = database().await;
     let pool = administrator.pool().await;
     let own = as_another_role(&administrator, &pool).await;
@@ -50,6 +51,7 @@ async fn tables_of_another_role_are_refused_at_the_start_until_migrate_hands_the
 
 #[tokio::test]
 async fn a_missing_privilege_is_named_at_the_start_with_the_statement_that_grants_it() {
+    enable_housekeeping();
     let administrator = database().await;
     let pool = administrator.pool().await;
     let own = as_another_role(&administrator, &pool).await;
@@ -68,6 +70,7 @@ async fn a_missing_privilege_is_named_at_the_start_with_the_statement_that_grant
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_publication_for_all_tables_does_not_stop_expiry() {
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     let held = old_day(&pool, "short", day(1)).await;
@@ -93,6 +96,7 @@ async fn a_publication_for_all_tables_does_not_stop_expiry() {
 /// Postgres refuses to update or delete rows of a published table that has no primary key.
 #[tokio::test]
 async fn every_table_but_copies_has_a_primary_key() {
+    enable_housekeeping();
     let without = "select count(*) from pg_class c
                     where relnamespace = 'hookgate'::regnamespace and relkind = 'r' and relname !~ '^copies_'
                       and not exists (select from pg_index where indrelid = c.oid and indisprimary)";
@@ -101,6 +105,7 @@ async fn every_table_but_copies_has_a_primary_key() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_day_that_can_not_be_dropped_is_reported_with_its_cause_and_the_other_days_go() {
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     old_day(&pool, "short", day(1)).await;
@@ -126,6 +131,7 @@ async fn found(gateway: &hookgate::Running, kind: &str) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn status_names_a_lost_privilege_and_missing_partitions_while_webhooks_still_flow() {
+    enable_housekeeping();
     let administrator = database().await;
     let pool = administrator.pool().await;
     let own = as_another_role(&administrator, &pool).await;
@@ -147,6 +153,7 @@ async fn status_names_a_lost_privilege_and_missing_partitions_while_webhooks_sti
 
 #[tokio::test(flavor = "multi_thread")]
 async fn status_names_expiry_that_can_not_delete_until_it_works_again() {
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     old_day(&pool, "short", day(1)).await;

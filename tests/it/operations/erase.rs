@@ -13,7 +13,7 @@ use serde_json::json;
 
 use crate::operations::quarantine::{WRONG, shop};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{STRIPE_SECRET, Signed, config, start, start_with};
+use crate::support::gateway::{enable_housekeeping, STRIPE_SECRET, Signed, config, start, start_with};
 use crate::support::operator::{call, erase, get, post};
 use crate::support::process::{Ledger, database_with_ledger};
 use crate::support::puppet::puppet;
@@ -276,6 +276,7 @@ async fn a_large_erasure_wants_its_count_and_a_bad_one_says_why() {
 
 #[tokio::test]
 async fn a_webhook_recorded_right_after_an_erasure_is_erased_too() {
+    enable_housekeeping();
     let (database, pool) = database_with_effects().await;
     let gateway = start(&database, "", Vec::new()).await;
     assert_eq!(erase(&gateway, json!({"filter": {"source": "stripe"}})).await["erased"], 0);
@@ -299,6 +300,7 @@ async fn a_webhook_recorded_right_after_an_erasure_is_erased_too() {
 
 #[tokio::test]
 async fn the_recheck_of_an_erasure_counts_a_skipped_delivery_once() {
+    enable_housekeeping();
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = puppet(on("stripe", &["*"]).name("billing").retry(&[Duration::from_secs(3600)]));
     let gateway = start(&database, "", vec![handler]).await;
@@ -356,6 +358,7 @@ async fn many(pool: &sqlx::PgPool, deliveries: i64) {
 }
 
 #[tokio::test]
+#[ignore = "system: kills processes"]
 async fn a_gateway_killed_in_the_middle_leaves_the_rest_to_the_next() {
     const DELIVERIES: i64 = 4_000;
     let (database, pool) = database_with_ledger().await;

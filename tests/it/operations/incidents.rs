@@ -8,14 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use hookgate::config::{Config, Mode};
-use hookgate::{Gateway, HandlerError, on};
+use hookgate::{HandlerError, on};
 use serde_json::{Value, json};
 use sqlx::PgPool;
 
 use crate::operations::quarantine::{WRONG, order, refuse, shop};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{STRIPE_SECRET, Signed, start, toml};
+use crate::support::gateway::{enable_housekeeping, gateway_builder, STRIPE_SECRET, Signed, start, toml};
 use crate::support::postgres::database;
 use crate::support::puppet::puppet;
 use crate::support::rows::count;
@@ -106,6 +106,7 @@ async fn a_reader_that_dies_starts_no_chain() {
 
 #[tokio::test]
 async fn each_problem_is_found() {
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     // Set up a queued job whose handler has no running worker.
@@ -177,7 +178,7 @@ async fn the_forwards_in_the_docs_send_an_alert_with_their_credentials() {
     let text = toml(&database, &format!("{}{forwards}", shop(WRONG, "")));
     let config = Config::from_toml(&text, &env, Mode::Dev).expect("a configuration");
     assert!(config.forwards.iter().all(|forward| forward.to.as_str().starts_with(&sink.url())), "a real service");
-    let gateway = Gateway::builder().config(config).start().await.expect("start");
+    let gateway = gateway_builder().config(config).start().await.expect("start");
     refuse(&gateway, &database.pool().await, &TEN).await;
     let mut alerts = BTreeMap::new();
     while alerts.len() < 4 {
@@ -225,7 +226,7 @@ async fn the_recipe_in_the_docs_works_as_it_is_written() {
     };
     let (handler, mut runs) = witness(on("shop", &["*"]).name("orders"));
     let config = read().expect("a configuration");
-    let gateway = Gateway::builder().config(config).reload_with(read).handler(handler).start().await.expect("start");
+    let gateway = gateway_builder().config(config).reload_with(read).handler(handler).start().await.expect("start");
     for id in TEN {
         assert_eq!(order(id).send(gateway.ingest_addr().expect("listens")).await.status, 401);
     }

@@ -6,7 +6,7 @@ use sqlx::PgPool;
 use crate::support::days::{day, id, old_day};
 use crate::support::endpoints::{Customer, SHOP, start};
 use crate::support::eventually::eventually;
-use crate::support::gateway::Signed;
+use crate::support::gateway::{enable_housekeeping, Signed};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::rows::count;
 use crate::support::work::execute;
@@ -56,6 +56,7 @@ async fn outlasting(pool: &PgPool) -> uuid::Uuid {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deleted_endpoint_goes_once_nothing_refers_to_it_and_can_be_made_again() {
+    enable_housekeeping();
     let database = database().await;
     let (pool, file) = (database.pool().await, format!("{SHOP}{PULL}"));
     let gateway = maintained(&database, &pool, &file).await;
@@ -119,6 +120,7 @@ async fn a_deleted_endpoint_goes_once_nothing_refers_to_it_and_can_be_made_again
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_source_goes_long_after_the_last_file_had_it_unless_a_process_may_need_it() {
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     let all = [source("gone"), source("back"), source("elsewhere"), SHOP.to_owned(), PULL.to_owned()].concat();
@@ -154,6 +156,7 @@ async fn a_source_goes_long_after_the_last_file_had_it_unless_a_process_may_need
 
 #[tokio::test(flavor = "multi_thread")]
 async fn records_of_replays_go_with_their_deliveries_and_uses_with_their_secrets() {
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     let gateway = maintained(&database, &pool, "").await;

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use crate::support::days::{day, id, maintained, old_day, tables};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, start};
+use crate::support::gateway::{enable_housekeeping, Signed, start};
 use crate::support::operator::{erase, get, post};
 use crate::support::postgres::database;
 use crate::support::puppet::puppet;
@@ -15,6 +15,7 @@ use crate::support::work::{execute, number, unfinished};
 
 #[tokio::test]
 async fn an_erasure_leaves_held_deliveries_alone_until_the_hold_is_released() {
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     let (handler, mut calls) = puppet(on("stripe", &["*"]).name("billing"));
@@ -52,6 +53,7 @@ async fn an_erasure_leaves_held_deliveries_alone_until_the_hold_is_released() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hold_survives_retention_and_the_rest_of_its_day_goes() {
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     let held = old_day(&pool, "short", day(1)).await;

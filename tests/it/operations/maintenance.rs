@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use crate::support::days::{PARENTS, day, id, maintained, old_day, table, tables};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, start};
+use crate::support::gateway::{enable_housekeeping, Signed, start};
 use crate::support::metric::{counter, counting};
 use crate::support::postgres::database;
 use crate::support::puppet::puppet;
@@ -30,6 +30,7 @@ async fn unfinished(pool: &PgPool, class: &str, delivery: Uuid) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn days_past_their_horizon_go_and_their_dead_jobs_with_them() {
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     for class in ["short", "standard", "long"] {
@@ -47,6 +48,7 @@ async fn days_past_their_horizon_go_and_their_dead_jobs_with_them() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_day_that_unfinished_work_points_into_stays_until_the_work_is_done() {
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     let kept = old_day(&pool, "short", day(1)).await;
@@ -69,6 +71,7 @@ async fn a_day_that_unfinished_work_points_into_stays_until_the_work_is_done() {
 /// being dropped. This must cause a single warning that names the forward.
 #[tokio::test(flavor = "multi_thread")]
 async fn days_that_a_handler_keeps_are_one_warning_that_names_it() {
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     start(&database, "", vec![puppet(on("github", &["*"]).name("taken-out")).0]).await.shutdown().await;
@@ -86,6 +89,7 @@ async fn days_that_a_handler_keeps_are_one_warning_that_names_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_broken_off_half_way_is_finished() {
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     // Simulate two daily partitions that were detached but not dropped. After the detach, add a job for a delivery in
@@ -127,6 +131,7 @@ async fn what_was_broken_off_half_way_is_finished() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn neither_ingest_nor_a_reader_waits_for_a_day_that_goes() {
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     old_day(&pool, "standard", day(1)).await;
@@ -152,6 +157,7 @@ async fn neither_ingest_nor_a_reader_waits_for_a_day_that_goes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn receipts_past_their_horizon_go_with_the_conflicts_under_their_keys() {
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     let old = id(day(1), 7);
@@ -184,6 +190,7 @@ async fn receipts_past_their_horizon_go_with_the_conflicts_under_their_keys() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lane_that_lost_count_of_its_jobs_is_found_told_of_and_runs_again() {
+    enable_housekeeping();
     counting();
     let repaired = || counter("hookgate_lanes_repaired_total");
     let before = repaired();
@@ -211,6 +218,7 @@ async fn a_lane_that_lost_count_of_its_jobs_is_found_told_of_and_runs_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn days_are_made_three_ahead_while_somebody_records() {
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     let last = chrono::Utc::now().date_naive() + chrono::Days::new(3);
@@ -232,6 +240,7 @@ async fn days_are_made_three_ahead_while_somebody_records() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_gateways_that_drop_the_same_days_keep_what_is_wanted_and_no_more() {
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     let kept = old_day(&pool, "short", day(1)).await;

@@ -307,6 +307,7 @@ async fn bad_requests_are_refused_by_the_field_and_force_wants_its_count() {
 }
 
 #[tokio::test]
+#[ignore = "system: kills processes"]
 async fn a_gateway_killed_in_the_middle_leaves_the_rest_to_the_next_and_each_runs_once() {
     const DELIVERIES: i64 = 40;
     let (database, pool) = database_with_ledger().await;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use hookgate::config::{Mode, Settings};
-use hookgate::{Gateway, Running};
+use hookgate::{Running};
 use serde_json::{Value, json};
 use sqlx::PgPool;
 
@@ -12,7 +12,7 @@ use crate::operations::archiving::{ARCHIVE, age, is_dropped, lines};
 use crate::support::days::day;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, toml};
+use crate::support::gateway::{gateway_builder, Signed, toml};
 use crate::support::operator::command;
 use crate::support::operator::{erase, get, post};
 use crate::support::postgres::{TestDatabase, database};
@@ -26,7 +26,7 @@ const MARK: &str = "alice-liddell";
 async fn start(database: &TestDatabase, more: &str) -> Running {
     let env = BTreeMap::from([("KEY".to_owned(), SECRET.to_owned())]);
     let settings = Settings::from_toml(&toml(database, more), &env, Mode::Dev);
-    Gateway::builder().settings(settings.unwrap_or_else(|error| panic!("{error}"))).start().await.unwrap()
+    gateway_builder().settings(settings.unwrap_or_else(|error| panic!("{error}"))).start().await.unwrap()
 }
 
 fn forward(name: &str, to: &Destination, script: Option<&str>) -> String {

@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use hookgate::config::{Mode, Settings};
-use hookgate::{Gateway, Running};
+use hookgate::{Running};
 use reqwest::RequestBuilder;
 use serde_json::Value;
 
-use crate::support::gateway::{client, toml};
+use crate::support::gateway::{gateway_builder, client, toml};
 use crate::support::postgres::TestDatabase;
 
 const GROUPS: &str = "[operator.groups]\nread = ['staff']\noperate = ['on-call']\n";
@@ -31,7 +31,7 @@ impl Site {
     async fn start(database: &TestDatabase, more: &str) -> Self {
         // This must not make a forwarded address count for a sign-in.
         let text = toml(database, more).replace("[server]\n", "[server]\ntrusted_proxies = ['127.0.0.1']\n");
-        let builder = Gateway::builder().settings(load(&text));
+        let builder = gateway_builder().settings(load(&text));
         let file = Arc::new(Mutex::new(text));
         let read = Arc::clone(&file);
         let running = builder.reload_settings_with(move || Ok(load(&read.lock().unwrap()))).start().await.unwrap();

@@ -1,11 +1,11 @@
 //! Dead jobs that may have had their effect run again only for a person who names them, or asks for such jobs.
 
 use hookgate::config::{Mode, Settings};
-use hookgate::{Gateway, HandlerError, Running, on};
+use hookgate::{HandlerError, Running, on};
 use serde_json::{Value, json};
 
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, client, start};
+use crate::support::gateway::{gateway_builder, Signed, client, start};
 use crate::support::puppet::puppet;
 use crate::support::rows::count;
 use crate::support::work::{database_with_effects, deaths, execute, unfinished};
@@ -90,7 +90,7 @@ async fn nor_a_program_that_timed_out_or_a_job_that_was_cancelled_after_a_lost_r
     let text = crate::support::gateway::toml(&database, deploy);
     let settings = Settings::from_toml(&text, &Default::default(), Mode::Dev).unwrap();
     let (handler, mut calls) = puppet(on("stripe", &["*"]).name("book"));
-    let gateway = Gateway::builder().settings(settings).handler(handler).start().await.unwrap();
+    let gateway = gateway_builder().settings(settings).handler(handler).start().await.unwrap();
     let (to, push) = (gateway.ingest_addr().unwrap(), Signed::github("1", "push", "{}"));
     push.send(to).await;
     eventually("its death", 1, async || deaths(&pool).await.len()).await;
@@ -124,7 +124,7 @@ async fn a_program_that_a_signal_ended_is_uncertain_and_one_that_failed_is_not()
         );
         let text = crate::support::gateway::toml(&database, &deploy);
         let settings = Settings::from_toml(&text, &Default::default(), Mode::Dev).unwrap();
-        let gateway = Gateway::builder().settings(settings).start().await.unwrap();
+        let gateway = gateway_builder().settings(settings).start().await.unwrap();
         let (to, push) = (gateway.ingest_addr().unwrap(), Signed::github("1", "push", "{}"));
         push.send(to).await;
         eventually("its death", 1, async || deaths(&pool).await.len()).await;

@@ -45,6 +45,7 @@ async fn opens_and_closes(pool: &PgPool, name: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: needs PgBouncer"]
 async fn forwards_breakers_rates_versions_answers_and_pauses_are_as_they_are_without_it() {
     let (database, pool) = database_with_effects().await;
     let Some(through) = before(&database) else { return };
@@ -123,6 +124,7 @@ async fn forwards_breakers_rates_versions_answers_and_pauses_are_as_they_are_wit
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: needs PgBouncer"]
 async fn what_waited_in_the_intake_log_while_it_was_away_is_recorded_in_order() {
     let (database, pool) = database_with_effects().await;
     let Some(pooler) = before(&database) else { return };

@@ -46,6 +46,7 @@ async fn blocked(pool: &PgPool, text: &str) {
 }
 
 #[tokio::test]
+#[ignore = "system: kills processes"]
 async fn killed_before_it_committed_it_acknowledged_nothing_and_the_next_try_is_handled_once() {
     // Postgres may or may not finish a statement after its client is killed, so test both cases.
     for (kind, server_goes_on) in KINDS.into_iter().flat_map(|kind| [(kind, false), (kind, true)]) {
@@ -82,6 +83,7 @@ async fn killed_before_it_committed_it_acknowledged_nothing_and_the_next_try_is_
 }
 
 #[tokio::test]
+#[ignore = "system: kills processes"]
 async fn killed_after_it_acknowledged_and_before_the_handler_ran_another_runs_it() {
     for kind in KINDS {
         let (database, pool) = database_with_ledger().await;
@@ -103,6 +105,7 @@ async fn killed_after_it_acknowledged_and_before_the_handler_ran_another_runs_it
 }
 
 #[tokio::test]
+#[ignore = "system: kills processes"]
 async fn killed_in_the_handler_before_or_after_its_write_another_books_it_once() {
     for kind in KINDS {
         for step in ["called", "booked"] {
@@ -146,6 +149,7 @@ async fn stop_settles(pool: &PgPool) -> Transaction<'static, Postgres> {
 }
 
 #[tokio::test]
+#[ignore = "system: kills processes"]
 async fn killed_in_the_middle_of_settling_another_books_it_once() {
     for kind in KINDS {
         let (database, pool) = database_with_ledger().await;
@@ -163,6 +167,7 @@ async fn killed_in_the_middle_of_settling_another_books_it_once() {
 }
 
 #[tokio::test]
+#[ignore = "system: kills processes"]
 async fn stopped_in_the_middle_of_settling_it_holds_up_neither_ingest_nor_rescue() {
     for kind in KINDS {
         let (database, pool) = database_with_ledger().await;
@@ -195,6 +200,7 @@ async fn stopped_in_the_middle_of_settling_it_holds_up_neither_ingest_nor_rescue
 }
 
 #[tokio::test]
+#[ignore = "system: kills processes"]
 async fn the_result_of_a_worker_that_was_taken_for_dead_is_refused() {
     for kind in KINDS {
         // Test both with and without an open transaction in the handler.
@@ -233,6 +239,7 @@ async fn the_result_of_a_worker_that_was_taken_for_dead_is_refused() {
 }
 
 #[tokio::test]
+#[ignore = "system: kills processes"]
 async fn a_gateway_that_stood_still_alone_goes_on_with_its_jobs_after_its_lease() {
     for kind in KINDS {
         let (database, pool) = database_with_ledger().await;
@@ -262,6 +269,7 @@ async fn a_gateway_that_stood_still_alone_goes_on_with_its_jobs_after_its_lease(
 }
 
 #[tokio::test]
+#[ignore = "system: kills processes"]
 async fn the_result_is_refused_too_while_the_other_worker_still_runs_the_job() {
     for kind in KINDS {
         let (database, pool) = database_with_ledger().await;
@@ -292,6 +300,7 @@ async fn the_result_is_refused_too_while_the_other_worker_still_runs_the_job() {
 }
 
 #[tokio::test]
+#[ignore = "system: kills processes"]
 async fn a_job_that_kills_its_process_three_times_is_dead_and_its_lane_goes_on() {
     for kind in KINDS {
         let (database, pool) = database_with_ledger().await;

@@ -3,12 +3,12 @@
 use std::sync::{Arc, Mutex};
 
 use hookgate::config::{Mode, Settings};
-use hookgate::{Context, Gateway, HandlerError, Raw};
+use hookgate::{Context, HandlerError, Raw};
 use serde_json::{Value, json};
 
 use super::scene::{FAST, Scene, ago, ids};
 use crate::support::eventually::eventually;
-use crate::support::gateway::toml;
+use crate::support::gateway::{gateway_builder, toml};
 use crate::support::providers::chargebee::{Chargebee, ENDPOINT};
 use crate::support::providers::{Emit, Fake, Fault, SOURCE, Served};
 
@@ -43,7 +43,7 @@ async fn an_event_has_the_endpoints_version_and_no_card_whichever_version_the_ad
     let url = scene.fake.api_url();
     let text = toml(&scene.database, &scene.fake.source_toml().replace(&url, &format!("{url}/api/v2/")));
     let settings = Settings::from_toml(&text, &scene.fake.variables(), Mode::Dev).unwrap();
-    let _gateway = Gateway::builder().settings(settings).handler(handler).start().await.unwrap();
+    let _gateway = gateway_builder().settings(settings).handler(handler).start().await.unwrap();
     let webhook = shape(&scene.fake.with(|it, world| it.webhook(world, &event).1));
     eventually("the event is handled", vec![webhook], async || got.lock().unwrap().clone()).await;
 }

@@ -7,13 +7,13 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use chrono::{TimeDelta, Utc};
 use hookgate::config::{Mode, Settings};
-use hookgate::{Context, Delivery, Gateway, HandlerError, Raw, Running, on};
+use hookgate::{Context, Delivery, HandlerError, Raw, Running, on};
 use serde_json::{Value, json};
 use sqlx::PgPool;
 
 use super::scene::{FAST, Scene};
 use crate::support::eventually::eventually;
-use crate::support::gateway::toml;
+use crate::support::gateway::{gateway_builder, toml};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::providers::github::{APP_ID, APP_KEY, GitHub, Owner, payload, pkcs8};
 use crate::support::providers::{Emit, Event, Fake, Fault, PUBLIC_URL, SOURCE, Served, run_sdk};
@@ -50,7 +50,7 @@ impl Repairing {
         let source = fake.source_toml().replace(&fake.api_url(), &(fake.api_url() + path));
         let settings = Settings::from_toml(&toml(&database, &(source + options)), &fake.variables(), Mode::Dev);
         fake.expect_gateway();
-        let running = Gateway::builder().settings(settings.unwrap()).handler(handler).start().await.unwrap();
+        let running = gateway_builder().settings(settings.unwrap()).handler(handler).start().await.unwrap();
         fake.deliver_to(running.ingest_addr());
         Self { _database: database, pool, running, handled }
     }
@@ -159,7 +159,7 @@ async fn an_event_that_is_sent_again_in_vain_says_why_it_is_not_fetched() {
     scene.miss(1);
     let small = scene.fake.source_toml().replace("public_url", "max_body = \"10B\"\npublic_url");
     let settings = Settings::from_toml(&toml(&scene.database, &small), &scene.fake.variables(), Mode::Dev);
-    let gateway = Gateway::builder().settings(settings.unwrap()).start().await.unwrap();
+    let gateway = gateway_builder().settings(settings.unwrap()).start().await.unwrap();
     scene.until("hookgate.missing_events where resends > 0", 1).await;
     execute(&scene.pool, "update hookgate.missing_events set due_at = now()").await;
     scene.make_due().await;

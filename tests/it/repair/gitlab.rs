@@ -7,6 +7,7 @@ use serde_json::json;
 use super::scene::{FAST, Scene, ago, count, handler};
 use crate::support::providers::gitlab::Gitlab;
 use crate::support::providers::{Emit, Fake, Served};
+use crate::support::gateway::gateway_builder;
 
 const FAILURE: &str = "select failure from hookgate.repair_sources";
 
@@ -42,7 +43,7 @@ async fn a_groups_hook_with_a_secret_token_is_found_on_a_later_page_of_an_instan
     let text = crate::support::gateway::toml(&scene.database, &source);
     let settings = Settings::from_toml(&text, &scene.fake.variables(), Mode::Dev).unwrap();
     scene.fake.expect_gateway();
-    let gateway = hookgate::Gateway::builder().settings(settings).handler(handler(&["*"])).start().await.unwrap();
+    let gateway = gateway_builder().settings(settings).handler(handler(&["*"])).start().await.unwrap();
     scene.fake.deliver_to(gateway.ingest_addr());
     scene.has_handled(&missed).await;
 }

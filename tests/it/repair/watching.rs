@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::process::Command;
 
 use hookgate::config::{Mode, Settings};
-use hookgate::{Gateway, Running};
+use hookgate::{Running};
 use serde_json::{Value, json};
 
 use super::scene::{FAST, Scene, ago};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{client, toml};
+use crate::support::gateway::{enable_housekeeping, gateway_builder, client, toml};
 use crate::support::providers::github::GitHub;
 use crate::support::providers::stripe::Stripe;
 use crate::support::providers::{Emit, Fake};
@@ -190,12 +190,13 @@ async fn missing_events_gaps_and_failures_are_shown_and_raise_alerts() {
 
 #[tokio::test]
 async fn metrics_say_up_to_when_a_source_is_complete() {
+    enable_housekeeping();
     let scene = Scene::<Stripe>::new().await;
     // All tests share the metrics, so this source has a name of its own.
     scene.fake.with(|_, world| world.hook.url += "-measured");
     let source = scene.fake.source_toml().replace("[source.shop", "[source.shop-measured") + FAST;
     let settings = Settings::from_toml(&toml(&scene.database, &source), &scene.fake.variables(), Mode::Dev).unwrap();
-    let start = async || Gateway::builder().settings(settings.clone()).start().await.unwrap();
+    let start = async || gateway_builder().settings(settings.clone()).start().await.unwrap();
     let missed = scene.miss(2);
     let first = start().await;
     scene.until("hookgate.repair_sources where recovered = 2", 1).await;

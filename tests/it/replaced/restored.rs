@@ -92,6 +92,7 @@ async fn so_does_one_that_is_restored_in_place_with_all_connections_open() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: needs PgBouncer"]
 async fn so_does_one_behind_a_pooler() {
     let mut kept = None;
     let reach = |database: &TestDatabase| {

@@ -6,12 +6,12 @@ mod settings;
 use std::collections::BTreeMap;
 
 use hookgate::config::{Mode, Settings};
-use hookgate::{Builder, Gateway, Running};
+use hookgate::{Builder, Running};
 use serde_json::Value;
 use sqlx::postgres::PgConnectOptions;
 
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, client, toml};
+use crate::support::gateway::{gateway_builder, Signed, client, toml};
 use crate::support::postgres::TestDatabase;
 use crate::support::site::Site;
 
@@ -62,7 +62,7 @@ impl Pair {
 }
 
 fn builder(toml: &str) -> Builder {
-    Gateway::builder().settings(Settings::from_toml(toml, &BTreeMap::new(), Mode::Dev).unwrap())
+    gateway_builder().settings(Settings::from_toml(toml, &BTreeMap::new(), Mode::Dev).unwrap())
 }
 
 /// Sends the event with this id, and returns the response's status.

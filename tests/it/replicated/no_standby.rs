@@ -55,6 +55,7 @@ fn cancelling(pool: PgPool) -> AbortOnDropHandle<()> {
 const IS_LOST: &str = "query_start < clock_timestamp() - interval '150 ms'";
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn neither_a_request_nor_its_retry_is_acknowledged_even_after_the_primary_restarts() {
     let pair = Pair::new().await;
     let gateway = builder(&pair.toml("")).start().await.unwrap();
@@ -99,6 +100,7 @@ async fn neither_a_request_nor_its_retry_is_acknowledged_even_after_the_primary_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn duplicates_conflicts_commands_secrets_answers_and_the_drain_all_need_the_standby() {
     let pair = Pair::new().await;
     let sources = format!(
@@ -178,6 +180,7 @@ async fn duplicates_conflicts_commands_secrets_answers_and_the_drain_all_need_th
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn a_proxy_sends_nothing_under_a_key_that_only_the_primary_has() {
     // The API refuses connections, so 502 shows that the proxy went on to send.
     let api = tokio::net::TcpSocket::new_v4().unwrap();

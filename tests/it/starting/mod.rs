@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use hookgate::config::{Config, Mode, ProcessRole, Settings};
-use hookgate::{Gateway, Running, on};
+use hookgate::{Running, on};
 use serde_json::json;
 use sqlx::PgPool;
 use tempfile::TempDir;
 
 use crate::support::eventually::eventually;
-use crate::support::gateway::{GITHUB_SECRET, Signed, client, config, start, start_with, toml};
+use crate::support::gateway::{gateway_builder, GITHUB_SECRET, Signed, client, config, start, start_with, toml};
 use crate::support::operator::{get, post};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::proxy::Proxy;
@@ -112,7 +112,7 @@ async fn a_platforms_first_gateway_buffers_in_a_bucket_and_then_makes_the_schema
     let file = toml(&outage.through, &more).replace("[server]\n", "[server]\nplatform = true\n");
     let settings = Settings::from_toml(&file, &BTreeMap::new(), Mode::Dev).unwrap();
     let (handler, mut runs) = witness(on("stripe", &["*"]).name("book").order(hookgate::Order::Lane));
-    let gateway = Gateway::builder().settings(settings).handler(handler).start().await.unwrap();
+    let gateway = gateway_builder().settings(settings).handler(handler).start().await.unwrap();
     let event = |id| Signed::stripe_event(id, "a.b", "in_1");
     let ids = [spool(&gateway, event("evt_1")).await, spool(&gateway, event("evt_2")).await];
     assert_eq!(status(gateway.ingest_addr().unwrap(), "/readyz").await, 200);
@@ -153,9 +153,9 @@ async fn what_only_the_database_can_answer_gets_503() {
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_log_a_program_gets_an_error_unless_it_asks_to_wait() {
     let outage = Outage::new().await;
-    let builder = || Gateway::builder().config(config(&outage.through, ""));
+    let builder = || gateway_builder().config(config(&outage.through, ""));
     assert!(builder().start().await.unwrap_err().is_database());
-    let impatient = Gateway::builder().config(outage.with_log("")).wait_for_database(false);
+    let impatient = gateway_builder().config(outage.with_log("")).wait_for_database(false);
     assert!(impatient.start().await.unwrap_err().is_database());
 
     outage.proxy.silence();
@@ -183,7 +183,7 @@ async fn a_lasting_fault_ends_the_start_and_the_next_start_records_what_was_buff
     gateway.stopped().await;
     gateway.shutdown().await;
     // A fault that is found at once leaves the log free too.
-    assert!(Gateway::builder().config(outage.with_log("")).start().await.unwrap_err().is_schema());
+    assert!(gateway_builder().config(outage.with_log("")).start().await.unwrap_err().is_schema());
     assert_eq!(count(&outage.pool, "deliveries").await, 0);
 
     execute(&outage.pool, "update hookgate.migrations set version = abs(version)").await;
@@ -216,7 +216,7 @@ async fn a_gateway_that_must_refuse_all_endpoints_is_not_ready() {
         let key = format!("[secrets]\nsealing_key = {{ literal = '{}A=' }}", letter.repeat(42));
         let log = format!("[intake]\nlog = 'local'\nfolder = {:?}", outage.folder.path().join(letter));
         let file = toml(&outage.through, &format!("{key}\n{log}\n[source.shop]\nprovider = 'github'\ntemplate = true"));
-        Gateway::builder()
+        gateway_builder()
             .settings(Settings::from_toml(&file, &BTreeMap::new(), Mode::Dev).unwrap())
             .start()
             .await

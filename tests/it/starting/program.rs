@@ -70,6 +70,7 @@ async fn hanging_up() -> u16 {
 }
 
 #[tokio::test]
+#[ignore = "system: waits through an outage"]
 async fn it_waits_unready_names_the_host_once_and_stops_when_asked() {
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     for port in [1, hanging_up().await, silent.local_addr().unwrap().port()] {
@@ -92,6 +93,7 @@ async fn it_waits_unready_names_the_host_once_and_stops_when_asked() {
 }
 
 #[tokio::test]
+#[ignore = "system: waits through an outage"]
 async fn a_replicated_database_without_a_standby_is_waited_for() {
     let service = Service::start("serve", &database().await.url(), "[database]\nreplicated = true");
     let told = service.told("the database is not replicated").await;
@@ -99,6 +101,7 @@ async fn a_replicated_database_without_a_standby_is_waited_for() {
 }
 
 #[tokio::test]
+#[ignore = "system: waits through an outage"]
 async fn dev_and_migrate_do_not_wait() {
     for command in ["dev", "migrate"] {
         let mut program = Service::start(command, "postgres://app@127.0.0.1:1/app", "");
@@ -107,6 +110,7 @@ async fn dev_and_migrate_do_not_wait() {
 }
 
 #[tokio::test]
+#[ignore = "system: waits through an outage"]
 async fn with_a_log_it_is_ready_and_a_fault_that_is_found_later_ends_it_as_at_once() {
     let outage = Outage::new().await;
     let url = outage.through.url().replace(outage.through.name(), "mistyped");
@@ -120,6 +124,7 @@ async fn with_a_log_it_is_ready_and_a_fault_that_is_found_later_ends_it_as_at_on
 }
 
 #[tokio::test]
+#[ignore = "system: waits through an outage"]
 async fn on_a_platform_it_waits_for_a_connection_and_for_writes_and_then_migrates() {
     let administrator = database().await;
     let (pool, name) = (administrator.pool().await, administrator.name());

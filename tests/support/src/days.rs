@@ -4,7 +4,7 @@ use chrono::NaiveDate;
 use sqlx::PgPool;
 use uuid::Uuid;
 
-use super::gateway::{config, start_with};
+use super::gateway::{config, enable_housekeeping, start_with};
 use super::postgres::TestDatabase;
 use super::work::{execute, number};
 
@@ -75,6 +75,7 @@ pub async fn tables(pool: &PgPool, class: &str, day: NaiveDate) -> i64 {
 /// Starts a gateway, which runs maintenance immediately. Maintenance gets a single connection, so the test fails if any
 /// step needs two.
 pub async fn maintained(database: &TestDatabase) -> hookgate::Running {
+    enable_housekeeping();
     let mut config = config(database, "");
     config.database.operator_connections = 1;
     start_with(config, Vec::new()).await

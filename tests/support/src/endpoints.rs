@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use hookgate::config::{Mode, Settings};
-use hookgate::{EndpointSpec, Gateway, Handler, Running};
+use hookgate::{EndpointSpec, Handler, Running};
 use hookgate_providers::Headers;
 
-use crate::gateway::{Answer, Signed, toml};
+use crate::gateway::{gateway_builder, Answer, Signed, toml};
 use crate::postgres::TestDatabase;
 
 /// A template whose provider is GitHub. Options that follow it belong to it.
@@ -20,7 +20,7 @@ pub fn settings(database: &TestDatabase, more: &str) -> Settings {
 
 /// Starts a gateway with all roles. `more` has its templates, such as [`SHOP`].
 pub async fn start(database: &TestDatabase, more: &str, handlers: Vec<Handler>) -> Running {
-    let builder = Gateway::builder().settings(settings(database, more));
+    let builder = gateway_builder().settings(settings(database, more));
     handlers.into_iter().fold(builder, |builder, handler| builder.handler(handler)).start().await.expect("a gateway")
 }
 

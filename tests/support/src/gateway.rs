@@ -1,12 +1,13 @@
 //! Helpers that start an in-process gateway on free ports, connected to the test's database.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::OnceLock;
 use std::time::Duration;
 
 use hookgate::config::{Config, Mode, ProcessRole};
-use hookgate::{Gateway, Handler, Running};
+use hookgate::{Builder, Gateway, Handler, Running};
 use hookgate_providers::{Headers, Secret, Unsigned, find, sign};
 use sha2::{Digest, Sha256};
 
@@ -61,6 +62,29 @@ pub fn toml(database: &TestDatabase, more: &str) -> String {
     format!("{more}\n{SOURCES}\n[database]\nurl = {:?}\n", database.url())
 }
 
+thread_local! {
+    /// Each test has its own thread, so this is a setting of the current test.
+    static HOUSEKEEPING: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Makes the gateways that this test starts from now on run retention, archiving, search indexing and the sampling of
+/// gauges. A test needs this if it asserts what those tasks do, or what they leave alone.
+pub fn enable_housekeeping() {
+    HOUSEKEEPING.set(true);
+}
+
+/// A builder for a test's gateway. Housekeeping would double the cost of a typical test, so it is off unless the test has
+/// called [`enable_housekeeping`]. System tests always have it, and `HOOKGATE_TEST_HOUSEKEEPING=1` gives it to every test.
+pub fn gateway_builder() -> Builder {
+    let runs_system_tests = std::env::args().any(|argument| argument == "--ignored" || argument == "--include-ignored");
+
+    if HOUSEKEEPING.get() || runs_system_tests || std::env::var_os("HOOKGATE_TEST_HOUSEKEEPING").is_some() {
+        Gateway::builder()
+    } else {
+        hookgate::testing::without_housekeeping(Gateway::builder())
+    }
+}
+
 /// Starts a gateway with all roles.
 pub async fn start(database: &TestDatabase, more: &str, handlers: Vec<Handler>) -> Running {
     start_with(config(database, more), handlers).await
@@ -75,7 +99,7 @@ pub async fn start_receiving(database: &TestDatabase, more: &str) -> Running {
 
 /// Starts a gateway with a configuration of the test's own.
 pub async fn start_with(config: Config, handlers: Vec<Handler>) -> Running {
-    let builder = handlers.into_iter().fold(Gateway::builder().config(config), |b, handler| b.handler(handler));
+    let builder = handlers.into_iter().fold(gateway_builder().config(config), |b, handler| b.handler(handler));
     builder.start().await.expect("start the gateway")
 }
 

@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use hookgate::config::{Mode, Settings};
-use hookgate::{Gateway, Running, testing};
+use hookgate::{Running, testing};
 use tokio::net::TcpListener;
 
-use super::gateway::toml;
+use super::gateway::{gateway_builder, toml};
 use super::postgres::TestDatabase;
 
 pub const OLD: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
@@ -52,7 +52,7 @@ impl MovingName {
             name.0.clone()
         };
         let settings = Settings::from_toml(&toml(database, more), &BTreeMap::new(), Mode::Dev).expect("valid settings");
-        let builder = Gateway::builder().settings(settings);
+        let builder = gateway_builder().settings(settings);
         testing::with_moving_names(builder, Duration::from_millis(20), lead).start().await.expect("start the gateway")
     }
 }

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use hookgate::config::{ConfigError, Mode, Settings};
-use hookgate::{Gateway, Running};
+use hookgate::{Running};
 use sqlx::PgPool;
 
 use super::eventually::eventually;
-use super::gateway::{Signed, toml};
+use super::gateway::{gateway_builder, Signed, toml};
 use super::postgres::database;
 use super::work::{attempts, let_time_pass, unfinished};
 
@@ -41,7 +41,7 @@ impl OneForward {
         let current = Arc::clone(&variables);
         let read = move || load(&text, &current.lock().expect("no panic"));
         let settings = read().unwrap_or_else(|error| panic!("{error}"));
-        let running = Gateway::builder().settings(settings).reload_settings_with(read).start().await;
+        let running = gateway_builder().settings(settings).reload_settings_with(read).start().await;
         Self { running: running.expect("start the gateway"), pool: database.pool().await, variables }
     }
 

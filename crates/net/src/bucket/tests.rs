@@ -210,6 +210,7 @@ async fn a_certificate_must_come_from_the_authority_that_is_named() {
 }
 
 #[tokio::test]
+#[ignore = "system: needs SeaweedFS"]
 async fn seaweedfs_is_fit_and_its_refusals_are_understood() {
     let Some(weed) = Seaweed::start().await else { return };
     let bucket = open(&weed.section());

@@ -39,20 +39,10 @@ const WATCH: Duration = Duration::from_secs(1);
 /// The timeout for one maintenance task. It can be generous, because Postgres also has a timeout for each statement.
 const TIME_LIMIT: Duration = Duration::from_secs(60);
 
-/// Runs maintenance until the future is dropped. Every task is one transaction or can be interrupted safely. Crash
-/// recovery runs four times per lease, so that lost jobs are requeued promptly. Slow tasks run concurrently and do not
-/// delay it.
-pub async fn run(
-    pools: Pools,
-    lookout: Lookout,
-    (lease, rescues): (Duration, u32),
-    data_keys: Arc<DataKeys>,
-    retention_changed: Arc<Notify>,
-    archive: Option<Archive>,
-    startup: Startup,
-) {
-    let pool = &pools.operator;
-    let archiving_due = Notify::new();
+/// Keeps jobs moving until the future is dropped. Every task is one transaction or can be interrupted safely. Crash
+/// recovery runs four times per lease, so that lost jobs are requeued promptly.
+pub async fn watch_jobs(pool: PgPool, lookout: Lookout, lease: Duration, rescues: u32, startup: Startup) {
+    let pool = &pool;
     let rescuing = async {
         let mut contact = Contact::new(startup.has_waited());
         loop {
@@ -80,12 +70,28 @@ pub async fn run(
         // As often as crash recovery, because a worker whose lease expires may have been the last to run a handler.
         every(lease / 4, (&lookout, &[Sign::Unserved]), "handlers", || report_unserved(pool, lease)),
         following_clock,
+        every(EXPIRE, (&lookout, &[Sign::ExpiredHolds]), "held", || crate::features::approval::expire(pool)),
+    );
+}
+
+/// Runs the slow tasks until the future is dropped: partitions, retention, archiving and search indexes. Each of them can
+/// be interrupted safely.
+pub async fn run_housekeeping(
+    pools: Pools,
+    lease: Duration,
+    data_keys: Arc<DataKeys>,
+    retention_changed: Arc<Notify>,
+    archive: Option<Archive>,
+) {
+    let pool = &pools.operator;
+    let archiving_due = Notify::new();
+
+    tokio::join!(
         sparing(search::run_forever(pool)),
         sparing(round::run_forever(&pools, &data_keys, &retention_changed, (archive.is_some(), &archiving_due))),
         archiving::run_forever(pool, archive.as_ref(), &data_keys, lease, &archiving_due),
         archiving::unadopted::watch(pool, archive.as_ref()),
         archiving::probing::watch(pool, archive.as_ref()),
-        every(EXPIRE, (&lookout, &[Sign::ExpiredHolds]), "held", || crate::features::approval::expire(pool)),
     );
 }
 

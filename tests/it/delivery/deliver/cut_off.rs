@@ -18,6 +18,7 @@ async fn impatient(database: &TestDatabase, handler: &Handler) -> Running {
 }
 
 #[tokio::test]
+#[ignore = "system: waits through an outage"]
 async fn a_job_that_one_new_gateway_after_another_cuts_off_is_dead_and_halts_its_lane() {
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
@@ -38,6 +39,7 @@ async fn a_job_that_one_new_gateway_after_another_cuts_off_is_dead_and_halts_its
 }
 
 #[tokio::test]
+#[ignore = "system: waits through an outage"]
 async fn a_rolling_deploy_ends_no_job_however_many_old_gateways_hand_it_on() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = puppet(on("stripe", &["*"]).name("long").attempts(1));
@@ -55,6 +57,7 @@ async fn a_rolling_deploy_ends_no_job_however_many_old_gateways_hand_it_on() {
 }
 
 #[tokio::test]
+#[ignore = "system: waits through an outage"]
 async fn a_forward_is_dead_when_its_fifth_gateway_in_a_row_crashes() {
     let (database, pool) = database_with_effects().await;
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();

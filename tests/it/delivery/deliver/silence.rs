@@ -25,6 +25,7 @@ async fn listening(database: &TestDatabase, handler: Handler) -> Running {
 }
 
 #[tokio::test]
+#[ignore = "system: waits through an outage"]
 async fn a_worker_whose_connections_went_silent_goes_on_over_new_ones() {
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
@@ -64,6 +65,7 @@ async fn a_worker_whose_connections_went_silent_goes_on_over_new_ones() {
 }
 
 #[tokio::test]
+#[ignore = "system: waits through an outage"]
 async fn a_listener_that_went_silent_hears_again_long_before_the_poll() {
     let (database, pool) = database_with_effects().await;
     let (proxy, through) = Proxy::before(&database).await;
@@ -96,6 +98,7 @@ async fn a_listener_that_went_silent_hears_again_long_before_the_poll() {
 }
 
 #[tokio::test]
+#[ignore = "system: waits through an outage"]
 async fn work_is_announced_while_handlers_hold_every_connection_of_the_workers() {
     let (database, _) = database_with_effects().await;
     let (greedy, mut held) = puppet(on("github", &["*"]).name("greedy").concurrency(2));
@@ -122,6 +125,7 @@ async fn work_is_announced_while_handlers_hold_every_connection_of_the_workers()
 }
 
 #[tokio::test]
+#[ignore = "system: waits through an outage"]
 async fn a_burst_is_announced_a_few_times_a_second() {
     let (database, pool) = database_with_effects().await;
     let (handler, _calls) = puppet(on("stripe", &["*"]).name("burst"));

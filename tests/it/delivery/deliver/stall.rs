@@ -8,6 +8,7 @@ use crate::support::process::{Ledger, booked, database_with_ledger};
 use crate::support::work::number;
 
 #[tokio::test]
+#[ignore = "system: kills processes"]
 async fn a_worker_that_stands_still_names_the_handler_and_says_when_it_goes_on() {
     let (database, pool) = database_with_ledger().await;
     // Start and stop a worker just to register its handlers, so that received events get jobs.

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use hookgate::{
-    Builder, Compensation, Context, Fail, Gateway, Handler, HandlerError, Named, Raw, Running, compensation, on,
+    Builder, Compensation, Context, Fail, Handler, HandlerError, Named, Raw, Running, compensation, on,
 };
 use serde_json::json;
 
 use super::bank::{Bank, bank};
 use super::deliver;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{client, config};
+use crate::support::gateway::{enable_housekeeping, gateway_builder, client, config};
 use crate::support::operator::erase;
 use crate::support::postgres::TestDatabase;
 use crate::support::rows::count;
@@ -21,7 +21,7 @@ fn quick(named: Named) -> Named {
 }
 
 async fn start(database: &TestDatabase, bank: Bank, handlers: Vec<Handler>) -> Running {
-    let builder = Gateway::builder().config(config(database, "")).state(bank);
+    let builder = gateway_builder().config(config(database, "")).state(bank);
     handlers.into_iter().fold(builder, Builder::handler).start().await.expect("start")
 }
 
@@ -137,6 +137,7 @@ async fn unlucky(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
 
 #[tokio::test]
 async fn steps_of_a_job_that_ended_without_its_compensations_are_undone_later() {
+    enable_housekeeping();
     let (database, pool) = database_with_effects().await;
     let (bank, mut calls) = bank();
     let handlers = || vec![on("stripe", &["*"]).name("pay").run(unlucky), compensation("undo").run(undo)];

@@ -12,15 +12,15 @@ mod steps;
 mod torture;
 mod unknown_calls;
 
-use hookgate::{Gateway, Handler, Running};
+use hookgate::{Handler, Running};
 use serde_json::json;
 
-use crate::support::gateway::{Signed, client, config};
+use crate::support::gateway::{gateway_builder, Signed, client, config};
 use crate::support::postgres::TestDatabase;
 
 /// A gateway whose handlers can call this bank.
 async fn gateway(database: &TestDatabase, more: &str, bank: bank::Bank, handler: Handler) -> Running {
-    Gateway::builder().config(config(database, more)).state(bank).handler(handler).start().await.expect("start")
+    gateway_builder().config(config(database, more)).state(bank).handler(handler).start().await.expect("start")
 }
 
 /// Sends an event about an object and returns the delivery's id.

@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use super::{deliver, replay_by_force};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{config, start, start_with};
+use crate::support::gateway::{enable_housekeeping, config, start, start_with};
 use crate::support::rows::count;
 use crate::support::work::{attempts, database_with_effects, effects, execute, number, tried, unfinished};
 
@@ -40,6 +40,7 @@ async fn a_business_key_counts_as_processed_only_once_its_effects_are_committed(
 /// as long as it has an unfinished job.
 #[tokio::test]
 async fn guards_go_when_no_payload_needs_them_any_more() {
+    enable_housekeeping();
     let (database, pool) = database_with_effects().await;
     let id = |year: i64, n: u128| Uuid::from_u128(((year * 31_557_600_000) as u128) << 80 | (7 << 76) | (2 << 62) | n);
     let (old, unfinished, new) = (id(31, 1), id(31, 2), Uuid::now_v7());

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use hookgate::{Compensation, Context, Fail, Gateway, HandlerError, Running, compensation, on};
+use hookgate::{Compensation, Context, Fail, HandlerError, Running, compensation, on};
 use serde_json::{Value, json};
 use sqlx::PgPool;
 
 use super::bank::{Bank, Charges, bank};
 use super::deliver;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{client, config};
+use crate::support::gateway::{gateway_builder, client, config};
 use crate::support::postgres::TestDatabase;
 use crate::support::rows::count;
 use crate::support::work::{database_with_effects, deaths, last_error, let_time_pass, number};
@@ -33,7 +33,7 @@ async fn refund(undo: Compensation<(), i64>, cx: &mut Context) -> Result<(), Han
 
 async fn shop() -> (TestDatabase, PgPool, Running, Charges) {
     let ((database, pool), (bank, calls)) = (database_with_effects().await, bank());
-    let gateway = Gateway::builder()
+    let gateway = gateway_builder()
         .config(config(&database, ""))
         .state(bank)
         .handler(on("stripe", &["*"]).name("pay").run(pay))

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use hookgate::{Compensation, Context, Fail, Gateway, HandlerError, Raw, Running, compensation, on};
+use hookgate::{Compensation, Context, Fail, HandlerError, Raw, Running, compensation, on};
 use serde_json::{Value, json};
 use sqlx::PgPool;
 
 use super::bank::{Bank, Charges, bank};
 use super::deliver;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{client, config};
+use crate::support::gateway::{gateway_builder, client, config};
 use crate::support::postgres::TestDatabase;
 use crate::support::rows::count;
 use crate::support::work::{database_with_effects, deaths, execute, last_error, let_time_pass, number};
@@ -58,7 +58,7 @@ impl Shop {
 
     async fn failing(plan: &str, attempts: u32, error: HandlerError) -> Self {
         let ((database, pool), (bank, mut calls)) = (database_with_effects().await, bank());
-        let gateway = Gateway::builder()
+        let gateway = gateway_builder()
             .config(config(&database, ""))
             .state(bank)
             .handler(on("stripe", &["*"]).name("order").attempts(attempts).run(order))
@@ -253,7 +253,7 @@ async fn the_charge_of_a_job_that_timed_out_or_was_rejected_is_undone() {
         } else {
             named.attempts(1).timeout(Duration::from_secs(4)).run(hangs)
         };
-        let builder = Gateway::builder().config(config(&database, "")).state(bank);
+        let builder = gateway_builder().config(config(&database, "")).state(bank);
         let gateway = builder.handler(handler).handler(compensation("undo").run(undo)).start().await.expect("start");
         let delivery = deliver(&gateway, "evt_1", "in_1").await;
         let mut shop = Shop { _database: database, pool, gateway, calls, delivery, key: String::new() };

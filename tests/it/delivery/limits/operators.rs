@@ -10,7 +10,7 @@ use sqlx::PgPool;
 use super::breakers::state;
 use super::moody::{Moody, WELL};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, client, start};
+use crate::support::gateway::{enable_housekeeping, Signed, client, start};
 use crate::support::work::{database_with_effects, execute, number, unfinished};
 
 async fn ask(gateway: &Running, path: &str, body: Option<Value>) -> (u16, Value) {
@@ -87,6 +87,7 @@ async fn an_order_about_a_host_is_for_all_forwards_there_and_for_a_dependency_of
 
 #[tokio::test]
 async fn an_open_breaker_that_no_job_tries_is_forgotten() {
+    enable_housekeeping();
     let (database, pool) = database_with_effects().await;
     let open = "insert into hookgate.breakers (name, state, openings, opened_at, open_until) values
                 ('gone', 'open', 1, now() - interval '1 day', now() - interval '3 hours'),

@@ -12,7 +12,7 @@ use super::breakers::state;
 use super::moody::Moody;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, start};
+use crate::support::gateway::{enable_housekeeping, Signed, start};
 use crate::support::work::{
     database_with_effects, deaths, execute, jobs, last_error, let_time_pass, number, unfinished,
 };
@@ -111,6 +111,7 @@ async fn nothing_is_sent_before_the_time_that_a_429_names() {
 
 #[tokio::test]
 async fn a_destination_that_answers_nothing_but_429_is_given_up_in_the_end() {
+    enable_housekeeping();
     let (database, pool) = database_with_effects().await;
     let moody = Moody::answering(429).await;
     let gateway = start(&database, &moody.forward("app", "give_up_after = '2d'"), vec![]).await;

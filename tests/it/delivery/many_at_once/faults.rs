@@ -108,6 +108,7 @@ async fn a_job_that_is_taken_over_before_or_while_its_batch_commits_leaves_no_wr
 }
 
 #[tokio::test]
+#[ignore = "system: needs PgBouncer"]
 async fn batches_commit_behind_a_pooler() {
     for (order, limits) in both_kinds() {
         let (database, pool) = database_with_effects().await;

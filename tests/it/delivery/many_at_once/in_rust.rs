@@ -1,12 +1,12 @@
 //! A slice of events in one transaction.
 
-use hookgate::{Batch, Gateway, OnFailure, Order, on};
+use hookgate::{Batch, OnFailure, Order, on};
 use serde_json::json;
 
 use super::scene::{Scene, book, when_full};
 use super::{event, has_history};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, config, start};
+use crate::support::gateway::{gateway_builder, Signed, config, start};
 use crate::support::operator::command;
 use crate::support::operator::{get, post};
 use crate::support::rows::count;
@@ -161,7 +161,7 @@ async fn an_event_that_waits_for_its_batch_is_cancelled_as_a_running_one_and_nev
 async fn a_single_attempt_is_refused() {
     let (database, _pool) = database_with_effects().await;
     let handler = on("stripe", &["*"]).name("book").attempts(1).run_batch(Batch::new(), book);
-    let started = Gateway::builder().config(config(&database, "")).handler(handler).start().await;
+    let started = gateway_builder().config(config(&database, "")).handler(handler).start().await;
     let refused = format!("{:?}", started.map(drop).expect_err("refused"));
     assert!(refused.contains("can't be 1 with batches"), "{refused}");
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use hookgate::{Gateway, Running};
+use hookgate::{Running};
 use hookgate_providers::Headers;
 use http::StatusCode;
 use serde_json::json;
@@ -11,7 +11,7 @@ use sqlx::PgPool;
 use super::forwards::items;
 use super::{event, has_history};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, client, toml};
+use crate::support::gateway::{gateway_builder, Signed, client, toml};
 use crate::support::one_forward::load;
 use crate::support::operator::post;
 use crate::support::postgres::database;
@@ -36,7 +36,7 @@ impl Forward {
         let head = format!("[[forward]]\nname = 'app'\nfrom = '*'\nsign = 'none'\nto = 'http://{}/'", to.addr);
         let text = toml(&database, &format!("{head}\nretry = ['1h', '1h']\n{lines}"));
         let settings = load(&text, &BTreeMap::new()).unwrap_or_else(|error| panic!("{error}"));
-        Self { gateway: Gateway::builder().settings(settings).start().await.unwrap(), pool: database.pool().await, to }
+        Self { gateway: gateway_builder().settings(settings).start().await.unwrap(), pool: database.pool().await, to }
     }
 
     /// Lets the forward see these events only when all are there. Returns the ids of the deliveries.

@@ -9,6 +9,7 @@ use uuid::Uuid;
 use super::{Scene, outcomes};
 use crate::support::eventually::eventually;
 use crate::support::work::{database_with_effects, deaths, execute, jobs, lanes, let_time_pass, number, unfinished};
+use crate::support::gateway::enable_housekeeping;
 
 const FIVE_MINUTES: Duration = Duration::from_secs(300);
 const POLICIES: [OnFailure; 3] = [OnFailure::Block, OnFailure::Skip, OnFailure::Halt];
@@ -166,6 +167,7 @@ async fn stepping_aside_is_no_failure_under_any_policy() {
 
 #[tokio::test]
 async fn a_lane_keeps_its_gap_in_sight_for_as_long_as_there_is_one() {
+    enable_housekeeping();
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) =
         crate::support::puppet::puppet(hookgate::on("stripe", &["*"]).name("gap").order(Order::Lane));

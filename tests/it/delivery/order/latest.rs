@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::{Scene, outcomes};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, start};
+use crate::support::gateway::{enable_housekeeping, Signed, start};
 use crate::support::puppet::puppet;
 use crate::support::work::{database_with_effects, deaths, execute, jobs, let_time_pass, number, unfinished};
 
@@ -178,6 +178,7 @@ async fn a_newer_one_that_came_while_it_ran_takes_the_place_of_a_failed_one_at_o
 
 #[tokio::test]
 async fn the_newest_never_leaves_its_lane_however_long_it_fails() {
+    enable_housekeeping();
     let mut scene = latest().await;
     scene.send("evt_5", "hot", 5).await;
     scene.calls.next().await.end(HandlerError::because("later").retry_after(FIVE_MINUTES));
@@ -294,6 +295,7 @@ async fn events_without_a_version_are_as_new_as_they_come() {
 
 #[tokio::test]
 async fn a_mark_outlives_an_idle_lane_by_as_long_as_receipts_are_kept() {
+    enable_housekeeping();
     let mut scene = latest().await;
     scene.send("evt_9", "hot", 9).await;
     scene.calls.next().await.succeed();

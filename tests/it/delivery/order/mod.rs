@@ -10,12 +10,12 @@ mod waiting;
 mod windows;
 
 use hookgate::config::{Mode, Settings};
-use hookgate::{Gateway, Handler, Named, Running, on};
+use hookgate::{Handler, Named, Running, on};
 use serde_json::{Value, json};
 use sqlx::{AssertSqlSafe, PgPool};
 
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, client, toml};
+use crate::support::gateway::{gateway_builder, Signed, client, toml};
 use crate::support::postgres::TestDatabase;
 use crate::support::puppet::{Calls, puppet};
 use crate::support::work::{database_with_effects, lanes, unfinished};
@@ -37,7 +37,7 @@ impl Scene {
     pub(super) async fn with(handler: Handler, calls: Calls, more: &str) -> Self {
         let (database, pool) = database_with_effects().await;
         let settings = Settings::from_toml(&toml(&database, more), &Default::default(), Mode::Dev).unwrap();
-        let gateway = Gateway::builder().settings(settings).handler(handler).start().await.unwrap();
+        let gateway = gateway_builder().settings(settings).handler(handler).start().await.unwrap();
         Self { gateway, pool, calls, _database: database }
     }
 

@@ -1,14 +1,14 @@
 //! Tenants that are read from events. The engine's model has their limits and pauses.
 
 use hookgate::config::{Mode, Settings};
-use hookgate::{Gateway, Order, on};
+use hookgate::{Order, on};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::{Scene, outcomes};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, toml};
+use crate::support::gateway::{gateway_builder, Signed, toml};
 use crate::support::puppet::puppet;
 use crate::support::work::{execute, number};
 
@@ -25,7 +25,7 @@ impl Scene {
         let settings = Settings::from_toml(&text, &Default::default(), Mode::Dev).unwrap();
         let from = if more.is_empty() { "stripe" } else { "github" };
         let (handler, calls) = puppet(on(from, &["*"]).name("ordered").order(order));
-        let gateway = Gateway::builder().settings(settings).handler(handler).start().await.unwrap();
+        let gateway = gateway_builder().settings(settings).handler(handler).start().await.unwrap();
         Self { gateway, calls, ..self }
     }
 

@@ -16,7 +16,7 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use super::stage::{Stage, forward};
 use super::{Fault, Received, SECRET, Server};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, client, toml};
+use crate::support::gateway::{gateway_builder, Signed, client, toml};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::work::{attempts, deaths, last_error, number, tried};
 
@@ -243,7 +243,7 @@ async fn a_shutdown_ends_the_group_and_keeps_its_output() {
     let text = toml(&database, &forward).replace("shutdown_grace = \"5s\"", "shutdown_grace = \"100ms\"");
     let variables = script.variables().into_iter().collect();
     let settings = hookgate::config::Settings::from_toml(&text, &variables, hookgate::config::Mode::Dev).unwrap();
-    let gateway = hookgate::Gateway::builder().settings(settings).start().await.unwrap();
+    let gateway = gateway_builder().settings(settings).start().await.unwrap();
     Signed::stripe_event("evt_1", "a.b", "in_1").insist(gateway.ingest_addr().unwrap()).await;
     script.wrote("child").await;
     gateway.shutdown().await;

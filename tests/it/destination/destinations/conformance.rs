@@ -16,25 +16,35 @@ use crate::support::postgres::database;
 use crate::support::work::{attempts, deaths, execute, last_error, number, tried};
 
 /// Makes a test of each case for this implementation of [`Server`]. Each runs on one thread, whose log it can read.
+/// An attribute before the type applies to every test.
 macro_rules! conformance {
-    ($server:ty) => {
-        $crate::destination::destinations::conformance::conformance!($server, what_was_given_up_does_not_arrive_behind_the_next_event);
-        $crate::destination::destinations::conformance::conformance!($server; without lines);
-    };
-    ($server:ty; without lines) => {
+    ($(#[$tier:meta])? $server:ident) => {
         $crate::destination::destinations::conformance::conformance!(
+            #[ignore = "system: waits through an outage"]
             $server,
+            what_was_given_up_does_not_arrive_behind_the_next_event
+        );
+        $crate::destination::destinations::conformance::conformance!($(#[$tier])? $server; without lines);
+    };
+    ($(#[$tier:meta])? $server:ident; without lines) => {
+        $crate::destination::destinations::conformance::conformance!(
+            $(#[$tier])? $server,
             events_commands_and_replays_arrive_and_what_is_too_large_is_dead,
             a_refusal_is_a_failure_and_the_retry_delivers,
             a_lost_confirmation_is_retried_with_the_same_key,
             an_outage_shows_no_secret_and_its_end_delivers_each_key_in_order
         );
     };
-    ($server:ty, $($case:ident),+) => {
-        $(#[tokio::test]
+    ($(#[$tier:meta])? $server:ident, $case:ident) => {
+        #[tokio::test]
+        $(#[$tier])?
         async fn $case() {
             $crate::destination::destinations::conformance::$case::<$server>().await;
-        })+
+        }
+    };
+    ($(#[$tier:meta])? $server:ident, $first:ident, $($rest:ident),+) => {
+        $crate::destination::destinations::conformance::conformance!($(#[$tier])? $server, $first);
+        $crate::destination::destinations::conformance::conformance!($(#[$tier])? $server, $($rest),+);
     };
 }
 pub(super) use conformance;

@@ -21,7 +21,7 @@ use crate::support::moving::MovingName;
 use crate::support::postgres::database;
 use crate::support::work::{attempts, deaths, last_error, number, unfinished};
 
-super::conformance::conformance!(Topic; without lines);
+super::conformance::conformance!(#[ignore = "system: needs a broker"] Topic; without lines);
 
 /// A job gets one attempt until the test lets time pass.
 const PATIENT: &str = "retry = ['1h', '1h']\nbreaker = false";
@@ -130,6 +130,7 @@ async fn errors<S>(stage: &Stage<S>, count: usize) -> BTreeMap<String, String> {
 }
 
 #[tokio::test]
+#[ignore = "system: needs a broker"]
 async fn a_key_gets_the_partition_of_other_clients_and_events_without_one_are_spread() {
     let Some(topic) = Topic::new(PARTITIONS).await else { return };
     // A broker that reports a quota has stored the records.
@@ -153,6 +154,7 @@ async fn a_key_gets_the_partition_of_other_clients_and_events_without_one_are_sp
 }
 
 #[tokio::test]
+#[ignore = "system: needs a broker"]
 async fn a_moved_leader_is_followed_within_the_attempt_unless_the_old_one_may_have_the_record() {
     let Some(topic) = Topic::new(1).await else { return };
     let stage = topic.stage("").await;
@@ -178,6 +180,7 @@ async fn a_moved_leader_is_followed_within_the_attempt_unless_the_old_one_may_ha
 }
 
 #[tokio::test]
+#[ignore = "system: needs a broker"]
 async fn added_partitions_are_used_and_an_advertised_broker_obeys_outbound() {
     let Some(topic) = Topic::new(2).await else { return };
     topic.front.change(json!({ "hidden": 1, "host": "broker.test" })).await;
@@ -208,6 +211,7 @@ async fn added_partitions_are_used_and_an_advertised_broker_obeys_outbound() {
 }
 
 #[tokio::test]
+#[ignore = "system: needs a broker"]
 async fn the_topics_own_limit_counts_and_a_record_above_it_fails_alone() {
     let Some(topic) = Topic::new(1).await else { return };
     topic.front.change(json!({ "limit": 20_000, "holds": true, "gives_ids": true })).await;
@@ -241,6 +245,7 @@ async fn the_topics_own_limit_counts_and_a_record_above_it_fails_alone() {
 }
 
 #[tokio::test]
+#[ignore = "system: needs a broker"]
 async fn a_template_or_a_script_names_the_topic_and_one_that_is_missing_or_invalid_is_named() {
     let Some(topic) = Topic::new(1).await else { return };
     let name = topic.name.clone();
@@ -263,6 +268,7 @@ async fn a_template_or_a_script_names_the_topic_and_one_that_is_missing_or_inval
 }
 
 #[tokio::test]
+#[ignore = "system: needs a broker"]
 async fn each_mechanism_logs_in_over_tls_and_what_is_wrong_is_named_without_the_password() {
     let (ours, folder) = (Authority::new("ours"), tempfile::tempdir().unwrap());
     let (ca, client) = write(folder.path(), &ours, &ours);
@@ -319,6 +325,7 @@ async fn each_mechanism_logs_in_over_tls_and_what_is_wrong_is_named_without_the_
 }
 
 #[tokio::test]
+#[ignore = "system: needs a broker"]
 async fn requests_stay_under_a_megabyte_and_a_producer_without_an_id_says_so() {
     let log = crate::support::log::Log::default();
     let _listening = log.listen(tracing::Level::WARN);

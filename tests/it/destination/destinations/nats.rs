@@ -19,7 +19,7 @@ use crate::support::postgres::database;
 use crate::support::work::{attempts, deaths, execute, last_error, number, unfinished};
 use server::Nats;
 
-super::conformance::conformance!(Stream);
+super::conformance::conformance!(#[ignore = "system: needs a broker"] Stream);
 
 /// The stream `EVENTS`, behind a line that can fail.
 struct Stream {
@@ -128,6 +128,7 @@ async fn consume(pool: &sqlx::PgPool, message: &Received) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: needs a broker"]
 async fn a_forced_replay_is_stored_again_and_a_consumer_can_skip_it() {
     let Some(server) = Nats::start().await else { return };
     server.stream(None).await;
@@ -153,6 +154,7 @@ async fn a_forced_replay_is_stored_again_and_a_consumer_can_skip_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: needs a broker"]
 async fn events_of_a_key_are_stored_in_order_though_the_server_restarts() {
     let Some(mut server) = Nats::start().await else { return };
     let database = database().await;
@@ -188,6 +190,7 @@ async fn events_of_a_key_are_stored_in_order_though_the_server_restarts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: needs a broker"]
 async fn a_name_that_has_moved_is_followed() {
     let (Some(old), Some(new)) = (Nats::start().await, Nats::start().await) else { return };
     let listeners = on_both().await;
@@ -225,6 +228,7 @@ async fn a_name_that_has_moved_is_followed() {
 }
 
 #[tokio::test]
+#[ignore = "system: needs a broker"]
 async fn a_reload_closes_the_former_connection_and_the_server_obeys_a_configured_header() {
     let Some(nats) = Nats::start().await else { return };
     nats.stream(None).await;
@@ -275,6 +279,7 @@ impl Stage<Stream> {
 }
 
 #[tokio::test]
+#[ignore = "system: needs a broker"]
 async fn a_list_fails_over_an_nkey_logs_in_and_what_is_not_permitted_is_named() {
     let user = Identity::user();
     let limited =
@@ -310,6 +315,7 @@ async fn a_list_fails_over_an_nkey_logs_in_and_what_is_not_permitted_is_named() 
 }
 
 #[tokio::test]
+#[ignore = "system: needs a broker"]
 async fn a_credentials_file_logs_in_and_the_streams_own_limit_is_named() {
     let login = || async_nats::ConnectOptions::with_credentials(&nats_identities::credentials()).unwrap();
     let Some(nats) = Nats::configured(&nats_identities::operator_mode(), login).await else { return };
@@ -330,6 +336,7 @@ async fn a_credentials_file_logs_in_and_the_streams_own_limit_is_named() {
 }
 
 #[tokio::test]
+#[ignore = "system: needs a broker"]
 async fn a_script_chooses_the_subject_but_none_of_the_servers_own() {
     let Some(server) = Stream::with(Fault::None).await else { return };
     let script = "transform = 'e => ({ a: { subject: `hooks.of.${e.id}` }, b: { subject: `$JS.API.INFO` }, c: { path: `/c` } })[e.type]'";
@@ -344,6 +351,7 @@ async fn a_script_chooses_the_subject_but_none_of_the_servers_own() {
 }
 
 #[tokio::test]
+#[ignore = "system: needs a broker"]
 async fn a_plain_subscriber_does_not_hide_that_a_subject_has_no_stream() {
     let Some(stage) = Stage::<Stream>::with(Fault::Refusing, "timeout = '6s'").await else { return };
     let monitor = stage.server.nats.client().await;

@@ -19,7 +19,7 @@ use crate::support::postgres::database;
 use crate::support::skipped::skipped;
 use crate::support::work::{deaths, last_error};
 
-super::conformance::conformance!(Redis);
+super::conformance::conformance!(#[ignore = "system: needs a broker"] Redis);
 
 /// The rights that the guide lists.
 const LEAST: &str = "~hooks* ~hookgate:* +xadd +eval +get +set +select";
@@ -121,6 +121,7 @@ impl Redis {
 }
 
 #[tokio::test]
+#[ignore = "system: needs a broker"]
 async fn each_form_of_address_delivers_and_each_refusal_names_its_remedy() {
     let log = Log::default();
     let _listening = log.listen(Level::WARN);
@@ -161,6 +162,7 @@ async fn each_form_of_address_delivers_and_each_refusal_names_its_remedy() {
 }
 
 #[tokio::test]
+#[ignore = "system: needs a broker"]
 async fn the_stream_keeps_its_newest_entries_and_markers_last_for_key_ttl() {
     let more = "stream_max_length = 2\norder = 'lane'\nidempotent = true\nkey_ttl = '10h'";
     let Some(stage) = Stage::<Redis>::with(Fault::None, more).await else { return };
@@ -178,6 +180,7 @@ async fn the_stream_keeps_its_newest_entries_and_markers_last_for_key_ttl() {
 }
 
 #[tokio::test]
+#[ignore = "system: needs a broker"]
 async fn a_server_that_withholds_its_limit_refuses_only_the_large_entry() {
     let Some(stage) = Stage::<Redis>::with(Fault::None, "retry = ['1h']").await else { return };
     stage.server.allow("hookgate", "-config").await;
@@ -193,6 +196,7 @@ async fn a_server_that_withholds_its_limit_refuses_only_the_large_entry() {
 }
 
 #[tokio::test]
+#[ignore = "system: needs a broker"]
 async fn after_a_failover_the_same_attempt_finds_the_new_primary() {
     let (Some(old), Some(new)) = (Redis::with(Fault::None).await, Redis::with(Fault::None).await) else { return };
     let nowhere = Line::to(old.line.addr, Fault::Unreachable);
@@ -217,6 +221,7 @@ async fn after_a_failover_the_same_attempt_finds_the_new_primary() {
 }
 
 #[tokio::test]
+#[ignore = "system: needs a broker"]
 async fn in_a_cluster_the_marker_shares_the_streams_slot_and_one_address_finds_its_node() {
     let (Some(empty), Some(owner)) = (Redis::start(Fault::None, true), Redis::start(Fault::None, true)) else { return };
     owner.run("CLUSTER ADDSLOTSRANGE 0 16383").await;
@@ -257,6 +262,7 @@ async fn in_a_cluster_the_marker_shares_the_streams_slot_and_one_address_finds_i
 }
 
 #[tokio::test]
+#[ignore = "system: needs a broker"]
 async fn a_job_is_done_only_when_a_replica_has_its_entry() {
     let Some(replica) = Redis::with(Fault::None).await else { return };
     let more = "min_replicas = 1\ntimeout = '3s'\nattempts = 50\nretry = ['1h']\nbreaker = false";
@@ -282,6 +288,7 @@ async fn a_job_is_done_only_when_a_replica_has_its_entry() {
 }
 
 #[tokio::test]
+#[ignore = "system: needs a broker"]
 async fn a_certificates_fault_comes_with_its_remedy_for_every_kind() {
     let Some(redis) = Redis::with(Fault::None).await else { return };
     let (mut daemon, mut cases, mut script) = (Daemon::new(), Vec::new(), String::new());

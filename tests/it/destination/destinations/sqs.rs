@@ -19,7 +19,7 @@ use crate::support::gateway::{Signed, client};
 use crate::support::one_forward::{OneForward, event};
 use crate::support::scripted::{Asked, Scripted};
 
-super::conformance::conformance!(Queue);
+super::conformance::conformance!(#[ignore = "system: needs a broker"] Queue);
 
 const KEY: (&str, &str) = ("AKIDEXAMPLE", SECRET);
 const SESSION: &str = "sess1on-token";
@@ -146,6 +146,7 @@ impl Server for Queue {
 }
 
 #[tokio::test]
+#[ignore = "system: needs a broker"]
 async fn any_body_and_header_reaches_a_standard_queue_intact_within_the_queues_own_limit() {
     let Some(queue) = Queue::new("", Fault::None).await else { return };
     queue.call("SetQueueAttributes", json!({ "Attributes": { "MaximumMessageSize": "4096" } })).await;
@@ -181,6 +182,7 @@ async fn any_body_and_header_reaches_a_standard_queue_intact_within_the_queues_o
 }
 
 #[tokio::test]
+#[ignore = "system: needs a broker"]
 async fn a_group_is_the_ordering_key_or_its_hash_and_events_without_a_key_share_none() {
     let Some(queue) = Queue::new(".fifo", Fault::None).await else { return };
     let gateway = OneForward::start(&queue.settings(), &[]).await;
@@ -202,6 +204,7 @@ async fn a_group_is_the_ordering_key_or_its_hash_and_events_without_a_key_share_
 }
 
 #[tokio::test]
+#[ignore = "system: needs a broker"]
 async fn requests_are_signed_and_each_answer_has_its_outcome_and_remedy() {
     /// What SQS answers, and the attempt's outcome, status and error.
     type Case<'a> = (u16, &'a str, &'a str, &'a str, Option<i32>, &'a str);
@@ -235,6 +238,7 @@ async fn requests_are_signed_and_each_answer_has_its_outcome_and_remedy() {
 }
 
 #[tokio::test]
+#[ignore = "system: needs a broker"]
 async fn a_port_without_tls_is_named_with_the_scheme_for_it() {
     let Some(queue) = Queue::new("", Fault::None).await else { return };
     let gateway = OneForward::start(&queue.settings().replace("sqs+http://", "sqs://"), &[]).await;

@@ -1,13 +1,13 @@
 //! A gateway with forwards to one destination.
 
 use hookgate::config::{Mode, Settings};
-use hookgate::{Gateway, Running};
+use hookgate::{Running};
 use serde_json::json;
 use sqlx::PgPool;
 
 use super::{Fault, Received, Server};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, client, toml};
+use crate::support::gateway::{gateway_builder, Signed, client, toml};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::work::{attempts, execute, let_time_pass, unfinished};
 
@@ -37,7 +37,7 @@ impl<S: Server> Stage<S> {
         let (toml, variables) = (toml(&database, forwards), server.variables().into_iter().collect());
         let settings =
             Settings::from_toml(&toml, &variables, Mode::Dev).unwrap_or_else(|error| panic!("{error}\n{toml}"));
-        let gateway = Gateway::builder().settings(settings.clone()).start().await.expect("start the gateway");
+        let gateway = gateway_builder().settings(settings.clone()).start().await.expect("start the gateway");
         Self { server, gateway, pool: database.pool().await, database, settings }
     }
 

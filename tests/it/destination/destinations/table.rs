@@ -7,7 +7,7 @@ use std::time::Duration;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use hookgate::config::{Mode, Settings};
-use hookgate::{Gateway, Running};
+use hookgate::{Running};
 use serde_json::json;
 use sqlx::PgPool;
 use sqlx::types::Json;
@@ -16,7 +16,7 @@ use super::line::{Line, Loss};
 use super::stage::{Stage, forward};
 use super::{Fault, Received, SECRET, Server};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, toml};
+use crate::support::gateway::{gateway_builder, Signed, toml};
 use crate::support::pgbouncer;
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::work::{attempts, execute, last_error, let_time_pass, number, unfinished};
@@ -86,7 +86,7 @@ const PATIENT: &str = "retry = ['1h']\nattempts = 20\nbreaker = false";
 async fn start(database: &TestDatabase, to: &TestDatabase, table: &str, more: &str) -> Running {
     let forward = format!("[[forward]]\nname = 'app'\nfrom = '*'\nto = '{}'\ntable = '{table}'\n{more}", to.url());
     let settings = Settings::from_toml(&toml(database, &forward), &BTreeMap::new(), Mode::Dev).unwrap();
-    Gateway::builder().settings(settings).start().await.unwrap()
+    gateway_builder().settings(settings).start().await.unwrap()
 }
 
 async fn texts(pool: &PgPool, query: &'static str) -> Vec<Option<String>> {
@@ -118,6 +118,7 @@ async fn bytes_are_kept_and_json_is_queryable_where_postgres_can_hold_it() {
 }
 
 #[tokio::test]
+#[ignore = "system: needs PgBouncer"]
 async fn two_gateways_write_a_row_for_each_event_of_a_batch_into_their_own_database_through_a_pooler() {
     let database = database().await;
     let through = pgbouncer::before(&database).unwrap_or_else(|| database.clone());

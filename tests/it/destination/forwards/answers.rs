@@ -2,7 +2,7 @@
 
 use super::wire::{Does, Wire};
 use crate::support::eventually::eventually;
-use crate::support::gateway::client;
+use crate::support::gateway::{gateway_builder, client};
 use crate::support::one_forward::{OneForward, event};
 
 #[tokio::test]
@@ -62,7 +62,7 @@ async fn a_conflict_that_counts_as_done_is_so_only_for_one_event_of_a_batch() {
     );
     let file = gateway::toml(&database, &forward);
     let settings = hookgate::config::Settings::from_toml(&file, &Default::default(), hookgate::config::Mode::Dev);
-    let running = hookgate::Gateway::builder().settings(settings.unwrap()).start().await.unwrap();
+    let running = gateway_builder().settings(settings.unwrap()).start().await.unwrap();
     for id in ["1", "2"] {
         gateway::Signed::github(id, "push", format!("{{\"n\":{id}}}")).send(running.ingest_addr().unwrap()).await;
     }

@@ -1,12 +1,11 @@
 //! Tests which received headers a forward passes on.
 
 use hmac::{Hmac, KeyInit, Mac};
-use hookgate::Gateway;
 use hookgate::config::{Mode, Settings};
 
 use super::forward;
 use crate::support::destination::Destination;
-use crate::support::gateway::{Signed, toml};
+use crate::support::gateway::{gateway_builder, Signed, toml};
 use crate::support::postgres::database;
 
 const SENT: [&str; 7] =
@@ -17,7 +16,7 @@ async fn passed(event: Signed, more: &str) -> Vec<&'static str> {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let forward = forward(&destination.url(), more).replace("from = 'stripe'", "from = '*'");
     let settings = Settings::from_toml(&toml(&database, &forward), &Default::default(), Mode::Dev).unwrap();
-    let gateway = Gateway::builder().settings(settings).start().await.unwrap();
+    let gateway = gateway_builder().settings(settings).start().await.unwrap();
     let answer =
         SENT.iter().fold(event, |event, name| event.with(name, "1")).send(gateway.ingest_addr().unwrap()).await;
     assert_eq!(answer.status, 202, "{}", answer.text);
@@ -62,7 +61,7 @@ async fn a_name_that_can_have_no_effect_is_refused() {
     ] {
         let text = toml(&database, &forward("http://127.0.0.1:9/", line));
         let why = match Settings::from_toml(&text, &Default::default(), Mode::Dev) {
-            Ok(settings) => Gateway::builder().settings(settings).start().await.map(drop).unwrap_err().to_string(),
+            Ok(settings) => gateway_builder().settings(settings).start().await.map(drop).unwrap_err().to_string(),
             Err(error) => error.to_string(),
         };
         assert!(why.contains(said), "{why}");

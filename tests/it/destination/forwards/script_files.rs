@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::fs;
 
-use hookgate::Gateway;
 use hookgate::config::{LoadOptions, Mode, Settings};
 
 use crate::support::destination::Destination;
-use crate::support::gateway::{Signed, toml};
+use crate::support::gateway::{gateway_builder, Signed, toml};
 use crate::support::postgres::database;
 
 fn forward(to: &str, lines: &str) -> String {
@@ -28,7 +27,7 @@ async fn a_file_beside_the_configuration_is_read_again_by_a_reload_unless_it_is_
     write("\u{feff}export default (event, env) =>\r\n  ({ body: env })\r\n");
     let first = load().unwrap();
     assert!(first.to_toml().contains("file = \"chat.js\"") && !first.to_toml().contains("hidden"));
-    let running = Gateway::builder().settings(first).reload_settings_with(load).start().await.unwrap();
+    let running = gateway_builder().settings(first).reload_settings_with(load).start().await.unwrap();
     let mut sent = async |id: &str| {
         Signed::github(id, "push", "{}").insist(running.ingest_addr().unwrap()).await;
         to.next().await.body

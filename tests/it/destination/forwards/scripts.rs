@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use hookgate::config::{Mode, Settings};
-use hookgate::{Gateway, Running};
+use hookgate::{Running};
 use hookgate_providers::{Request, Secret, Verdict, find, verify};
 use serde_json::{Value, json};
 use sqlx::PgPool;
 
 use crate::support::destination::{Arrived, Destination};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{STANDARD_SECRET, Signed, client, toml};
+use crate::support::gateway::{gateway_builder, STANDARD_SECRET, Signed, client, toml};
 use crate::support::operator::{get, post};
 use crate::support::postgres::database;
 use crate::support::rows::count;
@@ -41,7 +41,7 @@ impl Scripted {
             Settings::from_toml(&text.replace("SCRIPT", &line), &BTreeMap::new(), Mode::Dev)
         };
         let settings = read().unwrap_or_else(|error| panic!("{error}"));
-        let running = Gateway::builder().settings(settings).reload_settings_with(read).start().await.unwrap();
+        let running = gateway_builder().settings(settings).reload_settings_with(read).start().await.unwrap();
         Self { running, pool: database.pool().await, to, script }
     }
 
@@ -135,7 +135,7 @@ async fn a_providers_signature_is_made_anew_for_the_new_body() {
     let forward = "[[forward]]\nname = 'app'\nfrom = 'github'\ntransform = 'e => ({ body: { n: e.body.n + 1 } })'";
     let text = toml(&database, &format!("{forward}\n{}", lines.replace("URL", &to.url())));
     let settings = Settings::from_toml(&text, &BTreeMap::new(), Mode::Dev).unwrap();
-    let running = Gateway::builder().settings(settings).start().await.unwrap();
+    let running = gateway_builder().settings(settings).start().await.unwrap();
     let request = Signed::github("1", "push", r#"{"n": 1}"#).with("x-hub-signature", "sha1=stale");
     request.insist(running.ingest_addr().unwrap()).await;
     let arrived = to.next().await;

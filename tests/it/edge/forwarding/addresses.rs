@@ -4,12 +4,12 @@
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use hookgate::{Gateway, Running, testing};
+use hookgate::{Running, testing};
 
 use super::rogue::{Rogue, Says};
 use super::{attempts, forward, refusal};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, config};
+use crate::support::gateway::{gateway_builder, Signed, config};
 use crate::support::postgres::TestDatabase;
 use crate::support::work::{database_with_effects, unfinished};
 
@@ -20,7 +20,7 @@ async fn start(
     toml: &str,
     lead: impl Fn(&str) -> Vec<IpAddr> + Send + Sync + 'static,
 ) -> Running {
-    let builder = Gateway::builder().config(config(database, toml));
+    let builder = gateway_builder().config(config(database, toml));
     testing::with_names(builder, lead).start().await.expect("start the gateway")
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use hookgate::config::Settings;
-use hookgate::{Gateway, Running};
+use hookgate::{Running};
 use serde_json::{Value, json};
 
 use super::repeats::forward;
@@ -12,7 +12,7 @@ use super::{ACME, Ask, SOURCE};
 use crate::support::batch::Batching;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, client, toml};
+use crate::support::gateway::{gateway_builder, Signed, client, toml};
 use crate::support::one_forward::load;
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::rows::count;
@@ -25,7 +25,7 @@ pub(super) fn settings(database: &TestDatabase, text: &str) -> Settings {
 }
 
 async fn start(database: &TestDatabase, text: &str) -> Running {
-    Gateway::builder().settings(settings(database, text)).start().await.expect("start the gateway")
+    gateway_builder().settings(settings(database, text)).start().await.expect("start the gateway")
 }
 
 async fn operate(gateway: &Running, path: &str, body: Option<Value>) -> Value {
@@ -89,7 +89,7 @@ async fn a_reload_holds_what_is_queued_and_releases_nothing() {
     let (plain, holding) = (with(""), with("hold_when = 'always'"));
     let next = Arc::new(Mutex::new(holding));
     let read = Arc::clone(&next);
-    let builder = Gateway::builder().settings(plain.clone());
+    let builder = gateway_builder().settings(plain.clone());
     let gateway = builder.reload_settings_with(move || Ok(read.lock().unwrap().clone())).start().await.unwrap();
 
     operate(&gateway, "pause", Some(json!({"handler": "pay"}))).await;

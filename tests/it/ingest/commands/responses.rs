@@ -1,6 +1,5 @@
 //! A forward with `respond` answers the caller of a command.
 
-use hookgate::Gateway;
 use serde_json::json;
 
 use super::approval::settings;
@@ -8,6 +7,7 @@ use super::repeats::forward;
 use super::{ACME, Ask, location};
 use crate::support::postgres::database;
 use crate::support::scripted::Scripted;
+use crate::support::gateway::gateway_builder;
 
 #[tokio::test]
 async fn the_caller_gets_the_destinations_response_unless_it_prefers_the_state() {
@@ -15,7 +15,7 @@ async fn the_caller_gets_the_destinations_response_unless_it_prefers_the_state()
     let database = database().await;
     let options =
         format!("to = 'http://{}/'\nidempotent = true\nrespond = true\nhold_when = {{ event = 'refund' }}", bank.addr);
-    let gateway = Gateway::builder().settings(settings(&database, &forward(&options))).start().await.unwrap();
+    let gateway = gateway_builder().settings(settings(&database, &forward(&options))).start().await.unwrap();
     let ask = || Ask::of(gateway.ingest_addr().unwrap(), ACME);
     for is_repeat in [false, true] {
         let answer = ask().post("/in/payments/charge", "k", "{}").await;
@@ -40,7 +40,7 @@ async fn a_declined_card_is_an_error_and_an_unclear_answer_is_not_called_one() {
     .await;
     let database = database().await;
     let options = format!("to = 'http://{}/'\nidempotent = true\nrespond = true\npermanent = [402, 409]", bank.addr);
-    let gateway = Gateway::builder().settings(settings(&database, &forward(&options))).start().await.unwrap();
+    let gateway = gateway_builder().settings(settings(&database, &forward(&options))).start().await.unwrap();
     let charge =
         async |key: &str| Ask::of(gateway.ingest_addr().unwrap(), ACME).post("/in/payments/charge", key, "{}").await;
     for _ in 0..2 {

@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 
 use super::{ACME, Ask, SOURCE, location, order, pays, problem};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{client, start};
+use crate::support::gateway::{enable_housekeeping, client, start};
 use crate::support::postgres::database;
 use crate::support::puppet::puppet;
 use crate::support::rows::count;
@@ -89,6 +89,7 @@ async fn a_command_that_no_handler_takes_is_held_for_a_person() {
 
 #[tokio::test]
 async fn a_late_retry_gets_its_pointer_while_there_is_a_record_and_runs_anew_after_that() {
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     let (handler, mut calls) = puppet(pays());

@@ -9,7 +9,7 @@ use super::repeats::{forward, state};
 use super::{ACME, Ask, SOURCE, order, pays};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, client, start};
+use crate::support::gateway::{enable_housekeeping, gateway_builder, Signed, client, start};
 use crate::support::postgres::database;
 use crate::support::puppet::puppet;
 use crate::support::work::{attempts, deaths, execute, let_time_pass, number, tried};
@@ -54,6 +54,7 @@ pub(super) async fn until_tried(pool: &PgPool, outcomes: &[&str]) {
 
 #[tokio::test]
 async fn a_later_attempt_that_sent_nothing_does_not_hide_a_lost_one() {
+    enable_housekeeping();
     for later in ["snoozed", "failed"] {
         let (database, mut api) = (database().await, Destination::answering(&[400]).await);
         let pool = database.pool().await;
@@ -215,6 +216,7 @@ async fn a_renamed_forward_repeats_a_command_only_if_it_is_named() {
 
 #[tokio::test]
 async fn a_renamed_forward_repeats_an_undecided_call_only_if_it_is_named() {
+    enable_housekeeping();
     let (database, api) = (database().await, Destination::answering(&[500]).await);
     let pool = database.pool().await;
     let options = format!("from = 'stripe'\nto = '{}'\nsign = 'none'\nidempotent = true\nretry = ['1h']", api.url());
@@ -312,7 +314,7 @@ async fn a_command_that_may_have_run_before_a_restore_has_not_failed_when_it_is_
     let (database, api) = (database().await, Destination::answering(&[]).await);
     let config = forward(&format!("to = '{}'\nhold = true\nhold_when = 'always'", api.url()));
     let gateway =
-        hookgate::Gateway::builder().settings(super::approval::settings(&database, &config)).start().await.unwrap();
+        gateway_builder().settings(super::approval::settings(&database, &config)).start().await.unwrap();
     // A restore gives the table another file, and so does a full vacuum.
     for (expected, meanwhile) in [("failed", "select"), ("uncertain", "vacuum full hookgate.proxy_holds")] {
         charge(&gateway, expected).await;

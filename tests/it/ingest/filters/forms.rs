@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use hookgate::config::{Mode, Settings};
-use hookgate::{Gateway, Running};
+use hookgate::{Running};
 use serde_json::Value;
 
 use crate::support::destination::Destination;
-use crate::support::gateway::{client, toml};
+use crate::support::gateway::{gateway_builder, client, toml};
 use crate::support::postgres::{TestDatabase, database};
 
 const FORM: &str = "application/x-www-form-urlencoded";
@@ -15,7 +15,7 @@ const SOURCE: &str = "[source.ci]\nprovider = 'token'\nsecrets = [{ literal = 't
 
 async fn start(database: &TestDatabase, more: &str) -> Running {
     let settings = Settings::from_toml(&toml(database, more), &BTreeMap::new(), Mode::Dev).unwrap();
-    Gateway::builder().settings(settings).start().await.unwrap()
+    gateway_builder().settings(settings).start().await.unwrap()
 }
 
 fn forward(to: &Destination, more: &str) -> String {

@@ -1,10 +1,9 @@
 //! Tests a gateway that has not read the paired secrets yet, because it started during an outage.
 
-use hookgate::Gateway;
 use serde_json::json;
 
 use super::{KEY, OFFERED, current, gateway, ingest, operate, pairable};
-use crate::support::gateway::config;
+use crate::support::gateway::{gateway_builder, config};
 use crate::support::postgres::database;
 use crate::support::proxy::Proxy;
 
@@ -18,7 +17,7 @@ async fn a_request_with_a_paired_secret_gets_503_until_the_secret_is_read() {
 
     let (proxy, through) = Proxy::before(&database).await;
     proxy.cut();
-    let builder = Gateway::builder().config(config(&through, &case.source(&current(KEY))));
+    let builder = gateway_builder().config(config(&through, &case.source(&current(KEY))));
     let second = builder.wait_for_database(true).start().await.unwrap();
     assert_eq!(case.deliver(ingest(&second), OFFERED).await.status, 503);
     assert_eq!(case.offer(ingest(&second), OFFERED).await.status, 503);

@@ -4,7 +4,7 @@ use hookgate::Gateway;
 use sqlx::{AssertSqlSafe, PgConnection, PgPool};
 
 use super::{connect, publish, run};
-use crate::support::gateway::config;
+use crate::support::gateway::{enable_housekeeping, config};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::rows::count;
 use crate::support::work::execute;
@@ -25,6 +25,7 @@ const PUBLISH: &str = "select hookgate.publish('a', '1')";
 
 #[tokio::test]
 async fn a_publisher_can_neither_read_nor_change_anything_in_the_schema() {
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     let (mut app, role) = stranger(&database, &pool).await;
@@ -61,6 +62,7 @@ async fn a_publisher_can_neither_read_nor_change_anything_in_the_schema() {
 
 #[tokio::test]
 async fn migrate_closes_the_function_after_a_restore_without_privileges() {
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     let (mut app, _) = stranger(&database, &pool).await;
@@ -72,6 +74,7 @@ async fn migrate_closes_the_function_after_a_restore_without_privileges() {
 
 #[tokio::test]
 async fn a_grant_outlasts_the_migration_that_adds_the_operation() {
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     let (mut app, role) = stranger(&database, &pool).await;

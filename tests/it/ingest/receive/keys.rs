@@ -6,7 +6,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
 use hookgate::config::{Mode, ProcessRole, Settings};
-use hookgate::{Gateway, Running, testing};
+use hookgate::{Running, testing};
 use hookgate_providers::Headers;
 use rcgen::{CertificateParams, KeyPair, PKCS_RSA_SHA256};
 use ring::rand::SystemRandom;
@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use super::call::{Call, source_with};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{config, toml};
+use crate::support::gateway::{gateway_builder, config, toml};
 use crate::support::key_host::KeyHost;
 use crate::support::metric;
 use crate::support::postgres::{TestDatabase, database};
@@ -34,7 +34,7 @@ async fn start(database: &TestDatabase, more: &str, host: &KeyHost) -> Running {
     let mut config = config(database, more);
     config.server.roles = [ProcessRole::Ingest].into();
     config.server.public_url = Some(BASE.to_owned());
-    let builder = Gateway::builder().config(config);
+    let builder = gateway_builder().config(config);
     testing::with_key_hosts(builder, host.addr, &host.root_pem).start().await.expect("start the gateway")
 }
 
@@ -101,7 +101,7 @@ async fn a_key_fetch_a_forward_and_traces_share_the_proxy_and_the_authority_of_o
         google("g")
     );
     let text = toml(&database, &more).replace("[server]", &format!("[server]\npublic_url = '{BASE}'"));
-    let builder = Gateway::builder().settings(Settings::from_toml(&text, &Default::default(), Mode::Dev).unwrap());
+    let builder = gateway_builder().settings(Settings::from_toml(&text, &Default::default(), Mode::Dev).unwrap());
     // Even without the proxy, no name leads away from this machine.
     let builder = testing::with_key_hosts(testing::with_names(builder, |_| Vec::new()), host.addr, &host.root_pem);
     let gateway = builder.start().await.unwrap();

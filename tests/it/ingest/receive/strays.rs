@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use hookgate::config::{Mode, ProcessRole, Settings};
-use hookgate::{EndpointSpec, Gateway, Running};
+use hookgate::{EndpointSpec, Running};
 use hookgate_providers::Headers;
 use serde_json::{Value, json};
 
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, client, config, start, start_with, toml};
+use crate::support::gateway::{gateway_builder, Signed, client, config, start, start_with, toml};
 use crate::support::postgres::database;
 use crate::support::rows::{count, tables_with};
 
@@ -121,7 +121,7 @@ async fn the_secret_tells_which_of_many_sources_and_endpoints_was_meant_also_on_
     let text = text.replace("operator = \"127.0.0.1:0\"\n", "")
         + "[secrets]\nsealing_key = { literal = 'MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=' }";
     let settings = Settings::from_toml(&text, &BTreeMap::new(), Mode::Dev).unwrap();
-    let gateway = Gateway::builder().settings(settings).start().await.unwrap();
+    let gateway = gateway_builder().settings(settings).start().await.unwrap();
     assert_eq!(gateway.operator_addr(), gateway.ingest_addr());
     gateway.endpoints().put(EndpointSpec::new("customer.acme").secret("whsec_acme")).await.unwrap();
     prove(&gateway, "/", &stripe("whsec_42"), "/", "shop42").await;

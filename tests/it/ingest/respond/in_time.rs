@@ -1,11 +1,11 @@
 //! The sender gets the handler's answer within the deadline, or else the fallback. The answer is stored before it is
 //! sent.
 
-use hookgate::{Gateway, HandlerError, Order, on};
+use hookgate::{HandlerError, Order, on};
 
 use super::{FALLBACK, LONG, request, responder, source, status_and_body};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, client, config, start};
+use crate::support::gateway::{gateway_builder, Signed, client, config, start};
 use crate::support::puppet::puppet;
 use crate::support::rows::count;
 use crate::support::witness::witness;
@@ -112,7 +112,7 @@ async fn those_who_wait_hold_nobody_up() {
     let mut config = config_of(&database, &more);
     config.recorder.writers = 1;
     config.database.ingest_connections = 3;
-    let gateway = Gateway::builder().config(config).handler(handler).start().await.expect("start");
+    let gateway = gateway_builder().config(config).handler(handler).start().await.expect("start");
     let to = gateway.ingest_addr().unwrap();
     let padded = |n: usize| {
         let body = format!(
@@ -173,13 +173,13 @@ async fn a_stop_answers_those_who_wait_with_the_fallback() {
 async fn at_most_one_handler_answers_and_only_one_that_gets_the_event() {
     let (database, _) = database_with_effects().await;
     let two = [witness(responder("first")).0, witness(on("*", &["a.*"]).name("second").respond()).0];
-    let builder = Gateway::builder().config(config(&database, &source(LONG)));
+    let builder = gateway_builder().config(config(&database, &source(LONG)));
     let refused = two.into_iter().fold(builder, |builder, handler| builder.handler(handler)).start().await;
     let refused = refused.expect_err("two answers").to_string();
     assert!(refused.contains("`first`") && refused.contains("`second`"), "{refused}");
 
     let ordered = witness(responder("ordered").order(Order::Lane)).0;
-    let builder = Gateway::builder().config(config(&database, &source(LONG)));
+    let builder = gateway_builder().config(config(&database, &source(LONG)));
     let refused = builder.handler(ordered).start().await.expect_err("an order").to_string();
     assert!(refused.contains("`ordered`"), "{refused}");
 

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
 use super::{Api, rows};
+use crate::support::gateway::enable_housekeeping;
 
 impl Api {
     /// Returns another operator API on the same database, with `change` applied to its settings.
@@ -93,6 +94,7 @@ async fn without_its_database_the_process_lives_but_is_not_ready() {
 
 #[tokio::test]
 async fn gauges_show_what_waits() {
+    enable_housekeeping();
     let recorder = PrometheusBuilder::new().build_recorder();
     let _here = metrics::set_default_local_recorder(&recorder);
     let api = Api::open().await;

@@ -15,7 +15,7 @@ use uuid::Uuid;
 use super::rows::first_id;
 use super::{Api, local};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{start, start_receiving};
+use crate::support::gateway::{enable_housekeeping, start, start_receiving};
 use crate::support::postgres::TestDatabase;
 use crate::support::work::{execute, number};
 
@@ -144,6 +144,7 @@ impl History {
 
     /// Runs a gateway until both days have their indexes and sums.
     async fn maintain(&self) {
+        enable_housekeeping();
         let gateway = start_receiving(&self.database, "").await;
         eventually("indexes", 4, async || self.indexes().await).await;
         let summed = "select count(*) from hookgate.summed_hours where basis <> ''";

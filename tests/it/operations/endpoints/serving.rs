@@ -11,7 +11,7 @@ use serde_json::json;
 
 use crate::support::endpoints::{Customer, SHOP, start};
 use crate::support::eventually::eventually;
-use crate::support::gateway::client;
+use crate::support::gateway::{enable_housekeeping, client};
 use crate::support::metric::{counter, counting};
 use crate::support::operator::{get, post};
 use crate::support::postgres::database;
@@ -125,6 +125,7 @@ async fn each_endpoint_has_its_own_limits_which_a_new_secret_does_not_reset() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn metrics_and_counts_name_the_template_and_the_log_names_the_endpoint() {
+    enable_housekeeping();
     counting();
     let database = database().await;
     let gateway = start(&database, "[source.labelled]\ntemplate = true\nprovider = 'github'\n", vec![]).await;

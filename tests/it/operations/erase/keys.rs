@@ -9,7 +9,7 @@ use sqlx::PgPool;
 use super::{erase, get, post};
 use crate::support::days::{day, id, maintained, old_day};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{GITHUB_SECRET, Signed, start};
+use crate::support::gateway::{enable_housekeeping, GITHUB_SECRET, Signed, start};
 use crate::support::rows::{count, tables_with};
 use crate::support::work::{database_with_effects, execute, unfinished};
 
@@ -141,6 +141,7 @@ async fn a_handlers_former_key_covers_what_was_not_read_before_it_changed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hold_on_a_handlers_own_key_survives_retention() {
+    enable_housekeeping();
     let (database, pool) = database_with_effects().await;
     start(&database, "", vec![ordering("stripe", "billing", "json:/customer")]).await.shutdown().await;
     old_day(&pool, "short", day(1)).await;

@@ -8,7 +8,7 @@ use super::erase;
 use super::keys::{CUSTOMER, hold, invoice, ordering, plan, with_key};
 use crate::operations::quarantine::{WRONG, shop};
 use crate::support::eventually::eventually;
-use crate::support::gateway::start;
+use crate::support::gateway::{enable_housekeeping, start};
 use crate::support::work::{database_with_effects, execute};
 
 /// Sends invoice number `n` of this customer to a source with a wrong secret, and waits until it is in the quarantine.
@@ -62,6 +62,7 @@ async fn a_hold_by_key_or_event_protects_refused_requests() {
 
 #[tokio::test]
 async fn a_held_refused_request_outlasts_the_others_at_the_limit_and_at_expiry() {
+    enable_housekeeping();
     let (database, pool) = database_with_effects().await;
     let settings = format!("{}[quarantine]\nrequests = 2\n", shop(WRONG, ""));
     let gateway = start(&database, &settings, Vec::new()).await;

@@ -6,7 +6,7 @@ use sqlx::PgPool;
 use super::{SHOP, Served};
 use crate::support::days::{id, old_day, tables};
 use crate::support::eventually::eventually;
-use crate::support::gateway::Signed;
+use crate::support::gateway::{enable_housekeeping, Signed};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::rows::count;
 use crate::support::work::execute;
@@ -47,6 +47,7 @@ async fn maintained(database: &TestDatabase, pool: &PgPool, text: &str, roles: &
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_process_with_another_file_deletes_nothing_and_says_that_it_is_not_in_force() {
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     let gateway = maintained(&database, &pool, &a_year(7), "ingest,worker,operator").await;
@@ -64,6 +65,7 @@ async fn a_process_with_another_file_deletes_nothing_and_says_that_it_is_not_in_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_process_that_receives_nothing_does_not_lengthen_the_retention_either() {
+    enable_housekeeping();
     let database = database().await;
     let _worker = Served::with_roles(&database, SHOP, "worker");
     let gateway = Served::start(&database, &format!("retention.standard = '7d'\n{SHOP}"));
@@ -74,6 +76,7 @@ async fn a_process_that_receives_nothing_does_not_lengthen_the_retention_either(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_shorter_retention_is_announced_can_be_taken_back_and_deletes_once_it_is_confirmed() {
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     let gateway = Served::start(&database, &a_year(0));
@@ -99,6 +102,7 @@ async fn a_shorter_retention_is_announced_can_be_taken_back_and_deletes_once_it_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn with_a_higher_release_it_takes_effect_after_its_notice_unless_the_earlier_file_returns() {
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     let gateway = Served::start(&database, &a_year(1));
@@ -120,6 +124,7 @@ async fn with_a_higher_release_it_takes_effect_after_its_notice_unless_the_earli
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reload_says_that_stored_deliveries_do_not_get_a_longer_class() {
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     let gateway = Served::start(&database, &format!("{SHOP}retention = 'short'\n"));
@@ -132,6 +137,7 @@ async fn a_reload_says_that_stored_deliveries_do_not_get_a_longer_class() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_shorter_class_and_a_smaller_quarantine_are_announced_too() {
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     let refuse = async |gateway: &Served, body: &str| {
@@ -158,6 +164,7 @@ async fn a_shorter_class_and_a_smaller_quarantine_are_announced_too() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_first_process_after_an_upgrade_deletes_nothing_that_was_kept_until_then() {
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     // The state in which the migration leaves a database that was in use: a release, but no limits.
@@ -175,6 +182,7 @@ async fn the_first_process_after_an_upgrade_deletes_nothing_that_was_kept_until_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_empty_day_that_is_overdue_does_not_delay_the_retention_after_an_upgrade() {
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     execute(&pool, "update hookgate.configuration set release = 0").await;

@@ -8,7 +8,7 @@ use super::routing::forward;
 use super::{SHOP, Served};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::Signed;
+use crate::support::gateway::{enable_housekeeping, Signed};
 use crate::support::postgres::database;
 use crate::support::rows::count;
 use crate::support::work::execute;
@@ -266,6 +266,7 @@ async fn no_event_gives_way_to_a_key_or_version_that_was_read_in_another_way() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_search_of_a_reading_that_is_older_than_a_week_comes_to_an_end() {
+    enable_housekeeping();
     let (database, destination) = (database().await, Destination::answering(&[]).await);
     let (pool, app) = (database.pool().await, forward("app", "shop", "push", &destination.url()));
     let wrong = Served::start(&database, &format!("{}{app}", shop_with("event_type = ['json:/n']")));

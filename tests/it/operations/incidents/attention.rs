@@ -11,7 +11,7 @@ use tokio::process::Command;
 use super::incident_types;
 use crate::operations::quarantine::{WRONG, order, shop};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, client, config, start, start_with, toml};
+use crate::support::gateway::{enable_housekeeping, Signed, client, config, start, start_with, toml};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::puppet::puppet;
 use crate::support::rows::count;
@@ -60,6 +60,7 @@ async fn without_worker(database: &TestDatabase, more: &str) -> Running {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn late_jobs_without_a_worker_are_in_the_status_the_metric_and_the_alerts() {
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     let settings = format!("{}[[pull]]\nname = \"pager\"\nfrom = \"hookgate\"\n", BILLING.replace("billing", "lonely"));
@@ -83,6 +84,7 @@ async fn late_jobs_without_a_worker_are_in_the_status_the_metric_and_the_alerts(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cancelled_and_erased_jobs_need_no_attention() {
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     let (mail, mut calls) = puppet(on("stripe", &["*"]).name("mail"));

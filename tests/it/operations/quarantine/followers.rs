@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use hookgate::config::{Config, Mode};
-use hookgate::{Gateway, Running};
+use hookgate::{Running};
 use serde_json::json;
 use tempfile::NamedTempFile;
 use tokio::process::{Child, Command};
@@ -12,7 +12,7 @@ use tokio::process::{Child, Command};
 use super::{WRONG, order, refuse, shop};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{STRIPE_SECRET, client, start, toml};
+use crate::support::gateway::{gateway_builder, STRIPE_SECRET, client, start, toml};
 use crate::support::postgres::database;
 use crate::support::work::execute;
 
@@ -111,7 +111,7 @@ async fn those_who_follow_end_when_their_token_is_withdrawn() {
         let file = Arc::clone(&file);
         move || Config::from_toml(&file.lock().unwrap(), &BTreeMap::new(), Mode::Dev)
     };
-    let gateway = Gateway::builder().config(read().unwrap()).reload_with(read).start().await.unwrap();
+    let gateway = gateway_builder().config(read().unwrap()).reload_with(read).start().await.unwrap();
     let to = Destination::answering(&[]).await;
     let followers = followers(&gateway, &to).await;
     *file.lock().unwrap() = text("the-token-of-somebody-else");

@@ -6,7 +6,7 @@ use sqlx::Executor;
 
 use super::{WRONG, kept, order, refuse, shop};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, client, start};
+use crate::support::gateway::{enable_housekeeping, Signed, client, start};
 use crate::support::metric;
 use crate::support::postgres::database;
 use crate::support::rows::count;
@@ -125,6 +125,7 @@ async fn a_flood_that_can_not_be_kept_delays_nobody() {
 
 #[tokio::test]
 async fn they_go_with_the_payloads_of_their_source() {
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, &shop(WRONG, "retention = \"short\""), vec![]).await;

@@ -1,13 +1,12 @@
 //! Sign-in with OpenID Connect, against a provider that can misbehave. `tests/system/dashboard/` has a real one.
 
-use hookgate::Gateway;
 use hookgate::config::{Mode, Settings};
 use serde_json::{Value, json};
 
 use super::issuer::{Issuer, Key, merged, query};
 use super::{Answer, GROUPS, Site, ask};
 use crate::support::eventually::eventually;
-use crate::support::gateway::client;
+use crate::support::gateway::{gateway_builder, client};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::rows::count;
 
@@ -339,7 +338,7 @@ async fn on_a_platforms_port_people_sign_in_without_any_token() {
         file(&issuer.url)
     );
     let settings = Settings::from_toml(&toml, &Default::default(), Mode::Dev).unwrap();
-    let site = Site { running: Gateway::builder().settings(settings).start().await.unwrap(), file: Default::default() };
+    let site = Site { running: gateway_builder().settings(settings).start().await.unwrap(), file: Default::default() };
     assert_eq!(site.running.operator_addr(), site.running.ingest_addr());
     assert_eq!(ask(site.get("/").header("accept", "text/html")).await.status, 200);
     let anna = sign_in(&issuer, &site, json!({})).await;

@@ -6,7 +6,7 @@ use sqlx::PgPool;
 
 use super::{deliver, handler};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, start, start_receiving};
+use crate::support::gateway::{enable_housekeeping, Signed, start, start_receiving};
 use crate::support::metric::{counter, counting};
 use crate::support::puppet::puppet;
 use crate::support::rows::count;
@@ -24,6 +24,7 @@ async fn a_minute_passes(pool: &PgPool) {
 
 #[tokio::test]
 async fn they_wait_without_an_attempt_and_are_shown_with_since_when_and_how_many() {
+    enable_housekeeping();
     for order in [Order::None, Order::Lane] {
         counting();
         let name = format!("unserved-{}", if order == Order::Lane { "lane" } else { "none" });

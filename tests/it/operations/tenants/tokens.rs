@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{ACME, ADMIN, answer, change, command, get, post, tokens, url};
 use crate::support::endpoints::{SHOP, start};
-use crate::support::gateway::{client, toml};
+use crate::support::gateway::{enable_housekeeping, gateway_builder, client, toml};
 use crate::support::postgres::database;
 use crate::support::rows::{count, tables_with};
 use crate::support::work::execute;
@@ -27,6 +27,7 @@ async fn with(gateway: &Running, cookie: &str, path: &str) -> (u16, Value) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_token_and_its_logins_end_on_every_gateway_when_it_is_revoked_or_expires() {
+    enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
     let more = format!("{}[secrets]\nsealing_key = {{ literal = '{}=' }}\n", tokens(), "A".repeat(43));
@@ -112,7 +113,7 @@ async fn a_file_is_refused_if_its_confined_token_would_confine_nobody() {
     ] {
         let said = match Settings::from_toml(&toml(&database, &more), &BTreeMap::new(), Mode::Dev) {
             Ok(settings) => {
-                hookgate::Gateway::builder().settings(settings).start().await.map(drop).unwrap_err().to_string()
+                gateway_builder().settings(settings).start().await.map(drop).unwrap_err().to_string()
             }
             Err(error) => error.to_string(),
         };

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use hookgate::Gateway;
 use hookgate::config::{Mode, Settings};
 use serde_json::{Value, json};
 
 use super::{ACME, GLOBEX, Offer, PAYMENTS, message, request, state};
 use crate::support::eventually::eventually;
-use crate::support::gateway::client;
+use crate::support::gateway::{gateway_builder, client};
 use crate::support::work::execute;
 
 const SMALL: &str = r#"{"order": 7, "amount": 100}"#;
@@ -174,7 +173,7 @@ async fn status_names_a_gateway_whose_tools_differ() {
     let offer = Offer::start(PAYMENTS, &[]).await;
     let stricter = offer.text.lock().unwrap().replace("above = 500", "above = 50");
     let stricter = Settings::from_toml(&stricter, &BTreeMap::new(), Mode::Dev).unwrap();
-    let other = Gateway::builder().settings(stricter).start().await.unwrap();
+    let other = gateway_builder().settings(stricter).start().await.unwrap();
     let url = format!("http://{}/api/v1/attention", offer.running.operator_addr().unwrap());
     eventually("the finding", true, async || {
         client().get(&url).send().await.unwrap().text().await.unwrap().contains("source payments has other settings")
@@ -189,7 +188,7 @@ async fn an_outdated_gateway_carries_out_no_call_under_another_key_and_that_is_a
     let offer = Offer::start(PAYMENTS, &[]).await;
     let file = offer.text.lock().unwrap().replace(r#"key = ["order"]"#, r#"key = ["order", "amount"]"#);
     let newer = Settings::from_toml(&(file + "\n[registry]\nrelease = 1"), &BTreeMap::new(), Mode::Dev).unwrap();
-    let newer = Gateway::builder().settings(newer).start().await.unwrap();
+    let newer = gateway_builder().settings(newer).start().await.unwrap();
     offer.becomes("refund", SMALL, "unavailable").await;
     let url = format!("http://{}/api/v1/attention", newer.operator_addr().unwrap());
     let said = client().get(url).send().await.unwrap().text().await.unwrap();

@@ -10,12 +10,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use hookgate::config::{Mode, Settings};
-use hookgate::{Gateway, Running};
+use hookgate::{Running};
 use serde_json::{Value, json};
 
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{client, toml};
+use crate::support::gateway::{gateway_builder, client, toml};
 use crate::support::postgres::{TestDatabase, database};
 
 const ACME: &str = "token-of-acme-01";
@@ -63,7 +63,7 @@ impl Offer {
         let text = Arc::new(Mutex::new(toml(&database, &more.replace("API", &api.url()))));
         let shared = Arc::clone(&text);
         let read = move || Settings::from_toml(&shared.lock().unwrap(), &BTreeMap::new(), Mode::Dev);
-        let running = Gateway::builder().settings(read().unwrap()).reload_settings_with(read).start().await.unwrap();
+        let running = gateway_builder().settings(read().unwrap()).reload_settings_with(read).start().await.unwrap();
         let url = match running.proxy_addr("shop") {
             Some(proxy) => format!("http://{proxy}/mcp/shop"),
             None => format!("http://{}/mcp/payments", running.ingest_addr().unwrap()),

@@ -11,7 +11,7 @@ use axum::extract::Request;
 use axum::response::Response;
 use bytes::Bytes;
 use hookgate::config::{Mode, Settings};
-use hookgate::{Gateway, Running};
+use hookgate::{Running};
 use http::{HeaderMap, Method};
 use reqwest::RequestBuilder;
 use serde_json::{Value, json};
@@ -22,6 +22,7 @@ use tokio::task::JoinHandle;
 use crate::support::eventually::eventually;
 use crate::support::gateway;
 use crate::support::postgres::{TestDatabase, database};
+use crate::support::gateway::gateway_builder;
 
 /// Only a test that fails waits this long.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -140,7 +141,7 @@ impl Rig {
         let file = Arc::new(Mutex::new(gateway::toml(database, &table).replace("grace = \"5s\"", "grace = \"60s\"")));
         let read = Arc::clone(&file);
         let load = move || Settings::from_toml(&read.lock().unwrap(), &BTreeMap::new(), Mode::Dev);
-        let gateway = Gateway::builder().settings(load().unwrap()).reload_settings_with(load).start().await.unwrap();
+        let gateway = gateway_builder().settings(load().unwrap()).reload_settings_with(load).start().await.unwrap();
         // This installs the provider of cryptography.
         gateway::client();
         let client = reqwest::Client::builder().no_proxy().redirect(reqwest::redirect::Policy::none()).build().unwrap();

@@ -7,12 +7,12 @@ use std::sync::{Arc, Mutex};
 use axum::extract::State;
 use axum::response::IntoResponse;
 use hookgate::config::{Mode, Settings};
-use hookgate::{Gateway, Running};
+use hookgate::{Running};
 use http::{HeaderMap, StatusCode, Uri};
 use serde_json::{Value, json};
 use sqlx::PgPool;
 
-use crate::support::gateway::{client, toml};
+use crate::support::gateway::{enable_housekeeping, gateway_builder, client, toml};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::work::execute;
 
@@ -84,13 +84,14 @@ impl Scene {
         toml(database, &own)
     }
 
-    /// Starts a gateway. Each start runs all maintenance at once.
+    /// Starts a gateway. After [`Self::let_pass`], each start runs all maintenance at once.
     pub(super) async fn gateway(&self, more: &str) -> Front {
         Front::start(&self.file(&self.database, more)).await
     }
 
     /// Moves all times of the proxies' rows back.
     pub(super) async fn let_pass(&self, time: &str) {
+        enable_housekeeping();
         let back = |columns: &[&str]| {
             columns.iter().map(|name| format!("{name} = {name} - interval '{time}'")).collect::<Vec<_>>().join(", ")
         };
@@ -137,7 +138,7 @@ pub(super) struct Front {
 impl Front {
     pub(super) async fn start(file: &str) -> Self {
         let settings = Settings::from_toml(file, &BTreeMap::new(), Mode::Dev).unwrap_or_else(|why| panic!("{why}"));
-        let running = Gateway::builder().settings(settings).start().await.expect("start the gateway");
+        let running = gateway_builder().settings(settings).start().await.expect("start the gateway");
         let proxy = format!("http://{}", running.proxy_addr("pay").unwrap());
         Self { proxy, operator: format!("http://{}", running.operator_addr().unwrap()), running }
     }

@@ -78,6 +78,7 @@ async fn a_key_outlives_its_response_and_what_waits_for_a_person_outlives_both()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: needs PgBouncer"]
 async fn requests_that_share_commits_each_get_their_own_response_also_behind_a_pooler() {
     let scene = Scene::new().await;
     let direct = scene.gateway("").await;

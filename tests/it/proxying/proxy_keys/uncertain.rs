@@ -10,6 +10,7 @@ use crate::support::eventually::eventually;
 use crate::support::lost_answer::Line;
 use crate::support::postgres::fresh_folder;
 use crate::support::rows::count;
+use crate::support::gateway::enable_housekeeping;
 
 /// Starts the program, and returns it with its proxy's URL.
 async fn process(scene: &Scene, folder: &std::path::Path) -> (tokio::process::Child, String) {
@@ -28,6 +29,7 @@ async fn process(scene: &Scene, folder: &std::path::Path) -> (tokio::process::Ch
 
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_crash_between_sending_and_storing_a_person_gives_the_result() {
+    enable_housekeeping();
     let (scene, folder, body) = (Scene::new().await, fresh_folder(), json!({"amount": 5}));
     let (mut child, proxy) = process(&scene, &folder).await;
     let sending = tokio::spawn(request(&proxy, "/hangs", "k", &body).send());

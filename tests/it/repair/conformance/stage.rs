@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 
 use chrono::TimeDelta;
 use hookgate::config::{Mode, Settings};
-use hookgate::{Context, Gateway, HandlerError, Raw, Running};
+use hookgate::{Context, HandlerError, Raw, Running};
 use sqlx::{AssertSqlSafe, PgPool};
 
 use super::twisted::Twisted;
 use crate::repair::scene::{FAST, accept_unwatched, ago};
 use crate::support::eventually::eventually;
-use crate::support::gateway::toml;
+use crate::support::gateway::{gateway_builder, toml};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::providers::{Emit, Event, Fake, PUBLIC_URL, SOURCE, Served};
 use crate::support::rows::count;
@@ -52,7 +52,7 @@ impl<F: Fake> Stage<F> {
              alter table hookgate.sources alter column created_at set default now() - interval '30 days'";
         execute(&pool, set_up).await;
         let (mut cases, mut text, mut variables) = (BTreeMap::new(), String::new(), BTreeMap::new());
-        let mut builder = Gateway::builder();
+        let mut builder = gateway_builder();
         for &(name, method) in sources {
             let fake = Served::<Twisted<F>>::start().await;
             fake.with(|_, world| (world.hook.url, world.longest_page) = (format!("{PUBLIC_URL}/in/{name}"), 2));

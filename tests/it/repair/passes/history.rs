@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use chrono::Utc;
 use hookgate::config::{Mode, Settings};
-use hookgate::{Gateway, Running};
+use hookgate::{Running};
 use serde_json::{Value, json};
 
 use super::{FAST, Scene, ago, count, ids};
 use crate::repair::scene::note;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{client, toml};
+use crate::support::gateway::{gateway_builder, client, toml};
 use crate::support::providers::chargebee::Chargebee;
 use crate::support::providers::github::GitHub;
 use crate::support::providers::paddle::Paddle;
@@ -166,7 +166,7 @@ async fn a_renamed_source_repeats_nothing_and_reports_what_its_former_name_lacke
     let text = toml(&scene.database, &scene.fake.source_toml().replace("source.shop", "source.store"));
     let settings = Settings::from_toml(&text, &scene.fake.variables(), Mode::Dev).unwrap();
     let handler = hookgate::on("store", &["*"]).name("note").run(note);
-    let gateway = Gateway::builder().settings(settings).handler(handler).start().await.unwrap();
+    let gateway = gateway_builder().settings(settings).handler(handler).start().await.unwrap();
     scene.fake.deliver_to(gateway.ingest_addr());
     scene.until("hookgate.repair_sources where failure is not null", 1).await;
     next_second().await;

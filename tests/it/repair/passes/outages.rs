@@ -10,6 +10,7 @@ use crate::support::providers::github::GitHub;
 use crate::support::providers::stripe::Stripe;
 use crate::support::providers::{Emit, Fake};
 use crate::support::work::execute;
+use crate::support::gateway::{enable_housekeeping, gateway_builder};
 
 /// With the provider's own rates.
 async fn stopped_while<F: Fake>(events: i64) -> Scene<F> {
@@ -161,6 +162,7 @@ async fn events_are_fetched_if_their_resends_do_not_arrive() {
 
 #[tokio::test]
 async fn an_outage_that_outlasts_the_providers_list_leaves_a_gap_with_its_range() {
+    enable_housekeeping();
     let scene = Scene::<GitHub>::new().await;
     scene.started(FAST).await.shutdown().await;
     execute(&scene.pool, "update hookgate.repair_cursors set compared_to = now() - interval '5 days'").await;
@@ -184,7 +186,7 @@ async fn events_that_cannot_be_recorded_are_a_gap_until_a_command_recovers_them(
     let small = scene.fake.source_toml().replace("public_url", "max_body = \"100B\"\npublic_url");
     let text = crate::support::gateway::toml(&scene.database, &small);
     let settings = hookgate::config::Settings::from_toml(&text, &scene.fake.variables(), hookgate::config::Mode::Dev);
-    let gateway = hookgate::Gateway::builder().settings(settings.unwrap()).start().await.unwrap();
+    let gateway = gateway_builder().settings(settings.unwrap()).start().await.unwrap();
     scene.until("hookgate.missing_events where gap is not null", 2).await;
     assert!(count(&scene.pool, "hookgate.repair_gaps where events > 0 and reason like '%max_body%'").await > 0);
     gateway.shutdown().await;

@@ -2,12 +2,11 @@
 
 use std::sync::{Arc, Mutex};
 
-use hookgate::Gateway;
 use hookgate::config::{Mode, Settings};
 
 use super::{FAST, Scene, count, handler};
 use crate::support::eventually::eventually;
-use crate::support::gateway::toml;
+use crate::support::gateway::{gateway_builder, toml};
 use crate::support::providers::Fault;
 use crate::support::providers::github::GitHub;
 use crate::support::providers::stripe::Stripe;
@@ -103,7 +102,7 @@ async fn a_reload_turns_repair_on_and_off() {
     let text = Arc::new(Mutex::new(without.clone()));
     let (written, database, variables) = (Arc::clone(&text), scene.database.clone(), scene.fake.variables());
     let load = move || Settings::from_toml(&toml(&database, &written.lock().unwrap()), &variables, Mode::Dev);
-    let builder = Gateway::builder().settings(load().unwrap()).reload_settings_with(load);
+    let builder = gateway_builder().settings(load().unwrap()).reload_settings_with(load);
     let gateway = builder.handler(handler(&["*"])).start().await.unwrap();
     let missed = scene.miss(2);
 

@@ -25,6 +25,15 @@ use tokio_util::either::Either;
 
 const TEMPLATE: &str = "hookgate_template";
 
+/// The settings of the shared cluster.
+const SETTINGS: &[&str] = &[
+    "listen_addresses = '127.0.0.1'",
+    // Autovacuum would only cost time: no database lives for long.
+    "autovacuum = off",
+    // Every new session has to map the buffers that it reads, which takes fewer page faults if they are close together.
+    "shared_buffers = '32MB'",
+];
+
 /// A migrated database for one test. It is dropped after the test's thread has ended.
 #[derive(Debug, Clone)]
 pub struct TestDatabase {
@@ -215,8 +224,7 @@ async fn start() -> Cluster {
     let embedded = options_for(&folder).without_durability();
     let server = Embedded::start(&embedded).await.expect("start Postgres");
     let port = free_port();
-    // Autovacuum would only cost time: no database lives for long.
-    for setting in ["autovacuum = off", "listen_addresses = '127.0.0.1'", &format!("port = {port}")] {
+    for setting in SETTINGS.iter().copied().chain([format!("port = {port}").as_str()]) {
         execute(&server.connect_options(), &format!("alter system set {setting}")).await;
     }
     let rules = server.data_folder().join("postgres/pg_hba.conf");
@@ -226,7 +234,16 @@ async fn start() -> Cluster {
     let options = over_tcp(&server.connect_options(), port);
     execute(&options, &format!("create database {TEMPLATE}")).await;
     migrate(&options.clone().database(TEMPLATE)).await;
+    compact_catalog(&options.clone().database(TEMPLATE)).await;
     Cluster { options, server, _watchdog: watchdog }
+}
+
+/// Removes the dead rows that the migrations have left in the catalog, which every new session would have to skip.
+/// hookgate's own tables are left alone, because a vacuum would change their query plans.
+async fn compact_catalog(options: &PgConnectOptions) {
+    let tables = "pg_class, pg_attribute, pg_attrdef, pg_index, pg_inherits, pg_constraint, pg_type, pg_proc, pg_depend";
+    execute(options, &format!("vacuum (full) {tables}")).await;
+    execute(options, &format!("vacuum (freeze, analyze) {tables}")).await;
 }
 
 async fn execute(options: &PgConnectOptions, sql: &str) {

@@ -9,7 +9,7 @@ use axum::extract::Request;
 use axum::response::Response;
 use chrono::Utc;
 use hookgate::config::{Mode, Settings};
-use hookgate::{Gateway, Handler, Running};
+use hookgate::{Handler, Running};
 use hookgate_providers::Unsigned;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -17,7 +17,7 @@ use tokio::task::JoinHandle;
 
 use super::exchange::pairs;
 use super::{Asked, Emit, Event, Fake, Fault, Hook, PUBLIC_URL, Reply, SOURCE, World};
-use crate::gateway::{client, toml};
+use crate::gateway::{gateway_builder, client, toml};
 use crate::postgres::TestDatabase;
 
 /// A running fake. It stops when it is dropped.
@@ -113,7 +113,7 @@ impl<F: Fake> Served<F> {
     /// Starts a gateway with [`Self::settings`], and sends webhooks to it from now on.
     pub async fn gateway(&self, database: &TestDatabase, more: &str, handlers: Vec<Handler>) -> Running {
         self.expect_gateway();
-        let builder = Gateway::builder().settings(self.settings(database, more));
+        let builder = gateway_builder().settings(self.settings(database, more));
         let builder = handlers.into_iter().fold(builder, |builder, handler| builder.handler(handler));
         let running = builder.start().await.expect("start the gateway");
         self.deliver_to(running.ingest_addr());

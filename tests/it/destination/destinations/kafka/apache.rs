@@ -17,7 +17,7 @@ use crate::support::kafka::{Front, apache};
 use crate::support::postgres::database;
 use crate::support::work::{attempts, tried};
 
-crate::destination::destinations::conformance::conformance!(Topic);
+crate::destination::destinations::conformance::conformance!(#[ignore = "system: needs a broker"] Topic);
 
 /// A topic of the test's own, behind lines and a front that pass everything on unless there is a fault.
 struct Topic {
@@ -103,6 +103,7 @@ fn token(expires: u64) -> String {
 }
 
 #[tokio::test]
+#[ignore = "system: needs a broker"]
 async fn each_mechanism_logs_in_and_a_refused_token_is_replaced() {
     let Some(topic) = Topic::with(Fault::None).await else { return };
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -139,6 +140,7 @@ async fn each_mechanism_logs_in_and_a_refused_token_is_replaced() {
 }
 
 #[tokio::test]
+#[ignore = "system: needs a broker"]
 async fn records_are_compressed_as_asked_or_as_needed_and_null_is_a_tombstone() {
     let Some(topic) = Topic::with(Fault::None).await else { return };
     let cases = [
@@ -176,6 +178,7 @@ async fn records_are_compressed_as_asked_or_as_needed_and_null_is_a_tombstone() 
 }
 
 #[tokio::test]
+#[ignore = "system: needs a broker"]
 async fn a_later_attempt_is_recognised_and_a_batch_that_was_given_up_is_fenced() {
     let Some(topic) = Topic::with(Fault::None).await else { return };
     let forward = forward(&topic, "app", "*", "attempts = 50\nretry = ['1h']\nbreaker = false\ntimeout = '4s'");
@@ -209,6 +212,7 @@ async fn a_later_attempt_is_recognised_and_a_batch_that_was_given_up_is_fenced()
 }
 
 #[tokio::test]
+#[ignore = "system: needs a broker"]
 async fn a_leader_that_fails_after_storing_causes_no_second_record() {
     let Some(stage) = Stage::<Topic>::with(Fault::None, PATIENT).await else { return };
     // No longer the leader, timed out, and too few replicas after the append.
@@ -223,6 +227,7 @@ async fn a_leader_that_fails_after_storing_causes_no_second_record() {
 }
 
 #[tokio::test]
+#[ignore = "system: needs a broker"]
 async fn a_new_connection_gets_a_new_producer_id_and_a_slow_broker_its_time() {
     let Some(mut topic) = Topic::with(Fault::None).await else { return };
     topic.name = created(1, json!({})).await;

@@ -23,7 +23,7 @@ use crate::support::postgres::database;
 use crate::support::rabbitmq::{Broker, FRAME_MAX, MAX_MESSAGE_SIZE};
 use crate::support::work::{deaths, last_error};
 
-super::conformance::conformance!(Queue);
+super::conformance::conformance!(#[ignore = "system: needs a broker"] Queue);
 
 /// A message's routing key, properties and body.
 type Taken = (String, BasicProperties, Vec<u8>);
@@ -122,6 +122,7 @@ impl Queue {
 }
 
 #[tokio::test]
+#[ignore = "system: needs a broker"]
 async fn each_form_of_address_delivers_and_each_refusal_names_its_remedy() {
     let Some(queue) = Queue::with(Fault::None).await else { return };
     let Broker { port, tls_port, trust, .. } = queue.broker;
@@ -151,6 +152,7 @@ async fn each_form_of_address_delivers_and_each_refusal_names_its_remedy() {
 }
 
 #[tokio::test]
+#[ignore = "system: needs a broker"]
 async fn a_message_has_its_properties_and_its_sender_does_not_steer_the_broker() {
     let Some(queue) = Queue::with(Fault::None).await else { return };
     let stage = queue.stage("routing_key = '{source}'\nheaders = { x-delay = '5' }").await;
@@ -181,6 +183,7 @@ async fn a_message_has_its_properties_and_its_sender_does_not_steer_the_broker()
 }
 
 #[tokio::test]
+#[ignore = "system: needs a broker"]
 async fn a_script_chooses_the_routing_key_and_may_steer_the_broker() {
     let Some(queue) = Queue::with(Fault::None).await else { return };
     let script = "transform = 'e => ({ [e.type]: `by.${e.type}`, headers: { ...e.headers, \"x-delay\": \"7\" } })'";
@@ -198,6 +201,7 @@ async fn a_script_chooses_the_routing_key_and_may_steer_the_broker() {
 }
 
 #[tokio::test]
+#[ignore = "system: needs a broker"]
 async fn of_many_messages_in_flight_each_gets_its_own_answer() {
     let Some(queue) = Queue::new(Fault::None, &[("x-queue-type", "quorum".into())]).await else { return };
     queue.bind("good").await;
@@ -229,6 +233,7 @@ async fn of_many_messages_in_flight_each_gets_its_own_answer() {
 }
 
 #[tokio::test]
+#[ignore = "system: needs a broker"]
 async fn a_full_queue_is_an_outage_until_it_has_room() {
     let limit = [("x-max-length", FieldValue::I(1)), ("x-overflow", "reject-publish".into())];
     let Some(queue) = Queue::new(Fault::None, &limit).await else { return };
@@ -274,6 +279,7 @@ async fn raise_alarm(listener: TcpListener, to: SocketAddr, began: oneshot::Send
 }
 
 #[tokio::test]
+#[ignore = "system: needs a broker"]
 async fn an_alarm_is_an_outage_that_leaves_no_copies_and_the_connection_ends_with_the_forward() {
     let Some(mut queue) = Queue::with(Fault::None).await else { return };
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

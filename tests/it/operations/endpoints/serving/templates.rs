@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 
-use hookgate::Gateway;
 use hookgate::config::{Mode, Settings, Severity};
 
 use super::status;
 use crate::support::endpoints::{Customer, SHOP, start};
-use crate::support::gateway::toml;
+use crate::support::gateway::{gateway_builder, toml};
 use crate::support::postgres::database;
 use crate::support::rows::count;
 
@@ -39,7 +38,7 @@ async fn a_reload_adds_changes_and_removes_a_template_and_its_endpoints_survive(
         let text = Arc::clone(&text);
         move || Settings::from_toml(&text.lock().unwrap(), &BTreeMap::new(), Mode::Dev)
     };
-    let gateway = Gateway::builder().settings(read().unwrap()).reload_settings_with(read).start().await.unwrap();
+    let gateway = gateway_builder().settings(read().unwrap()).reload_settings_with(read).start().await.unwrap();
     let write = |more: &str| *text.lock().unwrap() = toml(&database, more);
 
     write(SHOP);
