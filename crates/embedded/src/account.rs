@@ -8,7 +8,7 @@ use std::process::{Output, Stdio};
 
 use tokio::process::Command;
 
-use super::EmbeddedError;
+use super::{EmbeddedError, diagnose};
 
 /// Environment variables that are removed before running a Postgres program, because they could point it at the wrong
 /// server or change its options.
@@ -95,7 +95,8 @@ pub(super) async fn run(mut command: Command) -> Result<Output, EmbeddedError> {
     let output = match command.output().await {
         Ok(output) => output,
         Err(error) => {
-            return Err(EmbeddedError::Program { program, output: error.to_string() });
+            let output = diagnose::spawn_failure(Path::new(&program), &error);
+            return Err(EmbeddedError::Program { program, output });
         }
     };
     if output.status.success() {

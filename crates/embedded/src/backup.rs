@@ -11,6 +11,7 @@ use tokio::process::Command;
 
 use super::account::{Account, run};
 use super::cluster::sync_folder;
+use super::diagnose::spawn_failure;
 use super::find::Binaries;
 use super::{Embedded, EmbeddedError, NAME};
 
@@ -100,7 +101,7 @@ async fn finished(mut command: Command) -> Result<(), EmbeddedError> {
         Ok(ended) if ended.status.success() => return Ok(()),
         Ok(ended) if ended.stderr.is_empty() => ended.status.to_string(),
         Ok(ended) => String::from_utf8_lossy(&ended.stderr).trim().to_owned(),
-        Err(error) => error.to_string(),
+        Err(error) => spawn_failure(Path::new(&program), &error),
     };
     Err(EmbeddedError::Program { program, output })
 }

@@ -3,13 +3,15 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use super::diagnose::with_advice;
+
 /// Why the embedded Postgres could not be started or stopped.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum EmbeddedError {
     /// No usable server is installed and none could be downloaded.
     #[error(
-        "no Postgres server ({wanted}) was found{looked}{fetch}. Install one \
+        "no Postgres server ({wanted}) was found{looked}{fetch}. To get a server, install one \
          (Debian and Ubuntu: `apt-get install postgresql`; Fedora and RHEL: `dnf install postgresql-server`; \
          Alpine: `apk add postgresql`; macOS: `brew install postgresql@17`), \
          or name the folder of its programs in HOOKGATE_PG_BIN, \
@@ -20,7 +22,7 @@ pub enum EmbeddedError {
         wanted: String,
         /// The places that were searched, and the unsuitable servers found there.
         looked: String,
-        /// The reason why no server could be downloaded.
+        /// The reasons why no server could be downloaded, and why the servers that were found can't run.
         fetch: String,
     },
 
@@ -119,7 +121,7 @@ pub enum EmbeddedError {
     },
 
     /// A Postgres program, such as `initdb`, failed.
-    #[error("{program} failed: {output}")]
+    #[error("{program} failed: {}", with_advice(output))]
     Program {
         /// The program.
         program: String,
@@ -129,8 +131,9 @@ pub enum EmbeddedError {
 
     /// A Postgres server is already running for this cluster, but connecting to it fails.
     #[error(
-        "a Postgres server (pid {pid}) runs on {folder} but does not answer on its socket: {reason}. \
-         Stop it (`kill -TERM {pid}`) and start again"
+        "a Postgres server (pid {pid}) runs on {folder} but does not answer on its socket: {}. \
+         Stop it (`kill -TERM {pid}`) and start again",
+        with_advice(reason)
     )]
     NotAnswering {
         /// The server's process id.

@@ -5,8 +5,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::account::{Account, run};
+#[cfg(feature = "fetch-postgres")]
+use super::fetch::fetch;
 use super::folder::Folder;
-use super::{EmbeddedError, Options};
+use super::{EmbeddedError, Options, cache};
 
 /// The major versions that hookgate is tested with.
 const SUPPORTED: std::ops::RangeInclusive<u32> = 14..=18;
@@ -43,6 +45,49 @@ impl Binaries {
     }
 }
 
+/// The servers that a search has seen so far.
+#[derive(Default)]
+struct Search {
+    found: Vec<Binaries>,
+    /// Why servers that exist can't run, and why the download failed.
+    problems: Vec<String>,
+}
+
+impl Search {
+    async fn look_in(&mut self, place: &Path, account: Account) {
+        if !has_programs(place) {
+            return;
+        }
+        match probe(place, account).await.map_err(|error| error.to_string()) {
+            Ok(binaries) if !self.found.contains(&binaries) => self.found.push(binaries),
+            Err(problem) if !self.problems.contains(&problem) => self.problems.push(problem),
+            _ => {}
+        }
+    }
+
+    /// Returns the best server that was found, or else downloads one.
+    async fn finish(
+        mut self,
+        options: &Options,
+        folder: &Folder,
+        account: Account,
+        needed: Option<u32>,
+    ) -> Result<Binaries, EmbeddedError> {
+        // Never download a server if the user set `pg_bin`, even if that folder has no usable server.
+        if choose(&self.found, needed).is_none() && options.fetch && options.pg_bin.is_none() {
+            match fetch(options, folder, account, needed.unwrap_or(*SUPPORTED.end())).await {
+                Ok(programs) => self.look_in(&programs, account).await,
+                Err(reason) => self.problems.push(format!("the download failed ({reason})")),
+            }
+        }
+
+        choose(&self.found, needed).ok_or_else(|| {
+            let problems = self.problems.iter().map(|problem| format!("; {problem}")).collect();
+            refusal(folder, options.pg_bin.as_deref(), &self.found, needed, problems)
+        })
+    }
+}
+
 /// Finds the newest suitable server, or downloads one. `needed` is the existing cluster's major version.
 pub(super) async fn obtain(
     options: &Options,
@@ -54,24 +99,13 @@ pub(super) async fn obtain(
         Some(named) => {
             vec![std::path::absolute(named).map_err(EmbeddedError::io("resolve the path", named))?]
         }
-        None => places(folder).await,
+        None => places(options, folder).await,
     };
-    let mut found = Vec::new();
+    let mut search = Search::default();
     for place in &places {
-        found.extend(probe(place, account).await);
+        search.look_in(place, account).await;
     }
-    if let Some(chosen) = choose(&found, needed) {
-        return Ok(chosen);
-    }
-    // Never download a server if the user set `pg_bin`, even if that folder has no usable server.
-    let fetch = match options.fetch && options.pg_bin.is_none() {
-        true => match download(folder, account, needed).await {
-            Ok(fetched) => return Ok(fetched),
-            Err(reason) => format!("; the download failed ({reason})"),
-        },
-        false => String::new(),
-    };
-    Err(refusal(folder, options.pg_bin.as_deref(), &found, needed, fetch))
+    search.finish(options, folder, account, needed).await
 }
 
 /// Like [`obtain`], for a cluster that `pg_bin` may no longer fit.
@@ -82,12 +116,14 @@ pub(super) async fn obtain_anywhere(
     needed: u32,
 ) -> Result<Binaries, EmbeddedError> {
     let named = options.pg_bin.as_ref().and_then(|named| std::path::absolute(named).ok());
-    for place in named.into_iter().chain(last_used(folder)).chain(places(folder).await) {
-        if let Some(found) = probe(&place, account).await.filter(|found| found.major == needed) {
-            return Ok(found);
+    let mut search = Search::default();
+    for place in named.into_iter().chain(last_used(folder)).chain(places(options, folder).await) {
+        search.look_in(&place, account).await;
+        if let Some(chosen) = choose(&search.found, Some(needed)) {
+            return Ok(chosen);
         }
     }
-    obtain(options, folder, account, Some(needed)).await
+    search.finish(options, folder, account, Some(needed)).await
 }
 
 /// The folder of the server that last ran the cluster. `postmaster.opts` has its path, and then its quoted arguments.
@@ -112,12 +148,12 @@ fn refusal(
     named: Option<&Path>,
     found: &[Binaries],
     needed: Option<u32>,
-    fetch: String,
+    problems: String,
 ) -> EmbeddedError {
     let list: Vec<_> = found.iter().map(|one| format!("{} in {}", one.major, one.folder.display())).collect();
     if let Some(needs) = needed {
         let found = if list.is_empty() { "none".to_owned() } else { list.join(", ") };
-        return EmbeddedError::WrongVersion { folder: folder.path().to_owned(), needs, found: found + &fetch };
+        return EmbeddedError::WrongVersion { folder: folder.path().to_owned(), needs, found: found + &problems };
     }
     let looked = match named {
         Some(named) => format!(" in {}", named.display()),
@@ -127,36 +163,33 @@ fn refusal(
     EmbeddedError::NoServer {
         wanted: format!("version {} to {}", SUPPORTED.start(), SUPPORTED.end()),
         looked: looked + &others,
-        fetch,
+        fetch: problems,
     }
 }
 
-#[cfg(feature = "fetch-postgres")]
-async fn download(folder: &Folder, account: Account, needed: Option<u32>) -> Result<Binaries, String> {
-    let major = needed.unwrap_or(*SUPPORTED.end());
-    let installed = super::fetch::fetch(&folder.servers(), major).await?;
-    probe(&installed, account)
-        .await
-        .ok_or_else(|| format!("the downloaded server in {} can't be run", installed.display()))
-}
-
 #[cfg(not(feature = "fetch-postgres"))]
-async fn download(_: &Folder, _: Account, _: Option<u32>) -> Result<Binaries, String> {
+async fn fetch(_: &Options, _: &Folder, _: Account, _: u32) -> Result<PathBuf, String> {
     Err("this hookgate was built without the feature `fetch-postgres`".to_owned())
 }
 
 /// Runs `postgres --version` as the server's user. This also detects inaccessible folders, wrong architectures and
 /// missing libraries.
-async fn probe(place: &Path, account: Account) -> Option<Binaries> {
+async fn probe(place: &Path, account: Account) -> Result<Binaries, EmbeddedError> {
     let server = place.join("postgres");
-    if !["postgres", "initdb", "pg_ctl"].iter().all(|name| place.join(name).is_file()) {
-        return None;
-    }
     let mut command = account.command(&server);
     command.arg("--version");
-    let output = run(command).await.ok()?;
-    let major = major_in(&String::from_utf8_lossy(&output.stdout))?;
-    Some(Binaries { folder: place.to_owned(), major })
+    let output = run(command).await?;
+
+    let version = String::from_utf8_lossy(&output.stdout);
+    let major = major_in(&version).ok_or_else(|| EmbeddedError::Program {
+        program: server.display().to_string(),
+        output: format!("`--version` printed {:?}", version.trim()),
+    })?;
+    Ok(Binaries { folder: place.to_owned(), major })
+}
+
+pub(super) fn has_programs(place: &Path) -> bool {
+    ["postgres", "initdb", "pg_ctl"].iter().all(|name| place.join(name).is_file())
 }
 
 /// Reads the major version from `postgres (PostgreSQL) 15.4 (Debian …)` or `… 18beta1`.
@@ -166,7 +199,7 @@ fn major_in(version: &str) -> Option<u32> {
     number[..digits].parse().ok()
 }
 
-async fn places(folder: &Folder) -> Vec<PathBuf> {
+async fn places(options: &Options, folder: &Folder) -> Vec<PathBuf> {
     let mut places = Vec::new();
     // Let the shell search `PATH`, so that this module does not have to read environment variables.
     for line in ["command -v postgres", "pg_config --bindir"] {
@@ -181,6 +214,10 @@ async fn places(folder: &Folder) -> Vec<PathBuf> {
         places.extend(entries(Path::new(parent), begins, below));
     }
     places.push(PathBuf::from("/usr/bin")); // Fedora, Arch
+    if let Some(cache) = options.cache.as_deref().filter(|cache| cache::is_owned(cache)) {
+        // This comes last, so that an installed server of the same version wins. Only that one gets updates.
+        places.extend(entries(cache, "", "bin"));
+    }
     let mut seen = std::collections::HashSet::new();
     places.retain(|place| seen.insert(place.clone()));
     places
@@ -193,7 +230,7 @@ fn bin_folder(path: &str) -> Option<PathBuf> {
     if real.is_dir() { Some(real) } else { real.parent().map(Path::to_owned) }
 }
 
-fn entries(parent: &Path, begins: &str, below: &str) -> Vec<PathBuf> {
+pub(super) fn entries(parent: &Path, begins: &str, below: &str) -> Vec<PathBuf> {
     let fits = |entry: &fs::DirEntry| entry.file_name().to_string_lossy().starts_with(begins);
     let found = fs::read_dir(parent).into_iter().flatten().flatten();
     found.filter(fits).map(|entry| entry.path().join(below)).collect()

@@ -35,7 +35,7 @@ impl Folder {
     pub(super) fn log(&self) -> PathBuf {
         self.0.join("postgres.log")
     }
-    /// Downloaded servers, one folder per version.
+    /// Downloaded servers that are not in the user's cache, one folder per version.
     pub(super) fn servers(&self) -> PathBuf {
         self.0.join("server")
     }
@@ -198,7 +198,7 @@ fn resolve(path: &Path) -> Result<PathBuf, EmbeddedError> {
 }
 
 /// Checks the data folder and its existing ancestors. Returns the topmost one that the server's user may not enter.
-fn closed_ancestor(folder: &Path, account: Account) -> Option<PathBuf> {
+pub(super) fn closed_ancestor(folder: &Path, account: Account) -> Option<PathBuf> {
     let mut way: Vec<_> = folder.ancestors().collect();
     way.reverse();
     way.into_iter()

@@ -23,7 +23,9 @@
 
 mod account;
 mod backup;
+mod cache;
 mod cluster;
+mod diagnose;
 mod error;
 #[cfg(feature = "fetch-postgres")]
 mod fetch;
@@ -34,6 +36,8 @@ mod restore;
 mod server;
 mod settings;
 mod socket;
+#[cfg(test)]
+mod tests;
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -63,12 +67,17 @@ pub struct Options {
     pub data: PathBuf,
     /// The folder that holds `postgres`, `initdb` and `pg_ctl`. If set, no other place is searched.
     pub pg_bin: Option<PathBuf>,
-    /// Whether a server may be downloaded when none is installed.
+    /// Whether a server may be downloaded when none is installed. The download reports its progress on standard error
+    /// or in the log. It is kept in `$XDG_CACHE_HOME/hookgate` or `~/.cache/hookgate`, for root in
+    /// `/var/cache/hookgate`, and in the data folder if that cache is unusable.
     pub fetch: bool,
     /// The parent of the fallback data folder. The fallback is used when the gateway runs as root and the OS user that
     /// runs Postgres cannot access `data`.
     pub fallback: PathBuf,
     durable: bool,
+    cache: Option<PathBuf>,
+    #[cfg(feature = "fetch-postgres")]
+    source: fetch::Source,
 }
 
 impl Options {
@@ -81,6 +90,9 @@ impl Options {
             fetch: cfg!(feature = "fetch-postgres"),
             fallback: PathBuf::from("/var/lib/hookgate"),
             durable: true,
+            cache: cache::for_current_user(),
+            #[cfg(feature = "fetch-postgres")]
+            source: fetch::Source::github(),
         }
     }
 

@@ -17,6 +17,7 @@ use tokio::process::Child;
 
 use super::account::{Account, run};
 use super::cluster::{is_empty_or_missing, sync_folder};
+use super::diagnose::is_load_failure;
 use super::find::Binaries;
 use super::folder::Folder;
 use super::{Embedded, EmbeddedError, Options, backup, cluster, find, folder, lock, server, socket};
@@ -239,7 +240,10 @@ fn not_a_backup(path: &Path, reason: &'static str) -> EmbeddedError {
 
 /// Explains a failure of `pg_restore`.
 fn unreadable(path: &Path, binaries: &Binaries, error: EmbeddedError) -> EmbeddedError {
-    let EmbeddedError::Program { output, .. } = error else { return error };
+    let EmbeddedError::Program { output, .. } = &error else { return error };
+    if output.lines().next().is_some_and(is_load_failure) {
+        return error;
+    }
     let path = path.to_owned();
     if output.contains("unsupported version") {
         return EmbeddedError::NewerBackup { path, major: binaries.major() };
