@@ -126,8 +126,13 @@ jobs:
 
   pypi:
     needs: github
+    strategy:
+      fail-fast: false
+      matrix:
+        project: [hookgate, hookgate-handler]
     runs-on: ubuntu-24.04
-    environment: release
+    # PyPI allows only one pending publisher for each workflow and environment.
+    environment: pypi-${{ matrix.project }}
     permissions:
       id-token: write
     steps:
@@ -135,7 +140,9 @@ jobs:
         with:
           path: dist
           merge-multiple: true
-      - run: mkdir wheels && mv dist/*.whl wheels
+      - env:
+          PROJECT: ${{ matrix.project }}
+        run: mkdir wheels && mv "dist/${PROJECT//-/_}"-*.whl wheels
       - uses: pypa/gh-action-pypi-publish@release/v1
         with:
           packages-dir: wheels
@@ -154,10 +161,12 @@ jobs:
           merge-multiple: true
       - uses: actions/setup-node@v5
         with:
-          node-version: 22
+          # Trusted publishing needs npm 11.5.1 or later, which Node 22 does not include.
+          node-version: 24
           registry-url: https://registry.npmjs.org
       - name: The platforms first, because the launcher depends on them
         env:
+          # npm tries trusted publishing first. The secret exists only for the release that creates the packages.
           NODE_AUTH_TOKEN: ${{ secrets.NPM_TOKEN }}
           TAG: ${{ contains(github.ref_name, '-') && 'next' || 'latest' }}
         run: |
@@ -171,13 +180,15 @@ jobs:
   crates:
     needs: github
     runs-on: ubuntu-24.04
+    # The first release waits more than two hours for the rate limit on new crates.
+    timeout-minutes: 300
     environment: release
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
       - run: rustup update stable
-      # cargo publishes each crate after those it depends on. The first job has built them, so no build sees the token.
+      # The first job has built the crates, so no build sees the token.
       - env:
           CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN }}
-        run: cargo publish --workspace --locked --no-verify
+        run: packaging/publish-crates --execute
