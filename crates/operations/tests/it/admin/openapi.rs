@@ -33,8 +33,8 @@ fn every_route_of_the_listener_is_described() {
                 PAGES.contains(&path) || operations().any(|(_, known, _)| known == path),
                 "{}: the route {path} is missing in /openapi.json. Remove the `.route(…)`, and add a line to \
                  crates/operations/src/admin/route_table.rs: `.get(\"/things\", \"Lists the things\", &[LIMIT, CURSOR], things::list)` or \
-                 `.post(Operate, …)`. The handler's types describe the rest; see \"Adding an API route\" in \
-                 CONTRIBUTING.md",
+                 `.post(Operate, …)`. The handler's types describe the rest; see \"Adding an operator command\" in \
+                 docs/contributing/recipes.md",
                 file.display()
             );
         }
