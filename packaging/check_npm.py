@@ -57,8 +57,9 @@ def readme(user: Newcomer) -> None:
     port = free_port()
     page = (ROOT / "README.md").read_text(encoding="utf-8")
     section = page.split("## Receive your first webhook")[1].split("\n## ")[0].replace("3000", str(port))
+    section = section.replace("127.0.0.1:8081", f"127.0.0.1:{user.operator_port}")
     blocks = re.findall(r"^```\w+\n(.*?)^```$", section, re.S | re.M)
-    gateway_block, send, find, app_code, app_block, replay = blocks
+    gateway_block, send, find, app_code, app_block, replay, output = blocks
 
     user.run("npm", "install", "--offline", "--global", user.package(BOTH))
     (user.folder / "app.mjs").write_text(app_code)
@@ -71,4 +72,4 @@ def readme(user: Newcomer) -> None:
         with user.running(*shell, app_block) as app:
             app.wait_until("the application", lambda: is_listening(port))
             user.run(*shell, replay)
-            app.wait_until("the replay", lambda: "handled invoice.paid" in app.output())
+            app.wait_until("the replay", lambda: output.strip() in app.output())
