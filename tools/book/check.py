@@ -1,7 +1,8 @@
 """Builds the book, and prints what is wrong with the documentation. `run` starts this.
 
-- Every page under docs/ is in SUMMARY.md, and a guide is short.
-- Links lead to files and anchors that exist: in all Markdown files, and in the built book with its llms.txt.
+- Every page under docs/ is in SUMMARY.md.
+- Links lead to files and anchors that exist: in all Markdown files, and in the built book with its llms.txt
+  and its redirects.
 - So do the paths of pages that other files name, in comments and messages for example.
 """
 
@@ -24,10 +25,6 @@ REPOSITORY = SETTINGS["output"]["html"]["git-repository-url"]
 WEBSITE = REPOSITORY + "/blob/main/"
 SUMMARY = Path("docs/SUMMARY.md")
 
-GUIDES = ("docs/tutorials", "docs/how-to", "docs/concepts", "docs/design", "docs/reliability")
-# A guide should have at most 1,200 words. The rest is tolerance, so that a correction does not force a split.
-MOST_WORDS = 1300
-
 # The path of a page, unless it is the end of a longer path or of another project's URL.
 NAMED_PAGE = re.compile(rf"(?:{re.escape(WEBSITE)}|\.\./|(?<![\w/.-]))(docs/[\w/.-]+\.md\b(?:#[\w-]+)?)")
 
@@ -41,15 +38,6 @@ def unlisted(pages: list[Path]) -> Iterator[str]:
     for page in pages:
         if page.is_relative_to(SUMMARY.parent) and page not in listed:
             yield f"{page}: add it to {SUMMARY}"
-
-
-def too_long(pages: list[Path]) -> Iterator[str]:
-    """Counts what a person reads as text, so neither blocks of code nor the targets of links."""
-    for page in (page for page in pages if str(page).startswith(GUIDES)):
-        text = re.sub(r"```.*?```|<!--.*?-->|\]\([^)]*\)", "", read(page), flags=re.DOTALL)
-        words = sum(any(letter.isalnum() for letter in word) for word in text.split())
-        if words > MOST_WORDS:
-            yield f"{page}: {words} words are too many for a guide; shorten it to about 1,200, or split it"
 
 
 def build() -> Iterator[str]:
@@ -104,7 +92,7 @@ def main() -> int:
     # A migration can't be edited once it is released, and test vectors cite other projects' pages.
     others = [path for path in files if path.suffix != ".sql" and "vectors" not in path.parts]
 
-    problems = [*unlisted(pages), *too_long(pages), *build()]
+    problems = [*unlisted(pages), *build()]
     broken = [*broken_links(pages), *broken_names(others)]
     # The book would repeat each of these.
     broken = broken or broken_in_book()

@@ -9,7 +9,7 @@ DOCS = Path("docs")
 SKILL = Path("skills/hookgate/SKILL.md")
 LINK = re.compile(r"\[(.+)\]\((.+)\)")
 # The format reserves the heading "Optional" for what an agent may skip.
-HEADINGS = {"Inside hookgate": "Optional"}
+HEADINGS = {"For contributors": "Optional"}
 # A longer page would take much of an agent's context.
 LONG_PAGE_WORDS = 5000
 
