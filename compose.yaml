@@ -1,4 +1,4 @@
-# A gateway with a Postgres of its own, on one machine: `docker compose up`. See docs/how-to/run-in-a-container.md.
+# A gateway with a Postgres of its own, on one machine: `docker compose up`. See docs/deploy/platforms.md#docker.
 #
 # Secrets come from the file `.env` beside this one, never from this file. It needs at least
 #   POSTGRES_PASSWORD=...            letters and digits: it becomes part of a URL

@@ -1,7 +1,8 @@
 //! An application that gives each shop its own Shopify endpoint at sign-up: `cargo run --example sign_up`.
 //!
-//! It needs the template `[source.shopify]` of docs/how-to/endpoints.md, the app's client secret in `SHOPIFY_SECRET`,
-//! and a table of yours: `create table shop_order (tenant text, plan text, id bigint)`.
+//! It needs the template `[source.shopify]` of docs/receive/multi-tenancy.md#give-each-customer-an-endpoint, the app's
+//! client secret in `SHOPIFY_SECRET`, and a table of yours: `create table shop_order (tenant text, plan text, id
+//! bigint)`.
 
 use axum::extract::State;
 use axum::http::StatusCode;

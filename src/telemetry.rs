@@ -1,8 +1,8 @@
 //! Sets up logs and metrics, defines the names of all metrics, and sends traces.
 //!
 //! Label values are configured names or fixed words, never values that a sender chose. A sender could otherwise create
-//! any number of time series. The doc comment of a metric ends with its labels. docs/LOGGING.md says what a log line
-//! may hold, and docs/METRICS.md describes each metric.
+//! any number of time series. The doc comment of a metric ends with its labels. docs/operate/monitoring.md#logs says
+//! what a log line may hold, and docs/reference/alerts-metrics.md describes each metric.
 
 pub use hookgate_telemetry::{
     ACK_SECONDS, ARCHIVE_FAILURES, ARCHIVED, ARCHIVED_BYTES, ATTEMPT_LOG_FAILURES, ATTEMPT_SECONDS, ATTEMPTS,

@@ -1,7 +1,7 @@
 //! The ingest baseline: pgbench inserts the same rows as the gateway, with one transaction per request.
 //!
 //! This is the fastest way to commit requests one by one: each takes one prepared statement and one round trip. It has
-//! no HTTP, no signatures and no check for duplicates. See docs/benchmarks/receiving.md, Fairness.
+//! no HTTP, no signatures and no check for duplicates. See docs/contributing/benchmarks/receiving.md, Fairness.
 
 use std::time::Duration;
 

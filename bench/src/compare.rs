@@ -1,5 +1,5 @@
 //! The `compare` command: benchmarks hookgate and similar systems (peers), one at a time, on the same Postgres server.
-//! docs/benchmarks/method.md describes the method.
+//! docs/contributing/benchmarks/method.md describes the method.
 
 mod backup;
 mod bucket_log;

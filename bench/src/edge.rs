@@ -17,8 +17,8 @@ use crate::{Failed, load, processor};
 
 /// Just under the default of `server.max_body`.
 const BODY: usize = (25 << 20) - 1;
-/// The default of `server.bytes_in_flight`. According to docs/reference/requests.md, a gateway's memory use stays below
-/// `IN_FLIGHT + connections * CONNECTION + REST`, where `REST` is the fixed overhead.
+/// The default of `server.bytes_in_flight`. According to docs/receive/custom-senders.md#memory, a gateway's memory use
+/// stays below `IN_FLIGHT + connections * CONNECTION + REST`, where `REST` is the fixed overhead.
 pub(crate) const IN_FLIGHT: u64 = 256 << 20;
 pub(crate) const CONNECTION: u64 = 64 << 10;
 pub(crate) const REST: u64 = 100 << 20;

@@ -1,5 +1,5 @@
 # Values of deploy/helm/hookgate for gateways without disks, in front of the Postgres of cloudnative-pg.yaml.
-# docs/how-to/run-on-kubernetes.md says how to install them.
+# docs/deploy/platforms.md#kubernetes says how to install them.
 
 database:
   # CloudNativePG writes this Secret: https://cloudnative-pg.io/docs/1.28/applications

@@ -1,4 +1,4 @@
-# Alerts for hookgate. docs/METRICS.md says what to do about each.
+# Alerts for hookgate. docs/reference/alerts-metrics.md says what to do about each.
 #
 # Gauges about the database have the same value in every process, so the rules take their maximum.
 groups:

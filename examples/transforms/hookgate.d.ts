@@ -2,7 +2,7 @@
 //
 //   /** @type {import('./hookgate').Transform} */
 //
-// docs/reference/transformations.md has the details.
+// docs/handle/transformations.md#script-reference has the details.
 
 /** Returns what to send, or `null` to skip the event. `env` has the values of `transform_env`. */
 export type Transform<Body = any> = (

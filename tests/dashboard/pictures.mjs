@@ -1,4 +1,4 @@
-// Takes the screenshots for the README and docs/how-to/use-the-dashboard.md, after simulating an hour of traffic.
+// Takes the screenshots for the README and docs/operate/dashboard.md, after simulating an hour of traffic.
 import { execFileSync, spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 

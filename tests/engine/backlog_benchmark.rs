@@ -1,5 +1,5 @@
-//! Measures how much a large backlog slows other jobs. `docs/reliability/faults.md` has the limits. To run it:
-//! `cargo test --release --test engine backlog_benchmark -- --ignored --nocapture`.
+//! Measures how much a large backlog slows other jobs. `docs/contributing/reliability/faults.md` has the limits. To run
+//! it: `cargo test --release --test engine backlog_benchmark -- --ignored --nocapture`.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

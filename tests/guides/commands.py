@@ -10,9 +10,8 @@ import seeded
 from pages import all_blocks
 from programs import Failure, at, eventually, free_address, request, run, running, wait_until_listening
 from seeded import Gateway
+from tutorials import FOLLOWED
 
-# tutorials.py follows these pages from top to bottom.
-FOLLOWED = ("README.md", "skills/", "docs/tutorials/")
 # Makes what a word in capitals stands for. The first entry whose words all occur in the command applies.
 PLACEHOLDERS: dict[str, Callable[[Gateway], str]] = {
     "held confirm ID": Gateway.held_call,
@@ -120,7 +119,7 @@ def run_all(hookgate: Path, folder: Path) -> int:
         (block.place, line)
         for block in all_blocks("sh")
         for line in block.text.splitlines()
-        if line.startswith("hookgate ") and not block.place.startswith(FOLLOWED)
+        if line.startswith("hookgate ") and block not in FOLLOWED
     ]
     with seeded.gateway(hookgate, folder) as gateway:
         for place, line in lines:

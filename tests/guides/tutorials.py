@@ -13,14 +13,21 @@ import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
-from pages import README, ROOT, SKILL, blocks
+from pages import README, ROOT, SKILL, Block, blocks
 from programs import Failure, at, environment, eventually, free_address, listed, run, running, wait_until_listening
 
 INGEST = "127.0.0.1:8080"
 OPERATOR = "127.0.0.1:8081"
 APP = "127.0.0.1:3000"
 PROXY = "127.0.0.1:8090"
-TUTORIALS = ROOT / "docs/tutorials"
+
+QUICKSTART = blocks(ROOT / "docs/start/quickstart.md", "Receive your first webhook")
+RUST_TUTORIAL = blocks(ROOT / "docs/handle/rust.md", "Your first handler")
+PROXY_TUTORIAL = blocks(ROOT / "docs/apis/idempotency.md", "Try the proxy")
+SLACK_TUTORIAL = blocks(ROOT / "docs/handle/transformations.md", "Post failed payments to Slack")
+# Every block that this module runs. commands.py runs the commands in all other blocks.
+FOLLOWED = {*blocks(README), *blocks(SKILL), *QUICKSTART, *RUST_TUTORIAL, *PROXY_TUTORIAL, *SLACK_TUTORIAL}
+
 # One line, or a command with its here-document.
 COMMAND = re.compile(r".*<<'END'\n(?s:.*?)\nEND|.+")
 
@@ -112,9 +119,9 @@ class Reader:
         self.compared = len(self.log.read_text())
 
 
-def follow(page: Path, hookgate: Path, folder: Path, without: str | None = None, slack: str = "") -> int:
+def follow(tutorial: list[Block], hookgate: Path, folder: Path, without: str | None = None, slack: str = "") -> int:
     """Skips the blocks that mention `without`, and returns the number of the others. `slack` stands in for Slack."""
-    steps = [block for block in blocks(page) if not (without and without in block.text)]
+    steps = [block for block in tutorial if not (without and without in block.text)]
     with contextlib.ExitStack() as servers:
         reader = Reader(hookgate, folder, servers)
         for block in steps:
@@ -125,7 +132,7 @@ def follow(page: Path, hookgate: Path, folder: Path, without: str | None = None,
 
 def readme(hookgate: Path, folder: Path) -> int:
     """.ci/run has the commands for cargo."""
-    steps = follow(README, hookgate, folder, without="cargo ")
+    steps = follow(blocks(README), hookgate, folder, without="cargo ")
     printed = (folder / "terminals.log").read_text()
     before, *after = printed.split("handled invoice.paid evt_1")
     if len(after) != 1 or not re.search(r"^DELIVERY .*\n.* app +dead", before, re.MULTILINE):
@@ -137,7 +144,7 @@ def skill(hookgate: Path, folder: Path) -> int:
     if not re.match(rf"---\nname: {SKILL.parent.name}\ndescription: .{{1,1024}}\n(.+\n)*---\n", SKILL.read_text()):
         raise Failure("the skill's front matter needs its folder's name, and a description of up to 1,024 characters")
     (folder / "package.json").write_text("{}")
-    steps = follow(SKILL, hookgate, folder)
+    steps = follow(blocks(SKILL), hookgate, folder)
     printed = (folder / "terminals.log").read_text()
     if printed.count("handled invoice.paid") != 2:
         raise Failure(f"the event should be handled once, and once more in the replay, but the output is\n{printed}")
@@ -145,7 +152,7 @@ def skill(hookgate: Path, folder: Path) -> int:
 
 
 def first_webhook(hookgate: Path, folder: Path, without: str) -> int:
-    steps = follow(TUTORIALS / "first-webhook.md", hookgate, folder, without)
+    steps = follow(QUICKSTART, hookgate, folder, without)
     handled = re.findall(r"^handled invoice.paid (.*)", (folder / "terminals.log").read_text(), re.MULTILINE)
     if handled != ["evt_1", "evt_2"]:
         raise Failure(f"the application should get evt_1 and evt_2 once each, but got {handled}")
@@ -162,11 +169,11 @@ def with_python(hookgate: Path, folder: Path) -> int:
 
 def with_rust(hookgate: Path, folder: Path) -> int:
     """The page's program is examples/quickstart.rs, so the built example stands in for `cargo run`."""
-    return follow(TUTORIALS / "rust.md", hookgate, folder)
+    return follow(RUST_TUTORIAL, hookgate, folder)
 
 
 def with_proxy(hookgate: Path, folder: Path) -> int:
-    steps = follow(TUTORIALS / "safe-retries.md", hookgate, folder)
+    steps = follow(PROXY_TUTORIAL, hookgate, folder)
     charges = re.findall(r"^(?:charged|paid) order-2 \w+ (.*)", (folder / "terminals.log").read_text(), re.MULTILINE)
     if len(charges) != 2 or charges[0] != charges[1]:
         raise Failure(f"the API should charge once, and the client get that charge, but they printed {charges}")
@@ -188,7 +195,7 @@ def with_slack(hookgate: Path, folder: Path) -> int:
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Slack) as slack:
         threading.Thread(target=slack.serve_forever, daemon=True).start()
-        steps = follow(TUTORIALS / "slack.md", hookgate, folder, slack=f"http://127.0.0.1:{slack.server_port}")
+        steps = follow(SLACK_TUTORIAL, hookgate, folder, slack=f"http://127.0.0.1:{slack.server_port}")
         slack.shutdown()
     if messages != [("/services/YOUR/OWN/URL", "Payment failed: 49.00 EUR from Ada Example, invoice HG-0042")]:
         raise Failure(f"Slack should get one message, but got {messages}")
@@ -197,5 +204,5 @@ def with_slack(hookgate: Path, folder: Path) -> int:
         for file in (folder / "slack.js", ROOT / "examples/transforms/slack.js")
     )
     if copy != recipe:
-        raise Failure("the script in docs/tutorials/slack.md differs from examples/transforms/slack.js")
+        raise Failure("the Slack script in docs/handle/transformations.md differs from examples/transforms/slack.js")
     return steps

@@ -18,6 +18,7 @@ HERE = Path(__file__).resolve().parent
 sys.path += [str(HERE.parent / folder) for folder in ("guides", "repair")]
 
 from gateway import Gateway  # noqa: E402
+from pages import ROOT, blocks  # noqa: E402
 from programs import eventually, free_address, request, run, running, wait_until_listening  # noqa: E402
 from web import Response, serving  # noqa: E402
 
@@ -38,14 +39,15 @@ backoff_cap = "1s"
 """
 
 
-def documented(page, language):
-    return re.findall(rf"^```{language}\n(.*?)^```", (HERE.parents[1] / "docs" / page).read_text(), re.S | re.M)
+def documented(page: str, heading: str, language: str) -> list[str]:
+    """The code blocks in this language under a `##` heading of the manual."""
+    return [block.text for block in blocks(ROOT / "docs" / page, heading) if block.language == language]
 
 
 def generate_prisma(folder, dialect):
     provider = dialect.replace("mariadb", "mysql")
     generator = 'generator client {\nprovider = "prisma-client-js"\noutput = "client"\n}'
-    [model] = documented("reference/handler-packages.md", "prisma")
+    [model] = documented("handle/typescript-python.md", "Package reference", "prisma")
     (folder / "schema.prisma").write_text(f'{generator}\ndatasource db {{\nprovider = "{provider}"\n}}\n{model}')
     # Only migrations need this engine, which Prisma would download.
     env = os.environ | {"PRISMA_SCHEMA_ENGINE_BINARY": "/bin/false", "CHECKPOINT_DISABLE": "1"}
@@ -94,7 +96,7 @@ class Scene(contextlib.ExitStack):
         if "sqlalchemy" in self.store:
             guards_table(tables)
         elif self.store != "django":
-            for statement in documented("reference/handler-packages.md", "sql")[0].split(";")[:-1]:
+            for statement in documented("handle/typescript-python.md", "Package reference", "sql")[0].split(";")[:-1]:
                 self.sql(statement)
         tables.create_all(self.database)
         if self.store == "prisma":

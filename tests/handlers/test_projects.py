@@ -101,12 +101,16 @@ def project(tmp_path):
 
 
 def test_the_manuals_code_passes_strict_checkers(project):
-    pages = ["tutorials/first-webhook.md", "how-to/write-handlers.md", "reference/handler-packages.md"]
+    sections = [
+        ("start/quickstart.md", "Receive your first webhook"),
+        ("handle/typescript-python.md", "Write a handler"),
+        ("handle/typescript-python.md", "Package reference"),
+    ]
     files = {"mts": ["events.mts"], "py": []}
     for language, extension in [("js", "mts"), ("ts", "mts"), ("python", "py")]:
-        for n, page in enumerate(pages):
+        for n, (page, heading) in enumerate(sections):
             files[extension].append(f"{language}{n}.{extension}")
-            (project / files[extension][-1]).write_text("\n".join(documented(page, language)))
+            (project / files[extension][-1]).write_text("\n".join(documented(page, heading, language)))
     run([*TSC, *files["mts"]], project, environment())
     mypy = [sys.executable, "-m", "mypy", "--strict", f"--cache-dir={HERE}/.venv/mypy-cache"]
     run([*mypy, *files["py"]], project, environment())

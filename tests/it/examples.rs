@@ -18,10 +18,7 @@ use crate::support::work::{execute, number};
 fn the_tutorial_shows_the_quickstart_as_it_is() {
     let code = include_str!("../../examples/quickstart.rs");
     let code = code.split_once("\n\n").expect("code after the head").1;
-    assert!(
-        include_str!("../../docs/tutorials/rust.md").contains(code),
-        "copy examples/quickstart.rs into the tutorial"
-    );
+    assert!(include_str!("../../docs/handle/rust.md").contains(code), "copy examples/quickstart.rs into the tutorial");
 }
 
 #[test]
@@ -30,9 +27,12 @@ fn every_test_that_a_page_names_is_there() {
     let crates = fs::read_dir(root.join("crates")).unwrap().map(|folder| folder.unwrap().path());
     let packages: Vec<_> = crates.chain([root.to_owned()]).collect();
     let mut named = 0;
-    for page in
-        ["docs/CASES.md", "docs/RELIABILITY.md", "docs/reliability/promises.md", "docs/reliability/failure-modes.md"]
-    {
+    for page in [
+        "docs/CASES.md",
+        "docs/RELIABILITY.md",
+        "docs/contributing/reliability/promises.md",
+        "docs/contributing/reliability/failure-modes.md",
+    ] {
         let text = fs::read_to_string(root.join(page)).unwrap();
         for word in
             text.lines().filter(|line| line.starts_with('|')).flat_map(|line| line.split([' ', ',', ';', '(', ')']))
@@ -58,8 +58,8 @@ fn every_test_that_a_page_names_is_there() {
 #[test]
 fn every_file_that_the_architecture_and_design_pages_name_exists() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let design = fs::read_dir(root.join("docs/design")).unwrap().map(|page| page.unwrap().path());
-    for page in design.chain(["docs/ARCHITECTURE.md", "docs/DESIGN.md"].map(|page| root.join(page))) {
+    let design = fs::read_dir(root.join("docs/contributing/design")).unwrap().map(|page| page.unwrap().path());
+    for page in design.chain(["docs/ARCHITECTURE.md", "docs/contributing/design.md"].map(|page| root.join(page))) {
         let text = fs::read_to_string(&page).unwrap();
         let words = text.split(|c: char| !c.is_alphanumeric() && !"_/.".contains(c));
         let files = words.filter(|word| word.contains('/') && (word.ends_with(".rs") || word.ends_with(".sql")));

@@ -172,7 +172,7 @@ async fn metrics_with(metric: &str, operator: std::net::SocketAddr) -> String {
 async fn alerts_and_panels_use_only_metrics_and_labels_that_a_gateway_exports() {
     let text = metrics_after_trouble().await;
     let exported = exported(&text);
-    let page = std::fs::read_to_string(deploy().join("../docs/METRICS.md")).unwrap();
+    let page = std::fs::read_to_string(deploy().join("../docs/reference/alerts-metrics.md")).unwrap();
     let mut variables = Vec::new();
     for variable in dashboard()["templating"]["list"].as_array().unwrap() {
         let query = variable["query"].as_str().unwrap().strip_prefix("label_values(");
@@ -202,9 +202,9 @@ async fn alerts_and_panels_use_only_metrics_and_labels_that_a_gateway_exports() 
 
 #[test]
 fn the_page_about_metrics_has_the_alerts_of_the_rules() {
-    let page = std::fs::read_to_string(deploy().join("../docs/METRICS.md")).unwrap();
+    let page = std::fs::read_to_string(deploy().join("../docs/reference/alerts-metrics.md")).unwrap();
     for alert in alerts() {
-        assert!(page.contains(&format!("| `{alert}` |")), "docs/METRICS.md lacks {alert}");
+        assert!(page.contains(&format!("| `{alert}` |")), "docs/reference/alerts-metrics.md lacks {alert}");
     }
 }
 

@@ -13,6 +13,6 @@ def expect(what: str, found: object, wanted: object) -> None:
     print(f"   {what}", flush=True)
 
 
-def shown(guide: str, language: str) -> str:
-    """A guide's first code block in this language."""
-    return next(block.text for block in blocks(ROOT / "docs/how-to" / guide) if block.language == language)
+def shown(page: str, heading: str, language: str) -> str:
+    """The first code block in this language under a `##` heading of the manual."""
+    return next(block.text for block in blocks(ROOT / "docs" / page, heading) if block.language == language)

@@ -11,7 +11,7 @@ from gateway import Gateway, postgres
 from pages import ROOT
 from programs import Failure, environment, eventually, free_address, request, run, running, wait_until_listening
 
-GUIDE = "call-other-systems.md"
+GUIDE = ("handle/rust.md", "Call other systems")
 # The embedded Postgres has a fixed port, so it gets a loopback address of its own.
 HOST = f"127.{random.randrange(1, 255)}.{random.randrange(255)}.1"
 BROKER = """
@@ -66,7 +66,7 @@ class Kafka:
         self.java = ["java", *install.JVM.split(), "-Dlog4j2.level=WARN", "-cp", f"{jars}/*"]
         broker, self.rest = free_address(), free_address()
         (self.folder / "broker.properties").write_text(BROKER.format(broker=broker, controller=free_address()))
-        worker = WORKER.format(broker=broker, rest=self.rest) + shown(GUIDE, "properties")
+        worker = WORKER.format(broker=broker, rest=self.rest) + shown(*GUIDE, "properties")
         (self.folder / "worker.properties").write_text(worker)
         connector = json.loads((ROOT / "examples/consumers/debezium.json").read_text())
         connector["config"] |= {"database.hostname": HOST, "database.dbname": self.folder.name}
@@ -118,7 +118,7 @@ def check(hookgate: Path) -> None:
             return f"id:{message},type:{topic},operation:op-1\t{key or 'null'}\t{payload}"
 
         gateway.configure("")
-        sql(url, shown(GUIDE, "sql"))
+        sql(url, shown(*GUIDE, "sql"))
         wanted = [publish('{"waiting": true}')]
         kafka = Kafka(jars, gateway)
         expect("a waiting message is in the snapshot", kafka.records(wanted[-1]), wanted)

@@ -1,4 +1,4 @@
-"""People sign in and out at Keycloak, which is set up as docs/how-to/sign-in.md says."""
+"""People sign in and out at Keycloak, which is set up as docs/deploy/security.md#single-sign-on says."""
 
 import html
 import json
@@ -148,9 +148,10 @@ def check(hookgate: Path) -> None:
     program = install.keycloak()
     with postgres(hookgate) as server, Gateway(hookgate, server) as gateway:
         home = f"http://{gateway.operator}/"
-        text = shown("sign-in.md", "toml").replace("https://hookgate.example.com/", home).replace(', "groups"]', "]")
+        text = shown("deploy/security.md", "Single sign-on", "toml")
+        text = text.replace("https://hookgate.example.com/", home).replace(', "groups"]', "]")
         text = re.sub(r'issuer = ".*"', f'issuer = "{start_keycloak(program, gateway, home)}"', text)
-        text += shown("receive-with-a-token.md", "toml")
+        text += shown("receive/custom-senders.md", "Authenticate with a token", "toml")
         gateway.configure(text, HOOKGATE_SEALING_KEY=SEALING_KEY, OIDC_CLIENT_SECRET=CLIENT_SECRET, CI_SECRET="x" * 32)
         gateway.start(probe="/readyz")
         roles(home)

@@ -15,7 +15,7 @@ pub(crate) struct Bucket {
     pub(crate) server: S3,
 }
 
-/// A line of the archive, as docs/reference/archive-format.md describes it.
+/// A line of the archive, as docs/reference/formats.md#archive-format describes it.
 #[derive(Debug)]
 pub(crate) struct Line {
     pub(crate) id: Uuid,

@@ -136,7 +136,7 @@ impl Database {
         }
     }
 
-    /// Backs up the schema as docs/how-to/back-up-and-restore.md says.
+    /// Backs up the schema as docs/deploy/backup.md says.
     pub(crate) fn dump(&mut self) {
         self.tool("pg_dump", &["--schema=hookgate", "--format=custom", "--file=backup"]);
     }

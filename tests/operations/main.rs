@@ -2,7 +2,7 @@
 //! processes, a Postgres and a bucket. After each step it compares what happened with a plain ledger.
 //!
 //! `actions/` has the steps, `invariants.rs` the rules, and `search.rs` draws histories and shrinks those that fail.
-//! docs/reliability/operations.md lists the environment variables.
+//! docs/contributing/reliability/operations.md lists the environment variables.
 
 #![allow(clippy::unwrap_used, reason = "this is a test")]
 

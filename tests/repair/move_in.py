@@ -1,4 +1,4 @@
-"""Follows docs/how-to/move-in.md under steady traffic, with the page's own configuration and commands.
+"""Follows docs/start/migrating.md under steady traffic, with the page's own configuration and commands.
 
 Only the addresses of the application and of Stripe's API differ. The test takes the reader's steps at Stripe.
 """
@@ -20,8 +20,8 @@ from programs import Failure, at, eventually
 from provider import SECRET
 from web import Request, Response, serving
 
-PAGE = ROOT / "docs/how-to/move-in.md"
-CONFIGURATION, PAUSE, RESUME, FIND_GAPS, PLAN_GAP, RUN_GAP, DISMISS, BRING_IN, RECOVER, LIST_JOBS = blocks(PAGE)
+STEPS = blocks(ROOT / "docs/start/migrating.md", "Migrate a live webhook")
+CONFIGURATION, PAUSE, RESUME, FIND_GAPS, PLAN_GAP, RUN_GAP, DISMISS, BRING_IN, RECOVER, LIST_JOBS = STEPS
 
 
 class Receivers:

@@ -12,7 +12,7 @@ INTRODUCTION = """\
 # Operator API
 
 Every route of the operator listener, from the OpenAPI description that `hookgate openapi` prints and `/openapi.json`
-serves. The [conventions](api-conventions.md) explain tokens, roles, pages and errors."""
+serves. The [conventions](formats.md#api-conventions) explain tokens, roles, pages and errors."""
 
 PAGES = """\
 A *page of* a type is an object with the list `items` and the cursor `next`. If `next` is set there may be more rows,

@@ -1,5 +1,5 @@
 //! The `failover` scenario: two gateways on a replicated Postgres take steady traffic while the primary, a gateway and
-//! the bucket are lost. docs/benchmarks/failover.md describes the method.
+//! the bucket are lost. docs/contributing/benchmarks/failover.md describes the method.
 
 mod drill;
 mod ledger;

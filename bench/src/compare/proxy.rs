@@ -1,5 +1,5 @@
 //! `proxy`: writes through a proxy beside pgbench with two commits, and reads through it beside nginx. See
-//! docs/benchmarks/proxy.md.
+//! docs/contributing/benchmarks/proxy.md.
 
 mod traffic;
 

@@ -1,4 +1,5 @@
-//! The parts of `docs/reference/handler-protocol.md` that both forwards and the probe use. This module does no I/O.
+//! The parts of `docs/reference/formats.md#handler-protocol` that both forwards and the probe use. This module does no
+//! I/O.
 
 use std::time::Duration;
 

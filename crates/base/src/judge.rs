@@ -1,7 +1,7 @@
 //! Decides what an HTTP answer proves about its request. Judging does no I/O.
 //!
-//! Forwards, commands, lookups, proxies and tools all ask [`judge`]. Its table is in `docs/reference/answers.md`, and a
-//! test compares the two.
+//! Forwards, commands, lookups, proxies and tools all ask [`judge`]. Its table is in
+//! `docs/handle/http.md#how-responses-are-classified`, and a test compares the two.
 
 mod redirect;
 mod results;

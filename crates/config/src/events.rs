@@ -223,7 +223,7 @@ mod tests {
     #[test]
     fn examples_and_docs_name_events_that_exist() {
         let texts = [
-            include_str!("../../../docs/tutorials/rust.md"),
+            include_str!("../../../docs/handle/rust.md"),
             include_str!("../../../examples/ledger.rs"),
             include_str!("../../../examples/quickstart.rs"),
         ];

@@ -49,8 +49,9 @@ use written::WrittenForward;
 
 settings! {
     /// A forward is a built-in handler that sends the received bytes unchanged to a destination. Over HTTP, its
-    /// [answer](answers.md) decides, and redirects are not followed. A forward of commands, from a source with `provider = "api"`, needs one
-    /// of `method = "PUT"`, `lookup`, `hold` and `idempotent`, so that a retry does not repeat the command's effect.
+    /// [answer](../handle/http.md#how-responses-are-classified) decides, and redirects are not followed.
+    /// A forward of commands, from a source with `provider = "api"`, needs one of `method = "PUT"`, `lookup`, `hold`
+    /// and `idempotent`, so that a retry does not repeat the command's effect.
     struct ForwardSettings extends Addressed, handler: HandlerSettings {
         /// Received headers that are not passed on, besides those that proxies wrote. A name may end in `*`.
         #[option(default = [], example = ["cookie", "x-internal-*"], check = (|names| refuse_reserved(names)), inherited)]
@@ -64,7 +65,8 @@ settings! {
         /// Unlike `hold`, this applies to commands too.
         #[option(example = [{ json = "/data/object/amount_due", above = 50000 }], apart = HOLD_EXAMPLE)]
         hold_when: Option<HoldWhen>,
-        /// For HTTP: [what the destination's answers mean](answers.md#your-own-rules), where the defaults can't know.
+        /// For HTTP: [what the destination's answers mean](../handle/http.md#custom-response-rules),
+        /// where the defaults can't know.
         #[option(example = [{ when = { json = "/ok", equals = false }, means = "refused" }], only = ["http"])]
         answers: Option<AnswerRules>,
         /// A JavaScript function that changes what is sent, or skips the event: its text, or `{ file = "slack.js" }`,

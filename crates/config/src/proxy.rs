@@ -25,8 +25,9 @@ pub use route::{Applied, KeyField, RouteSettings};
 pub(super) const NEED_RESTART: [&str; 2] = ["listen", "listen_tls"];
 
 settings! {
-    /// A [proxy](proxy.md) stands in front of an API. It sends a changing request with a key once, and answers its
-    /// repeats with the stored response. Processes with the ingest role serve it. Its name is part of every key, so a
+    /// A [proxy](../apis/idempotency.md#configure-a-proxy) stands in front of an API.
+    /// It sends a changing request with a key once, and answers its repeats with the stored response.
+    /// Processes with the ingest role serve it. Its name is part of every key, so a
     /// renamed proxy knows none of its earlier requests. Adding or removing a proxy needs a restart.
     struct ApiProxySettings extends Connection {
         /// The address that clients call instead of the API. Whoever reaches it reaches the API.
@@ -74,7 +75,7 @@ settings! {
         /// How long an API that is `idempotent` remembers a key. If it is not set, it is 24h.
         #[option(example = "24h")]
         key_ttl: Option<Duration>,
-        /// [What the API's answers mean](answers.md#your-own-rules), where the defaults can't know.
+        /// [What the API's answers mean](../handle/http.md#custom-response-rules), where the defaults can't know.
         #[option(example = [{ when = { json = "/ok", equals = false }, means = "refused" }])]
         answers: Option<AnswerRules>,
         /// How long the key of a finished request is kept. Afterwards, the same request is sent again. If it is not set,

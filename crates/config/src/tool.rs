@@ -15,8 +15,8 @@ use crate::declare::settings;
 use schema::InputSchema;
 
 settings! {
-    /// A [tool](tools.md) that agents can call over the Model Context Protocol, at `/mcp/NAME` of its source or proxy. However often a call is
-    /// repeated, it takes effect once.
+    /// A [tool](../apis/outbox-commands-mcp.md#tool-reference) that agents can call over the Model Context Protocol,
+    /// at `/mcp/NAME` of its source or proxy. However often a call is repeated, it takes effect once.
     struct ToolSettings {
         /// The name by which a model calls it.
         #[option(example = "refund")]

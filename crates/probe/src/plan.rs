@@ -40,7 +40,8 @@ fn post() -> String {
     Method::POST.to_string()
 }
 
-/// The responses that the service is expected to give. The defaults follow docs/reference/idempotency-keys.md.
+/// The responses that the service is expected to give. The defaults follow
+/// docs/apis/idempotency.md#the-idempotency-key-contract.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Expect {

@@ -5,8 +5,8 @@
 //! - No log line or metric holds a secret or a payload. Other crates' lines that might are suppressed.
 //! - Label values are configured names or fixed words. A sender could otherwise create any number of time series.
 //!
-//! The doc comment of a metric ends with its labels. docs/LOGGING.md says what a log line may hold, and docs/METRICS.md
-//! describes each metric.
+//! The doc comment of a metric ends with its labels. docs/operate/monitoring.md#logs says what a log line may hold, and
+//! docs/reference/alerts-metrics.md describes each metric.
 
 #![allow(missing_docs, reason = "most items are public only to the other crates")]
 

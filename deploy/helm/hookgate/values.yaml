@@ -1,4 +1,4 @@
-# The guide is docs/how-to/run-on-kubernetes.md. No value holds a secret: they name Secrets that exist already.
+# The guide is docs/deploy/platforms.md#kubernetes. No value holds a secret: they name Secrets that exist already.
 
 image:
   repository: ghcr.io/hookgate/hookgate
@@ -28,7 +28,7 @@ env: []
 # Off: each pod has all roles, and `gateway` applies. On: `ingest` and `worker` apply.
 splitRoles: false
 
-# For the memory that your limits need, see docs/reference/requests.md.
+# For the memory that your limits need, see docs/receive/custom-senders.md#memory.
 gateway:
   replicas: 2
   resources:

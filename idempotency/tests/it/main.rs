@@ -1,4 +1,5 @@
-//! Tests the behaviour that `docs/reference/idempotency-keys.md` specifies, against a real Postgres server.
+//! Tests the behaviour that `docs/apis/idempotency.md#the-idempotency-key-contract` specifies, against a real Postgres
+//! server.
 
 mod effect;
 mod forms;

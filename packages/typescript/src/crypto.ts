@@ -1,4 +1,4 @@
-// Signatures and derived keys, as docs/reference/handler-protocol.md defines them.
+// Signatures and derived keys, as docs/reference/formats.md#handler-protocol defines them.
 import { Refused } from './outcome.js';
 
 export type Bytes = Uint8Array<ArrayBuffer>;

@@ -1,5 +1,5 @@
 //! Any sender that has only a plain token, such as a job in CI. It sends `Authorization: Bearer TOKEN` or `?token=TOKEN`.
-//! <https://github.com/hookgate/hookgate/blob/main/docs/how-to/receive-with-a-token.md>
+//! <https://github.com/hookgate/hookgate/blob/main/docs/receive/custom-senders.md#authenticate-with-a-token>
 //!
 //! - **Nothing is signed**: anyone who has the token can send anything.
 //! - Users write the body, and its `id` often names a record. So only `Idempotency-Key` counts as the event's id.
@@ -8,7 +8,8 @@ use crate::locate::Locate::{self, Form, Header, Json, Query};
 use crate::scheme::{Scheme, Token};
 use crate::{Coverage, IdNames, Provider, Sample};
 
-const DOCS: &str = "https://github.com/hookgate/hookgate/blob/main/docs/how-to/receive-with-a-token.md";
+const DOCS: &str =
+    "https://github.com/hookgate/hookgate/blob/main/docs/receive/custom-senders.md#authenticate-with-a-token";
 const BEARER: Token = Token::at(Header("authorization")).prefix("Bearer ");
 
 pub(super) const PROVIDER: Provider = Provider {

@@ -10,7 +10,7 @@ use super::block;
 use super::files::{self, Existing};
 use super::guide::Form;
 
-const GUIDE: &str = concat!(env!("CARGO_PKG_REPOSITORY"), "/blob/main/docs/how-to/write-handlers.md");
+const GUIDE: &str = concat!(env!("CARGO_PKG_REPOSITORY"), "/blob/main/docs/handle/typescript-python.md");
 const PYTHON_FILES: [&str; 5] = ["manage.py", "pyproject.toml", "requirements.txt", "Pipfile", "setup.py"];
 
 /// A handler that is not written yet.

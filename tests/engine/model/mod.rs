@@ -2,7 +2,7 @@
 //! code and a real Postgres, and compares each operation's result with a short reference implementation.
 //!
 //! [`operation`] generates random operations. [`world`] and [`races`] execute them with the production code.
-//! [`reference`] computes the expected results. `docs/reliability/model.md` lists what is covered, and
+//! [`reference`] computes the expected results. `docs/contributing/reliability/model.md` lists what is covered, and
 //! `tests/mutants/run` checks that the model detects deliberately added bugs.
 //!
 //! `HOOKGATE_MODEL_HISTORIES` and `HOOKGATE_MODEL_SECONDS` set the test's length, and `HOOKGATE_MODEL_SEED` sets the

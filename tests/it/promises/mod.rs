@@ -1,4 +1,4 @@
-//! Tests the promises in docs/RELIABILITY.md and docs/reliability/promises.md, one file for each promise.
+//! Tests the promises in docs/RELIABILITY.md and docs/contributing/reliability/promises.md, one file for each promise.
 
 mod a_2xx_is_durable;
 mod a_crash_loses_and_doubles_nothing;

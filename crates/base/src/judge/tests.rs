@@ -27,7 +27,7 @@ fn rules(written: serde_json::Value) -> Result<AnswerRules, String> {
 
 #[test]
 fn the_manuals_table_is_what_the_judge_does() {
-    let manual = include_str!("../../../../docs/reference/answers.md");
+    let manual = include_str!("../../../../docs/handle/http.md");
     let rows = manual.lines().map(|line| line.split(" | ").collect::<Vec<_>>()).filter(|cells| cells.len() == 5);
     let rows: Vec<_> = rows.filter(|cells| cells[1].starts_with('`')).collect();
     assert!(rows.len() > 15);

@@ -43,7 +43,7 @@ options! {
         pub idempotent: bool,
         /// How long a destination that is `idempotent` remembers a key. After this time, a call that may have taken
         /// effect is not repeated: hookgate asks `lookup` if that is set too, and otherwise waits for a person. If it
-        /// is not set, it is 24h for HTTP, and [the usual time](destinations.md) for other kinds.
+        /// is not set, it is 24h for HTTP, and [the usual time](../handle/queues.md) for other kinds.
         #[option(example = "24h")]
         #[serde(serialize_with = "crate::declare::serialize", skip_serializing_if = "Option::is_none")]
         pub key_ttl: Option<Duration>,

@@ -30,8 +30,8 @@ options! {
         /// matches all types that begin with it.
         #[option(default = ["*"], example = ["invoice.*", "customer.subscription.*"], require = some_event, inherited)]
         events: Vec<Pattern>,
-        /// The destination's URL. Its scheme selects the [kind](destinations.md): `http`, `https`, `postgres`, `sqs`,
-        /// `amqp`, `amqps`, `kafka`, `kafka+tls`, `redis`, `rediss`, `nats`, or `tls` for NATS. Brokers take
+        /// The destination's URL. Its scheme selects the [kind](../handle/queues.md): `http`, `https`, `postgres`,
+        /// `sqs`, `amqp`, `amqps`, `kafka`, `kafka+tls`, `redis`, `rediss`, `nats`, or `tls` for NATS. Brokers take
         /// several servers, with commas or as a list. Required, unless the forward has a `command`. The URL can be
         /// written as a secret. For HTTP, its path and query are then shown as `***`. For a broker or a database, it
         /// may then hold the credentials.

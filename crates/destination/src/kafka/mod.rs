@@ -8,7 +8,7 @@
 //! - Every broker, also one that the cluster advertises, is reached only at addresses that `outbound` allows.
 //!
 //! A record goes to its `partition`, whose batches go to their `broker`.
-//! docs/design/libraries.md says why no library does this.
+//! docs/contributing/design/libraries.md says why no library does this.
 
 mod broker;
 mod cluster;

@@ -1,4 +1,5 @@
-//! One line of an archived object: a delivery with its history. `docs/reference/archive-format.md` describes it.
+//! One line of an archived object: a delivery with its history. `docs/reference/formats.md#archive-format` describes
+//! it.
 //!
 //! A member that `deliveries export` has too means the same there. Members may be added, but never changed or removed.
 

@@ -147,9 +147,9 @@ async fn each_problem_is_found() {
     gateway.shutdown().await;
 }
 
-/// Returns the example alert forwards from `docs/how-to/get-alerts.md`, and the environment variables that they need.
+/// Returns the example alert forwards from `docs/operate/monitoring.md`, and the environment variables that they need.
 fn documented_forwards() -> (&'static str, BTreeMap<String, String>) {
-    let docs = include_str!("../../../../docs/how-to/get-alerts.md");
+    let docs = include_str!("../../../../docs/operate/monitoring.md");
     let forwards = docs.split("```toml").nth(1).and_then(|rest| rest.split("```").next()).expect("the forwards");
     let secret = format!("whsec_{}=", "A".repeat(43));
     let env = [
@@ -207,8 +207,8 @@ fn the_forwards_in_the_docs_are_accepted() {
 
 #[tokio::test]
 async fn the_recipe_in_the_docs_works_as_it_is_written() {
-    let docs = include_str!("../../../../docs/how-to/fix-refused-webhooks.md");
-    let recipe = docs.split("## After a wrong secret").nth(1).expect("the recipe");
+    let docs = include_str!("../../../../docs/operate/troubleshooting.md");
+    let recipe = docs.split("### After a wrong secret").nth(1).expect("the recipe");
     let commands: Vec<&str> = recipe.split("```").nth(1).expect("its commands").lines().skip(1).collect();
     let commands: Vec<&str> = commands.iter().map(|line| line.split('#').next().unwrap_or_default().trim()).collect();
     assert_eq!(commands.len(), 6, "{commands:?}");

@@ -49,8 +49,7 @@ async fn a_service_with_one_transaction_passes_every_check() {
 
 #[test]
 fn the_page_shows_the_scenarios_that_are_tested() {
-    let page =
-        concat!(include_str!("../../../../docs/PROBE.md"), include_str!("../../../../docs/how-to/mock-an-api.md"));
+    let page = include_str!("../../../../docs/apis/testing.md");
     for example in ["check_then_act", "new_key_each_try"] {
         let scenario = read_to_string(folder(example).join("probe.toml")).expect("the scenario");
         assert!(page.contains(&scenario), "copy the scenario of {example} into its page");

@@ -120,7 +120,7 @@ async fn a_running_request_is_waited_for() {
     );
     assert!(mock.calls().iter().any(|call| call.status == 409), "no two requests ran at once");
     // A full run creates eight records (1 in `once`, 5 in `race`, 2 in `lost_answer`). Keep the total in sync with
-    // docs/PROBE.md.
+    // docs/apis/testing.md#test-an-api.
     assert_eq!(mock.calls().iter().filter(|call| call.effect).count(), 8);
 }
 

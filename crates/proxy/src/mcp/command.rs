@@ -1,4 +1,5 @@
-//! Sends a call to an `api` source as a command, and reads the answer as any caller would (docs/reference/commands.md).
+//! Sends a call to an `api` source as a command, and reads the answer as any caller would
+//! (docs/apis/outbox-commands-mcp.md#command-reference).
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-"""Signatures and derived keys, as docs/reference/handler-protocol.md defines them."""
+"""Signatures and derived keys, as docs/reference/formats.md#handler-protocol defines them."""
 
 import base64
 import hashlib

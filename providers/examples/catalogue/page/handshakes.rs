@@ -37,7 +37,7 @@ pub(super) fn describe_handshake(provider: &Provider, handshake: &Handshake) -> 
         Proof::Nothing => "The request needs no authentication".to_owned(),
         Proof::Offered(locate) => format!(
             "The provider sends the signing secret in {}. hookgate accepts the secret only during a \
-             [pairing window](how-to/pair-a-source.md), which you open with \
+             [pairing window](receive/sources.md#pair-with-asana-clio-or-notion), which you open with \
              `hookgate sources pair`",
             at(locate)
         ),

@@ -1,5 +1,5 @@
 //! Measures the archive's size and memory with real payloads, against SeaweedFS. `.ci/long archive` runs it, and
-//! docs/benchmarks/sizes.md has the figures.
+//! docs/contributing/benchmarks/sizes.md has the figures.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
