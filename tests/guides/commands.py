@@ -96,6 +96,14 @@ def run_one(words: list[str], gateway: Gateway) -> None:
         case ["repair", source, *_] if source not in ("list", "dismiss"):
             # This gateway has no provider to ask, and refuses. A wrong command line would exit with 2.
             run(command, folder, gateway.env, codes=[1])
+        case ["breakers", "close", name]:
+            # A breaker is stored only once it has been used.
+            gateway.run("breakers", "open", name, "--for", "30m")
+            run(command, folder, gateway.env)
+        case ["breakers", "open", name, *_]:
+            run(command, folder, gateway.env)
+            # Later commands need this handler's jobs to run.
+            gateway.run("breakers", "close", name)
         case ["status", *_]:
             if "dead" not in run(command, folder, gateway.env, codes=[1]):
                 raise Failure("`hookgate status` did not report the dead jobs")

@@ -91,7 +91,8 @@ def check_code(_hookgate: Path, folder: Path) -> int:
     sources = [*ROOT.glob("src/**/*.rs"), *ROOT.glob("crates/*/src/**/*.rs")]
     comments = [re.findall(r"^ *//[/!](.*)", file.read_text(), re.MULTILINE) for file in sources]
     compiled = " ".join(" ".join(examples + [line for lines in comments for line in lines]).split())
-    rust = all_blocks("rust")
+    # The recipes for contributors show how to add code that does not exist yet.
+    rust = [block for block in all_blocks("rust") if not block.place.startswith("docs/contributing/recipes.md")]
     for block in rust:
         if " ".join(block.text.split()) not in compiled:
             raise Failure(f"{block.place}: no example or doc test has this code; copy it from one")
