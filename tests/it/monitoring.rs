@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{enable_housekeeping, Signed, client, config, start, start_with};
+use crate::support::gateway::{Signed, client, config, enable_housekeeping, start, start_with};
 use crate::support::postgres::{database, fresh_folder};
 use crate::support::providers::Served;
 use crate::support::providers::stripe::Stripe;
@@ -173,7 +173,7 @@ async fn alerts_and_panels_use_only_metrics_and_labels_that_a_gateway_exports() 
     enable_housekeeping();
     let text = metrics_after_trouble().await;
     let exported = exported(&text);
-    let page = std::fs::read_to_string(deploy().join("../docs/METRICS.md")).unwrap();
+    let page = std::fs::read_to_string(deploy().join("../docs/reference/alerts-metrics.md")).unwrap();
     let mut variables = Vec::new();
     for variable in dashboard()["templating"]["list"].as_array().unwrap() {
         let query = variable["query"].as_str().unwrap().strip_prefix("label_values(");
@@ -203,9 +203,9 @@ async fn alerts_and_panels_use_only_metrics_and_labels_that_a_gateway_exports() 
 
 #[test]
 fn the_page_about_metrics_has_the_alerts_of_the_rules() {
-    let page = std::fs::read_to_string(deploy().join("../docs/METRICS.md")).unwrap();
+    let page = std::fs::read_to_string(deploy().join("../docs/reference/alerts-metrics.md")).unwrap();
     for alert in alerts() {
-        assert!(page.contains(&format!("| `{alert}` |")), "docs/METRICS.md lacks {alert}");
+        assert!(page.contains(&format!("| `{alert}` |")), "docs/reference/alerts-metrics.md lacks {alert}");
     }
 }
 

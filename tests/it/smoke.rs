@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use hookgate::{Context, HandlerError, Raw, on};
 use tokio::sync::mpsc;
 
-use crate::support::gateway::{enable_housekeeping, Signed, start};
+use crate::support::gateway::{Signed, enable_housekeeping, start};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::work::number;
 

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::{code, err, folder, hookgate, json, out, run};
 use crate::support::destination::Destination;
-use crate::support::gateway::{gateway_builder, GITHUB_SECRET, Signed, toml};
+use crate::support::gateway::{GITHUB_SECRET, Signed, gateway_builder, toml};
 use crate::support::postgres::database;
 
 #[test]

@@ -9,4 +9,3 @@ mod lock_order;
 mod many_at_once;
 mod order;
 mod shutdown;
-

@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
 use crate::support::eventually::eventually;
-use crate::support::gateway::{gateway_builder, Signed, client, config, start, start_with};
+use crate::support::gateway::{Signed, client, config, gateway_builder, start, start_with};
 use crate::support::postgres::database;
 use crate::support::proxy::Proxy;
 

@@ -2,4 +2,3 @@
 
 mod destinations;
 mod forwards;
-

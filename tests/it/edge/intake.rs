@@ -11,7 +11,7 @@ use sqlx::PgPool;
 use uuid::Uuid;
 
 use crate::support::eventually::eventually;
-use crate::support::gateway::{gateway_builder, Answer, Signed, config, start, start_receiving, toml};
+use crate::support::gateway::{Answer, Signed, config, gateway_builder, start, start_receiving, toml};
 use crate::support::operator::get;
 use crate::support::postgres::{TestDatabase, database, fresh_folder};
 use crate::support::proxy::Proxy;

@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::intake::{Log, Site, assert_spooled, event, ran_as_sent};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{gateway_builder, Answer};
+use crate::support::gateway::{Answer, gateway_builder};
 use crate::support::metric::{counter, counting};
 use crate::support::operator::get;
 use crate::support::pgbouncer;

@@ -9,11 +9,11 @@ use super::intake::{Log, Site, SmallDisk, assert_spooled};
 use super::intake_bucket::send;
 use super::intake_watched::{OPERATOR, finding, is_ready};
 use crate::support::eventually::eventually;
+use crate::support::gateway::{enable_housekeeping, gateway_builder};
 use crate::support::operator::get;
 use crate::support::rows::count;
 use crate::support::s3::{Action, Fault};
 use crate::support::witness::witness;
-use crate::support::gateway::{enable_housekeeping, gateway_builder};
 
 /// Waits for a finding with these words. That takes up to a minute, which is too long for `eventually`.
 async fn names(gateway: &Running, kind: &str, words: &str) {

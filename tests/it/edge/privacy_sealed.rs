@@ -8,7 +8,9 @@ use sqlx::PgPool;
 
 use super::intake::Site;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{gateway_builder, Answer, Signed, client, config, pooled, start, start_receiving, start_with};
+use crate::support::gateway::{
+    Answer, Signed, client, config, gateway_builder, pooled, start, start_receiving, start_with,
+};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::rows::{count, tables_with};
 use crate::support::sealing::{KEY, NEXT_KEY, rewrap};

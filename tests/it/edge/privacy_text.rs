@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::support::gateway::{enable_housekeeping, Signed, client, start};
+use crate::support::gateway::{Signed, client, enable_housekeeping, start};
 use crate::support::postgres::database;
 
 const SCRIPT: &str = "</script><script>alert(1)</script><img src=x onerror=alert(1)>";

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{enable_housekeeping, GITHUB_SECRET, Signed, client, start, start_receiving};
+use crate::support::gateway::{GITHUB_SECRET, Signed, client, enable_housekeeping, start, start_receiving};
 use crate::support::postgres::database;
 use crate::support::rows::count;
 use crate::support::work::{execute, let_time_pass};

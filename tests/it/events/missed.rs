@@ -13,7 +13,7 @@ use super::{all_done, forward};
 use crate::support::days::{day, maintained, old_day};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{enable_housekeeping, Signed, start, start_receiving};
+use crate::support::gateway::{Signed, enable_housekeeping, start, start_receiving};
 use crate::support::postgres::database;
 use crate::support::rows::count;
 use crate::support::witness::witness;

@@ -5,7 +5,7 @@ use hookgate::config::IntakeLog;
 
 use super::{free_address, load, run, status};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{gateway_builder, Signed, client, config, start, start_receiving, start_with, toml};
+use crate::support::gateway::{Signed, client, config, gateway_builder, start, start_receiving, start_with, toml};
 use crate::support::postgres::database;
 use crate::support::proxy::Proxy;
 

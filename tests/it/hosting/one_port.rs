@@ -4,13 +4,13 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
 use futures_util::future::join_all;
+use hookgate::Running;
 use hookgate::config::Settings;
-use hookgate::{Running};
 use serde_json::{Value, json};
 
 use super::{empty_database, load, run, status};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{gateway_builder, GITHUB_SECRET, Signed, client};
+use crate::support::gateway::{GITHUB_SECRET, Signed, client, gateway_builder};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::wire::{Connection, exchange};
 

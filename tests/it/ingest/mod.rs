@@ -9,4 +9,3 @@ mod publishing;
 mod receive;
 mod record;
 mod respond;
-

@@ -22,7 +22,7 @@ use uuid::Uuid;
 
 use crate::support::days::{day, id, old_day, tables};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{enable_housekeeping, Signed, toml};
+use crate::support::gateway::{Signed, enable_housekeeping, toml};
 use crate::support::operator::{erase, get, post};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::rows::count;

@@ -5,7 +5,7 @@ use sqlx::PgPool;
 
 use crate::support::days::{day, id, maintained, old_day, tables};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{enable_housekeeping, Signed, config, start};
+use crate::support::gateway::{Signed, config, enable_housekeeping, start};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::rows::count;
 use crate::support::told::Told;

@@ -13,7 +13,7 @@ use serde_json::json;
 
 use crate::operations::quarantine::{WRONG, shop};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{enable_housekeeping, STRIPE_SECRET, Signed, config, start, start_with};
+use crate::support::gateway::{STRIPE_SECRET, Signed, config, enable_housekeeping, start, start_with};
 use crate::support::operator::{call, erase, get, post};
 use crate::support::process::{Ledger, database_with_ledger};
 use crate::support::puppet::puppet;

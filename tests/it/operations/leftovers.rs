@@ -6,7 +6,7 @@ use sqlx::PgPool;
 use crate::support::days::{day, id, old_day};
 use crate::support::endpoints::{Customer, SHOP, start};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{enable_housekeeping, Signed};
+use crate::support::gateway::{Signed, enable_housekeeping};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::rows::count;
 use crate::support::work::execute;

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use crate::support::days::{day, id, maintained, old_day, tables};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{enable_housekeeping, Signed, start};
+use crate::support::gateway::{Signed, enable_housekeeping, start};
 use crate::support::operator::{erase, get, post};
 use crate::support::postgres::database;
 use crate::support::puppet::puppet;

@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use crate::support::days::{PARENTS, day, id, maintained, old_day, table, tables};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{enable_housekeeping, Signed, start};
+use crate::support::gateway::{Signed, enable_housekeeping, start};
 use crate::support::metric::{counter, counting};
 use crate::support::postgres::database;
 use crate::support::puppet::puppet;

@@ -25,4 +25,3 @@ mod steering;
 mod tenants;
 mod test_events;
 mod uncertain_jobs;
-

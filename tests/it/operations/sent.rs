@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use hookgate::Running;
 use hookgate::config::{Mode, Settings};
-use hookgate::{Running};
 use serde_json::{Value, json};
 use sqlx::PgPool;
 
@@ -12,7 +12,7 @@ use crate::operations::archiving::{ARCHIVE, age, is_dropped, lines};
 use crate::support::days::day;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{gateway_builder, Signed, toml};
+use crate::support::gateway::{Signed, gateway_builder, toml};
 use crate::support::operator::command;
 use crate::support::operator::{erase, get, post};
 use crate::support::postgres::{TestDatabase, database};

@@ -7,12 +7,12 @@ mod proxy;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use hookgate::Running;
 use hookgate::config::{Mode, Settings};
-use hookgate::{Running};
 use reqwest::RequestBuilder;
 use serde_json::Value;
 
-use crate::support::gateway::{gateway_builder, client, toml};
+use crate::support::gateway::{client, gateway_builder, toml};
 use crate::support::postgres::TestDatabase;
 
 const GROUPS: &str = "[operator.groups]\nread = ['staff']\noperate = ['on-call']\n";

@@ -5,7 +5,7 @@ use hookgate::{HandlerError, Running, on};
 use serde_json::{Value, json};
 
 use crate::support::eventually::eventually;
-use crate::support::gateway::{gateway_builder, Signed, client, start};
+use crate::support::gateway::{Signed, client, gateway_builder, start};
 use crate::support::puppet::puppet;
 use crate::support::rows::count;
 use crate::support::work::{database_with_effects, deaths, execute, unfinished};

@@ -3,4 +3,3 @@
 mod mcp;
 mod proxy;
 mod proxy_keys;
-

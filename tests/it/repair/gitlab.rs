@@ -5,9 +5,9 @@ use hookgate::config::{Mode, Settings};
 use serde_json::json;
 
 use super::scene::{FAST, Scene, ago, count, handler};
+use crate::support::gateway::gateway_builder;
 use crate::support::providers::gitlab::Gitlab;
 use crate::support::providers::{Emit, Fake, Served};
-use crate::support::gateway::gateway_builder;
 
 const FAILURE: &str = "select failure from hookgate.repair_sources";
 

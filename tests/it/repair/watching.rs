@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
+use hookgate::Running;
 use hookgate::config::{Mode, Settings};
-use hookgate::{Running};
 use serde_json::{Value, json};
 
 use super::scene::{FAST, Scene, ago};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{enable_housekeeping, gateway_builder, client, toml};
+use crate::support::gateway::{client, enable_housekeeping, gateway_builder, toml};
 use crate::support::providers::github::GitHub;
 use crate::support::providers::stripe::Stripe;
 use crate::support::providers::{Emit, Fake};

@@ -11,7 +11,7 @@ use serde_json::Value;
 use sqlx::postgres::PgConnectOptions;
 
 use crate::support::eventually::eventually;
-use crate::support::gateway::{gateway_builder, Signed, client, toml};
+use crate::support::gateway::{Signed, client, gateway_builder, toml};
 use crate::support::postgres::TestDatabase;
 use crate::support::site::Site;
 

@@ -12,7 +12,7 @@ use sqlx::PgPool;
 use tempfile::TempDir;
 
 use crate::support::eventually::eventually;
-use crate::support::gateway::{gateway_builder, GITHUB_SECRET, Signed, client, config, start, start_with, toml};
+use crate::support::gateway::{GITHUB_SECRET, Signed, client, config, gateway_builder, start, start_with, toml};
 use crate::support::operator::{get, post};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::proxy::Proxy;

@@ -6,7 +6,7 @@ use hookgate::config::{Mode, Settings};
 use hookgate::{EndpointSpec, Handler, Running};
 use hookgate_providers::Headers;
 
-use crate::gateway::{gateway_builder, Answer, Signed, toml};
+use crate::gateway::{Answer, Signed, gateway_builder, toml};
 use crate::postgres::TestDatabase;
 
 /// A template whose provider is GitHub. Options that follow it belong to it.

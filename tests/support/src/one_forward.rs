@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use hookgate::Running;
 use hookgate::config::{ConfigError, Mode, Settings};
-use hookgate::{Running};
 use sqlx::PgPool;
 
 use super::eventually::eventually;
-use super::gateway::{gateway_builder, Signed, toml};
+use super::gateway::{Signed, gateway_builder, toml};
 use super::postgres::database;
 use super::work::{attempts, let_time_pass, unfinished};
 

@@ -10,9 +10,8 @@ import seeded
 from pages import all_blocks
 from programs import Failure, at, eventually, free_address, request, run, running, wait_until_listening
 from seeded import Gateway
+from tutorials import FOLLOWED
 
-# tutorials.py follows these pages from top to bottom.
-FOLLOWED = ("README.md", "skills/", "docs/tutorials/")
 # Makes what a word in capitals stands for. The first entry whose words all occur in the command applies.
 PLACEHOLDERS: dict[str, Callable[[Gateway], str]] = {
     "held confirm ID": Gateway.held_call,
@@ -97,6 +96,14 @@ def run_one(words: list[str], gateway: Gateway) -> None:
         case ["repair", source, *_] if source not in ("list", "dismiss"):
             # This gateway has no provider to ask, and refuses. A wrong command line would exit with 2.
             run(command, folder, gateway.env, codes=[1])
+        case ["breakers", "close", name]:
+            # A breaker is stored only once it has been used.
+            gateway.run("breakers", "open", name, "--for", "30m")
+            run(command, folder, gateway.env)
+        case ["breakers", "open", name, *_]:
+            run(command, folder, gateway.env)
+            # Later commands need this handler's jobs to run.
+            gateway.run("breakers", "close", name)
         case ["status", *_]:
             if "dead" not in run(command, folder, gateway.env, codes=[1]):
                 raise Failure("`hookgate status` did not report the dead jobs")
@@ -120,7 +127,7 @@ def run_all(hookgate: Path, folder: Path) -> int:
         (block.place, line)
         for block in all_blocks("sh")
         for line in block.text.splitlines()
-        if line.startswith("hookgate ") and not block.place.startswith(FOLLOWED)
+        if line.startswith("hookgate ") and block not in FOLLOWED
     ]
     with seeded.gateway(hookgate, folder) as gateway:
         for place, line in lines:

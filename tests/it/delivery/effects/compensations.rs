@@ -2,15 +2,13 @@
 
 use std::time::Duration;
 
-use hookgate::{
-    Builder, Compensation, Context, Fail, Handler, HandlerError, Named, Raw, Running, compensation, on,
-};
+use hookgate::{Builder, Compensation, Context, Fail, Handler, HandlerError, Named, Raw, Running, compensation, on};
 use serde_json::json;
 
 use super::bank::{Bank, bank};
 use super::deliver;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{enable_housekeeping, gateway_builder, client, config};
+use crate::support::gateway::{client, config, enable_housekeeping, gateway_builder};
 use crate::support::operator::erase;
 use crate::support::postgres::TestDatabase;
 use crate::support::rows::count;

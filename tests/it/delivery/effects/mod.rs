@@ -15,7 +15,7 @@ mod unknown_calls;
 use hookgate::{Handler, Running};
 use serde_json::json;
 
-use crate::support::gateway::{gateway_builder, Signed, client, config};
+use crate::support::gateway::{Signed, client, config, gateway_builder};
 use crate::support::postgres::TestDatabase;
 
 /// A gateway whose handlers can call this bank.

@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use super::{deliver, replay_by_force};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{enable_housekeeping, config, start, start_with};
+use crate::support::gateway::{config, enable_housekeeping, start, start_with};
 use crate::support::rows::count;
 use crate::support::work::{attempts, database_with_effects, effects, execute, number, tried, unfinished};
 

@@ -9,7 +9,7 @@ use sqlx::PgPool;
 use super::bank::{Bank, Charges, bank};
 use super::deliver;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{gateway_builder, client, config};
+use crate::support::gateway::{client, config, gateway_builder};
 use crate::support::postgres::TestDatabase;
 use crate::support::rows::count;
 use crate::support::work::{database_with_effects, deaths, execute, last_error, let_time_pass, number};

@@ -10,7 +10,7 @@ use sqlx::PgPool;
 use super::breakers::state;
 use super::moody::{Moody, WELL};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{enable_housekeeping, Signed, client, start};
+use crate::support::gateway::{Signed, client, enable_housekeeping, start};
 use crate::support::work::{database_with_effects, execute, number, unfinished};
 
 async fn ask(gateway: &Running, path: &str, body: Option<Value>) -> (u16, Value) {

@@ -12,7 +12,7 @@ use super::breakers::state;
 use super::moody::Moody;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{enable_housekeeping, Signed, start};
+use crate::support::gateway::{Signed, enable_housekeeping, start};
 use crate::support::work::{
     database_with_effects, deaths, execute, jobs, last_error, let_time_pass, number, unfinished,
 };

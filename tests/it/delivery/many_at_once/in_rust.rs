@@ -6,7 +6,7 @@ use serde_json::json;
 use super::scene::{Scene, book, when_full};
 use super::{event, has_history};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{gateway_builder, Signed, config, start};
+use crate::support::gateway::{Signed, config, gateway_builder, start};
 use crate::support::operator::command;
 use crate::support::operator::{get, post};
 use crate::support::rows::count;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use hookgate::{Running};
+use hookgate::Running;
 use hookgate_providers::Headers;
 use http::StatusCode;
 use serde_json::json;
@@ -11,7 +11,7 @@ use sqlx::PgPool;
 use super::forwards::items;
 use super::{event, has_history};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{gateway_builder, Signed, client, toml};
+use crate::support::gateway::{Signed, client, gateway_builder, toml};
 use crate::support::one_forward::load;
 use crate::support::operator::post;
 use crate::support::postgres::database;

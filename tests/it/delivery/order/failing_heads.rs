@@ -8,8 +8,8 @@ use uuid::Uuid;
 
 use super::{Scene, outcomes};
 use crate::support::eventually::eventually;
-use crate::support::work::{database_with_effects, deaths, execute, jobs, lanes, let_time_pass, number, unfinished};
 use crate::support::gateway::enable_housekeeping;
+use crate::support::work::{database_with_effects, deaths, execute, jobs, lanes, let_time_pass, number, unfinished};
 
 const FIVE_MINUTES: Duration = Duration::from_secs(300);
 const POLICIES: [OnFailure; 3] = [OnFailure::Block, OnFailure::Skip, OnFailure::Halt];

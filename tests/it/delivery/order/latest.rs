@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::{Scene, outcomes};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{enable_housekeeping, Signed, start};
+use crate::support::gateway::{Signed, enable_housekeeping, start};
 use crate::support::puppet::puppet;
 use crate::support::work::{database_with_effects, deaths, execute, jobs, let_time_pass, number, unfinished};
 

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use sqlx::{AssertSqlSafe, PgPool};
 
 use crate::support::eventually::eventually;
-use crate::support::gateway::{gateway_builder, Signed, client, toml};
+use crate::support::gateway::{Signed, client, gateway_builder, toml};
 use crate::support::postgres::TestDatabase;
 use crate::support::puppet::{Calls, puppet};
 use crate::support::work::{database_with_effects, lanes, unfinished};

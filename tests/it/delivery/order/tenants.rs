@@ -8,7 +8,7 @@ use uuid::Uuid;
 use super::{Scene, outcomes};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{gateway_builder, Signed, toml};
+use crate::support::gateway::{Signed, gateway_builder, toml};
 use crate::support::puppet::puppet;
 use crate::support::work::{execute, number};
 

@@ -16,7 +16,7 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use super::stage::{Stage, forward};
 use super::{Fault, Received, SECRET, Server};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{gateway_builder, Signed, client, toml};
+use crate::support::gateway::{Signed, client, gateway_builder, toml};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::work::{attempts, deaths, last_error, number, tried};
 

@@ -19,7 +19,10 @@ use crate::support::postgres::database;
 use crate::support::work::{attempts, deaths, execute, last_error, number, unfinished};
 use server::Nats;
 
-super::conformance::conformance!(#[ignore = "system: needs a broker"] Stream);
+super::conformance::conformance!(
+    #[ignore = "system: needs a broker"]
+    Stream
+);
 
 /// The stream `EVENTS`, behind a line that can fail.
 struct Stream {

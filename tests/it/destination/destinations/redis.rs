@@ -19,7 +19,10 @@ use crate::support::postgres::database;
 use crate::support::skipped::skipped;
 use crate::support::work::{deaths, last_error};
 
-super::conformance::conformance!(#[ignore = "system: needs a broker"] Redis);
+super::conformance::conformance!(
+    #[ignore = "system: needs a broker"]
+    Redis
+);
 
 /// The rights that the guide lists.
 const LEAST: &str = "~hooks* ~hookgate:* +xadd +eval +get +set +select";

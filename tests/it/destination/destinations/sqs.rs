@@ -19,7 +19,10 @@ use crate::support::gateway::{Signed, client};
 use crate::support::one_forward::{OneForward, event};
 use crate::support::scripted::{Asked, Scripted};
 
-super::conformance::conformance!(#[ignore = "system: needs a broker"] Queue);
+super::conformance::conformance!(
+    #[ignore = "system: needs a broker"]
+    Queue
+);
 
 const KEY: (&str, &str) = ("AKIDEXAMPLE", SECRET);
 const SESSION: &str = "sess1on-token";

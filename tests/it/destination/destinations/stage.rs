@@ -1,13 +1,13 @@
 //! A gateway with forwards to one destination.
 
+use hookgate::Running;
 use hookgate::config::{Mode, Settings};
-use hookgate::{Running};
 use serde_json::json;
 use sqlx::PgPool;
 
 use super::{Fault, Received, Server};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{gateway_builder, Signed, client, toml};
+use crate::support::gateway::{Signed, client, gateway_builder, toml};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::work::{attempts, execute, let_time_pass, unfinished};
 

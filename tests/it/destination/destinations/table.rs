@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use hookgate::Running;
 use hookgate::config::{Mode, Settings};
-use hookgate::{Running};
 use serde_json::json;
 use sqlx::PgPool;
 use sqlx::types::Json;
@@ -16,7 +16,7 @@ use super::line::{Line, Loss};
 use super::stage::{Stage, forward};
 use super::{Fault, Received, SECRET, Server};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{gateway_builder, Signed, toml};
+use crate::support::gateway::{Signed, gateway_builder, toml};
 use crate::support::pgbouncer;
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::work::{attempts, execute, last_error, let_time_pass, number, unfinished};

@@ -2,7 +2,7 @@
 
 use super::wire::{Does, Wire};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{gateway_builder, client};
+use crate::support::gateway::{client, gateway_builder};
 use crate::support::one_forward::{OneForward, event};
 
 #[tokio::test]

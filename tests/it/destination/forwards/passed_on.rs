@@ -5,7 +5,7 @@ use hookgate::config::{Mode, Settings};
 
 use super::forward;
 use crate::support::destination::Destination;
-use crate::support::gateway::{gateway_builder, Signed, toml};
+use crate::support::gateway::{Signed, gateway_builder, toml};
 use crate::support::postgres::database;
 
 const SENT: [&str; 7] =

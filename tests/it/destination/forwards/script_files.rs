@@ -6,7 +6,7 @@ use std::fs;
 use hookgate::config::{LoadOptions, Mode, Settings};
 
 use crate::support::destination::Destination;
-use crate::support::gateway::{gateway_builder, Signed, toml};
+use crate::support::gateway::{Signed, gateway_builder, toml};
 use crate::support::postgres::database;
 
 fn forward(to: &str, lines: &str) -> String {

@@ -5,15 +5,15 @@ mod batches;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use hookgate::Running;
 use hookgate::config::{Mode, Settings};
-use hookgate::{Running};
 use hookgate_providers::{Request, Secret, Verdict, find, verify};
 use serde_json::{Value, json};
 use sqlx::PgPool;
 
 use crate::support::destination::{Arrived, Destination};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{gateway_builder, STANDARD_SECRET, Signed, client, toml};
+use crate::support::gateway::{STANDARD_SECRET, Signed, client, gateway_builder, toml};
 use crate::support::operator::{get, post};
 use crate::support::postgres::database;
 use crate::support::rows::count;

@@ -9,7 +9,7 @@ use hookgate::{Running, testing};
 use super::rogue::{Rogue, Says};
 use super::{attempts, forward, refusal};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{gateway_builder, Signed, config};
+use crate::support::gateway::{Signed, config, gateway_builder};
 use crate::support::postgres::TestDatabase;
 use crate::support::work::{database_with_effects, unfinished};
 

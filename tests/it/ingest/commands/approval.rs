@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use hookgate::Running;
 use hookgate::config::Settings;
-use hookgate::{Running};
 use serde_json::{Value, json};
 
 use super::repeats::forward;
@@ -12,7 +12,7 @@ use super::{ACME, Ask, SOURCE};
 use crate::support::batch::Batching;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{gateway_builder, Signed, client, toml};
+use crate::support::gateway::{Signed, client, gateway_builder, toml};
 use crate::support::one_forward::load;
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::rows::count;

@@ -5,9 +5,9 @@ use serde_json::json;
 use super::approval::settings;
 use super::repeats::forward;
 use super::{ACME, Ask, location};
+use crate::support::gateway::gateway_builder;
 use crate::support::postgres::database;
 use crate::support::scripted::Scripted;
-use crate::support::gateway::gateway_builder;
 
 #[tokio::test]
 async fn the_caller_gets_the_destinations_response_unless_it_prefers_the_state() {

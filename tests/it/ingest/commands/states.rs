@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 
 use super::{ACME, Ask, SOURCE, location, order, pays, problem};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{enable_housekeeping, client, start};
+use crate::support::gateway::{client, enable_housekeeping, start};
 use crate::support::postgres::database;
 use crate::support::puppet::puppet;
 use crate::support::rows::count;

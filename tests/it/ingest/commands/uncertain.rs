@@ -9,7 +9,7 @@ use super::repeats::{forward, state};
 use super::{ACME, Ask, SOURCE, order, pays};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{enable_housekeeping, gateway_builder, Signed, client, start};
+use crate::support::gateway::{Signed, client, enable_housekeeping, gateway_builder, start};
 use crate::support::postgres::database;
 use crate::support::puppet::puppet;
 use crate::support::work::{attempts, deaths, execute, let_time_pass, number, tried};
@@ -313,8 +313,7 @@ async fn an_empty_result_of_a_lookup_waits_for_a_person() {
 async fn a_command_that_may_have_run_before_a_restore_has_not_failed_when_it_is_rejected() {
     let (database, api) = (database().await, Destination::answering(&[]).await);
     let config = forward(&format!("to = '{}'\nhold = true\nhold_when = 'always'", api.url()));
-    let gateway =
-        gateway_builder().settings(super::approval::settings(&database, &config)).start().await.unwrap();
+    let gateway = gateway_builder().settings(super::approval::settings(&database, &config)).start().await.unwrap();
     // A restore gives the table another file, and so does a full vacuum.
     for (expected, meanwhile) in [("failed", "select"), ("uncertain", "vacuum full hookgate.proxy_holds")] {
         charge(&gateway, expected).await;

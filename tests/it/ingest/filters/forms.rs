@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use hookgate::Running;
 use hookgate::config::{Mode, Settings};
-use hookgate::{Running};
 use serde_json::Value;
 
 use crate::support::destination::Destination;
-use crate::support::gateway::{gateway_builder, client, toml};
+use crate::support::gateway::{client, gateway_builder, toml};
 use crate::support::postgres::{TestDatabase, database};
 
 const FORM: &str = "application/x-www-form-urlencoded";

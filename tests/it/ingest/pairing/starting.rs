@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::{KEY, OFFERED, current, gateway, ingest, operate, pairable};
-use crate::support::gateway::{gateway_builder, config};
+use crate::support::gateway::{config, gateway_builder};
 use crate::support::postgres::database;
 use crate::support::proxy::Proxy;
 

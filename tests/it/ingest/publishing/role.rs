@@ -4,7 +4,7 @@ use hookgate::Gateway;
 use sqlx::{AssertSqlSafe, PgConnection, PgPool};
 
 use super::{connect, publish, run};
-use crate::support::gateway::{enable_housekeeping, config};
+use crate::support::gateway::{config, enable_housekeeping};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::rows::count;
 use crate::support::work::execute;

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use super::call::{Call, source_with};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{gateway_builder, config, toml};
+use crate::support::gateway::{config, gateway_builder, toml};
 use crate::support::key_host::KeyHost;
 use crate::support::metric;
 use crate::support::postgres::{TestDatabase, database};

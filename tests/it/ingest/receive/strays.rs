@@ -8,7 +8,7 @@ use hookgate_providers::Headers;
 use serde_json::{Value, json};
 
 use crate::support::eventually::eventually;
-use crate::support::gateway::{gateway_builder, Signed, client, config, start, start_with, toml};
+use crate::support::gateway::{Signed, client, config, gateway_builder, start, start_with, toml};
 use crate::support::postgres::database;
 use crate::support::rows::{count, tables_with};
 

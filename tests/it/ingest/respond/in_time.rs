@@ -5,7 +5,7 @@ use hookgate::{HandlerError, Order, on};
 
 use super::{FALLBACK, LONG, request, responder, source, status_and_body};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{gateway_builder, Signed, client, config, start};
+use crate::support::gateway::{Signed, client, config, gateway_builder, start};
 use crate::support::puppet::puppet;
 use crate::support::rows::count;
 use crate::support::witness::witness;

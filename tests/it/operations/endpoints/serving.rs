@@ -11,7 +11,7 @@ use serde_json::json;
 
 use crate::support::endpoints::{Customer, SHOP, start};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{enable_housekeeping, client};
+use crate::support::gateway::{client, enable_housekeeping};
 use crate::support::metric::{counter, counting};
 use crate::support::operator::{get, post};
 use crate::support::postgres::database;

@@ -9,7 +9,7 @@ use sqlx::PgPool;
 use super::{erase, get, post};
 use crate::support::days::{day, id, maintained, old_day};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{enable_housekeeping, GITHUB_SECRET, Signed, start};
+use crate::support::gateway::{GITHUB_SECRET, Signed, enable_housekeeping, start};
 use crate::support::rows::{count, tables_with};
 use crate::support::work::{database_with_effects, execute, unfinished};
 

@@ -6,7 +6,7 @@ use sqlx::PgPool;
 use super::{SHOP, Served};
 use crate::support::days::{id, old_day, tables};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{enable_housekeeping, Signed};
+use crate::support::gateway::{Signed, enable_housekeeping};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::rows::count;
 use crate::support::work::execute;

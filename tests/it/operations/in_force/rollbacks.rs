@@ -8,7 +8,7 @@ use super::routing::forward;
 use super::{SHOP, Served};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{enable_housekeeping, Signed};
+use crate::support::gateway::{Signed, enable_housekeeping};
 use crate::support::postgres::database;
 use crate::support::rows::count;
 use crate::support::work::execute;

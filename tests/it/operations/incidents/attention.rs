@@ -11,7 +11,7 @@ use tokio::process::Command;
 use super::incident_types;
 use crate::operations::quarantine::{WRONG, order, shop};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{enable_housekeeping, Signed, client, config, start, start_with, toml};
+use crate::support::gateway::{Signed, client, config, enable_housekeeping, start, start_with, toml};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::puppet::puppet;
 use crate::support::rows::count;

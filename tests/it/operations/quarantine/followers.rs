@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use hookgate::Running;
 use hookgate::config::{Config, Mode};
-use hookgate::{Running};
 use serde_json::json;
 use tempfile::NamedTempFile;
 use tokio::process::{Child, Command};
@@ -12,7 +12,7 @@ use tokio::process::{Child, Command};
 use super::{WRONG, order, refuse, shop};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{gateway_builder, STRIPE_SECRET, client, start, toml};
+use crate::support::gateway::{STRIPE_SECRET, client, gateway_builder, start, toml};
 use crate::support::postgres::database;
 use crate::support::work::execute;
 

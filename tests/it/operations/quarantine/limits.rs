@@ -6,7 +6,7 @@ use sqlx::Executor;
 
 use super::{WRONG, kept, order, refuse, shop};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{enable_housekeeping, Signed, client, start};
+use crate::support::gateway::{Signed, client, enable_housekeeping, start};
 use crate::support::metric;
 use crate::support::postgres::database;
 use crate::support::rows::count;

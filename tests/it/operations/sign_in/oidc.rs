@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::issuer::{Issuer, Key, merged, query};
 use super::{Answer, GROUPS, Site, ask};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{gateway_builder, client};
+use crate::support::gateway::{client, gateway_builder};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::rows::count;
 

@@ -6,7 +6,7 @@ use sqlx::PgPool;
 
 use super::{deliver, handler};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{enable_housekeeping, Signed, start, start_receiving};
+use crate::support::gateway::{Signed, enable_housekeeping, start, start_receiving};
 use crate::support::metric::{counter, counting};
 use crate::support::puppet::puppet;
 use crate::support::rows::count;

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{ACME, ADMIN, answer, change, command, get, post, tokens, url};
 use crate::support::endpoints::{SHOP, start};
-use crate::support::gateway::{enable_housekeeping, gateway_builder, client, toml};
+use crate::support::gateway::{client, enable_housekeeping, gateway_builder, toml};
 use crate::support::postgres::database;
 use crate::support::rows::{count, tables_with};
 use crate::support::work::execute;
@@ -112,9 +112,7 @@ async fn a_file_is_refused_if_its_confined_token_would_confine_nobody() {
         (all.replace(ACME, "short"), "shorter than 16 bytes"),
     ] {
         let said = match Settings::from_toml(&toml(&database, &more), &BTreeMap::new(), Mode::Dev) {
-            Ok(settings) => {
-                gateway_builder().settings(settings).start().await.map(drop).unwrap_err().to_string()
-            }
+            Ok(settings) => gateway_builder().settings(settings).start().await.map(drop).unwrap_err().to_string(),
             Err(error) => error.to_string(),
         };
         assert!(said.contains(part), "{said}");

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{ACME, GLOBEX, Offer, PAYMENTS, message, request, state};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{gateway_builder, client};
+use crate::support::gateway::{client, gateway_builder};
 use crate::support::work::execute;
 
 const SMALL: &str = r#"{"order": 7, "amount": 100}"#;

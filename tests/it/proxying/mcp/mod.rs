@@ -9,13 +9,13 @@ mod settings;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use hookgate::Running;
 use hookgate::config::{Mode, Settings};
-use hookgate::{Running};
 use serde_json::{Value, json};
 
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{gateway_builder, client, toml};
+use crate::support::gateway::{client, gateway_builder, toml};
 use crate::support::postgres::{TestDatabase, database};
 
 const ACME: &str = "token-of-acme-01";

@@ -10,8 +10,8 @@ use axum::body::{Body, to_bytes};
 use axum::extract::Request;
 use axum::response::Response;
 use bytes::Bytes;
+use hookgate::Running;
 use hookgate::config::{Mode, Settings};
-use hookgate::{Running};
 use http::{HeaderMap, Method};
 use reqwest::RequestBuilder;
 use serde_json::{Value, json};
@@ -21,8 +21,8 @@ use tokio::task::JoinHandle;
 
 use crate::support::eventually::eventually;
 use crate::support::gateway;
-use crate::support::postgres::{TestDatabase, database};
 use crate::support::gateway::gateway_builder;
+use crate::support::postgres::{TestDatabase, database};
 
 /// Only a test that fails waits this long.
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -6,13 +6,13 @@ use std::sync::{Arc, Mutex};
 
 use axum::extract::State;
 use axum::response::IntoResponse;
+use hookgate::Running;
 use hookgate::config::{Mode, Settings};
-use hookgate::{Running};
 use http::{HeaderMap, StatusCode, Uri};
 use serde_json::{Value, json};
 use sqlx::PgPool;
 
-use crate::support::gateway::{enable_housekeeping, gateway_builder, client, toml};
+use crate::support::gateway::{client, enable_housekeeping, gateway_builder, toml};
 use crate::support::postgres::{TestDatabase, database};
 use crate::support::work::execute;
 

@@ -7,10 +7,10 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 
 use super::scene::{ADMIN, Front, Got, Scene, request};
 use crate::support::eventually::eventually;
+use crate::support::gateway::enable_housekeeping;
 use crate::support::lost_answer::Line;
 use crate::support::postgres::fresh_folder;
 use crate::support::rows::count;
-use crate::support::gateway::enable_housekeeping;
 
 /// Starts the program, and returns it with its proxy's URL.
 async fn process(scene: &Scene, folder: &std::path::Path) -> (tokio::process::Child, String) {

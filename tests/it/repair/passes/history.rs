@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use chrono::Utc;
+use hookgate::Running;
 use hookgate::config::{Mode, Settings};
-use hookgate::{Running};
 use serde_json::{Value, json};
 
 use super::{FAST, Scene, ago, count, ids};
 use crate::repair::scene::note;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{gateway_builder, client, toml};
+use crate::support::gateway::{client, gateway_builder, toml};
 use crate::support::providers::chargebee::Chargebee;
 use crate::support::providers::github::GitHub;
 use crate::support::providers::paddle::Paddle;

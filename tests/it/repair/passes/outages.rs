@@ -5,12 +5,12 @@ use sqlx::{AssertSqlSafe, ConnectOptions, Executor};
 
 use super::{FAST, Scene, ago, count, ids};
 use crate::support::eventually::eventually;
+use crate::support::gateway::{enable_housekeeping, gateway_builder};
 use crate::support::postgres::database;
 use crate::support::providers::github::GitHub;
 use crate::support::providers::stripe::Stripe;
 use crate::support::providers::{Emit, Fake};
 use crate::support::work::execute;
-use crate::support::gateway::{enable_housekeeping, gateway_builder};
 
 /// With the provider's own rates.
 async fn stopped_while<F: Fake>(events: i64) -> Scene<F> {

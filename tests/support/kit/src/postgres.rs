@@ -241,7 +241,8 @@ async fn start() -> Cluster {
 /// Removes the dead rows that the migrations have left in the catalog, which every new session would have to skip.
 /// hookgate's own tables are left alone, because a vacuum would change their query plans.
 async fn compact_catalog(options: &PgConnectOptions) {
-    let tables = "pg_class, pg_attribute, pg_attrdef, pg_index, pg_inherits, pg_constraint, pg_type, pg_proc, pg_depend";
+    let tables =
+        "pg_class, pg_attribute, pg_attrdef, pg_index, pg_inherits, pg_constraint, pg_type, pg_proc, pg_depend";
     execute(options, &format!("vacuum (full) {tables}")).await;
     execute(options, &format!("vacuum (freeze, analyze) {tables}")).await;
 }

@@ -17,7 +17,7 @@ use tokio::task::JoinHandle;
 
 use super::exchange::pairs;
 use super::{Asked, Emit, Event, Fake, Fault, Hook, PUBLIC_URL, Reply, SOURCE, World};
-use crate::gateway::{gateway_builder, client, toml};
+use crate::gateway::{client, gateway_builder, toml};
 use crate::postgres::TestDatabase;
 
 /// A running fake. It stops when it is dropped.

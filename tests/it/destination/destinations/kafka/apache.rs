@@ -17,7 +17,10 @@ use crate::support::kafka::{Front, apache};
 use crate::support::postgres::database;
 use crate::support::work::{attempts, tried};
 
-crate::destination::destinations::conformance::conformance!(#[ignore = "system: needs a broker"] Topic);
+crate::destination::destinations::conformance::conformance!(
+    #[ignore = "system: needs a broker"]
+    Topic
+);
 
 /// A topic of the test's own, behind lines and a front that pass everything on unless there is a fault.
 struct Topic {

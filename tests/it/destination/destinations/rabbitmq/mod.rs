@@ -23,7 +23,10 @@ use crate::support::postgres::database;
 use crate::support::rabbitmq::{Broker, FRAME_MAX, MAX_MESSAGE_SIZE};
 use crate::support::work::{deaths, last_error};
 
-super::conformance::conformance!(#[ignore = "system: needs a broker"] Queue);
+super::conformance::conformance!(
+    #[ignore = "system: needs a broker"]
+    Queue
+);
 
 /// A message's routing key, properties and body.
 type Taken = (String, BasicProperties, Vec<u8>);

@@ -8,7 +8,7 @@ use uuid::Uuid;
 use super::History;
 use crate::operations::admin::rows;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{enable_housekeeping, Signed, pooled, start, start_receiving, start_with};
+use crate::support::gateway::{Signed, enable_housekeeping, pooled, start, start_receiving, start_with};
 use crate::support::pgbouncer::before;
 use crate::support::plans;
 use crate::support::postgres::database;
