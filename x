@@ -10,6 +10,7 @@ usage='Usage: ./x COMMAND [ARGS]
   demo     run the demo                         cargo run -- dev --demo ARGS
   test     run the unit and integration tests   cargo test --workspace ARGS
   system   run the system tests                 tests/system/run ARGS
+  setup    only install what demo and test need
 
 Missing Debian or Ubuntu packages are installed first. Unless you are root, you are asked before that.'
 
@@ -40,7 +41,6 @@ has_postgres() {
 find_missing_packages() {
   missing=()
   cc -E - <<<'#include <stdio.h>' &>/dev/null || missing+=(gcc libc6-dev)
-  has make || missing+=(make)
   has_postgres || missing+=(postgresql)
   if has apt-get && [[ ! -s /etc/ssl/certs/ca-certificates.crt ]]; then
     missing+=(ca-certificates)
@@ -105,6 +105,7 @@ case "${1:-}" in
   demo) command=(cargo run -- dev --demo) ;;
   test) command=(cargo test --workspace) ;;
   system) command=(tests/system/run) ;;
+  setup) command=(true) ;;
   help | -h | --help) echo "$usage" && exit ;;
   *) say "$usage" && exit 2 ;;
 esac

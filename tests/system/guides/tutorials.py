@@ -131,8 +131,8 @@ def follow(tutorial: list[Block], hookgate: Path, folder: Path, without: str | N
 
 
 def readme(hookgate: Path, folder: Path) -> int:
-    """.ci/run has the commands for cargo."""
-    steps = follow(blocks(README), hookgate, folder, without="cargo ")
+    """.ci/run runs the two `./x` commands."""
+    steps = follow(blocks(README), hookgate, folder, without="./x ")
     printed = (folder / "terminals.log").read_text()
     before, *after = printed.split("handled invoice.paid evt_1")
     if len(after) != 1 or not re.search(r"^DELIVERY .*\n.* app +dead", before, re.MULTILINE):
