@@ -185,7 +185,7 @@ pub fn with_moving_names(
     builder.names(Names { lead: Arc::new(lead), recheck })
 }
 
-/// For hookgate's own tests, and not a stable API. Leaves out the work that dominates the cost of a short-lived gateway:
+/// For hookgate's own tests, and not a stable API. Leaves out the work that most short-lived gateways don't need:
 /// retention, archiving, search indexes, sampled gauges and the warm-up of connections. Crash recovery still runs.
 #[doc(hidden)]
 #[must_use]

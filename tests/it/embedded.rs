@@ -98,6 +98,7 @@ async fn a_fresh_folder_becomes_a_durable_server_on_a_private_socket() {
 }
 
 #[tokio::test]
+#[ignore = "system: starts or restores a Postgres of its own"]
 async fn two_gateways_starting_at_once_share_one_server_and_the_last_to_leave_stops_it() {
     let place = Place::new();
     let options = place.options();
@@ -115,6 +116,7 @@ async fn two_gateways_starting_at_once_share_one_server_and_the_last_to_leave_st
 }
 
 #[tokio::test]
+#[ignore = "system: starts or restores a Postgres of its own"]
 async fn as_root_a_folder_the_server_cannot_reach_is_replaced_and_stays_replaced() {
     if !is_root() {
         return skipped("only root runs the server as another user");
@@ -141,6 +143,7 @@ async fn as_root_a_folder_the_server_cannot_reach_is_replaced_and_stays_replaced
 }
 
 #[tokio::test]
+#[ignore = "system: starts or restores a Postgres of its own"]
 async fn a_restored_folder_is_used_or_refused_but_never_passed_over() {
     if !is_root() {
         return skipped("only root runs the server as another user");
@@ -174,6 +177,7 @@ async fn a_restored_folder_is_used_or_refused_but_never_passed_over() {
 }
 
 #[tokio::test]
+#[ignore = "system: starts or restores a Postgres of its own"]
 async fn as_root_the_server_runs_as_the_owner_of_its_data() {
     if !is_root() {
         return;

@@ -121,6 +121,7 @@ impl Drop for Service {
 /// Debian's Postgres sends notifications of its own if it finds the variable. Any user can reach an abstract socket.
 #[cfg(target_os = "linux")]
 #[test]
+#[ignore = "system: kills processes"]
 fn the_service_manager_hears_of_start_reloads_and_end_and_only_from_the_gateway() {
     use std::os::linux::net::SocketAddrExt;
 

@@ -26,6 +26,7 @@ fn staged(folder: &Path) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "system: starts or restores a Postgres of its own"]
 fn neither_the_secret_nor_the_database_nor_the_intake_log_nor_a_backup_is_staged() {
     let folder = fresh_folder();
     let _watchdog = Watchdog::over(&folder);

@@ -9,6 +9,7 @@ use crate::support::postgres::{Watchdog, fresh_folder};
 const URL: &str = "postgres://app:swordfish@127.0.0.1:1/app";
 
 #[test]
+#[ignore = "system: starts or restores a Postgres of its own"]
 fn check_migrate_and_serve_say_that_database_url_is_not_used_and_go_on() {
     let folder = fresh_folder();
     let _watchdog = Watchdog::over(&folder);

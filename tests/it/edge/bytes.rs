@@ -92,6 +92,7 @@ async fn json_keeps_every_digit_and_a_repeated_key_has_one_meaning_everywhere() 
 
 /// Very deeply nested JSON must not crash the gateway (B15 in docs/CASES.md).
 #[tokio::test]
+#[ignore = "system: puts the gateway under load"]
 async fn a_hundred_thousand_brackets_harm_nobody() {
     let mut passage = Passage::open(&format!("when = [{{ json = \"/id\", exists = false }}]\n{SHOP}")).await;
     let nested = |open: &str, close: &str, n: usize| format!("{}{}", open.repeat(n), close.repeat(n));

@@ -80,6 +80,7 @@ async fn all_balances(gateway: &Running, pool: &PgPool, sent: u32) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: puts the gateway under load"]
 async fn a_sender_that_hangs_up_leaves_a_whole_delivery_or_nothing() {
     for order in [Order::None, Order::Lane] {
         let database = database().await;

@@ -143,6 +143,7 @@ async fn a_source_may_sign_what_it_compresses_afterwards() {
 /// With `signed = "decoded"`, hookgate must decompress a body before authenticating it. Decompression bombs must not
 /// delay other senders (B05 in docs/CASES.md).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "system: puts the gateway under load"]
 async fn whoever_has_bombs_opened_keeps_nobody_else_waiting() {
     let database = database().await;
     let source = format!(
@@ -221,6 +222,7 @@ fn padded(id: &str, megabytes: usize) -> Signed {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "system: puts the gateway under load"]
 async fn limits_on_memory_count_a_body_as_large_as_it_is_unpacked() {
     let database = database().await;
     let pool = database.pool().await;

@@ -68,6 +68,7 @@ fn p99_and_longest(mut times: Vec<Duration>) -> (Duration, Duration) {
 
 /// Slow handlers and destinations must not delay the response to a webhook (C02, E11 in docs/CASES.md).
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: puts the gateway under load"]
 async fn an_acknowledgement_waits_neither_for_handlers_nor_for_destinations() {
     let database = database().await;
     let pool = database.pool().await;
@@ -117,6 +118,7 @@ async fn at_once(to: SocketAddr, events: Range<usize>) -> Vec<(Answer, Duration)
 /// Every request in a burst is either stored or refused, even while workers and dashboards load the database
 /// (C03 in docs/CASES.md).
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: puts the gateway under load"]
 async fn each_of_a_burst_is_recorded_or_refused_whatever_workers_and_dashboards_do() {
     const BURST: usize = 2_000;
     const FEWER: usize = 200;
@@ -177,6 +179,7 @@ async fn each_of_a_burst_is_recorded_or_refused_whatever_workers_and_dashboards_
 /// A shutdown under load loses no acknowledged event, and only interrupted forwards are sent again
 /// (C05 in docs/CASES.md).
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: puts the gateway under load"]
 async fn a_stop_amid_requests_and_forwards_loses_none_and_repeats_only_what_it_cut() {
     let database = database().await;
     let pool = database.pool().await;

@@ -163,6 +163,7 @@ pub(crate) fn ran_as_sent(runs: &mut Runs, sent: &[Vec<(String, bool)>]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn once_the_database_is_known_to_be_away_nobody_waits_to_find_out_again() {
     let site = Site::new().await;
     let gateway = site.start("", Vec::new()).await;
@@ -198,6 +199,7 @@ impl Drop for SmallDisk<'_> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn a_full_disk_is_503_and_keeps_nobody_from_emptying_the_log() {
     let site = Site::new().await;
     let Some(_disk) = SmallDisk::at(&site.folder) else {

@@ -22,6 +22,7 @@ pub(super) async fn send(gateway: &Running, key: &str, n: i64) -> Answer {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn gateways_that_take_a_keys_events_in_turn_keep_their_order_until_direct_writes_resume() {
     const KEYS: usize = 4;
     let site = Site::with(Log::Bucket).await;

@@ -14,6 +14,7 @@ use crate::support::s3::{Action, Fault};
 use crate::support::witness::witness;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn direct_writes_resume_everywhere_before_anything_is_deleted_and_without_reading_twice() {
     let site = Site::with(Log::Bucket).await;
     let (handler, _runs) = witness(on("stripe", &["*"]).name("all").order(Order::Lane));

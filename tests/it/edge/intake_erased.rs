@@ -26,6 +26,7 @@ async fn what_waited_in_a_log_is_erased_once_it_is_recorded() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn an_erasure_that_a_log_restarts_counts_a_held_delivery_once() {
     let site = Site::new().await;
     let id = site.left_in_log().await;
@@ -41,6 +42,7 @@ async fn an_erasure_that_a_log_restarts_counts_a_held_delivery_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn what_was_set_aside_goes_at_the_next_start_if_an_erasure_covers_it() {
     let site = Site::new().await;
     let gateway = site.start("", Vec::new()).await;
@@ -111,6 +113,7 @@ async fn what_was_recorded_is_in_no_file_of_the_log_and_what_was_set_aside_stays
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn a_deleted_tenants_request_is_erased_when_it_leaves_the_log() {
     let site = Site::new().await;
     let gateway = site.start(SHOP, Vec::new()).await;

@@ -34,6 +34,7 @@ fn ran(runs: &mut Runs) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn events_from_two_logs_that_have_not_run_yet_take_their_places() {
     let site = Site::new().await;
     start(&site.database, "", vec![handler("all", Order::Lane).0]).await.shutdown().await;
@@ -67,6 +68,7 @@ async fn events_from_two_logs_that_have_not_run_yet_take_their_places() {
 
 /// A silent line keeps the write that the gateway gave up, and passes it on before the log's copy comes.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn an_overtaken_event_is_marked_or_stale_whether_it_comes_from_the_log_or_from_a_write_that_was_given_up() {
     for is_silent in [false, true] {
         let site = Site::new().await;
@@ -133,6 +135,7 @@ async fn a_write_that_was_given_up_stays_ahead_of_what_its_gateway_spooled_next(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn after_a_long_wait_an_event_is_marked_only_if_a_forgotten_lane_may_have_run_a_newer_one() {
     let site = Site::new().await;
     start(&site.database, "", vec![handler("all", Order::Lane).0]).await.shutdown().await;

@@ -15,6 +15,7 @@ const KEYS: usize = 8;
 const EVENTS: i64 = 10;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: puts the gateway under load"]
 async fn what_the_recorder_has_no_place_for_waits_on_disk_where_that_is_wanted_and_is_recorded_in_order() {
     for overload in [false, true] {
         let site = Site::new().await;
@@ -57,6 +58,7 @@ async fn what_the_recorder_has_no_place_for_waits_on_disk_where_that_is_wanted_a
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: puts the gateway under load"]
 async fn large_events_that_wait_in_vain_keep_no_small_one_out() {
     for log in [false, true] {
         let site = Site::new().await;

@@ -153,6 +153,7 @@ async fn what_was_set_aside_is_explained_and_can_be_retried_or_discarded() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn an_erasure_ends_only_when_nothing_of_it_waits_in_the_bucket() {
     let site = Site::with(Log::Bucket).await;
     let id = site.left_in_log().await;

@@ -71,6 +71,7 @@ async fn a_body_that_the_memory_for_all_has_no_room_for_is_503_until_there_is() 
 
 /// A body of the maximum size arrives unchanged (B01 in docs/CASES.md).
 #[tokio::test]
+#[ignore = "system: puts the gateway under load"]
 async fn the_largest_body_reaches_its_destination_intact() {
     let database = database().await;
     let mut destination = Destination::answering(&[]).await;

@@ -86,6 +86,7 @@ async fn an_early_answer_needs_no_body_and_leaves_the_connection_alone() {
 /// Headers count against the memory limit, because one connection can have 100 pending requests. Header compression
 /// lets a sender repeat large headers almost for free (B03 in docs/CASES.md).
 #[tokio::test]
+#[ignore = "system: puts the gateway under load"]
 async fn heads_that_wait_for_their_bodies_are_counted_like_bodies() {
     let mut config = config(&database().await, "");
     (config.server.max_body, config.server.bytes_in_flight) = (32 << 10, 512 << 10);

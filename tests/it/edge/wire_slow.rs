@@ -90,6 +90,7 @@ async fn an_idle_connection_is_closed_in_the_end() {
 
 /// A request whose body stalls or never finishes gets 408 (B04 in docs/CASES.md).
 #[tokio::test]
+#[ignore = "system: waits for real timeouts"]
 async fn a_body_that_stands_still_or_never_ends_is_408() {
     let stalls: fn(&mut Server) = |server| server.stall_timeout = SOON;
     let trickles: fn(&mut Server) = |server| server.body_timeout = SOON;
@@ -104,6 +105,7 @@ async fn a_body_that_stands_still_or_never_ends_is_408() {
 }
 
 #[tokio::test]
+#[ignore = "system: waits for real timeouts"]
 async fn a_client_that_never_reads_is_cut_off() {
     let (gateway, to) = gateway(|server| server.stall_timeout = SOON).await;
     let mut sender = Connection::open(to).await;

@@ -108,6 +108,7 @@ async fn execute(options: &PgConnectOptions, statements: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: starts or restores a Postgres of its own"]
 async fn a_backup_of_a_running_gateway_comes_back_with_its_receipts_keys_and_the_users_tables() {
     let (place, mut destination) = (Place::new(), Destination::answering(&[]).await);
     let toml = format!(
@@ -204,6 +205,7 @@ async fn neither_a_file_nor_a_database_is_lost_to_a_mistake() {
 }
 
 #[tokio::test]
+#[ignore = "system: starts or restores a Postgres of its own"]
 async fn an_older_schema_is_backed_up_as_it_is_and_migrated_by_the_restore() {
     let place =
         Place::with_a_row("drop table hookgate.failing_steps; delete from hookgate.migrations where version = 36")

@@ -65,6 +65,7 @@ async fn after_a_sleep_fresh_signatures_are_good_again_though_nothing_was_record
 
 /// Shifts the database's clock ten days forward or back, which exceeds any retry delay, and then corrects it.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits for real timeouts"]
 async fn a_clock_that_was_wrong_and_is_set_right_keeps_no_work_waiting_and_no_gateway_unready() {
     for ahead in ["10 days", "-10 days"] {
         let (database, pool) = shadowed().await;

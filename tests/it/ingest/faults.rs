@@ -24,6 +24,7 @@ async fn nothing_is_recorded(pool: &sqlx::PgPool) -> sqlx::Transaction<'static, 
 
 /// Two gateways that store the same events in opposite order must not deadlock (S07 in docs/CASES.md).
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: puts the gateway under load"]
 async fn batches_of_the_same_events_and_keys_in_opposite_order_never_deadlock() {
     let (database, pool) = database_with_effects().await;
     let (handler, _calls) = puppet(on("stripe", &["*"]).name("book").order(Order::Lane));
@@ -67,6 +68,7 @@ async fn batches_of_the_same_events_and_keys_in_opposite_order_never_deadlock() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn a_database_that_refuses_writes_costs_503_and_when_it_takes_them_again_all_goes_on() {
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;

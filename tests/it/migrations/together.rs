@@ -47,6 +47,7 @@ async fn slow_down(pool: &PgPool, table: &str, seconds: u32) {
 }
 
 #[tokio::test]
+#[ignore = "system: waits for real timeouts"]
 async fn several_at_once_outlast_every_time_limit_also_behind_a_pooler() {
     for is_pooled in [false, true] {
         let database = database().await;

@@ -237,6 +237,7 @@ async fn a_line_says_what_the_api_said_and_has_the_whole_request() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: puts the gateway under load"]
 async fn two_gateways_cut_a_large_day_into_bounded_objects_and_copy_the_keys_of_sealed_payloads() {
     let (database, s3) = (database().await, S3::start().await);
     let pool = database.pool().await;

@@ -12,7 +12,7 @@ use crate::operations::archiving::{ARCHIVE, age, is_dropped, lines};
 use crate::support::days::day;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Signed, gateway_builder, toml};
+use crate::support::gateway::{Signed, enable_housekeeping, gateway_builder, toml};
 use crate::support::operator::command;
 use crate::support::operator::{erase, get, post};
 use crate::support::postgres::{TestDatabase, database};
@@ -213,6 +213,7 @@ async fn output_is_kept_as_text_however_the_command_ends_and_is_sealed_and_erase
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_archive_keeps_output_and_scripts_outlast_the_attempts_that_name_them() {
+    enable_housekeeping();
     let (database, s3) = (database().await, S3::start().await);
     let pool = database.pool().await;
     let script = "transform = 'event => ({ body: event.body.data.object.id, args: [event.type] })'";

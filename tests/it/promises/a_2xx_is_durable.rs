@@ -187,6 +187,7 @@ async fn with_postgres_silent_it_is_503_in_time_too() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn with_connections_silent_for_good_it_goes_on_by_itself_once_new_ones_work() {
     let database = database().await;
     let pool = database.pool().await;
@@ -212,6 +213,7 @@ async fn with_connections_silent_for_good_it_goes_on_by_itself_once_new_ones_wor
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn connections_killed_in_mid_flight_lose_nothing_acknowledged_and_double_nothing() {
     const SENT: i64 = 200;
     let database = database().await;

@@ -48,6 +48,7 @@ async fn fifty_copies_at_once_through_two_gateways_are_one_set_of_jobs_and_one_r
 
 /// Simulates a provider that missed the gateway's responses and resends everything at once.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: puts the gateway under load"]
 async fn thousands_of_copies_at_once_are_all_acknowledged_and_noted() {
     const CONNECTIONS: usize = 300;
     const EACH: usize = 10;

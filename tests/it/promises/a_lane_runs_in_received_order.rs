@@ -61,6 +61,7 @@ fn erratic(log: &Arc<Mutex<Log>>) -> Handler {
 }
 
 #[tokio::test]
+#[ignore = "system: puts the gateway under load"]
 async fn two_gateways_run_two_hundred_events_of_one_key_in_order_and_one_at_a_time() {
     let (database, pool) = database_with_effects().await;
     let log = Arc::new(Mutex::new(Log::default()));
@@ -97,6 +98,7 @@ async fn two_gateways_run_two_hundred_events_of_one_key_in_order_and_one_at_a_ti
 }
 
 #[tokio::test]
+#[ignore = "system: puts the gateway under load"]
 async fn events_that_come_at_the_same_moment_are_run_in_the_order_in_which_they_were_recorded() {
     let (database, pool) = database_with_effects().await;
     let log = Arc::new(Mutex::new(Log::default()));

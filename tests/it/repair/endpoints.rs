@@ -125,6 +125,7 @@ async fn an_endpoint_can_neither_redirect_requests_nor_read_the_gateways_secrets
 }
 
 #[tokio::test]
+#[ignore = "system: puts the gateway under load"]
 async fn many_failing_endpoints_are_one_finding_and_keep_no_other_from_its_turn() {
     let scene = Scene::<Stripe>::new().await;
     let gateway = gateway(&scene, "method = 'fetch'").await;

@@ -142,6 +142,7 @@ async fn a_token_that_only_reads_gets_the_event_in_the_form_that_the_hook_sends(
 }
 
 #[tokio::test]
+#[ignore = "system: waits through an outage"]
 async fn events_are_fetched_while_only_redelivery_is_down() {
     let scene = Scene::<GitHub>::new().await;
     let missed = scene.miss(3);
@@ -276,6 +277,7 @@ fn options_that_cannot_work_are_refused_and_a_key_is_read_however_it_was_pasted(
 }
 
 #[tokio::test]
+#[ignore = "system: needs npm packages"]
 async fn octokit_reads_the_fake() {
     let repository = Served::start_with(GitHub { other_hooks: 3, ..GitHub::default() }).await;
     let installed = GitHub { owner: Owner::Organization, is_installed: true, ..GitHub::default() };

@@ -39,6 +39,7 @@ async fn warns_the_approver(gateway: &Running) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: starts or restores a Postgres of its own"]
 async fn a_snapshot_revives_no_approval_although_no_gateway_saw_the_restore() {
     let site = Site::new().await;
     let port = server(&site, "main");
@@ -96,6 +97,7 @@ async fn a_gateway_that_sees_a_snapshot_come_back_tells_of_holds_and_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: starts or restores a Postgres of its own"]
 async fn a_proxy_that_starts_on_a_dump_says_that_it_may_lack_keys() {
     let site = Site::new().await;
     let port = server(&site, "main");

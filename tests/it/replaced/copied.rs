@@ -32,6 +32,7 @@ async fn take_over(gateway: &Running, plan: bool) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: starts or restores a Postgres of its own"]
 async fn a_drill_takes_nothing_until_a_person_says_that_it_is_none() {
     let (site, s3) = (Site::new().await, S3::start().await);
     let port = server(&site, "main");

@@ -70,6 +70,7 @@ const DUMP: &str = "pg_dump -Fc -f night";
 const SWAP: &str = "createdb new; pg_restore -d new night; dropdb --force live; psql -Xqd postgres -c 'alter database new rename to live'";
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: starts or restores a Postgres of its own"]
 async fn a_new_database_gets_the_key_and_the_file_before_its_first_delivery() {
     let scene = Scene::direct(DUMP).await;
     scene.run(SWAP);
@@ -134,6 +135,7 @@ async fn nothing_is_written_until_the_restore_is_complete() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: starts or restores a Postgres of its own"]
 async fn a_restart_of_the_server_is_no_restore() {
     let scene = Scene::direct("true").await;
     let declared = "psql -XAtc 'select generation from hookgate.registry'";
@@ -178,6 +180,7 @@ async fn a_worker_that_returns_late_gets_what_was_recorded_by_the_backups_handle
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: starts or restores a Postgres of its own"]
 async fn a_new_gateway_waits_for_a_parallel_restore_but_not_for_one_of_other_tables() {
     let site = Site::new().await;
     let port = server(&site, "main");

@@ -100,6 +100,7 @@ async fn what_is_buffered_stays_sealed_and_reaches_every_handler_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn a_platforms_first_gateway_buffers_in_a_bucket_and_then_makes_the_schema() {
     let (outage, s3) = (Outage::new().await, S3::start().await);
     execute(&outage.pool, "drop schema hookgate cascade").await;

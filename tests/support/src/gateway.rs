@@ -73,7 +73,7 @@ pub fn enable_housekeeping() {
     HOUSEKEEPING.set(true);
 }
 
-/// A builder for a test's gateway. Housekeeping would double the cost of a typical test, so it is off unless the test has
+/// A builder for a test's gateway. Housekeeping adds a quarter to the cost of a typical test, so it is off unless the test has
 /// called [`enable_housekeeping`]. System tests always have it, and `HOOKGATE_TEST_HOUSEKEEPING=1` gives it to every test.
 pub fn gateway_builder() -> Builder {
     let runs_system_tests = std::env::args().any(|argument| argument == "--ignored" || argument == "--include-ignored");

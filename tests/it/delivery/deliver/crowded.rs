@@ -35,6 +35,7 @@ async fn all_end(pool: &PgPool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: puts the gateway under load"]
 async fn handlers_end_however_many_run_at_once() {
     for order in [Order::Lane, Order::None] {
         let (database, pool) = database_with_effects().await;
@@ -63,6 +64,7 @@ fn writing(name: &str, order: Order) -> Handler {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: puts the gateway under load"]
 async fn handlers_that_write_take_turns_with_two_connections() {
     let (database, pool) = database_with_effects().await;
     let handlers = vec![writing("lane", Order::Lane), writing("alone", Order::None)];
@@ -76,6 +78,7 @@ async fn handlers_that_write_take_turns_with_two_connections() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: puts the gateway under load"]
 async fn ordered_forwards_with_default_settings_work_off_a_backlog_beside_handlers() {
     let (database, pool) = database_with_effects().await;
     let destination = Destination::answering(&[]).await;
@@ -122,6 +125,7 @@ async fn what_a_crash_interrupted_runs_again_side_by_side() {
 }
 
 #[tokio::test]
+#[ignore = "system: puts the gateway under load"]
 async fn what_just_came_does_not_wait_until_all_that_piled_up_is_done() {
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;

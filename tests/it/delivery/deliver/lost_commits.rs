@@ -71,6 +71,7 @@ impl Scene {
 }
 
 #[tokio::test]
+#[ignore = "system: waits through an outage"]
 async fn a_settle_that_took_place_and_was_not_heard_of_is_not_done_again() {
     for order in [Order::None, Order::Lane] {
         for writes in [true, false] {
@@ -101,6 +102,7 @@ async fn a_settle_that_took_place_and_was_not_heard_of_is_not_done_again() {
 }
 
 #[tokio::test]
+#[ignore = "system: waits through an outage"]
 async fn a_settle_that_did_not_take_place_is_done_again_or_its_effects_are_written_again() {
     for order in [Order::None, Order::Lane] {
         // If the handler made no database writes, the worker only retries storing the result. If it made some, they
@@ -132,6 +134,7 @@ async fn a_settle_that_did_not_take_place_is_done_again_or_its_effects_are_writt
 }
 
 #[tokio::test]
+#[ignore = "system: waits through an outage"]
 async fn a_failure_whose_settle_was_not_heard_of_counts_once() {
     for order in [Order::None, Order::Lane] {
         let mut scene = scene(order).await;
@@ -159,6 +162,7 @@ async fn a_failure_whose_settle_was_not_heard_of_counts_once() {
 }
 
 #[tokio::test]
+#[ignore = "system: waits through an outage"]
 async fn a_connection_that_is_ended_while_it_commits_doubles_and_loses_nothing() {
     for order in [Order::None, Order::Lane] {
         let mut scene = scene(order).await;
@@ -191,6 +195,7 @@ async fn a_connection_that_is_ended_while_it_commits_doubles_and_loses_nothing()
 const QUIET: Duration = Duration::from_secs(60);
 
 #[tokio::test]
+#[ignore = "system: starts or restores a Postgres of its own"]
 async fn an_end_is_on_disk_before_the_next_job_of_its_key_starts() {
     let (server, _watchdog, database) = server_of_its_own().await;
     let pool = database.pool().await;

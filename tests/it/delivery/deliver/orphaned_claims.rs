@@ -55,6 +55,7 @@ async fn a_claim_whose_commit_was_not_heard_of_is_handed_back() {
 }
 
 #[tokio::test]
+#[ignore = "system: waits through an outage"]
 async fn an_outage_shorter_than_the_lease_strands_no_claim_and_loses_no_result() {
     for order in ORDERS {
         let (database, pool) = database_with_effects().await;
@@ -90,6 +91,7 @@ async fn an_outage_shorter_than_the_lease_strands_no_claim_and_loses_no_result()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn whoever_lives_through_an_outage_of_the_server_settles_what_it_ran_even_after_its_lease() {
     const LEASE: Duration = Duration::from_secs(5);
     let folder = fresh_folder();
@@ -132,6 +134,7 @@ async fn accepting(first: impl Fn() + Clone + Send + Sync + 'static) -> (String,
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn a_forward_whose_result_an_outage_beyond_the_lease_swallowed_comes_again_under_its_key_and_in_its_place() {
     for another in [false, true] {
         let (database, pool) = database_with_effects().await;

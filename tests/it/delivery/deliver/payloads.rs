@@ -70,6 +70,7 @@ fn reads_of_one_payload(server: &Embedded) -> usize {
 
 /// Small payloads share 16 MB. With 600 claims at once, a payload of 31 KB is above its share.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: puts the gateway under load"]
 async fn many_claims_at_once_lower_the_size_limit() {
     const JOBS: usize = 600;
     let Some((server, _watchdog, database, pool)) = stage().await else { return };
@@ -198,6 +199,7 @@ async fn jobs_that_wait_for_locked_payloads_leave_a_connection_for_results() {
 /// Postgres commits a statement only after it has sent the result. If the result is larger than the socket's buffer
 /// and the gateway does not read it, the statement keeps its locks. None of Postgres' timeouts ends that wait.
 #[tokio::test]
+#[ignore = "system: waits through an outage"]
 async fn a_gateway_that_freezes_while_it_receives_payloads_does_not_keep_their_lanes_locked() {
     fn handler() -> Handler {
         let named = on("stripe", &["*"]).name("mail").order(Order::Lane).concurrency(50);

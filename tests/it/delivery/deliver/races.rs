@@ -20,6 +20,7 @@ async fn short_leased(database: &TestDatabase, order: Order) -> (Running, Calls)
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn a_worker_that_cannot_say_that_it_lives_starts_nothing_more_and_its_job_runs_once_elsewhere() {
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
@@ -58,6 +59,7 @@ async fn a_worker_that_cannot_say_that_it_lives_starts_nothing_more_and_its_job_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn a_worker_that_cannot_say_that_it_lives_does_not_go_on_in_its_lane() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = puppet(on("stripe", &["*"]).name("book").order(Order::Lane));

@@ -50,6 +50,7 @@ async fn a_success_that_the_database_refuses_to_settle_is_a_failure_that_says_wh
 }
 
 #[tokio::test]
+#[ignore = "system: waits through an outage"]
 async fn a_job_that_can_be_settled_in_no_way_frees_its_place_and_runs_again() {
     for order in ORDERS {
         let (database, pool) = database_with_effects().await;

@@ -8,6 +8,7 @@ use crate::support::puppet::puppet;
 use crate::support::work::{attempts, database_with_effects, execute, number, unfinished};
 
 #[tokio::test]
+#[ignore = "system: waits for crash recovery"]
 async fn a_row_that_cannot_be_moved_keeps_only_itself_from_being_rescued() {
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
@@ -59,6 +60,7 @@ async fn a_row_that_cannot_be_moved_keeps_only_itself_from_being_rescued() {
 }
 
 #[tokio::test]
+#[ignore = "system: waits for crash recovery"]
 async fn an_attempt_row_that_cannot_be_written_keeps_nothing_from_being_rescued() {
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
@@ -108,6 +110,7 @@ async fn a_rescued_lane_runs_before_lanes_that_became_due_after_it() {
 }
 
 #[tokio::test]
+#[ignore = "system: waits for crash recovery"]
 async fn a_worker_that_resumes_during_a_rescue_keeps_its_claims() {
     for (order, claims) in [(Order::None, "hookgate.jobs"), (Order::Lane, "hookgate.lanes")] {
         let (database, pool) = database_with_effects().await;

@@ -57,6 +57,7 @@ async fn of_ten_claimed_jobs_the_running_one_ends_and_nine_go_back_untouched() {
 }
 
 #[tokio::test]
+#[ignore = "system: waits for real timeouts"]
 async fn what_does_not_end_within_the_grace_is_cut_off_rolled_back_and_ready_at_once_however_often() {
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;

@@ -37,6 +37,7 @@ async fn a_worker_that_stands_still_names_the_handler_and_says_when_it_goes_on()
 }
 
 #[tokio::test]
+#[ignore = "system: waits through an outage"]
 async fn a_result_that_cannot_be_stored_is_reported_though_no_other_job_waits() {
     let (database, pool) = database_with_ledger().await;
     let working = Ledger::start(&database);

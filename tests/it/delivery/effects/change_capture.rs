@@ -37,6 +37,7 @@ fn columns() -> Vec<String> {
 }
 
 #[tokio::test]
+#[ignore = "system: starts or restores a Postgres of its own"]
 async fn test_decoding_sees_each_outbox_message_once() {
     let (server, _watchdog, database) = server_of_its_own().await;
     let pool = database.pool().await;

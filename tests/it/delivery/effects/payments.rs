@@ -124,6 +124,7 @@ async fn paid_and_shipped(pool: &PgPool) -> (i64, i64) {
 }
 
 #[tokio::test]
+#[ignore = "system: kills processes"]
 async fn an_external_call_ends_and_the_process_dies_before_writing_it_down() {
     let ((database, pool), (bank, mut charges)) = (tables().await, bank().await);
     let port = free_port().await;
@@ -141,6 +142,7 @@ async fn an_external_call_ends_and_the_process_dies_before_writing_it_down() {
 }
 
 #[tokio::test]
+#[ignore = "system: kills processes"]
 async fn the_process_dies_right_after_the_commit_and_the_message_is_sent() {
     let ((database, pool), (bank, mut charges)) = (tables().await, bank().await);
     let port = free_port().await;
@@ -162,6 +164,7 @@ async fn the_process_dies_right_after_the_commit_and_the_message_is_sent() {
 }
 
 #[tokio::test]
+#[ignore = "system: kills processes"]
 async fn a_compensation_runs_once_though_its_first_attempt_crashed() {
     let ((database, pool), (bank, mut charges)) = (tables().await, bank().await);
     execute(&pool, "update stock set pieces = 0").await;

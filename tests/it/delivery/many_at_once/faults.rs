@@ -32,6 +32,7 @@ async fn has_each_effect_once(scene: &Scene, order: Order) {
 }
 
 #[tokio::test]
+#[ignore = "system: waits for crash recovery"]
 async fn after_a_crash_in_a_batch_each_event_takes_effect_once() {
     for (order, limits) in both_kinds() {
         let (database, pool) = database_with_effects().await;
@@ -59,6 +60,7 @@ async fn after_a_crash_in_a_batch_each_event_takes_effect_once() {
 }
 
 #[tokio::test]
+#[ignore = "system: waits through an outage"]
 async fn a_commit_or_its_answer_that_is_lost_doubles_no_effect() {
     for (order, limits) in both_kinds() {
         for has_committed in [true, false] {

@@ -125,6 +125,7 @@ async fn a_halted_lane_is_listed_with_its_head_and_goes_on_with_it_when_resumed(
 }
 
 #[tokio::test]
+#[ignore = "system: waits for crash recovery"]
 async fn a_lane_that_halts_does_so_too_for_a_head_that_takes_its_workers_down() {
     let mut scene = Scene::new(|handler| handler.order(Order::Lane).on_failure(OnFailure::Halt)).await;
     let first = scene.send("evt_1", "hot", 1).await;

@@ -26,6 +26,7 @@ async fn expect_outcomes(scene: &Scene, delivery: Uuid, expected: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: puts the gateway under load"]
 async fn of_a_thousand_updates_that_come_while_the_handler_runs_only_the_newest_is_handled() {
     let mut scene = latest().await;
     let first = scene.send("evt_0", "hot", 0).await;
@@ -254,6 +255,7 @@ async fn what_comes_while_an_older_event_is_replayed_has_the_last_word() {
 }
 
 #[tokio::test]
+#[ignore = "system: waits through an outage"]
 async fn a_settle_that_would_put_something_older_over_something_newer_is_fenced() {
     let mut scene = latest().await;
     scene.send("evt_5", "hot", 5).await;

@@ -58,6 +58,7 @@ async fn a_paused_lane_finishes_what_runs_takes_what_comes_and_starts_nothing_un
 }
 
 #[tokio::test]
+#[ignore = "system: waits for crash recovery"]
 async fn a_pause_outlives_a_rescue_a_redelivery_and_a_recount() {
     let mut scene = lanes_scene().await;
     let first = scene.send("evt_1", "hot", 1).await;

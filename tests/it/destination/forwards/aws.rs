@@ -17,6 +17,7 @@ const VARIABLES: [(&str, &str); 4] = [
 ];
 
 #[tokio::test]
+#[ignore = "system: needs botocore"]
 async fn a_request_and_its_lookup_are_signed_as_botocore_signs_them_and_the_sender_adds_nothing() {
     let destination = Scripted::start(async |asked: Asked| match asked.method.as_str() {
         "GET" => StatusCode::NOT_FOUND,
@@ -97,6 +98,7 @@ async fn without_credentials_nothing_is_sent() {
 }
 
 #[tokio::test]
+#[ignore = "system: needs botocore"]
 async fn the_signature_covers_what_a_script_made_of_the_request() {
     let destination = Scripted::start(async |_| StatusCode::OK).await;
     let script = "event => ({ method: 'PATCH', path: '/a b/100%', query: { b: ['2', '1 1'], a: 'é' }, body: { n: 1 }, \

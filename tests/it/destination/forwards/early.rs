@@ -44,6 +44,7 @@ async fn attempts(answer: Vec<u8>, events: usize, size: usize) -> PgPool {
 }
 
 #[tokio::test]
+#[ignore = "system: puts the gateway under load"]
 async fn an_answer_that_comes_before_the_request_was_sent_counts() {
     for (status, outcome) in [("413 Payload Too Large", "failed"), ("200 OK", "ok")] {
         let answer = format!("HTTP/1.1 {status}\r\ncontent-length: 9\r\nconnection: close\r\n\r\n8 MB most");

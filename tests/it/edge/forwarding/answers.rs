@@ -116,6 +116,7 @@ async fn whatever_a_destination_answers_ends_its_own_attempt_and_nothing_else() 
 }
 
 #[tokio::test]
+#[ignore = "system: puts the gateway under load"]
 async fn a_destination_that_answers_before_it_has_read_everything_is_heard() {
     let (database, pool) = database_with_effects().await;
     let too_large = Says::endless("HTTP/1.1 413 No\r\ncontent-length: 0\r\n\r\n", "", Duration::from_millis(50));

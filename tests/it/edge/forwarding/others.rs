@@ -15,6 +15,7 @@ use crate::support::gateway::{Signed, start};
 use crate::support::work::{database_with_effects, deaths, number, unfinished};
 
 #[tokio::test]
+#[ignore = "system: puts the gateway under load"]
 async fn e08_a_destination_that_hangs_holds_its_own_places_and_nobody_elses() {
     let (database, _pool) = database_with_effects().await;
     let hanging = Rogue::saying(Says::endless("", "", Duration::from_millis(50))).await;
@@ -50,6 +51,7 @@ fn hinting_without_end() -> (String, mpsc::Receiver<()>) {
 }
 
 #[tokio::test]
+#[ignore = "system: puts the gateway under load"]
 async fn e08_destinations_that_never_come_to_the_point_cost_no_sender_its_answer_and_no_other_its_events() {
     let (database, pool) = database_with_effects().await;
     let mut healthy = Destination::answering(&[]).await;

@@ -38,6 +38,7 @@ async fn two_identical_requests_that_race_have_one_effect_and_one_answer() {
 
 /// Simulates agents that get no response, so they immediately resend the command and also query its state.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: puts the gateway under load"]
 async fn a_hundred_agents_with_one_key_at_two_gateways_have_one_effect_and_leave_the_pool_free() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = puppet(pays());

@@ -256,6 +256,7 @@ fn looking_up(url: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "system: waits for real timeouts"]
 async fn a_404_of_a_lookup_counts_only_after_the_earlier_try_had_time_to_end() {
     for outcome in ["failed", "timeout", "lost"] {
         let (database, mut api) = (database().await, Destination::answering(&[504, 404, 404]).await);

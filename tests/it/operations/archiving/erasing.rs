@@ -137,6 +137,7 @@ async fn archived_messages_go_and_stay_with_the_delivery_that_they_came_from() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn an_erasure_waits_for_the_bucket_for_a_gateway_that_has_it_and_for_a_damaged_object() {
     let (database, pool, s3, first) = archived(2).await;
     s3.stop();
@@ -173,6 +174,7 @@ async fn an_erasure_waits_for_the_bucket_for_a_gateway_that_has_it_and_for_a_dam
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits for crash recovery"]
 async fn an_erasure_leaves_no_version_behind_wherever_the_gateway_is_killed() {
     let (database, pool, s3, first) = archived(1).await;
     s3.stop();

@@ -21,6 +21,7 @@ async fn failure(pool: &PgPool) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn postgres_keeps_the_day_and_says_why_while_the_bucket_is_away_refuses_or_forgets() {
     let (database, s3) = (database().await, S3::start().await);
     let pool = database.pool().await;
@@ -70,6 +71,7 @@ async fn an_unfit_bucket_is_named_at_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits for crash recovery"]
 async fn no_day_is_lost_or_doubled_wherever_the_gateway_is_killed() {
     let (database, s3) = (database().await, S3::start().await);
     let (pool, file) = (database.pool().await, format!("{ARCHIVE}{}", s3.section()));

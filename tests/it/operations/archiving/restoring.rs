@@ -227,6 +227,7 @@ async fn objects_that_are_forged_or_missing_are_named_and_the_others_restored() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits for crash recovery"]
 async fn a_restore_waits_for_the_bucket_and_goes_on_after_a_kill() {
     let (database, pool, s3, first) = archived(2).await;
     s3.stop();

@@ -79,6 +79,7 @@ async fn a_worker_that_hung_up_while_it_waited_gets_no_job() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits for real timeouts"]
 async fn the_example_worker_extends_its_claim_while_its_command_runs() {
     if Command::new("python3").arg("--version").output().await.is_err() {
         return skipped("python3 is not installed");

@@ -26,6 +26,7 @@ async fn running_suspects(pool: &PgPool) -> i64 {
 }
 
 #[tokio::test]
+#[ignore = "system: kills processes"]
 async fn whoever_ran_beside_it_runs_to_its_end_and_it_alone_is_poison() {
     for kind in ["charge.succeeded", "payment_intent.succeeded"] {
         let (database, pool) = database_with_ledger().await;

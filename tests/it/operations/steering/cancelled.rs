@@ -201,6 +201,7 @@ async fn unfinished_jobs_are_found_by_what_is_known_of_them_page_by_page() {
 }
 
 #[tokio::test]
+#[ignore = "system: puts the gateway under load"]
 async fn a_cancel_of_thousands_is_told_when_there_is_more_and_keeps_every_lane_right() {
     let (database, pool) = database_with_effects().await;
     let (mail, _calls) = puppet(on("stripe", &["*"]).name("mail").order(Order::Lane));

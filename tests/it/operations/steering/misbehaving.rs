@@ -57,6 +57,7 @@ async fn answer(mut stream: TcpStream, rudeness: Rudeness) {
 }
 
 #[tokio::test]
+#[ignore = "system: waits for real timeouts"]
 async fn a_destination_that_answers_no_answer_fails_the_attempt_in_its_time() {
     for (rudeness, outcome, said) in [
         (Rudeness::Garbage, "failed", ""),
@@ -124,6 +125,7 @@ async fn beside(handler: Handler) -> (Running, PgPool) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "system: waits for real timeouts"]
 async fn what_wastes_blocks_panics_or_hangs_fails_alone_and_in_its_time() {
     let limit = Duration::from_millis(500);
     let named = |name: &str| on("stripe", &["bad.*"]).name(name).attempts(1);

@@ -28,6 +28,7 @@ async fn process(scene: &Scene, folder: &std::path::Path) -> (tokio::process::Ch
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits for crash recovery"]
 async fn after_a_crash_between_sending_and_storing_a_person_gives_the_result() {
     enable_housekeeping();
     let (scene, folder, body) = (Scene::new().await, fresh_folder(), json!({"amount": 5}));

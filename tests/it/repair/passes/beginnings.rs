@@ -7,7 +7,7 @@ use tracing::Level;
 use super::{FAST, Scene, ago, count};
 use crate::support::days::{old_day, tables};
 use crate::support::eventually::eventually;
-use crate::support::gateway::client;
+use crate::support::gateway::{client, enable_housekeeping};
 use crate::support::log::Log;
 use crate::support::providers::github::GitHub;
 use crate::support::providers::stripe::Stripe;
@@ -81,6 +81,7 @@ async fn the_first_comparison_reaches_back_to_the_end_of_an_old_backup() {
 
 #[tokio::test]
 async fn the_first_comparison_reaches_back_to_a_last_delivery_that_has_expired() {
+    enable_housekeeping();
     let (scene, day) = (Scene::<Stripe>::new().await, ago(10 * 86_400).date_naive());
     old_day(&scene.pool, "short", day).await;
     let _gateway = scene.started(FAST).await;

@@ -25,6 +25,7 @@ async fn stopped_while<F: Fake>(events: i64) -> Scene<F> {
 }
 
 #[tokio::test]
+#[ignore = "system: waits through an outage"]
 async fn a_start_gets_back_the_events_that_happened_while_the_gateway_was_stopped() {
     let (stripe, github) = tokio::join!(stopped_while::<Stripe>(120), stopped_while::<GitHub>(90));
     assert!(stripe.fake.requests().len() < 40, "the lists have the events, so none needs a request of its own");

@@ -9,6 +9,7 @@ use crate::support::providers::stripe::{Shape, Stripe};
 use crate::support::providers::{Emit, Event, Fake, Fault, run_sdk};
 
 #[tokio::test]
+#[ignore = "system: needs npm packages"]
 async fn the_official_package_reads_the_fake() {
     let served = stripe(Shape::default(), &["acct_a"]).await;
     let since = Utc::now() - TimeDelta::hours(1);

@@ -30,8 +30,8 @@ const SETTINGS: &[&str] = &[
     "listen_addresses = '127.0.0.1'",
     // Autovacuum would only cost time: no database lives for long.
     "autovacuum = off",
-    // Every new session has to map the buffers that it reads, which takes fewer page faults if they are close together.
-    "shared_buffers = '32MB'",
+    // Postgres plans the first five executions of a prepared statement one by one, and few tests get any further.
+    "plan_cache_mode = force_generic_plan",
 ];
 
 /// A migrated database for one test. It is dropped after the test's thread has ended.
