@@ -210,6 +210,7 @@ fn the_page_about_metrics_has_the_alerts_of_the_rules() {
 }
 
 #[test]
+#[ignore = "system: needs promtool"]
 fn prometheus_accepts_the_rules_the_queries_and_the_configuration() {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let Some(promtool) = std::env::split_paths(&path).map(|folder| folder.join("promtool")).find(|file| file.is_file())

@@ -48,6 +48,7 @@ fn bash_completes_commands_and_options() {
 }
 
 #[test]
+#[ignore = "system: needs groff"]
 fn the_manual_page_is_shown_without_warnings() {
     if Command::new("groff").arg("--version").output().is_err() {
         return skipped("groff is not installed");

@@ -123,6 +123,7 @@ fn faketime() -> Option<PathBuf> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: needs libfaketime"]
 async fn gateways_an_hour_ahead_and_behind_take_fresh_signatures_and_keep_their_leases() {
     let Some(library) = faketime() else { return };
     let (database, pool) = database_with_ledger().await;

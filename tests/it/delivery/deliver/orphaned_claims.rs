@@ -66,24 +66,22 @@ async fn an_outage_shorter_than_the_lease_strands_no_claim_and_loses_no_result()
         Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
         let call = calls.next().await;
         // Make the database reject every heartbeat and every job result, while other statements still succeed.
+        //
+        // A worker trusts its claims for three quarters of a lease after its last heartbeat, which is 4.9 s here. The
+        // outage lasts longer than that, but less than the whole lease of 6.5 s. It ends by the database's clock, so
+        // that it can neither end late nor in the middle of a transaction.
         execute(
             &pool,
-            "create function not_now() returns trigger language plpgsql as
-                 $$ begin raise exception 'as the test told it' using errcode = 'serialization_failure'; end $$;
+            "create function not_now() returns trigger language plpgsql as $$ begin
+                 if transaction_timestamp() >= (select ends_at from outage) then return coalesce(new, old); end if;
+                 raise exception 'as the test told it' using errcode = 'serialization_failure';
+             end $$;
              create trigger not_now before update on hookgate.workers for each row execute function not_now();
-             create trigger not_now before delete on hookgate.jobs for each row execute function not_now()",
+             create trigger not_now before delete on hookgate.jobs for each row execute function not_now();
+             create table outage as select heartbeat_at + interval '5.6 s' as ends_at from hookgate.workers",
         )
         .await;
         call.succeed();
-        // A worker trusts its claims for three quarters of a lease after its last heartbeat, which is 4.9 s here. Wait
-        // longer than that, but less than the whole lease of 6.5 s.
-        let silent = "select count(*) from hookgate.workers where heartbeat_at < clock_timestamp() - interval '5.6 s'";
-        eventually("a worker in doubt", 1, async || number(&pool, silent).await).await;
-        // Replace the trigger function with a no-op. Dropping the triggers would lock both tables and could deadlock
-        // with crash recovery.
-        let allow = "create or replace function not_now() returns trigger language plpgsql as
-                         $$ begin return coalesce(new, old); end $$";
-        execute(&pool, allow).await;
         eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
         assert_eq!((attempts(&pool).await, calls.has_more()), (tried(&["ok"]), false));
         gateway.shutdown().await;
