@@ -123,6 +123,13 @@ class Gateway:
         self.dead_delivery()
         self.configure()
         self.run("reload")
+
+        def is_unserved() -> bool:
+            handlers = json.loads(self.run("handlers", "list", "--json"))["items"]
+            return not any(handler["name"] == "old" and handler["live_workers"] for handler in handlers)
+
+        # The worker may still list the handler for a moment after the reload.
+        eventually("the worker to drop the handler", is_unserved)
         return "old"
 
     def announcement(self) -> str:
