@@ -30,8 +30,6 @@ const SETTINGS: &[&str] = &[
     "listen_addresses = '127.0.0.1'",
     // Autovacuum would only cost time: no database lives for long.
     "autovacuum = off",
-    // Postgres plans the first five executions of a prepared statement one by one, and few tests get any further.
-    "plan_cache_mode = force_generic_plan",
 ];
 
 /// A migrated database for one test. It is dropped after the test's thread has ended.
