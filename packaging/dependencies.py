@@ -34,7 +34,8 @@ class Crate:
 def linked(platform: Platform) -> list[Crate]:
     """The first is hookgate. `cargo metadata` alone would also list what only tests or other features need."""
     features = "--features=jemalloc"
-    described = run("cargo", "metadata", "--locked", features, "--format-version=1", "--filter-platform", platform.triple)
+    metadata_options = ["--locked", features, "--format-version=1"]
+    described = run("cargo", "metadata", *metadata_options, "--filter-platform", platform.triple)
     packages = {(package["name"], package["version"]): package for package in json.loads(described)["packages"]}
     lock = tomllib.loads((ROOT / "Cargo.lock").read_text(encoding="utf-8"))["package"]
     hashes = {(package["name"], package["version"]): package.get("checksum") for package in lock}

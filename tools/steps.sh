@@ -39,6 +39,7 @@ start() {
 # `finish NAME` waits for a background command and shows its output.
 finish() {
   wait "${background[$1]}" || failed+=("$1")
+  unset "background[$1]"
   step "$1"
   cat "$logs/$1"
 }

@@ -2,7 +2,8 @@
 
 - A block whose first line is a comment with a file's name is appended to that file.
 - An `sh` block is run. If its last command is a server, that command keeps running, as in a terminal of its own.
-- `npm install` and `pip install` download nothing: the packages of tests/system/handlers or tests/system/interop stand in.
+- `npm install` and `pip install` download nothing: the packages of tests/system/handlers or tests/system/interop
+  stand in.
 - The lines of a `text` block must have been printed since the previous such block. `…` stands for any text.
 """
 
