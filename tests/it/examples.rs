@@ -90,6 +90,7 @@ fn every_mutant_fits_the_code_as_it_is() {
 }
 
 #[tokio::test]
+#[ignore = "system: builds and runs an example"]
 async fn the_quickstart_credits_an_invoice_once_however_often_it_comes() {
     let database = database().await;
     let pool = database.pool().await;

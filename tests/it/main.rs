@@ -8,6 +8,7 @@ mod answers;
 mod builds;
 mod cli;
 mod connection_strings;
+mod database_reuse;
 mod delivery;
 mod dependency_lines;
 mod destination;

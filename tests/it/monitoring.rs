@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, config, enable_housekeeping, start, start_with};
-use crate::support::postgres::{database, fresh_folder};
+use crate::support::postgres::{database, fresh_folder, use_fresh_databases};
 use crate::support::providers::Served;
 use crate::support::providers::stripe::Stripe;
 use crate::support::proxy::Proxy;
@@ -170,6 +170,7 @@ async fn metrics_with(metric: &str, operator: std::net::SocketAddr) -> String {
 
 #[tokio::test]
 async fn alerts_and_panels_use_only_metrics_and_labels_that_a_gateway_exports() {
+    use_fresh_databases();
     enable_housekeeping();
     let text = metrics_after_trouble().await;
     let exported = exported(&text);

@@ -6,17 +6,19 @@ use hookgate::{Context, HandlerError, Raw, on};
 use tokio::sync::mpsc;
 
 use crate::support::gateway::{Signed, enable_housekeeping, start};
-use crate::support::postgres::{TestDatabase, database};
+use crate::support::postgres::{TestDatabase, database, use_fresh_databases};
 use crate::support::work::number;
 
 #[tokio::test]
 async fn a_signed_webhook_is_stored_acknowledged_and_handled() {
+    use_fresh_databases();
     enable_housekeeping();
     assert!(handles_a_webhook(&database().await).await > 0, "the tests' gateways connect over TCP");
 }
 
 #[tokio::test]
 async fn so_it_is_over_a_unix_socket() {
+    use_fresh_databases();
     enable_housekeeping();
     assert_eq!(handles_a_webhook(&database().await.on_the_socket()).await, 0);
 }

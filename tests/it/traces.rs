@@ -146,6 +146,7 @@ async fn the_senders_trace_goes_on_and_its_other_trace_headers_end_here() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: builds and runs an example"]
 async fn a_collector_that_refuses_is_logged_once_and_delays_nothing() {
     let (database, pool) = database_with_ledger().await;
     let mut collector = Destination::answering(&[400, 400]).await;

@@ -51,6 +51,7 @@ async fn ids_that_differ_in_a_letter_s_case_or_a_blank_are_different() {
 /// If a sender gives all events the same id, operators get a warning. The warning is not repeated for every event
 /// (D05 in docs/CASES.md).
 #[tokio::test]
+#[ignore = "system: builds and runs an example"]
 async fn an_id_that_every_event_has_raises_an_alarm_and_floods_no_log() {
     let (database, _pool) = database_with_ledger().await;
     let gateway = Ledger::start(&database);

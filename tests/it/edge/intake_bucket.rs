@@ -59,6 +59,7 @@ async fn gateways_that_take_a_keys_events_in_turn_keep_their_order_until_direct_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn a_gateway_that_is_cut_off_from_the_database_keeps_its_place_in_the_order() {
     let site = Site::with(Log::Bucket).await;
     let (handler, mut runs) = witness(on("stripe", &["*"]).name("all").order(Order::Lane));
@@ -85,6 +86,7 @@ async fn a_gateway_that_is_cut_off_from_the_database_keeps_its_place_in_the_orde
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn a_bucket_that_is_slow_to_store_is_not_passed_by() {
     let site = Site::with(Log::Bucket).await;
     let (handler, mut runs) = witness(on("stripe", &["*"]).name("all").order(Order::Lane));
@@ -178,6 +180,7 @@ async fn one_write_that_hangs_refuses_no_request() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn requests_that_wait_together_share_objects_which_any_gateway_counts() {
     let site = Site::with(Log::Bucket).await;
     let gateways = [site.start("", Vec::new()).await, site.start("", Vec::new()).await];
@@ -192,6 +195,7 @@ async fn requests_that_wait_together_share_objects_which_any_gateway_counts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn an_object_that_cannot_be_deleted_holds_up_nothing_and_goes_later() {
     let site = Site::with(Log::Bucket).await;
     let gateway = site.start("", Vec::new()).await;

@@ -19,12 +19,13 @@ use crate::support::work::execute;
 macro_rules! over_both_logs {
     ($($test:ident,)*) => {
         over_both_logs!(local, Local: $($test)*);
-        over_both_logs!(bucket, Bucket: $($test)*);
+        over_both_logs!(bucket, Bucket: $(#[ignore = "system: waits through an outage"] $test)*);
     };
-    ($module:ident, $log:ident: $($test:ident)*) => {
+    ($module:ident, $log:ident: $($(#[$attribute:meta])? $test:ident)*) => {
         mod $module {
             $(
                 #[tokio::test(flavor = "multi_thread")]
+                $(#[$attribute])?
                 async fn $test() {
                     super::$test(super::Log::$log).await;
                 }

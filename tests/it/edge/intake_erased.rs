@@ -80,6 +80,7 @@ fn is_in(folder: &Path, text: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn what_was_recorded_is_in_no_file_of_the_log_and_what_was_set_aside_stays() {
     let site = Site::new().await;
     let gateway = site.start("", Vec::new()).await;

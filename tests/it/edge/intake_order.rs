@@ -99,6 +99,7 @@ async fn an_overtaken_event_is_marked_or_stale_whether_it_comes_from_the_log_or_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn an_event_that_repair_asked_for_is_late_although_it_waited_in_the_log() {
     let site = Site::new().await;
     let (newest, mut runs) = handler("newest", Order::Latest);

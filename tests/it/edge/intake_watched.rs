@@ -241,6 +241,7 @@ async fn a_gateway_without_a_local_log_records_what_its_folder_still_holds_or_sa
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn a_gateway_with_the_bucket_log_takes_over_the_folder_of_one_that_stops_later() {
     let (site, bucket) = (Site::new().await, Site::with(Log::Bucket).await);
     let old = site.start("", Vec::new()).await;

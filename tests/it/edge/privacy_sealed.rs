@@ -92,6 +92,7 @@ async fn a_sealed_payload_stands_nowhere_in_clear_and_is_read_answered_and_found
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn what_waits_in_the_intake_log_is_sealed_there_and_where_it_is_recorded() {
     let site = Site::new().await;
     let gateway = site.start(&sealing(&[KEY]), vec![]).await;

@@ -195,6 +195,7 @@ async fn a_type_that_the_signed_body_can_t_have_reaches_no_handler() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: builds and runs an example"]
 async fn the_log_names_the_command_that_runs_what_is_parked() {
     let (database, _pool) = database_with_ledger().await;
     let gateway = Ledger::start(&database);

@@ -159,6 +159,7 @@ async fn has_former_key_after(first_attempt: &str) -> bool {
 }
 
 #[tokio::test]
+#[ignore = "system: waits for crash recovery"]
 async fn a_job_that_a_former_worker_began_keeps_that_workers_key() {
     let failed = "update hookgate.jobs set attempt = 1;
         insert into hookgate.attempts (retention, delivery, event, subscription, run, attempt, outcome, started_at, ended_at, worker)

@@ -14,7 +14,7 @@ use crate::support::days::{day, maintained, old_day};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, enable_housekeeping, start, start_receiving};
-use crate::support::postgres::database;
+use crate::support::postgres::{database, use_fresh_databases};
 use crate::support::rows::count;
 use crate::support::witness::witness;
 use crate::support::work::execute;
@@ -182,6 +182,7 @@ async fn an_event_has_the_key_that_it_had_before_a_backup_was_restored_whenever_
 
 #[tokio::test]
 async fn a_source_that_never_had_repair_does_not_look_for_missing_events() {
+    use_fresh_databases();
     let database = database().await;
     let (gateway, pool) = (start_receiving(&database, "").await, database.pool().await);
     execute(&pool, "alter table hookgate.missing_events rename to hidden").await;

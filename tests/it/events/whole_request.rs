@@ -175,6 +175,7 @@ async fn a_command_comes_with_its_query_caller_and_tenant_whatever_its_headers_c
 }
 
 #[tokio::test]
+#[ignore = "system: waits through an outage"]
 async fn a_sealed_request_from_the_intake_log_is_whole_and_has_no_credentials_in_replays_too() {
     let (database, mut app, folder) = (database().await, Destination::answering(&[]).await, fresh_folder());
     let ((proxy, through), pool) = (Proxy::before(&database).await, database.pool().await);

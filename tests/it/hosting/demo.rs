@@ -2,11 +2,12 @@
 
 use super::{empty_database, free_address, run};
 use crate::support::gateway::start;
-use crate::support::postgres::database;
+use crate::support::postgres::{database, use_fresh_databases};
 use crate::support::work::number;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_demo_runs_at_the_configured_ports_in_the_given_database_and_again_on_one_port() {
+    use_fresh_databases();
     let url = empty_database().await.url();
     let (ingest, operator) = (free_address(), free_address());
     let file = format!("[server]\ningest = '{ingest}'\noperator = '{operator}'\n[database]\nurl = {{ env = 'UNSET' }}");

@@ -35,6 +35,7 @@ async fn the_public_port_says_whether_it_is_ready_and_not_why() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn a_gateway_that_buffers_stays_ready_in_an_outage() {
     let database = database().await;
     let (proxy, through) = Proxy::before(&database).await;

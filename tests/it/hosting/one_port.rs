@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::{empty_database, load, run, status};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{GITHUB_SECRET, Signed, client, gateway_builder};
-use crate::support::postgres::{TestDatabase, database};
+use crate::support::postgres::{TestDatabase, database, use_fresh_databases};
 use crate::support::wire::{Connection, exchange};
 
 const SECRET: &str = "the-token-of-this-test";
@@ -52,6 +52,7 @@ async fn ask(at: SocketAddr, method: &str, path: &str) -> u16 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn several_gateways_migrate_an_empty_database_at_once_and_receive() {
+    use_fresh_databases();
     let database = empty_database().await;
     for (n, (running, at)) in join_all([(); 3].map(|()| start(&database, ""))).await.into_iter().enumerate() {
         let answer = Signed::github(&format!("id-{n}"), "push", format!("{{\"n\":{n}}}")).insist(at).await;

@@ -7,7 +7,7 @@ use sqlx::PgPool;
 
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, start, start_receiving};
-use crate::support::postgres::{TestDatabase, database};
+use crate::support::postgres::{TestDatabase, database, use_fresh_databases};
 use crate::support::puppet::puppet;
 use crate::support::work::execute;
 
@@ -49,6 +49,7 @@ async fn shadowed() -> (TestDatabase, PgPool) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_sleep_fresh_signatures_are_good_again_though_nothing_was_recorded_meanwhile() {
+    use_fresh_databases();
     let (database, pool) = shadowed().await;
     let gateway = start_receiving(&database, "").await;
     let to = gateway.ingest_addr().unwrap();

@@ -10,7 +10,7 @@ use sqlx::{ConnectOptions, PgPool};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, pooled, start_receiving};
 use crate::support::pgbouncer::before;
-use crate::support::postgres::{TestDatabase, database};
+use crate::support::postgres::{TestDatabase, database, use_fresh_databases};
 use crate::support::work::{execute, number};
 
 /// Makes migration 36 pending again.
@@ -87,6 +87,7 @@ async fn it_says_that_it_waits_for_a_release_that_migrates_with_sqlx() {
 
 #[cfg(target_os = "linux")]
 #[tokio::test]
+#[ignore = "system: kills processes"]
 async fn it_goes_on_when_the_other_is_killed_in_a_long_statement() {
     let database = database().await;
     let pool = database.pool().await;
@@ -156,6 +157,7 @@ async fn a_newer_schema_is_accepted_and_another_history_is_not() {
 
 #[tokio::test]
 async fn an_approval_of_the_previous_release_outlasts_neither_the_upgrade_nor_a_later_restore() {
+    use_fresh_databases();
     let pool = database().await.pool().await;
     execute(&pool, "drop schema hookgate cascade; create schema hookgate").await;
     let approve = "\

@@ -90,6 +90,7 @@ async fn recording_holds_off_a_change_of_the_registry_and_sees_one_that_it_waite
 }
 
 #[tokio::test]
+#[ignore = "system: puts the gateway under load"]
 async fn one_round_deletes_more_lanes_than_fit_in_a_few_steps_and_keeps_the_rest() {
     let database = database().await;
     let pool = database.pool().await;

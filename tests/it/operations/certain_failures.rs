@@ -6,7 +6,7 @@ use sqlx::PgPool;
 use crate::support::days::{day, id, maintained, old_day, tables};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, enable_housekeeping, start};
-use crate::support::postgres::{TestDatabase, database};
+use crate::support::postgres::{TestDatabase, database, use_fresh_databases};
 use crate::support::rows::count;
 use crate::support::told::Told;
 use crate::support::work::{execute, number};
@@ -32,6 +32,7 @@ async fn migrate(database: &TestDatabase) {
 
 #[tokio::test]
 async fn tables_of_another_role_are_refused_at_the_start_until_migrate_hands_them_over() {
+    use_fresh_databases();
     enable_housekeeping();
     let administrator = database().await;
     let pool = administrator.pool().await;
@@ -51,6 +52,7 @@ async fn tables_of_another_role_are_refused_at_the_start_until_migrate_hands_the
 
 #[tokio::test]
 async fn a_missing_privilege_is_named_at_the_start_with_the_statement_that_grants_it() {
+    use_fresh_databases();
     enable_housekeeping();
     let administrator = database().await;
     let pool = administrator.pool().await;
@@ -70,6 +72,7 @@ async fn a_missing_privilege_is_named_at_the_start_with_the_statement_that_grant
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_publication_for_all_tables_does_not_stop_expiry() {
+    use_fresh_databases();
     enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
@@ -131,6 +134,7 @@ async fn found(gateway: &hookgate::Running, kind: &str) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn status_names_a_lost_privilege_and_missing_partitions_while_webhooks_still_flow() {
+    use_fresh_databases();
     enable_housekeeping();
     let administrator = database().await;
     let pool = administrator.pool().await;

@@ -10,7 +10,7 @@ use crate::support::days::{PARENTS, day, id, maintained, old_day, table, tables}
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, enable_housekeeping, start};
 use crate::support::metric::{counter, counting};
-use crate::support::postgres::database;
+use crate::support::postgres::{database, use_fresh_databases};
 use crate::support::puppet::puppet;
 use crate::support::rows::count;
 use crate::support::told::Told;
@@ -218,6 +218,7 @@ async fn a_lane_that_lost_count_of_its_jobs_is_found_told_of_and_runs_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn days_are_made_three_ahead_while_somebody_records() {
+    use_fresh_databases();
     enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;

@@ -281,6 +281,7 @@ secret = {{ literal = "{WORKER}" }}
 
 /// `examples/consumers/worker.py` is killed while its command runs, and started again.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn the_example_worker_is_killed_and_another_one_does_its_job() {
     if Command::new("python3").arg("--version").output().await.is_err() {
         return skipped("python3 is not installed");

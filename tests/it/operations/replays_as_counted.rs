@@ -7,7 +7,7 @@ use sqlx::PgPool;
 use crate::operations::selecting::{forwards, run};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, start};
-use crate::support::postgres::database;
+use crate::support::postgres::{database, use_fresh_databases};
 use crate::support::rows::count;
 
 /// Starts a replay that is paused from the start, and checks how many deliveries it has counted.
@@ -29,6 +29,7 @@ async fn finish_replay(gateway: &Running, pool: &PgPool) -> (i64, i64, i64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_fails_later_is_left_alone() {
+    use_fresh_databases();
     let forced = json!({"filter": {"state": "dead"}, "force": true, "count": 1});
     for (asked, queued) in
         [(json!({"filter": {"status": "500"}}), 0), (json!({"filter": {"error": "type"}}), 0), (forced, 1)]
@@ -53,6 +54,7 @@ async fn what_fails_later_is_left_alone() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_counted_delivery_takes_no_later_cancellation_and_no_new_handler_along() {
+    use_fresh_databases();
     let file = |handlers: &[&str]| {
         let pulls = handlers.iter().map(|name| format!("[[pull]]\nname = '{name}'\nfrom = 'gocardless'\n"));
         "[source.gocardless]\nprovider = 'gocardless'\nsecrets = [\"It's a Secret to Everybody\"]\n".to_owned()

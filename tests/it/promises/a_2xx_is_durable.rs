@@ -11,7 +11,7 @@ use sqlx::{AssertSqlSafe, PgPool};
 
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Answer, Signed, config, start, start_with};
-use crate::support::postgres::{TestDatabase, database};
+use crate::support::postgres::{TestDatabase, database, use_fresh_databases};
 use crate::support::proxy::Proxy;
 use crate::support::rows::{count, deliveries, every_count, recorded};
 use crate::support::witness::witness;
@@ -275,6 +275,7 @@ async fn waiting_session(pool: &PgPool) -> Option<i32> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_connection_lost_while_recording_costs_the_sender_nothing() {
+    use_fresh_databases();
     let database = database().await;
     let pool = database.pool().await;
     let gateway = receiving_for(&database, &database, Order::None).await;
@@ -319,10 +320,12 @@ async fn missing_partitions_are_made(of: &str, expected: usize) {
 
 #[tokio::test]
 async fn a_day_without_partitions_gets_them_when_a_delivery_needs_them() {
+    use_fresh_databases();
     missing_partitions_are_made("%", 9).await;
 }
 
 #[tokio::test]
 async fn and_so_does_one_that_lacks_only_some() {
+    use_fresh_databases();
     missing_partitions_are_made("deliveries", 3).await;
 }

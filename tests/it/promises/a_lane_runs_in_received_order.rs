@@ -9,6 +9,7 @@ use hookgate::{Context, Handler, HandlerError, Order, Raw, on};
 
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
+use crate::support::postgres::use_fresh_databases;
 use crate::support::puppet::puppet;
 use crate::support::work::{attempts, database_with_effects, execute, number, unfinished};
 
@@ -130,6 +131,7 @@ async fn events_that_come_at_the_same_moment_are_run_in_the_order_in_which_they_
 
 #[tokio::test]
 async fn a_recording_that_began_earlier_and_commits_later_stands_later_in_its_lane() {
+    use_fresh_databases();
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = puppet(on("stripe", &["*"]).name("lane").order(Order::Lane));
     let first = start(&database, "", vec![handler.clone()]).await;

@@ -16,6 +16,7 @@ use twisted::credential;
 macro_rules! conformance {
     ($($name:ident::$fake:ident $optional:expr,)+) => {
         $(#[tokio::test]
+        #[ignore = "system: waits through an outage"]
         async fn $name() {
             conforms::<providers::$name::$fake>(&$optional).await;
         })+

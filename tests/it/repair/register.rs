@@ -172,6 +172,7 @@ async fn the_blank_of_a_plain_init_is_filled_in_and_the_events_follow_the_handle
 }
 
 #[tokio::test]
+#[ignore = "system: builds and runs an example"]
 async fn a_programs_own_handlers_name_the_events() {
     let desk = Desk { program: example("quickstart"), ..Desk::new(Stripe::default()).await };
     let line = format!("init stripe --register --public-url {PUBLIC_URL} --api-url {}", desk.served.api_url());

@@ -211,6 +211,7 @@ async fn a_gateway_without_a_worker_lets_workers_register_before_it_records() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn a_gateway_that_must_refuse_all_endpoints_is_not_ready() {
     let outage = Outage::new().await;
     let with_key = async |letter: &str| {

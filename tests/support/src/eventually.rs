@@ -6,7 +6,7 @@ use std::time::Duration;
 /// The timeout for a condition to become true. Only a failing test should reach it.
 const TIME_LIMIT: Duration = Duration::from_secs(60);
 /// The shortest and the longest pause between two checks. The pause grows, because checks cost processor time.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(50));
+const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(100));
 
 /// Calls `look` until it returns `expected`. At the deadline, fails with the last value.
 pub async fn eventually<T: PartialEq + Debug>(what: &str, expected: T, look: impl AsyncFn() -> T) {
@@ -14,7 +14,7 @@ pub async fn eventually<T: PartialEq + Debug>(what: &str, expected: T, look: imp
     let began = tokio::time::Instant::now();
     while seen != expected {
         assert!(began.elapsed() < TIME_LIMIT, "{what}: expected {expected:?}, saw {seen:?}");
-        tokio::time::sleep((began.elapsed() / 10).clamp(PAUSES.0, PAUSES.1)).await;
+        tokio::time::sleep((began.elapsed() / 5).clamp(PAUSES.0, PAUSES.1)).await;
         seen = look().await;
     }
 }

@@ -11,7 +11,7 @@ use hookgate::{Builder, Gateway, Handler, Running};
 use hookgate_providers::{Headers, Secret, Unsigned, find, sign};
 use sha2::{Digest, Sha256};
 
-use super::postgres::TestDatabase;
+use super::postgres::{TestDatabase, runs_system_tests};
 
 /// Secrets of the sources in [`SOURCES`].
 pub const GITHUB_SECRET: &str = "It's a Secret to Everybody";
@@ -76,9 +76,7 @@ pub fn enable_housekeeping() {
 /// A builder for a test's gateway. Housekeeping adds a quarter to the cost of a typical test, so it is off unless the test has
 /// called [`enable_housekeeping`]. System tests always have it, and `HOOKGATE_TEST_HOUSEKEEPING=1` gives it to every test.
 pub fn gateway_builder() -> Builder {
-    let runs_system_tests = std::env::args().any(|argument| argument == "--ignored" || argument == "--include-ignored");
-
-    if HOUSEKEEPING.get() || runs_system_tests || std::env::var_os("HOOKGATE_TEST_HOUSEKEEPING").is_some() {
+    if HOUSEKEEPING.get() || runs_system_tests() || std::env::var_os("HOOKGATE_TEST_HOUSEKEEPING").is_some() {
         Gateway::builder()
     } else {
         hookgate::testing::without_housekeeping(Gateway::builder())

@@ -43,31 +43,22 @@ pub async fn recorded(pool: &PgPool) -> (i64, i64, i64) {
 
 /// Returns the tables that contain `text` as plaintext, hex or base64.
 pub async fn tables_with(pool: &PgPool, text: &str) -> Vec<String> {
-    let tables: Vec<String> = sqlx::query_scalar(
-        "select relname::text from pg_class where relnamespace = 'hookgate'::regnamespace and relkind = 'r'",
-    )
-    .fetch_all(pool)
-    .await
-    .expect("list the tables");
-    let mut found = Vec::new();
-    for table in tables {
-        // Search for the hex form too, because `t::text` shows bytea columns in hex.
-        let sql = format!(
-            "select exists (select from hookgate.{table} t where strpos(t::text, $1) > 0 or strpos(t::text, $2) > 0
-                                                              or strpos(t::text, $3) > 0)"
-        );
-        let there: bool = sqlx::query_scalar(AssertSqlSafe(sql))
-            .bind(text)
-            .bind(hex::encode(text))
-            .bind(BASE64_STANDARD.encode(text))
-            .fetch_one(pool)
-            .await
-            .expect("search");
-        if there {
-            found.push(table);
-        }
-    }
-    found
+    let search = "
+        select string_agg(format('select %L::text where exists (select from %s t
+                                  where strpos(t::text, $1) > 0 or strpos(t::text, $2) > 0 or strpos(t::text, $3) > 0)',
+                                 relname, oid::regclass), ' union all ')
+          from pg_class
+         where case when relnamespace = 'hookgate'::regnamespace and relkind = 'r' then pg_relation_size(oid) > 0 end";
+    let search: String = sqlx::query_scalar(search).fetch_one(pool).await.expect("list the tables");
+
+    sqlx::query_scalar(AssertSqlSafe(search))
+        .bind(text)
+        // `t::text` shows bytea columns in hex.
+        .bind(hex::encode(text))
+        .bind(BASE64_STANDARD.encode(text))
+        .fetch_all(pool)
+        .await
+        .expect("search")
 }
 
 /// Returns the action that the gateway recorded for each duplicate request (`copies.act`), sorted alphabetically.

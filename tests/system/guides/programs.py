@@ -17,6 +17,8 @@ from typing import Any, TypeVar
 T = TypeVar("T")
 Command = Sequence[str | Path]
 PATIENCE = 60
+# `hookgate probe` restarts an application many times, which takes more than a minute on a busy machine.
+COMMAND_TIMEOUT = 240
 # Below the range for outgoing connections, one of which could take a port between its choice and its use.
 PORTS = itertools.count(random.randrange(20_000, 30_000))
 
@@ -40,7 +42,7 @@ def free_address() -> str:
 def run(command: Command, folder: Path, env: Mapping[str, str], codes: Sequence[int] = (0,)) -> str:
     """Returns the standard output. Fails if the exit code is not one of `codes`."""
     done = subprocess.run(
-        command, cwd=folder, env=env, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=PATIENCE
+        command, cwd=folder, env=env, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=COMMAND_TIMEOUT
     )
     if done.returncode not in codes:
         raise Failure(f"`{' '.join(map(str, command))}` exited with {done.returncode}\n{done.stdout}{done.stderr}")

@@ -8,6 +8,7 @@ use sqlx::PgPool;
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{SHORT_LEASE, Signed, config, start, start_with};
+use crate::support::postgres::use_fresh_databases;
 use crate::support::puppet::puppet;
 use crate::support::work::{database_with_effects, effects, execute, number, unfinished};
 
@@ -162,6 +163,7 @@ async fn what_just_came_does_not_wait_until_all_that_piled_up_is_done() {
 
 #[tokio::test]
 async fn heartbeats_go_on_while_the_operator_pool_is_occupied() {
+    use_fresh_databases();
     let (database, pool) = database_with_effects().await;
     let mut config = config(&database, "");
     config.database.operator_connections = 1;

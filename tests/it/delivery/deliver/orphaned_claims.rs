@@ -13,7 +13,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use crate::support::eventually::eventually;
 use crate::support::gateway::{SHORT_LEASE, Signed, config, start, start_with};
-use crate::support::postgres::{TestDatabase, Watchdog, fresh_folder};
+use crate::support::postgres::{TestDatabase, Watchdog, fresh_folder, use_fresh_databases};
 use crate::support::proxy::Proxy;
 use crate::support::puppet::{Call, puppet};
 use crate::support::server::{Database, Stop};
@@ -182,6 +182,7 @@ async fn a_forward_whose_result_an_outage_beyond_the_lease_swallowed_comes_again
 
 #[tokio::test]
 async fn a_job_whose_payload_cannot_be_read_is_left_alone_for_a_while_and_loses_no_attempt() {
+    use_fresh_databases();
     for order in ORDERS {
         let (database, pool) = database_with_effects().await;
         wait_for_no_lock(&database, &pool).await;

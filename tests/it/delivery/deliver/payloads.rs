@@ -9,6 +9,7 @@ use hookgate::{Context, Handler, HandlerError, Order, Raw, on};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{SHORT_LEASE, Signed, config, start, start_with};
 use crate::support::plans::{plans, stage};
+use crate::support::postgres::use_fresh_databases;
 use crate::support::proxy::Proxy;
 use crate::support::puppet::puppet;
 use crate::support::work::{attempts, database_with_effects, execute, number, tried, unfinished, withhold_payloads};
@@ -99,6 +100,7 @@ async fn many_claims_at_once_lower_the_size_limit() {
 
 #[tokio::test]
 async fn a_payload_with_a_missing_toast_chunk_is_left_out_without_an_error() {
+    use_fresh_databases();
     let (database, pool) = database_with_effects().await;
     let gateway = start(&database, "", vec![]).await;
     event("evt_1", 0).send(gateway.ingest_addr().unwrap()).await;
@@ -128,6 +130,7 @@ async fn a_payload_with_a_missing_toast_chunk_is_left_out_without_an_error() {
 
 #[tokio::test]
 async fn a_result_is_stored_although_the_next_payload_of_its_lane_is_locked_or_damaged() {
+    use_fresh_databases();
     for (is_locked, opens_transaction) in [(true, false), (true, true), (false, false), (false, true)] {
         let (database, pool) = database_with_effects().await;
         let (handler, mut calls) = puppet(on("stripe", &["*"]).name("mail").order(Order::Lane));

@@ -11,7 +11,7 @@ use super::bank::{Bank, bank};
 use super::{deliver, gateway, replay_by_force};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{client, start};
-use crate::support::postgres::database;
+use crate::support::postgres::{database, use_fresh_databases};
 use crate::support::rows::{count, tables_with};
 use crate::support::work::{
     attempts, database_with_effects, deaths, effects, execute, last_error, let_time_pass, number, tried, unfinished,
@@ -93,6 +93,7 @@ async fn an_unfinished_step_runs_again_with_the_same_key_while_the_other_side_re
 /// idempotency key.
 #[tokio::test]
 async fn a_call_whose_result_could_not_be_stored_is_made_again_with_the_same_key() {
+    use_fresh_databases();
     let (database, pool) = database_with_effects().await;
     let (bank, mut charges) = bank();
     let gateway = gateway(&database, "", bank, quick("pay").run(charge)).await;
@@ -260,6 +261,7 @@ async fn report(handler: hookgate::Handler, pool: &PgPool) -> (Outcome, String) 
 /// This test uses the `testing` module, which can run steps without hookgate's tables.
 #[tokio::test]
 async fn a_step_is_refused_after_the_transaction_and_under_a_name_that_is_taken() {
+    use_fresh_databases();
     async fn works(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
         let one: u8 = cx.step("one", async |_| Ok(1)).await?;
         let two: u8 = cx.step("two", async |_| Ok(one + 1)).await?;

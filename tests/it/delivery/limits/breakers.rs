@@ -8,6 +8,7 @@ use super::moody::{Moody, WELL};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
+use crate::support::postgres::use_fresh_databases;
 use crate::support::work::{
     database_with_effects, execute, jobs, let_time_pass, number, unfinished, wait_for_no_lock, withhold_payloads,
 };
@@ -275,6 +276,7 @@ async fn a_try_whose_worker_crashed_is_made_by_another() {
 
 #[tokio::test]
 async fn a_try_that_could_not_start_is_made_again_at_once() {
+    use_fresh_databases();
     let (database, pool) = database_with_effects().await;
     let moody = Moody::answering(204).await;
     let open = format!(

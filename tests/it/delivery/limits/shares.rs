@@ -10,6 +10,7 @@ use sqlx::PgPool;
 use super::backlog::{backlog, begun, pause};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start_with};
+use crate::support::postgres::use_fresh_databases;
 use crate::support::puppet::{Calls, puppet};
 use crate::support::work::{database_with_effects, execute, number, unfinished};
 
@@ -114,6 +115,7 @@ async fn ten_beside(crowd: usize) {
 
 #[tokio::test]
 async fn a_few_jobs_of_one_source_do_not_wait_for_the_backlog_of_another() {
+    use_fresh_databases();
     ten_beside(3_000).await;
 }
 

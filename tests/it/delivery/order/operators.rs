@@ -276,6 +276,7 @@ async fn an_unknown_lane_state_or_act_is_told_apart_and_readers_may_not_act() {
 }
 
 #[tokio::test]
+#[ignore = "system: puts the gateway under load"]
 async fn a_search_examines_so_many_lanes_a_page_and_goes_on_from_there() {
     let mut scene = lanes_scene().await;
     scene.send("evt_1", "hot", 1).await;

@@ -285,6 +285,7 @@ async fn program_running(script: &Script, database: &TestDatabase, event: &str) 
 }
 
 #[tokio::test]
+#[ignore = "system: kills processes"]
 async fn the_group_ends_when_the_gateway_is_killed_and_paths_begin_at_the_file() {
     let (script, database) = (Script::of(&format!("#!/bin/sh\n{WATCHED}; {ENDLESS}"), Fault::None), database().await);
     program_running(&script, &database, "evt_1").await.kill().await.unwrap();
@@ -306,6 +307,7 @@ async fn a_program_that_outlasts_the_gateway_gets_one_term_and_then_kill() {
 
 #[cfg(target_os = "linux")]
 #[tokio::test]
+#[ignore = "system: kills processes"]
 async fn no_run_begins_beside_that_of_a_killed_gateway() {
     let lines = "[ $HOOKGATE_EVENT_ID = evt_2 ] && { echo second >>order; exit; }\n\
                  trap 'sleep 1; echo first >>order; exit 1' TERM; sleep 600 & echo $! >child; wait";

@@ -18,7 +18,7 @@ use super::{Fault, Received, SECRET, Server};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, gateway_builder, toml};
 use crate::support::pgbouncer;
-use crate::support::postgres::{TestDatabase, database};
+use crate::support::postgres::{TestDatabase, database, use_fresh_databases};
 use crate::support::work::{attempts, execute, last_error, let_time_pass, number, unfinished};
 
 super::conformance::conformance!(Table);
@@ -39,6 +39,7 @@ impl Server for Table {
     const REPLAY_REPLACES: bool = true;
 
     async fn with(fault: Fault) -> Option<Self> {
+        use_fresh_databases();
         let database = database().await;
         let pool = database.pool().await;
         let user = database.options().get_username().to_owned();

@@ -10,7 +10,7 @@ use super::{ACME, Ask, SOURCE, order, pays};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, enable_housekeeping, gateway_builder, start};
-use crate::support::postgres::database;
+use crate::support::postgres::{database, use_fresh_databases};
 use crate::support::puppet::puppet;
 use crate::support::work::{attempts, deaths, execute, let_time_pass, number, tried};
 
@@ -312,6 +312,7 @@ async fn an_empty_result_of_a_lookup_waits_for_a_person() {
 
 #[tokio::test]
 async fn a_command_that_may_have_run_before_a_restore_has_not_failed_when_it_is_rejected() {
+    use_fresh_databases();
     let (database, api) = (database().await, Destination::answering(&[]).await);
     let config = forward(&format!("to = '{}'\nhold = true\nhold_when = 'always'", api.url()));
     let gateway = gateway_builder().settings(super::approval::settings(&database, &config)).start().await.unwrap();
@@ -328,6 +329,7 @@ async fn a_command_that_may_have_run_before_a_restore_has_not_failed_when_it_is_
 
 #[tokio::test]
 async fn a_command_that_was_pending_in_a_backup_is_held_or_looked_up() {
+    use_fresh_databases();
     for is_held in [true, false] {
         let (database, mut api) = (database().await, Destination::answering(&[]).await);
         let config = if is_held {

@@ -8,6 +8,7 @@ use crate::support::postgres::database;
 use crate::support::proxy::Proxy;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn a_request_with_a_paired_secret_gets_503_until_the_secret_is_read() {
     let (database, case) = (database().await, pairable()[0]);
     let first = gateway(&database, case).await;

@@ -47,6 +47,7 @@ async fn all_done(pool: &PgPool) {
 }
 
 #[tokio::test]
+#[ignore = "system: needs PgBouncer"]
 async fn only_what_commits_is_delivered_in_order_and_with_retries() {
     let database = database().await;
     let (pool, mut destination) = (database.pool().await, Destination::answering(&[500]).await);

@@ -5,7 +5,7 @@ use sqlx::{AssertSqlSafe, PgConnection, PgPool};
 
 use super::{connect, publish, run};
 use crate::support::gateway::{config, enable_housekeeping};
-use crate::support::postgres::{TestDatabase, database};
+use crate::support::postgres::{TestDatabase, database, use_fresh_databases};
 use crate::support::rows::count;
 use crate::support::work::execute;
 
@@ -25,6 +25,7 @@ const PUBLISH: &str = "select hookgate.publish('a', '1')";
 
 #[tokio::test]
 async fn a_publisher_can_neither_read_nor_change_anything_in_the_schema() {
+    use_fresh_databases();
     enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
@@ -62,6 +63,7 @@ async fn a_publisher_can_neither_read_nor_change_anything_in_the_schema() {
 
 #[tokio::test]
 async fn migrate_closes_the_function_after_a_restore_without_privileges() {
+    use_fresh_databases();
     enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
@@ -74,6 +76,7 @@ async fn migrate_closes_the_function_after_a_restore_without_privileges() {
 
 #[tokio::test]
 async fn a_grant_outlasts_the_migration_that_adds_the_operation() {
+    use_fresh_databases();
     enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;

@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Api, rows};
 use crate::support::gateway::enable_housekeeping;
+use crate::support::postgres::use_fresh_databases;
 
 impl Api {
     /// Returns another operator API on the same database, with `change` applied to its settings.
@@ -57,6 +58,7 @@ impl Api {
 
 #[tokio::test]
 async fn readiness_names_what_is_missing() {
+    use_fresh_databases();
     let api = Api::open().await;
     assert!(api.failing().await.is_empty());
 

@@ -108,6 +108,7 @@ async fn logouts_take_bounded_room_and_none_is_undone_for_that() {
 }
 
 #[tokio::test]
+#[ignore = "system: waits through an outage"]
 async fn during_an_outage_a_known_login_reads_what_is_in_memory_and_a_logout_is_stored_afterwards() {
     let database = database().await;
     let (proxy, through) = Proxy::before(&database).await;

@@ -111,6 +111,7 @@ async fn no_day_is_lost_or_doubled_wherever_the_gateway_is_killed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn a_file_without_the_archive_drops_no_day_until_an_operator_gives_the_archive_up() {
     let (database, s3) = (database().await, S3::start().await);
     let pool = database.pool().await;
@@ -140,6 +141,7 @@ async fn a_file_without_the_archive_drops_no_day_until_an_operator_gives_the_arc
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn neither_a_shared_prefix_nor_a_changed_url_loses_anything() {
     let (one, other, s3) = (database().await, database().await, S3::start().await);
     for (database, first) in [(&other, 11), (&one, 1)] {

@@ -59,6 +59,7 @@ async fn ever_opened(pool: &PgPool) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: puts the gateway under load"]
 async fn slow_floods_leave_a_slot_for_the_next_customer() {
     let database = database().await;
     let (handler, mut calls) = puppet(on("shop", &["*"]).name("slow").concurrency(8));
@@ -77,6 +78,7 @@ async fn slow_floods_leave_a_slot_for_the_next_customer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: puts the gateway under load"]
 async fn later_customers_are_served_before_the_rest_of_a_flood() {
     let database = database().await;
     let (handler, mut calls) = puppet(on("shop", &["*"]).name("one").concurrency(1));

@@ -66,6 +66,7 @@ async fn the_commands_say_what_they_changed_and_an_import_goes_on_after_a_bad_li
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: builds and runs an example"]
 async fn the_example_handles_each_shops_first_order_with_its_tenant() {
     let (database, folder) = (database().await, tempfile::tempdir().unwrap());
     let pool = database.pool().await;

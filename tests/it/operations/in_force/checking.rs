@@ -39,6 +39,7 @@ async fn what_serve_refuses_check_and_reload_refuse_in_the_same_words() {
 }
 
 #[test]
+#[ignore = "system: builds and runs an example"]
 fn check_sees_the_rust_handlers_of_the_program() {
     let (program, folder) = (example("quickstart"), tempfile::tempdir().unwrap());
     let check = |name: &str| {

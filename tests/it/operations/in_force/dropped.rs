@@ -74,6 +74,7 @@ impl Releases {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn what_gave_way_under_a_wrong_key_of_a_source_or_a_handler_is_named() {
     for (source, handler) in [([BY_ID, BY_TYPE], ["", ""]), (["", ""], [BY_ID, BY_TYPE])] {
         let (database, destination) = (database().await, Destination::answering(&[]).await);
@@ -97,6 +98,7 @@ async fn what_gave_way_under_a_wrong_key_of_a_source_or_a_handler_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn what_the_script_of_a_release_has_dropped_is_named_until_it_is_replayed() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
@@ -123,6 +125,7 @@ async fn what_the_script_of_a_release_has_dropped_is_named_until_it_is_replayed(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn what_files_have_dropped_that_ran_alone_is_named_once_an_earlier_one_is_back() {
     let [right, other_script, other_order] = [(SKIPS, "lane"), (SKIPS_TOO, "lane"), (SKIPS, "latest")]
         .map(|(script, order)| format!("{script}\norder = '{order}'\n{BY_TYPE}"));
@@ -132,6 +135,7 @@ async fn what_files_have_dropped_that_ran_alone_is_named_once_an_earlier_one_is_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn a_script_is_known_by_its_text_and_also_counts_if_it_is_the_earlier_one() {
     let limited = format!("{SKIPS}\ntransform_limits = {{ time = '2s' }}");
     assert_eq!(Releases::new().await.listed_by(&[SKIPS, &limited, SKIPS]).await, [0, 0, 0]);
@@ -139,6 +143,7 @@ async fn a_script_is_known_by_its_text_and_also_counts_if_it_is_the_earlier_one(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn a_return_to_the_file_from_before_an_upgrade_is_a_rollback() {
     let releases = Releases::new().await;
     releases.start(0, "", "").await.stop();
@@ -151,6 +156,7 @@ async fn a_return_to_the_file_from_before_an_upgrade_is_a_rollback() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn what_a_wrong_key_of_a_source_has_dropped_is_named_with_a_warning_until_it_is_erased() {
     let releases = Releases::new().await;
     releases.start(0, BY_ID, "order = 'latest'").await.stop();
@@ -166,6 +172,7 @@ async fn what_a_wrong_key_of_a_source_has_dropped_is_named_with_a_warning_until_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn an_event_that_is_dropped_again_is_named_again_unless_it_was_handled_or_erased() {
     let mut releases = Releases::new().await;
     releases.start(0, "", "").await.stop();

@@ -8,6 +8,7 @@ use crate::support::postgres::database;
 use crate::support::rows::count;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn a_legal_hold_follows_a_source_through_its_names_and_an_erasure_says_that_it_does_not() {
     let (database, destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;

@@ -46,6 +46,7 @@ async fn maintained(database: &TestDatabase, pool: &PgPool, text: &str, roles: &
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn a_process_with_another_file_deletes_nothing_and_says_that_it_is_not_in_force() {
     enable_housekeeping();
     let database = database().await;
@@ -75,6 +76,7 @@ async fn a_process_that_receives_nothing_does_not_lengthen_the_retention_either(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn a_shorter_retention_is_announced_can_be_taken_back_and_deletes_once_it_is_confirmed() {
     enable_housekeeping();
     let database = database().await;
@@ -101,6 +103,7 @@ async fn a_shorter_retention_is_announced_can_be_taken_back_and_deletes_once_it_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn with_a_higher_release_it_takes_effect_after_its_notice_unless_the_earlier_file_returns() {
     enable_housekeeping();
     let database = database().await;
@@ -136,6 +139,7 @@ async fn a_reload_says_that_stored_deliveries_do_not_get_a_longer_class() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn a_shorter_class_and_a_smaller_quarantine_are_announced_too() {
     enable_housekeeping();
     let database = database().await;
@@ -163,6 +167,7 @@ async fn a_shorter_class_and_a_smaller_quarantine_are_announced_too() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn the_first_process_after_an_upgrade_deletes_nothing_that_was_kept_until_then() {
     enable_housekeeping();
     let database = database().await;

@@ -121,6 +121,7 @@ async fn a_process_that_was_only_frozen_gets_its_settings_and_its_events_back() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn after_a_forced_reload_missed_events_run_unless_another_handler_may_have_stood_in() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
@@ -144,6 +145,7 @@ async fn after_a_forced_reload_missed_events_run_unless_another_handler_may_have
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn every_handler_that_a_release_has_narrowed_catches_up() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let both = |events| file(0, events, &forward("other", "shop", events, &destination.url()), &destination);
@@ -156,6 +158,7 @@ async fn every_handler_that_a_release_has_narrowed_catches_up() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn what_an_earlier_release_has_rolled_back_is_named_after_the_next_upgrade() {
     let (database, destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
@@ -265,6 +268,7 @@ async fn no_event_gives_way_to_a_key_or_version_that_was_read_in_another_way() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn the_search_of_a_reading_that_is_older_than_a_week_comes_to_an_end() {
     enable_housekeeping();
     let (database, destination) = (database().await, Destination::answering(&[]).await);
@@ -279,6 +283,7 @@ async fn the_search_of_a_reading_that_is_older_than_a_week_comes_to_an_end() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn what_a_handler_got_under_a_new_name_waits_for_a_yes() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let (pool, first) = (database.pool().await, file(0, "*", "", &destination));
@@ -296,6 +301,7 @@ async fn what_a_handler_got_under_a_new_name_waits_for_a_yes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn after_a_restart_with_the_old_file_missed_events_are_named_until_they_are_replayed_or_dismissed() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
@@ -323,6 +329,7 @@ async fn after_a_restart_with_the_old_file_missed_events_are_named_until_they_ar
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn a_lower_release_that_starts_alone_comes_into_force_and_gets_what_it_has_received() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;

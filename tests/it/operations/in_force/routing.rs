@@ -13,6 +13,7 @@ pub(super) fn forward(name: &str, from: &str, events: &str, to: &str) -> String 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn an_earlier_file_says_that_it_is_not_in_force_and_the_step_that_it_names_works() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let url = destination.url();
@@ -60,6 +61,7 @@ async fn a_running_process_notices_that_another_file_of_its_release_took_over() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn status_says_when_no_process_receives_webhooks() {
     let database = database().await;
     let worker = Served::with_roles(&database, SHOP, "worker,operator");
@@ -72,6 +74,7 @@ async fn status_says_when_no_process_receives_webhooks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn a_source_with_senders_goes_only_on_purpose() {
     let database = database().await;
     let gateway = Served::start(&database, &format!("{SHOP}{}", SHOP.replace("shop", "unused")));
@@ -101,6 +104,7 @@ async fn a_source_with_senders_goes_only_on_purpose() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn the_dead_jobs_of_a_renamed_source_can_be_replayed_and_moved() {
     let (database, mut destination) = (database().await, Destination::answering(&[500, 500, 500]).await);
     let (pool, url) = (database.pool().await, destination.url());
@@ -126,6 +130,7 @@ async fn the_dead_jobs_of_a_renamed_source_can_be_replayed_and_moved() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn what_a_process_with_the_old_file_receives_reaches_the_handlers_of_the_renamed_source() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let url = destination.url();
@@ -143,6 +148,7 @@ async fn what_a_process_with_the_old_file_receives_reaches_the_handlers_of_the_r
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn a_refused_request_is_released_after_its_source_is_renamed_and_not_after_it_is_removed() {
     for (from, is_released) in [("new", true), ("*", false)] {
         let (database, mut destination) = (database().await, Destination::answering(&[]).await);
@@ -177,6 +183,7 @@ async fn a_replay_gives_a_handler_no_event_of_a_source_that_it_has_left() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn a_renamed_source_inherits_its_pauses_once() {
     for scope in ["", "--handler app"] {
         let (database, mut destination) = (database().await, Destination::answering(&[]).await);

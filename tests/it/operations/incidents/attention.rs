@@ -12,7 +12,7 @@ use super::incident_types;
 use crate::operations::quarantine::{WRONG, order, shop};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, config, enable_housekeeping, start, start_with, toml};
-use crate::support::postgres::{TestDatabase, database};
+use crate::support::postgres::{TestDatabase, database, use_fresh_databases};
 use crate::support::puppet::puppet;
 use crate::support::rows::count;
 use crate::support::witness::witness;
@@ -144,6 +144,7 @@ async fn a_process_whose_file_is_not_in_force_needs_attention() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_check_that_fails_is_a_finding_and_hides_no_other() {
+    use_fresh_databases();
     let database = database().await;
     let gateway = start(&database, BILLING, Vec::new()).await;
     post(&gateway, "pause", json!({ "all": true })).await;
@@ -153,6 +154,7 @@ async fn a_check_that_fails_is_a_finding_and_hides_no_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: kills processes"]
 async fn a_slow_plan_is_no_outage_of_the_database() {
     let database = database().await;
     let folder = tempfile::tempdir().unwrap();

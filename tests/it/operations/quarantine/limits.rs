@@ -94,6 +94,7 @@ async fn a_source_can_be_left_out_and_so_can_all() {
 /// While the quarantine can't be written to, all requests still get their usual responses. Refused requests that could
 /// not be stored are counted.
 #[tokio::test]
+#[ignore = "system: puts the gateway under load"]
 async fn a_flood_that_can_not_be_kept_delays_nobody() {
     metric::counting();
     let database = database().await;

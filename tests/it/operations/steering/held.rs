@@ -10,6 +10,7 @@ use super::{ask, audited, deliver, get, miscounted, post};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::start;
+use crate::support::postgres::use_fresh_databases;
 use crate::support::puppet::puppet;
 use crate::support::work::{
     attempts, database_with_effects, deaths, execute, job, jobs, last_error, let_time_pass, number, tried, unfinished,
@@ -196,6 +197,7 @@ async fn a_forward_with_hold_sends_nothing_before_it_is_approved() {
 
 #[tokio::test]
 async fn a_restore_revives_no_approval() {
+    use_fresh_databases();
     let (database, pool) = database_with_effects().await;
     let mut destination = Destination::answering(&[]).await;
     let forward = format!(

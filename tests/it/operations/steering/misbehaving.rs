@@ -11,6 +11,7 @@ use tokio::net::{TcpListener, TcpStream};
 use super::{deliver, post};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
+use crate::support::postgres::use_fresh_databases;
 use crate::support::puppet::puppet;
 use crate::support::work::{attempts, database_with_effects, deaths, execute, last_error, number, unfinished};
 
@@ -153,6 +154,7 @@ async fn what_wastes_blocks_panics_or_hangs_fails_alone_and_in_its_time() {
 
 #[tokio::test]
 async fn a_payload_that_the_database_can_not_read_is_a_failure_with_waits_and_an_end() {
+    use_fresh_databases();
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
         let named = on("stripe", &["*"]).name("mail").order(order).attempts(3);

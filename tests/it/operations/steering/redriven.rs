@@ -165,6 +165,7 @@ async fn jobs_that_nobody_approved_or_whose_calls_are_not_undone_stay_with_their
 }
 
 #[tokio::test]
+#[ignore = "system: puts the gateway under load"]
 async fn a_redrive_gets_past_more_staying_jobs_than_one_request_may_move() {
     let (database, pool) = database_with_effects().await;
     let (old, new) = (puppet(on("stripe", &["*"]).name("old")).0, puppet(on("stripe", &["a.*"]).name("new")).0);

@@ -118,6 +118,7 @@ async fn no_route_shows_or_changes_anything_of_another_tenant() {
 
 /// A search that gives up names the last row that it examined.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: puts the gateway under load"]
 async fn no_cursor_tells_how_much_another_tenant_has() {
     let scene = Scene::new().await;
     let [delivery, lane, _] = ids(&scene, "globex").await;

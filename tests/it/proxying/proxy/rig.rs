@@ -144,7 +144,12 @@ impl Rig {
         let gateway = gateway_builder().settings(load().unwrap()).reload_settings_with(load).start().await.unwrap();
         // This installs the provider of cryptography.
         gateway::client();
-        let client = reqwest::Client::builder().no_proxy().redirect(reqwest::redirect::Policy::none()).build().unwrap();
+        let client = reqwest::Client::builder()
+            .no_proxy()
+            .tls_certs_only([])
+            .redirect(reqwest::redirect::Policy::none())
+            .build()
+            .unwrap();
         Self { gateway, api, calls: Calls(AsyncMutex::new(calls)), file, client }
     }
 

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use super::scene::{ADMIN, Front, Got, SECRET, Scene, request};
 use crate::support::eventually::eventually;
 use crate::support::gateway::client;
+use crate::support::postgres::use_fresh_databases;
 use crate::support::rows::count;
 use crate::support::work::execute;
 
@@ -71,6 +72,7 @@ async fn a_renewed_token_gets_around_no_hold_and_uses_one_approval() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_approval_ends_with_the_run_of_the_database_that_had_it() {
+    use_fresh_databases();
     let scene = Scene::new().await;
     let front = scene.gateway("").await;
     front.send("/refunds", "k", &refund()).await;

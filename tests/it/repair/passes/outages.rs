@@ -6,7 +6,7 @@ use sqlx::{AssertSqlSafe, ConnectOptions, Executor};
 use super::{FAST, Scene, ago, count, ids};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{enable_housekeeping, gateway_builder};
-use crate::support::postgres::database;
+use crate::support::postgres::{database, use_fresh_databases};
 use crate::support::providers::github::GitHub;
 use crate::support::providers::stripe::Stripe;
 use crate::support::providers::{Emit, Fake};
@@ -85,6 +85,7 @@ async fn long_seven_thousand_missed_events_are_found_among_fifty_thousand() {
 
 #[tokio::test]
 async fn a_restored_backup_gets_back_what_the_provider_calls_delivered() {
+    use_fresh_databases();
     let scene = Scene::<GitHub>::new().await;
     let gateway = scene.started(FAST).await;
     let mut events = vec![scene.fake.emit(Emit::default()).await];
@@ -162,6 +163,7 @@ async fn events_are_fetched_if_their_resends_do_not_arrive() {
 }
 
 #[tokio::test]
+#[ignore = "system: waits through an outage"]
 async fn an_outage_that_outlasts_the_providers_list_leaves_a_gap_with_its_range() {
     enable_housekeeping();
     let scene = Scene::<GitHub>::new().await;

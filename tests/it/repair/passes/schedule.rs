@@ -22,6 +22,7 @@ async fn of_two_gateways_one_asks_for_each_event() {
 }
 
 #[tokio::test]
+#[ignore = "system: waits for crash recovery"]
 async fn another_gateway_goes_on_at_the_page_at_which_one_crashed() {
     let scene = Scene::<Stripe>::new().await;
     scene.fake.with(|_, world| world.longest_page = 2);
@@ -47,6 +48,7 @@ async fn another_gateway_goes_on_at_the_page_at_which_one_crashed() {
 }
 
 #[tokio::test]
+#[ignore = "system: waits for crash recovery"]
 async fn a_quiet_source_costs_two_requests_a_comparison_also_in_a_crash_loop() {
     let scene = Scene::<GitHub>::new().await;
     scene.started("").await.shutdown().await;
@@ -65,6 +67,7 @@ async fn a_quiet_source_costs_two_requests_a_comparison_also_in_a_crash_loop() {
 }
 
 #[tokio::test]
+#[ignore = "system: puts the gateway under load"]
 async fn a_comparison_reads_only_the_receipts_of_its_window() {
     let scene = Scene::<Stripe>::new().await;
     scene.started(FAST).await.shutdown().await;

@@ -4,10 +4,16 @@
 //! cluster when this process ends for any reason. To detect that, the shell reads from a pipe that only this process
 //! holds open.
 //!
-//! Tests reach the cluster over TCP on loopback. With a Unix socket, a gateway would skip the relay that it uses for
-//! every database on a network.
+//! Most integration tests reuse the database and the sessions of an earlier test: see [`database`]. All other tests get
+//! a fresh database and reach it over TCP, so that their gateways use the relay, as for any database on a network.
 
-use std::cell::RefCell;
+mod baseline;
+mod message;
+pub mod reuse;
+mod session;
+mod session_pool;
+
+use std::cell::{Cell, RefCell};
 use std::fs::Permissions;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -23,6 +29,8 @@ use sqlx::{AssertSqlSafe, ConnectOptions, Executor, PgPool};
 use tokio::net::{TcpListener, TcpStream, UnixStream};
 use tokio_util::either::Either;
 
+use self::baseline::Baseline;
+
 const TEMPLATE: &str = "hookgate_template";
 
 /// The settings of the shared cluster.
@@ -30,9 +38,11 @@ const SETTINGS: &[&str] = &[
     "listen_addresses = '127.0.0.1'",
     // Autovacuum would only cost time: no database lives for long.
     "autovacuum = off",
+    // Reused databases keep their idle sessions.
+    "max_connections = 600",
 ];
 
-/// A migrated database for one test. It is dropped after the test's thread has ended.
+/// A migrated database for one test. It is reused or dropped after the test's thread has ended.
 #[derive(Debug, Clone)]
 pub struct TestDatabase {
     name: String,
@@ -113,9 +123,15 @@ impl TestDatabase {
         (Ipv4Addr::LOCALHOST, self.options.get_port()).into()
     }
 
+    fn is_reused(&self) -> bool {
+        let socket = self.options.get_socket();
+        socket.zip(CLUSTER.get()).is_some_and(|(socket, cluster)| socket.starts_with(&cluster.sockets))
+    }
+
     /// A small pool bound to the calling test's runtime.
     pub async fn pool(&self) -> PgPool {
-        let pool = PgPoolOptions::new().max_connections(8);
+        // The check costs a round trip. Tests that close connections or restart the server don't use reused databases.
+        let pool = PgPoolOptions::new().max_connections(8).test_before_acquire(!self.is_reused());
         pool.connect_with(self.options()).await.expect("connect to the test's database")
     }
 }
@@ -157,10 +173,45 @@ impl Drop for Made {
 
 thread_local! {
     static MADE: RefCell<Made> = const { RefCell::new(Made(Vec::new())) };
+    static NEEDS_FRESH: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Makes a database from the migrated template.
+/// Gives the current test databases that no test has used, with direct connections over TCP. A test needs this if it
+/// counts sessions, reads statistics or query plans, or changes the settings of new sessions. It should also call this
+/// if it alters hookgate's tables, because that would cost the next test its warm sessions.
+pub fn use_fresh_databases() {
+    NEEDS_FRESH.set(true);
+}
+
+/// Whether this process was asked to run the tests that are marked as system tests.
+pub fn runs_system_tests() -> bool {
+    std::env::args().any(|argument| argument == "--ignored" || argument == "--include-ignored")
+}
+
+/// Returns a migrated database without data, which no other running test uses.
+///
+/// The tests in `tests/it` reuse databases, except for system tests and those that call [`use_fresh_databases`].
+/// `HOOKGATE_TEST_FRESH_DATABASES=1` turns reuse off.
 pub async fn database() -> TestDatabase {
+    let program = std::env::current_exe().expect("this program");
+    let is_integration_test = program.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"it-"));
+    let needs_fresh =
+        NEEDS_FRESH.get() || runs_system_tests() || std::env::var_os("HOOKGATE_TEST_FRESH_DATABASES").is_some();
+    if is_integration_test && !needs_fresh {
+        return Box::pin(reuse::database()).await;
+    }
+
+    let name = copy_template().await;
+    MADE.with_borrow_mut(|made| made.0.push(name.clone()));
+    TestDatabase { options: cluster().options.clone().database(&name), name }
+}
+
+fn drop_later(name: String) {
+    FINISHED.lock().expect("no thread panicked").push(name);
+}
+
+/// Creates a database from the migrated template, and returns its name.
+async fn copy_template() -> String {
     let cluster = cluster();
     let name = format!("test_{}", uuid::Uuid::now_v7().simple());
     let mut connection = cluster.options.connect().await.expect("connect to the test cluster");
@@ -174,8 +225,7 @@ pub async fn database() -> TestDatabase {
     let strategy = if connection.server_version_num() >= Some(150_000) { "strategy file_copy" } else { "" };
     let create = format!("create database {name} template {TEMPLATE} {strategy}");
     connection.execute(AssertSqlSafe(create)).await.expect("create the test's database");
-    MADE.with_borrow_mut(|made| made.0.push(name.clone()));
-    TestDatabase { options: cluster.options.clone().database(&name), name }
+    name
 }
 
 /// A server and a migrated database that no other test uses, for tests that read counters of the whole server.
@@ -203,15 +253,19 @@ async fn migrate(options: &PgConnectOptions) {
     pool.close().await;
 }
 
+static CLUSTER: OnceLock<Cluster> = OnceLock::new();
+
 struct Cluster {
     options: PgConnectOptions,
     server: Embedded,
-    _watchdog: Watchdog,
+    baseline: Baseline,
+    /// The folder for the session pools' sockets.
+    sockets: PathBuf,
+    _watchdogs: [Watchdog; 2],
 }
 
 /// Starts the cluster on its own thread and runtime. Otherwise the cluster would stop with the first test's runtime.
 fn cluster() -> &'static Cluster {
-    static CLUSTER: OnceLock<Cluster> = OnceLock::new();
     CLUSTER.get_or_init(|| std::thread::spawn(start).join().expect("start the test cluster"))
 }
 
@@ -233,7 +287,14 @@ async fn start() -> Cluster {
     execute(&options, &format!("create database {TEMPLATE}")).await;
     migrate(&options.clone().database(TEMPLATE)).await;
     compact_catalog(&options.clone().database(TEMPLATE)).await;
-    Cluster { options, server, _watchdog: watchdog }
+
+    let mut template = options.clone().database(TEMPLATE).connect().await.expect("connect to the template");
+    let baseline = Baseline::read(&mut template).await.expect("read the template");
+    // The path of a socket is limited to about 100 bytes, and `TMPDIR` may be long.
+    let sockets = folder_in(Path::new("/tmp"));
+    let watchdogs = [watchdog, Watchdog::over(&sockets)];
+
+    Cluster { options, server, baseline, sockets, _watchdogs: watchdogs }
 }
 
 /// Removes the dead rows that the migrations have left in the catalog, which every new session would have to skip.

@@ -11,7 +11,7 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, enable_housekeeping, pooled, start, start_receiving, start_with};
 use crate::support::pgbouncer::before;
 use crate::support::plans;
-use crate::support::postgres::database;
+use crate::support::postgres::{database, use_fresh_databases};
 use crate::support::work::{execute, number};
 
 const EACH_DAY: i64 = 6_000;
@@ -105,6 +105,7 @@ async fn lookups_find_the_same_with_indexes_and_read_only_the_nearest_deliveries
 
 #[tokio::test(flavor = "multi_thread")]
 async fn statuses_and_errors_are_found_alike_before_and_after_their_days_are_indexed() {
+    use_fresh_databases();
     enable_housekeeping();
     let history = History::on(database().await, 3_000).await;
     let pool = history.pool();
@@ -140,6 +141,7 @@ async fn statuses_and_errors_are_found_alike_before_and_after_their_days_are_ind
 
 #[tokio::test(flavor = "multi_thread")]
 async fn indexed_days_show_late_deliveries_and_unread_keys_and_forget_what_is_erased() {
+    use_fresh_databases();
     enable_housekeeping();
     let history = History::on(database().await, 3_000).await;
     history.maintain().await;
@@ -174,6 +176,7 @@ async fn indexed_days_show_late_deliveries_and_unread_keys_and_forget_what_is_er
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: needs PgBouncer"]
 async fn a_build_blocks_no_recording_and_goes_on_after_a_crash_among_several_gateways_and_behind_a_pooler() {
     enable_housekeeping();
     let history = History::on(database().await, 2_000).await;
@@ -216,6 +219,7 @@ async fn a_build_blocks_no_recording_and_goes_on_after_a_crash_among_several_gat
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_index_that_postgres_refuses_is_reported_and_the_others_are_built() {
+    use_fresh_databases();
     enable_housekeeping();
     let history = History::on(database().await, 2_000).await;
     execute(history.pool(), &format!("create view hookgate.{}_terms as select", history.table("deliveries", 1))).await;
@@ -228,6 +232,7 @@ async fn an_index_that_postgres_refuses_is_reported_and_the_others_are_built() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_erasure_repeats_a_step_during_which_a_delivery_was_recorded_late() {
+    use_fresh_databases();
     enable_housekeeping();
     let history = History::on(database().await, 200).await;
     let pool = history.pool();

@@ -9,7 +9,7 @@ use super::History;
 use crate::operations::admin::rows::{self, first_id};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{enable_housekeeping, start_receiving};
-use crate::support::postgres::database;
+use crate::support::postgres::{database, use_fresh_databases};
 use crate::support::work::{execute, number};
 
 /// Each count that is not 0, by interval, name and member, over all pages. Delays are summed up in milliseconds.
@@ -38,6 +38,7 @@ async fn total(history: &History, query: &str, member: &str) -> i64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sums_give_what_the_rows_give_for_any_range_and_after_every_change() {
+    use_fresh_databases();
     enable_housekeeping();
     let history = History::on(database().await, 2_000).await;
     let pool = history.pool();

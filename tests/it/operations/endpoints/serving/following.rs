@@ -5,7 +5,7 @@ use hookgate::on;
 use super::status;
 use crate::support::endpoints::{Customer, SHOP, start};
 use crate::support::eventually::eventually;
-use crate::support::postgres::database;
+use crate::support::postgres::{database, use_fresh_databases};
 use crate::support::proxy::Proxy;
 use crate::support::rows::count;
 use crate::support::s3::S3;
@@ -37,6 +37,7 @@ async fn another_gateway_accepts_at_once_what_is_new_and_soon_refuses_what_is_go
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn an_outage_stops_no_known_endpoint_and_calls_none_unknown() {
     let (database, folder) = (database().await, tempfile::tempdir().unwrap());
     let (proxy, through) = Proxy::before(&database).await;
@@ -72,6 +73,7 @@ async fn an_outage_stops_no_known_endpoint_and_calls_none_unknown() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn any_gateway_records_what_another_left_in_the_bucket_for_a_disabled_endpoint() {
     let (database, s3) = (database().await, S3::start().await);
     let (proxy, through) = Proxy::before(&database).await;
@@ -110,6 +112,7 @@ async fn a_gateway_that_has_never_read_the_endpoints_asks_senders_to_retry() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_endpoint_that_is_gone_without_a_trace_is_forgotten() {
+    use_fresh_databases();
     let database = database().await;
     let (pool, gateway) = (database.pool().await, start(&database, SHOP, vec![]).await);
     let stays = Customer::of(&gateway, "shop.stays").await;
@@ -154,6 +157,7 @@ async fn an_endpoint_that_cannot_be_unsealed_gets_503_and_blocks_no_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: waits through an outage"]
 async fn a_spooled_event_is_kept_from_another_tenant_that_got_its_endpoints_name() {
     let (database, folder) = (database().await, tempfile::tempdir().unwrap());
     let (pool, (proxy, through)) = (database.pool().await, Proxy::before(&database).await);
