@@ -8,7 +8,8 @@ use crate::fields::form::Form;
 use crate::fields::media;
 use crate::identity::{self, FormerKey, Identity};
 use crate::json::document::{Document, Keys};
-use crate::pointers::Pointers;
+use crate::object::{Object, Reader};
+use crate::pointers::{Pointers, Prepared};
 use crate::view::{self, Plan, Values, View};
 use crate::{Events, Locate, Provider, Reject, Repeated, Request, fingerprint, json, scheme};
 
@@ -41,11 +42,14 @@ pub struct Event {
     /// Whether the event type came from an unsigned header, and the signed body looks like an event of another type. If
     /// so, somebody may have changed the header.
     pub type_contradicted: bool,
-    /// The id of the object that the event is about, such as a customer.
+    /// Events with the same key are processed in sequence. It names the event's object or a parent of that object.
     pub ordering_key: Option<String>,
     /// The version of the object that the event is about, which increases with each change. It is an integer from the
     /// provider, or a timestamp in microseconds.
+    /// Use [`Object::version`] to compare events: this one may be a parent's, or differ in unit between event types.
     pub version: Option<i64>,
+    /// The object whose state the event reports. An event without one never replaces another, and is never replaced.
+    pub object: Option<Box<Object>>,
     /// The SHA-256 hash of the event's content, excluding fields that change between the provider's retries.
     pub fingerprint: [u8; 32],
 }
@@ -99,13 +103,14 @@ pub fn without_repeated_keys(document: &[u8]) -> Option<Vec<u8>> {
 /// The events of an authentic request: one, unless the provider sends batches.
 pub(crate) fn events(provider: &Provider, view: &View<'_>) -> Result<Vec<Event>, Reject> {
     let batch = batch(provider, view)?;
-    let plan = Plan::new(view, Pointers::of_events(provider, batch.is_some()));
+    let Prepared { pointers, objects } = Pointers::of_events(provider, batch.is_some());
+    let plan = Plan::new(view, pointers);
     match batch {
         Some((array, elements)) => {
             let elements = elements.into_iter().enumerate();
             let event = |(index, text)| {
                 let fingerprint = fingerprint::of(str::as_bytes(text), provider.volatile);
-                Ok(event(provider, &plan, Some(Element { index, array, text }), fingerprint)?)
+                Ok(event(provider, objects, &plan, Some(Element { index, array, text }), fingerprint)?)
             };
             elements.map(event).collect()
         }
@@ -114,7 +119,7 @@ pub(crate) fn events(provider: &Provider, view: &View<'_>) -> Result<Vec<Event>,
                 true => fingerprint::of(&view.document, provider.volatile),
                 false => fingerprint::of(view.request.body, if view.is_form { &[] } else { provider.volatile }),
             };
-            Ok(vec![completed(provider, view, event(provider, &plan, None, fingerprint)?)])
+            Ok(vec![completed(provider, view, event(provider, objects, &plan, None, fingerprint)?)])
         }
     }
 }
@@ -122,8 +127,9 @@ pub(crate) fn events(provider: &Provider, view: &View<'_>) -> Result<Vec<Event>,
 /// Adds what only a multipart form or the declared character set reveals. See [`View::widened`].
 fn completed(provider: &Provider, view: &View<'_>, known: Event) -> Event {
     let Some(view) = view.widened(provider) else { return known };
-    let plan = Plan::new(&view, Pointers::of_events(provider, false));
-    let Ok(wider) = event(provider, &plan, None, known.fingerprint) else { return known };
+    let Prepared { pointers, objects } = Pointers::of_events(provider, false);
+    let plan = Plan::new(&view, pointers);
+    let Ok(wider) = event(provider, objects, &plan, None, known.fingerprint) else { return known };
     let identified = match (&known.delivery_id, &wider.delivery_id) {
         (None, Some(_)) => {
             let without_boundary = view.form.and_then(Form::fingerprint).filter(|_| !view.is_multipart_field);
@@ -136,6 +142,7 @@ fn completed(provider: &Provider, view: &View<'_>, known: Event) -> Event {
         event_type: known.event_type.or(wider.event_type),
         ordering_key: known.ordering_key.or(wider.ordering_key),
         version: known.version.or(wider.version),
+        object: known.object.or(wider.object),
         ..identified
     }
 }
@@ -175,6 +182,7 @@ fn array_of(provider: &Provider, view: &View<'_>) -> Option<&'static str> {
 
 fn event<'v>(
     provider: &Provider,
+    objects: &Reader,
     plan: &Plan<'v, '_>,
     element: Option<Element<'v>>,
     fingerprint: [u8; 32],
@@ -186,7 +194,7 @@ fn event<'v>(
         Some(event_type) => contradicts(provider, &values, event_type)?,
         None => false,
     };
-    Ok(Event {
+    let event = Event {
         index: element.map_or(0, |element| element.index),
         pointer: element.map(|Element { index, array, .. }| format!("{array}/{index}")),
         dedup_key,
@@ -196,8 +204,14 @@ fn event<'v>(
         type_contradicted,
         ordering_key: values.first(provider.ordering_key)?,
         version: first_version(&values, provider.version)?,
+        object: None,
         fingerprint,
-    })
+    };
+
+    // A repeated header that only the object needs is no reason to reject the request.
+    let object = objects.read(&event, &values).unwrap_or_default();
+    let ordering_key = event.ordering_key.or_else(|| object.as_ref().map(Object::key));
+    Ok(Event { ordering_key, object: object.map(Box::new), ..event })
 }
 
 /// Returns whether fields in the body indicate an event type other than `event_type`.

@@ -50,6 +50,10 @@ pub enum Locate {
     /// header differs between such events, so there is no result without it. Its value follows the first value that is
     /// found at `objects`, as in `OBJECT/HEADER`.
     Occasion(&'static str, &'static [Locate]),
+    /// The value at the first of these locations that has one.
+    First(&'static [Locate]),
+    /// The part of a value before the first occurrence of the separator. Without the separator, there is no result.
+    Before(&'static str, &'static Locate),
 }
 
 impl Locate {
@@ -64,12 +68,14 @@ impl Locate {
     /// Calls `visit` with each JSON pointer that this location contains.
     pub(crate) fn spots(&self, visit: &mut impl FnMut(Spot)) {
         match *self {
-            Self::Join(_, parts) | Self::Occasion(_, parts) => parts.iter().for_each(|part| part.spots(visit)),
+            Self::Join(_, parts) | Self::Occasion(_, parts) | Self::First(parts) => {
+                parts.iter().for_each(|part| part.spots(visit))
+            }
             Self::If(condition, locate) => {
                 condition.spots(visit);
                 locate.spots(visit);
             }
-            Self::Digest(locate) => locate.spots(visit),
+            Self::Digest(locate) | Self::Before(_, locate) => locate.spots(visit),
             _ => Spot::of(self).into_iter().for_each(visit),
         }
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{PoisonError, RwLock};
 
 use crate::json::{Need, Wanted};
+use crate::object::Reader;
 use crate::{Locate, Provider};
 
 /// What a location reads from JSON.
@@ -51,6 +52,12 @@ pub(crate) struct Pointers {
     pub(crate) in_element: Spots,
 }
 
+/// All that is prepared once to read a provider's events.
+pub(crate) struct Prepared {
+    pub(crate) pointers: Pointers,
+    pub(crate) objects: Reader,
+}
+
 impl Pointers {
     /// Prepares the JSON pointers in `locators`. In a batch, pointers are relative to each element, except those of
     /// [`Locate::Root`].
@@ -71,19 +78,21 @@ impl Pointers {
     ///
     /// A provider's lists are `'static` and immutable, so their addresses and lengths identify their contents. Lists
     /// from a configuration are interned, so a reload adds nothing here.
-    pub(crate) fn of_events(provider: &Provider, is_batch: bool) -> &'static Self {
-        type Lists = ([(usize, usize); 5], (usize, usize), bool);
-        static PREPARED: RwLock<BTreeMap<Lists, &'static Pointers>> = RwLock::new(BTreeMap::new());
+    pub(crate) fn of_events(provider: &Provider, is_batch: bool) -> &'static Prepared {
+        type Lists = ([(usize, usize); 5], (usize, usize), bool, &'static str);
+        static PREPARED: RwLock<BTreeMap<Lists, &'static Prepared>> = RwLock::new(BTreeMap::new());
 
         let Provider { delivery_id, dedup_scope, event_type, ordering_key, version, type_signs, .. } = *provider;
         let lists = [delivery_id, dedup_scope, event_type, ordering_key, version];
-        let key = (lists.map(identity), identity(type_signs), is_batch);
+        let key = (lists.map(identity), identity(type_signs), is_batch, provider.name);
         let known = PREPARED.read().unwrap_or_else(PoisonError::into_inner).get(&key).copied();
         known.unwrap_or_else(|| {
             let signs: Vec<Locate> = type_signs.iter().map(|sign| sign.at).collect();
-            let pointers = Self::new(is_batch, &[&lists.concat(), &signs]);
+            let objects = Reader::new(provider);
+            let pointers = Self::new(is_batch, &[&lists.concat(), &signs, &objects.locations()]);
             let mut prepared = PREPARED.write().unwrap_or_else(PoisonError::into_inner);
-            let kept: &'static Self = prepared.entry(key).or_insert_with(|| Box::leak(Box::new(pointers)));
+            let kept: &'static Prepared =
+                prepared.entry(key).or_insert_with(|| Box::leak(Box::new(Prepared { pointers, objects })));
             kept
         })
     }
@@ -104,7 +113,7 @@ mod tests {
         static SIGNS: [TypeSign; 1] = [TypeSign::text("/b", "", &[])];
         let base = Provider { ordering_key: &BOTH[..1], ..Provider::DEFAULT };
         let found = |provider: &Provider, is_batch| {
-            let spots = &Pointers::of_events(provider, is_batch).in_document;
+            let spots = &Pointers::of_events(provider, is_batch).pointers.in_document;
             spots.found(br#"{"a":1,"b":2}"#).map(|(_, json)| json).collect::<String>()
         };
         assert_eq!((found(&base, false), found(&base, true)), ("1".to_owned(), String::new()));
@@ -118,7 +127,7 @@ mod tests {
         ] {
             assert_eq!(found(&other, false), "12");
         }
-        let renamed = Provider { name: "other", ..base };
+        let renamed = Provider { title: "Other", ..base };
         assert!(std::ptr::eq(Pointers::of_events(&base, false), Pointers::of_events(&renamed, false)));
     }
 }

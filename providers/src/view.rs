@@ -166,6 +166,11 @@ impl<'v> Values<'v> {
                 (Some(object), Some(occasion)) => Some(format!("{object}/{occasion}").into()),
                 (_, occasion) => occasion.map(Cow::Owned),
             },
+            Locate::First(locations) => self.first(locations)?.map(Cow::Owned),
+            Locate::Before(separator, locate) => {
+                let text = self.borrowed(locate)?.unwrap_or_default();
+                text.split_once(separator).map(|(start, _)| start.to_owned().into())
+            }
             Locate::Digest(locate) => {
                 self.borrowed(locate)?.map(|text| hex::encode(Sha256::of(text.as_bytes())).into())
             }

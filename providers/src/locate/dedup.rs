@@ -79,6 +79,8 @@ pub fn refuse_as_dedup_key(locate: &Locate) -> Option<Reason> {
         Locate::Lit(_) | Locate::IfPresent(..) => Some(Reason::Constant),
         Locate::Join(_, parts) => composite(parts),
         Locate::Digest(locate) | Locate::If(_, locate) => refuse_as_dedup_key(locate),
+        Locate::First(locations) => locations.iter().find_map(refuse_as_dedup_key),
+        Locate::Before(_, locate) => refuse_as_dedup_key(locate),
         Locate::Occasion(name, objects) => composite(&[objects, &[Locate::Header(name)]].concat()),
     }
 }

@@ -76,6 +76,11 @@ impl fmt::Display for Locate {
                 let objects: Vec<_> = objects.iter().map(ToString::to_string).collect();
                 write!(f, "header:{header} after any {}", objects.join(" or "))
             }
+            Self::First(locations) => {
+                let locations: Vec<_> = locations.iter().map(ToString::to_string).collect();
+                write!(f, "({})", locations.join(" or "))
+            }
+            Self::Before(separator, locate) => write!(f, "{locate} before {separator:?}"),
             Self::Join(_, parts) => {
                 for (index, part) in parts.iter().enumerate() {
                     write!(f, "{}{part}", if index == 0 { "" } else { PLUS })?;

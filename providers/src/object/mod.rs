@@ -1,0 +1,106 @@
+//! The object that an event describes, and how to tell which of two events has its newer state.
+//!
+//! An ordering key says which events run in sequence, and often names a parent such as a repository. An event may
+//! replace another only if both have the same [`Object`].
+
+mod catalogue;
+mod reader;
+mod rule;
+
+pub(crate) use reader::Reader;
+
+use crate::{Event, Provider, fingerprint, json};
+
+/// The object whose state an event reports.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Object {
+    /// The type of the object, such as `invoice`. It is empty for [`Objects::OrderingKey`].
+    pub kind: String,
+    /// The id of the object, which is unique for its type and account.
+    pub id: String,
+    /// The account or shop that owns the object, if the id alone is not unique or the provider names one.
+    pub account: Option<String>,
+    /// Increases with the object's changes, in one unit for all its events. Without it, the event can't be ordered.
+    pub version: Option<i64>,
+    /// The position in the object's lifecycle. Of two events with the same version, the one with the higher rank is
+    /// newer. Equal or missing ranks say nothing.
+    pub rank: Option<u8>,
+    /// Whether the event's ordering key names this object, and not a parent.
+    pub owns_ordering_key: bool,
+    /// The JSON pointer of the object's state, relative to the event. It is empty if that is the whole event.
+    pub state_pointer: &'static str,
+}
+
+impl Object {
+    /// The account, type and id as one string, such as `acct_1/invoice/in_1`. Different objects of a source have
+    /// different keys. For [`Objects::OrderingKey`], this is the ordering key.
+    pub fn key(&self) -> String {
+        if self.kind.is_empty() {
+            return self.id.clone();
+        }
+
+        let parts = [self.account.as_deref(), Some(self.kind.as_str()), Some(self.id.as_str())];
+        let escaped: Vec<String> =
+            parts.into_iter().flatten().map(|part| part.replace('%', "%25").replace('/', "%2F")).collect();
+        escaped.join("/")
+    }
+
+    /// A hash of the object's state, which ignores white space and key order. If two events of an object have the same
+    /// hash, their order does not matter. `event` is the request's [`crate::document`], or an element of its batch.
+    pub fn state_digest(&self, event: &[u8]) -> Option<[u8; 32]> {
+        let state = match self.state_pointer {
+            "" => event,
+            pointer => json::at(event, pointer)?.as_bytes(),
+        };
+        Some(fingerprint::canonical(state, &[]))
+    }
+
+    /// The object of a whole request, as its newest event describes it. A batch has an object only if all its events
+    /// have the same one, and a version only if all have one.
+    pub fn of_request(events: &[Event]) -> Option<Self> {
+        let objects: Vec<&Self> = events.iter().map(|event| event.object.as_deref()).collect::<Option<_>>()?;
+        let newest = *objects.iter().max_by_key(|object| (object.version, object.rank))?;
+        if objects.iter().any(|object| object.identity() != newest.identity()) {
+            return None;
+        }
+
+        let all_have_versions = objects.iter().all(|object| object.version.is_some());
+        Some(Self { version: newest.version.filter(|_| all_have_versions), ..newest.clone() })
+    }
+
+    fn identity(&self) -> (Option<&str>, &str, &str) {
+        (self.account.as_deref(), &self.kind, &self.id)
+    }
+}
+
+/// How a provider's events get their [`Object`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Objects {
+    /// The catalogue defines the objects. Some event types may have none.
+    Defined,
+    /// The ordering key is the object, because it was configured or the provider is not built in.
+    OrderingKey,
+    /// No event has an object, so none replaces another.
+    Unknown,
+}
+
+impl Provider {
+    /// How this provider's events get their object.
+    pub fn objects(&self) -> Objects {
+        Reader::new(self).objects()
+    }
+
+    /// Describes for people where the objects are found, one rule per entry. The first rule that matches applies.
+    pub fn object_rules(&self) -> Vec<String> {
+        Reader::new(self).describe()
+    }
+
+    /// Converts an [`Event::version`] to the one unit that [`Object::version`] has. Converting twice changes nothing.
+    ///
+    /// Only Stripe and Chargebee mix units: their versions become seconds and milliseconds respectively.
+    pub fn comparable_version(&self, version: i64) -> i64 {
+        Reader::new(self).comparable(version)
+    }
+}

@@ -1,0 +1,123 @@
+//! Reads the object of an event.
+
+use super::rule::{Rule, Version};
+use super::{Object, Objects, catalogue};
+use crate::event::first_version;
+use crate::view::Values;
+use crate::{Event, Locate, Provider, Repeated, find, intern};
+
+/// As seconds, this is in the year 5138. As milliseconds or microseconds, it is no later than 1973.
+const MAX_SECONDS: i64 = 100_000_000_000;
+
+/// The catalogue's rules for a provider, as far as its configuration leaves them in force.
+pub(crate) struct Reader {
+    /// `None` if the ordering key is the object.
+    rules: Option<&'static [Rule]>,
+    /// The provider's own event type. Rules refer to it even if a source configures another.
+    event_type: &'static [Locate],
+    /// The provider's name, unless its version was replaced.
+    default_version_of: Option<&'static str>,
+}
+
+impl Reader {
+    pub(crate) fn new(provider: &Provider) -> Self {
+        let built_in = find(provider.name);
+        let with_default_key = built_in.filter(|it| is_default(provider.ordering_key, it.ordering_key));
+        let with_default_version = built_in.filter(|it| is_default(provider.version, it.version));
+        let rules = match with_default_key {
+            Some(built_in) => Some(catalogue::rules(built_in.name)),
+            None if provider.ordering_key.is_empty() => Some(&[][..]),
+            None => None,
+        };
+        Self {
+            rules,
+            event_type: with_default_key.map_or(&[], |it| it.event_type),
+            default_version_of: with_default_version.map(|it| it.name),
+        }
+    }
+
+    pub(super) fn objects(&self) -> Objects {
+        match self.rules {
+            None => Objects::OrderingKey,
+            Some([]) => Objects::Unknown,
+            Some(_) => Objects::Defined,
+        }
+    }
+
+    pub(super) fn describe(&self) -> Vec<String> {
+        self.rules.unwrap_or_default().iter().map(ToString::to_string).collect()
+    }
+
+    /// Every location that [`Reader::read`] needs.
+    pub(crate) fn locations(&self) -> Vec<Locate> {
+        let of_rules = self.rules.unwrap_or_default().iter().flat_map(Rule::locations);
+        of_rules.chain(self.event_type.iter().copied()).collect()
+    }
+
+    pub(super) fn comparable(&self, version: i64) -> i64 {
+        match self.default_version_of {
+            // A snapshot event has whole seconds. With its fraction, a thin event would beat a later snapshot event.
+            Some("stripe") if version >= MAX_SECONDS => version / 1_000_000,
+            Some("chargebee") if (MAX_SECONDS / 1_000..MAX_SECONDS).contains(&version) => version * 1_000,
+            _ => version,
+        }
+    }
+
+    /// The object of `event`, whose other fields have been read from `values`.
+    pub(crate) fn read(&self, event: &Event, values: &Values<'_>) -> Result<Option<Object>, Repeated> {
+        let Some(rules) = self.rules else { return Ok(self.of_ordering_key(event)) };
+        if rules.is_empty() {
+            return Ok(None);
+        }
+
+        let event_type = values.first(self.event_type)?.unwrap_or_default();
+        for rule in rules.iter().filter(|rule| rule.applies_to(&event_type)) {
+            let Some(id) = values.text(&rule.id)? else { continue };
+            let Some(kind) = values.text(&rule.kind)? else { continue };
+
+            let rank = rule.rank(&event_type, values)?;
+            let version = match rule.version {
+                _ if self.default_version_of.is_none() => event.version,
+                Version::OfEvent => event.version,
+                Version::At(locations) => first_version(values, locations)?,
+                Version::Latest(locations) => latest_version(values, locations)?,
+                Version::Rank => rank.map(i64::from),
+            };
+            return Ok(Some(Object {
+                kind,
+                id,
+                account: values.first(rule.account)?,
+                version: version.map(|version| self.comparable(version)),
+                rank,
+                owns_ordering_key: rule.owns_ordering_key,
+                state_pointer: rule.state,
+            }));
+        }
+        Ok(None)
+    }
+
+    fn of_ordering_key(&self, event: &Event) -> Option<Object> {
+        Some(Object {
+            kind: String::new(),
+            id: event.ordering_key.clone()?,
+            account: None,
+            version: event.version.map(|version| self.comparable(version)),
+            rank: None,
+            owns_ordering_key: true,
+            state_pointer: "",
+        })
+    }
+}
+
+/// A configured list is the user's choice, even if it repeats the default.
+fn is_default(locations: &'static [Locate], default: &[Locate]) -> bool {
+    std::ptr::eq(locations, default) || (locations == default && !intern::contains(locations))
+}
+
+fn latest_version(values: &Values<'_>, locations: &[Locate]) -> Result<Option<i64>, Repeated> {
+    let mut latest = None;
+    for location in locations {
+        latest = latest.max(first_version(values, std::slice::from_ref(location))?);
+    }
+    Ok(latest)
+}

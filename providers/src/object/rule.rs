@@ -1,0 +1,175 @@
+//! The rules with which the catalogue defines objects.
+
+use std::fmt;
+
+use crate::view::Values;
+use crate::{Locate, Repeated};
+
+/// Patterns for event types. A `*` at the start or the end matches any text.
+pub(super) type Types = &'static [&'static str];
+
+/// The statuses of an object, in groups. The object never returns to an earlier group.
+pub(super) type Statuses = &'static [&'static [&'static str]];
+
+const RANK_CREATED: u8 = 0;
+const RANK_FIRST_STATUS: u8 = 1;
+const RANK_DELETED: u8 = u8::MAX;
+
+/// Where an object's version comes from.
+#[derive(Clone, Copy)]
+pub(super) enum Version {
+    /// The provider's `version`.
+    OfEvent,
+    /// The first of these locations that has a version.
+    At(&'static [Locate]),
+    /// The highest version at these locations, for objects that have one timestamp for each kind of change.
+    Latest(&'static [Locate]),
+    /// The rank, for objects that have a status but no timestamp.
+    Rank,
+}
+
+/// Defines one type of object. It applies to an event that has one of its types, and values for `kind` and `id`.
+#[derive(Clone, Copy)]
+pub(super) struct Rule {
+    types: Types,
+    except: Types,
+    pub(super) kind: Locate,
+    pub(super) id: Locate,
+    pub(super) account: &'static [Locate],
+    pub(super) version: Version,
+    pub(super) state: &'static str,
+    pub(super) owns_ordering_key: bool,
+    created: Types,
+    deleted: Types,
+    unranked: Types,
+    lifecycle: Option<(Locate, Statuses)>,
+}
+
+/// An object with a fixed type, and its id at a JSON pointer.
+pub(super) const fn object(kind: &'static str, id: &'static str) -> Rule {
+    Rule::new(Locate::Lit(kind), Locate::Json(id))
+}
+
+impl Rule {
+    /// An object that the ordering key names, and that has the provider's version.
+    pub(super) const fn new(kind: Locate, id: Locate) -> Self {
+        Self {
+            types: &["*"],
+            except: &[],
+            kind,
+            id,
+            account: &[],
+            version: Version::OfEvent,
+            state: "",
+            owns_ordering_key: true,
+            created: &[],
+            deleted: &[],
+            unranked: &[],
+            lifecycle: None,
+        }
+    }
+
+    pub(super) const fn on(self, types: Types) -> Self {
+        Self { types, ..self }
+    }
+
+    pub(super) const fn except(self, except: Types) -> Self {
+        Self { except, ..self }
+    }
+
+    pub(super) const fn id(self, id: Locate) -> Self {
+        Self { id, ..self }
+    }
+
+    pub(super) const fn account(self, account: &'static [Locate]) -> Self {
+        Self { account, ..self }
+    }
+
+    pub(super) const fn version(self, locations: &'static [Locate]) -> Self {
+        Self { version: Version::At(locations), ..self }
+    }
+
+    pub(super) const fn latest_of(self, locations: &'static [Locate]) -> Self {
+        Self { version: Version::Latest(locations), ..self }
+    }
+
+    pub(super) const fn versioned_by_rank(self) -> Self {
+        Self { version: Version::Rank, ..self }
+    }
+
+    pub(super) const fn state(self, state: &'static str) -> Self {
+        Self { state, ..self }
+    }
+
+    /// The ordering key names a parent, which this object shares with others.
+    pub(super) const fn child(self) -> Self {
+        Self { owns_ordering_key: false, ..self }
+    }
+
+    /// The event types that begin and end the object's life.
+    pub(super) const fn life(self, created: Types, deleted: Types) -> Self {
+        Self { created, deleted, ..self }
+    }
+
+    /// The event types whose position in the lifecycle is unknown.
+    pub(super) const fn unranked(self, unranked: Types) -> Self {
+        Self { unranked, ..self }
+    }
+
+    pub(super) const fn statuses(self, at: Locate, statuses: Statuses) -> Self {
+        Self { lifecycle: Some((at, statuses)), ..self }
+    }
+
+    pub(super) fn applies_to(&self, event_type: &str) -> bool {
+        matches(self.types, event_type) && !matches(self.except, event_type)
+    }
+
+    pub(super) fn rank(&self, event_type: &str, values: &Values<'_>) -> Result<Option<u8>, Repeated> {
+        if matches(self.unranked, event_type) {
+            return Ok(None);
+        }
+        if matches(self.created, event_type) {
+            return Ok(Some(RANK_CREATED));
+        }
+        if matches(self.deleted, event_type) {
+            return Ok(Some(RANK_DELETED));
+        }
+
+        let Some((at, statuses)) = &self.lifecycle else { return Ok(Some(RANK_FIRST_STATUS)) };
+        let Some(status) = values.text(at)? else {
+            // A version must not be made up, but a rank only has to lie between creation and deletion.
+            return Ok((!matches!(self.version, Version::Rank)).then_some(RANK_FIRST_STATUS));
+        };
+        let mut ranked = statuses.iter().zip(RANK_FIRST_STATUS..);
+        Ok(ranked.find(|(group, _)| group.contains(&status.as_str())).map(|(_, rank)| rank))
+    }
+
+    /// Every location that the rule reads.
+    pub(super) fn locations(&self) -> Vec<Locate> {
+        let mut locations = vec![self.kind, self.id];
+        locations.extend(self.account);
+        locations.extend(self.lifecycle.map(|(at, _)| at));
+        if let Version::At(versions) | Version::Latest(versions) = self.version {
+            locations.extend(versions);
+        }
+        locations
+    }
+}
+
+fn matches(patterns: Types, event_type: &str) -> bool {
+    patterns.iter().any(|pattern| match (pattern.strip_suffix('*'), pattern.strip_prefix('*')) {
+        (Some(start), _) => event_type.starts_with(start),
+        (_, Some(end)) => event_type.ends_with(end),
+        _ => event_type == *pattern,
+    })
+}
+
+impl fmt::Display for Rule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.types.join(", "))?;
+        if !self.except.is_empty() {
+            write!(f, " except {}", self.except.join(", "))?;
+        }
+        write!(f, ": type {}, id {}", self.kind, self.id)
+    }
+}
