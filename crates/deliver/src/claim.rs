@@ -92,8 +92,8 @@ impl Claim {
     /// lane has processed.
     ///
     /// With `order = "latest"`, the mark has `must_raise` set: the result is stored only if the job is still newer than
-    /// the lane's mark, which may have changed since the claim. Forced replays are exempt from this check. Replaying an
-    /// older event succeeds, and leaves the lane's mark unchanged.
+    /// its object's mark, which may have changed since the claim. Forced replays and jobs that can't be replaced are exempt
+    /// from this check. If they are older, they succeed and leave the mark unchanged.
     pub(super) fn mark(&self, job: &Job) -> Option<Mark> {
         let mark = |must_raise| Some(Mark { version: job.version, seq: job.seq?, must_raise });
         match self.sequence {
@@ -101,7 +101,7 @@ impl Claim {
             Sequence::BeforeNewest => mark(false),
             // A job without a version sets no mark, since later versions could not be compared with it.
             Sequence::Sorted => job.version.and_then(|_| mark(false)),
-            Sequence::Newest => mark(job.run == 0),
+            Sequence::Newest => mark(job.run == 0 && job.is_replaceable()),
         }
     }
 }

@@ -2,6 +2,7 @@
 //! as started. If this process will run that job, the same statement returns the job's payload, unless that is large.
 
 mod heads;
+mod objects;
 
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};

@@ -1,6 +1,9 @@
 //! Turns a job's stored request into the [`Delivery`] that its handler gets.
 
+use std::sync::OnceLock;
+
 use hookgate_base::headers;
+use hookgate_config::Order;
 use hookgate_providers::{Provider, find};
 use hookgate_store::envelope::Envelope;
 use hookgate_store::registry::{Placement, RequestParts};
@@ -29,6 +32,10 @@ pub(super) fn for_handler(payload: Payload, job: &Job, handler: &Handler) -> Res
 pub fn delivery(stored: Stored, job: &Job, handler: &Handler) -> Delivery {
     let mut delivery = placed_delivery(stored, job, handler.placement.as_ref());
     delivery.facts.guarding = Guarding::of(&delivery, job, handler);
+    if job.object.is_some() && handler.order == Order::Latest {
+        // The handler gets the version by which the job was compared.
+        delivery.facts.version = job.version;
+    }
     delivery
 }
 
@@ -76,6 +83,7 @@ pub fn placed_delivery(stored: Stored, job: &Job, placement: Option<&Placement>)
         event_type,
         ordering_key,
         version,
+        object: OnceLock::new(),
         element,
         indexes,
         source: stored.source,

@@ -6,6 +6,7 @@ use hookgate_config::Order;
 use hookgate_store::database::{single, with_timeout};
 use hookgate_store::envelope::in_ascii;
 use hookgate_store::job::{Outcome, Policy};
+use hookgate_store::object::WHOLE_LANE;
 use hookgate_store::sql::derived_keys::derived;
 use hookgate_store::sql::jobs::Job;
 use hookgate_store::sql::{decisions, replays};
@@ -13,6 +14,9 @@ use uuid::Uuid;
 
 use crate::Worker;
 use crate::handler::{CHOICES, Delivery, Handler, HandlerError, HandlerKind, from_delivery};
+
+/// An object with a longer name gets no headers, because servers limit their size.
+const MAX_OBJECT_BYTES: usize = 512;
 
 /// What an application needs to keep a job's writes from happening twice, or behind newer ones.
 #[derive(Clone, Default)]
@@ -26,12 +30,20 @@ pub struct Guarding {
 
 impl Guarding {
     pub(crate) fn of(delivery: &Delivery, job: &Job, handler: &Handler) -> Self {
-        let lane = job.seq.filter(|_| is_remote(handler)).map(|_| {
-            let order = if handler.order == Order::Latest { "latest" } else { "lane" };
+        let is_latest = handler.order == Order::Latest;
+        // An application skips what is older than the last event with the same id, so a job that must run gets none.
+        let is_compared = !is_latest || job.is_replaceable();
+        let lane = job.seq.filter(|_| is_remote(handler) && is_compared).map(|_| {
+            let order = if is_latest { "latest" } else { "lane" };
             let (tenant, key) = (delivery.tenant().unwrap_or_default(), delivery.ordering_key().unwrap_or_default());
             let versions = handler.options.version.as_deref().unwrap_or_default().join("\n");
-            let parts = [delivery.source(), &handler.name, tenant, key, order, &versions];
-            (derived("hookgate lane 1", &parts.map(str::as_bytes)), order)
+            let mut parts = [delivery.source(), &handler.name, tenant, key, order, &versions].map(str::as_bytes).to_vec();
+
+            // A whole lane keeps the id that earlier releases sent, unless they sent this version in another unit.
+            let needs_own_id = job.object != Some(WHOLE_LANE) || job.version != delivery.version();
+            let object = job.object.filter(|_| is_latest && needs_own_id).map(i64::to_be_bytes);
+            parts.extend(object.as_ref().map(|object| object.as_slice()));
+            (derived("hookgate lane 1", &parts), order)
         });
         Self { run: job.run.into(), lane, decisions: None }
     }
@@ -82,7 +94,12 @@ pub fn job_headers(delivery: &Delivery) -> impl Iterator<Item = (&'static str, S
 /// The further headers for an application, which a queue has no room for.
 pub fn guard_headers(delivery: &Delivery) -> impl Iterator<Item = (&'static str, String)> {
     let Guarding { lane, decisions, .. } = &delivery.facts.guarding;
+    let encoded = |text: &str| percent_encoded(text, IN_HEADER);
+    let object = delivery.object().filter(|object| object.key().len() <= MAX_OBJECT_BYTES);
     present([
+        ("hookgate-object-type", object.map(|object| encoded(&object.kind))),
+        ("hookgate-object-id", object.map(|object| encoded(&object.id))),
+        ("hookgate-object-account", object.and_then(|object| object.account.as_deref()).map(encoded)),
         ("hookgate-received-at", Some(delivery.received_at().timestamp().to_string())),
         ("hookgate-lane-id", lane.map(|(id, _)| id.to_string())),
         ("hookgate-order", lane.map(|(_, order)| order.to_owned())),

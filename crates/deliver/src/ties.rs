@@ -1,4 +1,4 @@
-//! Orders a claimed lane's events that have one version, by what their provider says of them.
+//! Orders the events of an object that have one version, by what their provider says of them.
 //!
 //! Promise: once all events of a tie have come, the last that ran is the newest, or it was marked. Ties are rare, so their
 //! payloads are read here, and recording pays nothing.
@@ -9,7 +9,9 @@ mod tests;
 
 use std::collections::BTreeSet;
 
+use hookgate_base::headers;
 use hookgate_base::sealing::DataKeys;
+use hookgate_providers::{Request, find};
 use hookgate_store::sql::ties::{self, Placed, Tie, Verdict};
 use hookgate_store::sql::{LaneKey, deliveries};
 use sqlx::PgConnection;
@@ -25,7 +27,7 @@ const LARGEST: i32 = 256 * 1024;
 const AT_ONCE: usize = 8;
 
 pub(super) async fn settle(tx: &mut PgConnection, keys: &DataKeys, lanes: &[LaneKey]) -> sqlx::Result<()> {
-    let found = ties::find(tx, lanes, &rules::providers()).await?;
+    let found = ties::find(tx, lanes, &rules::PROVIDERS).await?;
     let mut placed = Vec::new();
     for some in found.chunks(AT_ONCE) {
         let ids: Vec<Uuid> = some.iter().flat_map(members).collect();
@@ -33,7 +35,9 @@ pub(super) async fn settle(tx: &mut PgConnection, keys: &DataKeys, lanes: &[Lane
         for tie in some {
             placed.extend(place(tie, |id| {
                 let stored = rows.get(&id)?.open(keys)?;
-                Facts::of(&tie.provider, stored.event_type.as_deref()?, &serde_json::from_slice(&stored.body).ok()?)
+                let headers = headers::decode(&stored.headers);
+                let request = Request { method: &stored.method, url: &stored.target, headers: &headers, body: &stored.body };
+                Facts::of(find(&stored.provider)?, &request)
             }));
         }
     }
@@ -48,20 +52,29 @@ fn members(tie: &Tie) -> Vec<Uuid> {
 
 fn place(tie: &Tie, facts: impl Fn(Uuid) -> Option<Facts>) -> Vec<Placed<'_>> {
     let ids = members(tie);
-    let chains = Chains::of(&ids.iter().copied().map(facts).collect::<Vec<_>>());
+    let events: Vec<Option<Facts>> = ids.iter().copied().map(facts).collect();
+    let chains = Chains::of(&events);
     let index = |id: Uuid| ids.binary_search(&id).ok();
     let mark = tie.mark.and_then(index);
     let placed = |delivery: Uuid| {
         let unknown = Placed { tie, delivery, place: 0, verdict: None, passes_mark: false };
         let Some(own) = index(delivery) else { return unknown };
+        let Some(own_facts) = &events[own] else { return unknown };
         let older = (0..ids.len()).filter(|other| chains.is_older(*other, own)).count();
         let newer: Vec<usize> = (0..ids.len()).filter(|other| chains.is_older(own, *other)).collect();
         let is_overtaken = newer.iter().any(|other| !tie.queued.contains(&ids[*other]));
+        // The order of two events with the same state does not matter.
+        let is_settled = |other: usize| {
+            other == own
+                || chains.is_older(other, own)
+                || newer.contains(&other)
+                || events[other].as_ref().is_some_and(|other| own_facts.is_identical(other))
+        };
         // Only an event that was handled makes another stale.
         let verdict = if is_overtaken && (!tie.is_latest || mark.is_some_and(|mark| newer.contains(&mark))) {
             Some(Verdict::Older)
         } else {
-            (!is_overtaken && older + newer.len() + 1 == ids.len()).then_some(Verdict::Clear)
+            (!is_overtaken && (0..ids.len()).all(is_settled)).then_some(Verdict::Clear)
         };
         let passes_mark = tie.is_latest && mark.is_some_and(|mark| chains.is_older(mark, own));
         Placed { place: older as i16, verdict, passes_mark, ..unknown }

@@ -55,7 +55,7 @@ pub struct Envelope {
     /// Whether this is a test event, which an operator made up.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub test: bool,
-    /// Whether another event of the key has the same version, and nothing says which is newer. Fetch the object.
+    /// Whether nothing says if this event or another of its object is newer. Fetch the object.
     #[serde(default)]
     pub ambiguous: bool,
     /// Whether a later event of the key may have run before this one.

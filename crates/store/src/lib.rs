@@ -23,6 +23,7 @@ pub mod job;
 pub mod lease;
 pub mod lookout;
 pub mod new_job;
+pub mod object;
 pub mod offer;
 pub mod outage;
 pub mod registry;

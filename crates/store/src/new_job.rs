@@ -52,7 +52,8 @@ impl JobOptions {
         Self { tenant_key, ..self }
     }
 
-    /// Builds the job for one event of a delivery, with this ordering key and version and no reordering delay.
+    /// Builds the job for one event of a delivery, with this ordering key and version and no reordering delay. Unless
+    /// the caller sets its object, a worker reads that from the stored request.
     pub fn job(
         self,
         (delivery, event): (Uuid, i32),
@@ -70,6 +71,7 @@ impl JobOptions {
                 .then(|| lane(self.id, key))
                 .map(|(key, label)| (tenant::lane(key, self.tenant_key), label)),
             tenant_key: self.tenant_key,
+            object: None,
             version,
             elements: (self.whole && is_batch).then(|| vec![event]),
             wait_ms: 0,

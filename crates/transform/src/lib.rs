@@ -100,6 +100,7 @@ pub struct Input {
     /// The downstream key.
     pub key: String,
     pub ordering_key: Option<String>,
+    pub object: Option<hookgate_providers::Object>,
     pub source: String,
     pub tenant: Option<String>,
     pub metadata: Option<serde_json::Value>,

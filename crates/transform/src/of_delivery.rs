@@ -48,6 +48,7 @@ pub fn of(delivery: &Delivery, key: &str, env: ScriptEnv, provider: &Provider) -
         delivery_id: delivery.id().to_string(),
         key: key.to_owned(),
         ordering_key: delivery.facts().ordering_key.clone(),
+        object: delivery.object().cloned(),
         source: delivery.facts().source.clone(),
         tenant: envelope.tenant,
         metadata: envelope.metadata,

@@ -10,6 +10,7 @@ use hookgate_store::sql::lanes::{ClaimedLane, Sequence};
 use hookgate_store::sql::{LaneKey, bursts, newest, tenants};
 use sqlx::PgConnection;
 
+use super::objects;
 use crate::ties;
 
 /// The seconds after which a lane looks again whether the lane that had its key before is empty.
@@ -32,11 +33,13 @@ pub(super) async fn load(
     claimed: &[ClaimedLane],
     most: impl Fn(&ClaimedLane) -> i64,
 ) -> sqlx::Result<(HashMap<LaneKey, Heads>, HashMap<LaneKey, f64>)> {
+    let unread = objects::assign(tx, data_keys, &keys(claimed, |lane| lane.has_unread_objects)).await?;
     let changed: Vec<_> = claimed.iter().filter(|lane| lane.tenants_since.is_some()).collect();
     let behind = tenants::follow_change(tx, &changed).await?;
-    let claimed = &claimed.iter().filter(|lane| !behind.contains(&lane.lane)).cloned().collect::<Vec<_>>();
+    let may_run = |lane: &&ClaimedLane| !behind.contains(&lane.lane) && !unread.contains(&lane.lane);
+    let claimed = &claimed.iter().filter(may_run).cloned().collect::<Vec<_>>();
     let mut quiet_in = bursts::release(tx, &keys(claimed, |lane| lane.is_debounced), true).await?;
-    let tied = keys(claimed, |lane| lane.may_tie && matches!(lane.sequence, Sequence::Sorted | Sequence::Newest));
+    let tied = keys(claimed, |lane| (lane.may_tie || lane.has_unread_objects) && matches!(lane.sequence, Sequence::Sorted | Sequence::Newest));
     if !tied.is_empty() {
         ties::settle(tx, data_keys, &tied).await?;
     }
@@ -45,6 +48,7 @@ pub(super) async fn load(
     let stalled = keys(claimed, |lane| !lane.is_debounced && heads.get(&lane.lane).is_none_or(|it| !it.jobs[0].is_due));
     quiet_in.extend(bursts::release(tx, &stalled, false).await?);
     heads.extend(behind.into_iter().map(|lane| (lane, Heads { due_in: Some(BEHIND_FORMER), ..Heads::default() })));
+    heads.extend(unread.into_iter().map(|lane| (lane, Heads { due_in: Some(0.0), ..Heads::default() })));
     Ok((heads, quiet_in))
 }
 
@@ -63,9 +67,9 @@ async fn in_order(
     }
     let mut heads: HashMap<LaneKey, Heads> = HashMap::new();
     if !latest.is_empty() {
-        for newest::Newest { job, due_in, is_tied } in newest::take(&mut *tx, &latest).await? {
+        for newest::Newest { job, due_in, is_ambiguous } in newest::take(&mut *tx, &latest).await? {
             let lane = job.lane.unwrap_or_default();
-            let rank = Rank::Newest { ambiguous: is_tied };
+            let rank = Rank::Newest { ambiguous: is_ambiguous };
             heads.insert(lane, Heads { jobs: vec![job], rank, due_in: Some(due_in) });
         }
     }

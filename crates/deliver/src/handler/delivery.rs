@@ -1,15 +1,17 @@
 //! The raw request and metadata of the event that a handler processes.
 
 use std::fmt;
+use std::sync::OnceLock;
 
 use bytes::Bytes;
 use chrono::{DateTime, Utc};
 use hookgate_base::fields;
-use hookgate_base::headers::OPERATION;
+use hookgate_base::headers::{self, OPERATION};
 use hookgate_config::OUTBOX;
-use hookgate_providers::Provider;
+use hookgate_providers::{Object, Provider};
 use hookgate_providers::fields::Fields;
 use hookgate_store::envelope::{Envelope, FORM};
+use hookgate_store::registry::RequestParts;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue};
 use uuid::Uuid;
@@ -32,6 +34,8 @@ pub struct DeliveryFacts {
     pub event_id: Option<String>,
     pub event_type: Option<String>,
     pub version: Option<i64>,
+    /// Read from the request when it is first needed.
+    pub object: OnceLock<Option<Object>>,
     pub received_at: DateTime<Utc>,
     pub headers: HeaderMap,
     pub content_type: Option<String>,
@@ -156,6 +160,24 @@ impl Delivery {
         self.facts.ordering_key.as_deref()
     }
 
+    /// The object that the event describes, such as an invoice, as a built-in provider defines it. The options
+    /// `ordering_key` and `version` don't affect it. `None` if the provider defines no object for this event.
+    pub fn object(&self) -> Option<&Object> {
+        let read = || {
+            if self.facts.indexes.len() > 1 {
+                return None;
+            }
+            let request = RequestParts {
+                method: self.method(),
+                target: &format!("/?{}", self.query().unwrap_or_default()),
+                headers: &headers::encode_map(&self.facts.headers),
+                body: &self.facts.body,
+            };
+            request.object(self.facts.provider, self.facts.element.as_deref()).filter(|object| !object.kind.is_empty())
+        };
+        self.facts.object.get_or_init(read).as_ref()
+    }
+
     /// The version of the object that the event describes: the provider's version number, or a timestamp in
     /// microseconds. A higher value means a newer state. `None` if the event has no version.
     pub fn version(&self) -> Option<i64> {
@@ -220,6 +242,7 @@ where
             body,
             event_id: None,
             version: None,
+            object: OnceLock::new(),
             element: None,
             indexes: Vec::new(),
             types: Vec::new(),

@@ -101,17 +101,6 @@ pub(super) async fn noticed(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding
                 );
                 Finding::new(notices::UNFINISHED, &about, summary, advice).info().event_if(false)
             }
-            notices::KEYLESS => {
-                let summary = format!(
-                    "Handler {about} has skipped events without an ordering key for others, which may be about something else, \
-                     last at {at}"
-                );
-                let advice = format!(
-                    "See `hookgate deliveries show {detail}`. Set `ordering_key`, or give such events a handler without the \
-                     order \"latest\". A replay with --force runs a skipped one"
-                );
-                Finding::new(notices::KEYLESS, &about, summary, advice).notice()
-            }
             notices::UPGRADED => {
                 let summary = format!("Proxies have keys of an earlier release, from before {at}");
                 let advice = "These don't tell hosts apart, and miss a repeat whose token and content have both changed. If the \

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use hookgate_config::{Guards, ProcessRole};
-use hookgate_providers::{Locate, Provider, find};
+use hookgate_providers::{Locate, Objects, Provider, find};
 use hookgate_store::database::begin;
 use hookgate_store::sql::audit::audit;
 use hookgate_store::sql::configuration::{StoredHandler, StoredSource};
@@ -106,7 +106,7 @@ pub(super) fn readings(file: &FileSettings) -> impl Iterator<Item = Reading<'_>>
         let [types, keys, versions] =
             [written(|it| it.event_type), written(|it| it.ordering_key), written(|it| it.version)];
         let mark = mark(&json!(["reading", source, it.name, types, keys, versions]));
-        Reading { mark, source, provider: it.name, keys, versions }
+        Reading { mark, source, provider: it.name, keys, versions, has_own_key: it.objects() == Objects::OrderingKey }
     })
 }
 

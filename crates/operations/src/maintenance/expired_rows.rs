@@ -1,4 +1,4 @@
-//! Deletes the rows that outlive their payloads: idle lanes, receipts, what guards handlers' effects, and records of
+//! Deletes the rows that outlive their payloads: idle lanes, objects, receipts, what guards handlers' effects, and records of
 //! replays and of secrets' uses.
 
 use std::collections::HashMap;
@@ -39,8 +39,11 @@ impl ExpiredRows {
 
     pub(super) async fn lanes(&mut self, pool: &PgPool, horizon: Duration) -> sqlx::Result<()> {
         let ages = (lanes::IDLE_LANE, horizon);
-        let sweep = self.sweep("lanes");
-        sweep.by_pages(pool, "lanes", |conn, (on, rows)| Box::pin(lanes::purge_idle(conn, on, ages, rows))).await
+        let sweep = self.one_of(2, "lanes");
+        sweep.by_pages(pool, "lanes", |conn, (on, rows)| Box::pin(lanes::purge_idle(conn, on, ages, rows))).await?;
+
+        let sweep = self.one_of(2, "object_marks");
+        sweep.by_pages(pool, "object_marks", |conn, (on, rows)| Box::pin(objects::purge_marks(conn, on, horizon, rows))).await
     }
 
     /// Deletes the records of the command requests that belong to a task.

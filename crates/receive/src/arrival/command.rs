@@ -2,6 +2,7 @@
 //! caller.
 
 use hookgate_store::hashes::{READABLE, receipt_key};
+use hookgate_store::object::EventObject;
 use hookgate_store::sql::storable;
 
 use super::Arrival;
@@ -17,6 +18,7 @@ impl Arrival {
             event.key = receipt_key(&pointer.identity());
             event.fingerprint = *fingerprint;
             event.no_dedup = false;
+            event.object = Some(EventObject::of_ordering_key(event.readable_key.is_some()));
             event.readable_id = Some(storable(&pointer.key, READABLE));
             if !pointer.operation.is_empty() {
                 event.readable_type = Some(pointer.operation.clone());

@@ -3,6 +3,7 @@
 use hookgate_base::headers;
 use hookgate_providers::{Event, IdNames, Provider};
 use hookgate_store::hashes::{READABLE, first_16, object_key, receipt_key, short_hash};
+use hookgate_store::object::EventObject;
 use hookgate_store::sql::receipts::of_objects::ObjectReceipt;
 use hookgate_store::sql::repeats::Guard;
 use hookgate_store::sql::request_events::{RequestEvent, RequestEvents};
@@ -33,6 +34,9 @@ pub(super) struct ArrivedEvent {
     pub(super) pointer: Option<String>,
     pub(super) no_dedup: bool,
     pub(super) version: Option<i64>,
+    /// `None` if an earlier release wrote the event to the intake log, or if it was rebuilt from a stored delivery.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) object: Option<EventObject>,
     pub(super) readable_id: Option<String>,
     pub(super) readable_type: Option<String>,
     pub(super) readable_key: Option<String>,
@@ -72,6 +76,7 @@ impl ArrivedEvent {
             pointer: event.pointer.clone(),
             no_dedup: event.dedup_key.is_none(),
             version: event.version,
+            object: Some(EventObject::of(event.object.as_deref())),
             readable_id: readable(&event.delivery_id),
             readable_type: readable(&event.event_type),
             readable_key: readable(&event.ordering_key),

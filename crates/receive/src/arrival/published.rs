@@ -6,6 +6,7 @@ use chrono::{DateTime, Utc};
 use hookgate_base::{headers, hops};
 use hookgate_providers::{Headers, Provider};
 use hookgate_store::hashes::{first_16, receipt_key, storable_key};
+use hookgate_store::object::EventObject;
 use hookgate_store::sql::outbox::Message;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
@@ -31,6 +32,7 @@ impl Arrival {
             readable_id: Some(name),
             readable_type: Some(message.topic),
             readable_key: message.ordering_key.as_deref().map(storable_key),
+            object: Some(EventObject::of_ordering_key(message.ordering_key.is_some())),
             ..ArrivedEvent::default()
         };
         let wire = RawRequest::new("POST", "/", &stored, message.payload.into());

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use hookgate_base::unpack::{Packed, aside};
 use hookgate_providers::Placed;
 use hookgate_store::hashes::storable_key;
+use hookgate_store::object::ObjectKey;
 use hookgate_store::registry::{Placement, RequestParts, RoutedSource, RoutingTable, Subscription};
 use hookgate_store::tenant::Tenants;
 
@@ -38,21 +39,32 @@ impl Arrival {
         self.parts().place(&self.provider, &pointers, placements)
     }
 
-    /// The ordering key and version of an event for a subscription. The handler's settings override the source's.
-    pub(super) fn key_and_version(&self, n: usize, subscription: &Subscription) -> (Option<String>, Option<i64>) {
+    /// The ordering key, object and version of an event for a subscription. The handler's settings override the source's.
+    pub(super) fn ordering(&self, n: usize, subscription: &Subscription) -> (Option<String>, Option<ObjectKey>, Option<i64>) {
         let event = &self.events[n];
+        let own = self.placed_for(n, subscription);
+        let key = own.ordering_key.as_deref().map(storable_key).or_else(|| event.readable_key.clone());
+        let Some(object) = event.object.filter(|_| subscription.ordered) else {
+            return (key, None, own.version.or(event.version));
+        };
+
+        let event_version = event.version.map(|version| self.provider.comparable_version(version));
+        let (object, version) = object.for_job(&own, event_version, subscription.latest);
+        (key, Some(object), version)
+    }
+
+    /// What an event has at the handler's own locations.
+    fn placed_for(&self, n: usize, subscription: &Subscription) -> Placed {
         let Some(placement) = subscription.placement.as_ref().filter(|_| !self.is_test()) else {
-            return (event.readable_key.clone(), event.version);
+            return Placed::default();
         };
         let known = self.placed.iter().find(|(known, _)| known == placement);
-        let found = match known {
+        match known {
             Some((_, placed)) => placed[n].clone(),
             // The handler was registered after `find_custom_keys` ran, so its ordering key and version must be
             // extracted now.
             None => self.placed_at(&[placement]).pop().map(|mut placed| placed.swap_remove(n)).unwrap_or_default(),
-        };
-        let key = found.ordering_key.map(|key| storable_key(&key));
-        (key.or_else(|| event.readable_key.clone()), found.version.or(event.version))
+        }
     }
 
     /// Evaluates the handlers' conditions to find out which events they filter out. The result is cached until the

@@ -109,12 +109,13 @@ impl Arrival {
         let tenant_key = self.tenants.as_ref().map(|(_, tenants)| tenants.key());
         self.fan_out(source, table).filter_map(move |(n, subscription)| {
             let index = self.events[n].index;
-            let (key, version) = self.key_and_version(n, subscription);
+            let (key, object, version) = self.ordering(n, subscription);
             let place = (key.as_deref(), version);
             let options =
                 JobOptions::from(&**subscription).under(self.subscription_id(subscription.id)?).of_tenant(tenant_key);
             let job = options.job((self.id, index), self.events.len() > 1, &source.retention, place);
             Some(NewJob {
+                object,
                 wait_ms: subscription.routing.lane_wait_ms(),
                 is_delayed: subscription.routing.delay_ms > 0,
                 ..job

@@ -4,8 +4,9 @@
 
 use hookgate_base::headers;
 use hookgate_base::unpack::{Packed, aside};
-use hookgate_providers::{Locate, Placed, Places, Provider, Request, find, place};
+use hookgate_providers::{Locate, Object, Placed, Places, Provider, Request, find, place};
 
+use crate::sql::deliveries::Stored;
 use crate::sql::registry::Routing;
 
 impl Routing {
@@ -49,7 +50,18 @@ pub struct RequestParts<'a> {
     pub body: &'a [u8],
 }
 
-impl RequestParts<'_> {
+impl<'a> RequestParts<'a> {
+    pub fn of(stored: &'a Stored) -> Self {
+        Self { method: &stored.method, target: &stored.target, headers: &stored.headers, body: &stored.body }
+    }
+
+    /// The object of the request's event, or of the batch element at `pointer`.
+    pub fn object(&self, provider: &Provider, pointer: Option<&str>) -> Option<Object> {
+        let headers = headers::decode(self.headers);
+        let request = Request { method: self.method, url: self.target, headers: &headers, body: self.body };
+        aside(Packed::of(&headers, self.body).is_some(), || provider.object_of(&request, pointer))
+    }
+
     /// Extracts each event's ordering key and version, once for each set of locations in `placements`. Values that
     /// can't be found are left out.
     pub fn place(&self, provider: &Provider, pointers: &[Option<&str>], placements: &[&Placement]) -> Vec<Vec<Placed>> {

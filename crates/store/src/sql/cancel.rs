@@ -170,9 +170,10 @@ pub async fn cancel(
          ), buried as (
              insert into hookgate.dead
                     (delivery, event, subscription, run, retention, lane, lane_label, seq, version, attempt, reason, error,
-                     elements, redriven_to)
+                     elements, redriven_to, object)
              select g.delivery, g.event, g.subscription, g.run, g.retention, coalesce(g.lane, g.home), l.label, g.seq,
-                    g.version, g.attempt + case g.state when 'running' then 0 else 1 end, 'cancelled', $7, g.elements, $8
+                    g.version, g.attempt + case g.state when 'running' then 0 else 1 end, 'cancelled', $7, g.elements, $8,
+                    g.object
                from gone g left join hookgate.lanes l on l.lane = coalesce(g.lane, g.home)
                  on conflict do nothing
          ), logged as (

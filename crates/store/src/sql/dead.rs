@@ -9,6 +9,7 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::sql;
+use crate::object::{UNKNOWN, WHOLE_LANE};
 
 /// SQL condition: the dead job in the row `x` is uncertain. It did not fail: its writes or effects may be committed, and
 /// it is dead so that they are not repeated. It ended its transaction itself, or its last run was cut off for good: by a
@@ -128,13 +129,18 @@ pub async fn redrive(
          )
          insert into hookgate.jobs
                 (delivery, event, subscription, run, retention, class, lane, seq, version, attempt, elements,
-                 tenant_key, ambiguous, out_of_order)
+                 tenant_key, object, ambiguous, out_of_order)
          select t.delivery, t.event, t.subscription, t.run, t.retention, case when $4 then 2 else 1 end, t.lane, t.seq,
-                t.version, t.attempt, t.elements, t.tenant_key,
+                t.version, t.attempt, t.elements, t.tenant_key, t.object,
                 -- A job that has run is not sorted again, so any tie that it returns to is unsettled.
                 (s.ordering = 'lane' and s.routing ?| array['reorder_ms', 'quiet_ms'] and t.version is not null
-                 and (t.version in (l.version, l.tied_version) or count(*) over (partition by t.lane, t.version) > 1
-                      or t.version in (select version from hookgate.jobs where lane = t.lane order by seq limit 100))
+                 and t.object is distinct from {UNKNOWN}
+                 and ((select t.version in (m.version, m.tied_version)
+                         from hookgate.mark_of(t.lane, coalesce(t.object, {WHOLE_LANE}), t.subscription) m)
+                      or count(*) over (partition by t.lane, t.object, t.version) > 1
+                      or t.version in (select version
+                                         from (select * from hookgate.jobs where lane = t.lane order by seq limit 100) j
+                                        where (j.object <> t.object) is not true))
                  or (select bool_or(a.ambiguous) from hookgate.attempts a
                       where t.lane is not null
                         and (a.delivery, a.event, a.subscription, a.run, a.retention)

@@ -115,22 +115,24 @@ pub async fn finish_cancelled(conn: &mut PgConnection, hold: &Hold) -> sqlx::Res
     let query = "\
          with job as (
              delete from hookgate.dead where (delivery, event, subscription, run) = ($1, $2, $3, $4)
-             returning attempt, seq, version
+             returning attempt, seq, version, object
          ), logged as (
              update hookgate.attempts set outcome = 'ok', error = null
               where (delivery, event, subscription, run) = ($1, $2, $3, $4) and attempt = (select attempt from job)
-         ), mark as (
-             select j.seq, j.version,
-                    u.ordering = 'latest'
-                    and (l.mark_seq is null
-                         or case when j.version is not null and l.version is not null
-                                 then (j.version, j.seq) > (l.version, l.mark_seq) else j.seq > l.mark_seq end) as raises
+         ), mark as materialized (
+             select j.seq, j.version, j.object,
+                    u.ordering = 'latest' and hookgate.is_newer(j.version, j.seq, l.version, l.mark_seq, l.lacks_version) as raises,
+                    case when u.ordering = 'latest' and j.object < 0
+                         then hookgate.raise_mark($5, j.object, $3, j.version, j.seq, $1, null) end
                from job j, hookgate.lanes l, hookgate.routes u
               where l.lane = $5 and u.id = $3
          )
          update hookgate.lanes l
             set done_seq = greatest(l.done_seq, m.seq),
-                version = case when m.raises then m.version else l.version end,
+                version = case when m.raises then coalesce(m.version, l.version) else l.version end,
+                lacks_version = case when m.raises then m.version is null else l.lacks_version end,
+                assigned_seq = case when m.raises and m.object is not null then m.seq else l.assigned_seq end,
+                mark_delivery = case when m.raises then $1 else l.mark_delivery end,
                 mark_seq = case when m.raises then m.seq else l.mark_seq end
            from mark m where l.lane = $5";
     sql!(query, hold.key, hold.lane.as_deref()).run(conn).await

@@ -96,7 +96,7 @@ impl AttemptRow {
 pub struct Mark {
     pub version: Option<i64>,
     pub seq: i64,
-    /// Whether the job must be newer than every job that the lane has handled. If this check fails, the update changes
+    /// Whether the job must be newer than every handled job of its object. If this check fails, the update changes
     /// nothing.
     pub must_raise: bool,
 }

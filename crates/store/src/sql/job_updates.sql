@@ -7,6 +7,7 @@
 -- kept      updates jobs that stay in the queue, for example for a retry
 -- begun     starts each lane's next job
 -- moved     updates the lanes, and ends the claim on each lane whose next job does not start
+-- marked    remembers the newest handled event of each object
 -- returned  wakes each lane's snoozed jobs
 -- logged    records the attempts
 -- gone      deletes jobs that are done or dead
@@ -18,7 +19,7 @@ with step as materialized (
     select s.*,
            l.ctid as lane_at, l.pending, l.pausing, l.snoozed, l.done_seq, l.version as lane_version, l.raises,
            j.ctid as job_at, j.retention, j.home, j.seq, j.version as job_version, j.attempt, j.elements, j.ambiguous,
-           j.out_of_order, j.started_at as job_started_at, b.ctid as next_at
+           j.out_of_order, j.started_at as job_started_at, j.object, j.replaced_version, b.ctid as next_at
       from json_to_recordset($1::json) as s(
                -- The step's index in the batch, the claim's token, and the claimed lane. All delays are in milliseconds.
                n int, worker uuid, claim bigint, lane bytea,
@@ -37,7 +38,7 @@ with step as materialized (
                -- `unless_more`, the lane does not wait if it has another job.
                lane_wait float8, halts bool, unless_more bool,
                -- The finished job's version and its `seq`, which is called `mark` here. With `must_raise`, the step is
-               -- applied only if that job is newer than every job that the lane has handled.
+               -- applied only if that job is newer than every job of its object that the lane has handled.
                version bigint, mark bigint, must_raise bool,
                -- The job to start next, whether it must be the lane's first, and whether another job has its version.
                next_delivery uuid, next_event int, next_run int, next_first bool, next_tied bool,
@@ -46,11 +47,7 @@ with step as materialized (
       left join lateral (
                select l.ctid, l.pending, l.tenant_key, l.pausing, l.snoozed, l.done_seq, l.version,
                       -- `raises` is true if the finished job is newer than every job that the lane has handled.
-                      coalesce(s.mark is not null
-                               and (l.mark_seq is null
-                                    or case when s.version is not null and l.version is not null
-                                            then (s.version, s.mark) > (l.version, l.mark_seq)
-                                            else s.mark > l.mark_seq end), false) as raises
+                      s.mark is not null and hookgate.is_newer(s.version, s.mark, l.version, l.mark_seq, l.lacks_version) as raises
                  from hookgate.lanes l
                 where l.lane = s.lane
                   -- The fence: the claim's token must still match. `is not distinct from` keeps the planner from using
@@ -63,7 +60,7 @@ with step as materialized (
                   for no key update skip locked) l on true
       left join lateral (
                select j.ctid, j.retention, j.home, j.seq, j.version, j.attempt, j.elements, j.ambiguous, j.out_of_order,
-                      j.started_at
+                      j.started_at, j.object, j.replaced_version
                  from hookgate.jobs j
                 where (j.delivery, j.event, j.subscription, j.run) = (s.delivery, s.event, s.subscription, s.run)
                   -- The job must still be running. If it is not, an earlier try of this step has already committed, and
@@ -94,13 +91,16 @@ with step as materialized (
                          limit 1), false))
                   for no key update) b on true
      where (s.delivery is null or j.ctid is not null)
-       and (s.lane is null or l.ctid is not null and (l.raises or s.must_raise is not true))
+       and (s.lane is null or l.ctid is not null)
+       and case when s.must_raise is not true then true
+                when j.object < 0 then hookgate.passes_mark(s.lane, j.object, s.subscription, s.version, s.mark)
+                else l.raises end
 ), buried as (
     insert into hookgate.dead
-           (delivery, event, subscription, run, retention, lane, lane_label, seq, version, attempt, reason, error, elements)
+           (delivery, event, subscription, run, retention, lane, lane_label, seq, version, attempt, reason, error, elements, object)
     select delivery, event, subscription, run, retention, coalesce(lane, home),
            (select label from hookgate.lanes l where l.lane = coalesce(s.lane, s.home)),
-           seq, job_version, attempt, dead_reason, dead_error, elements
+           seq, job_version, attempt, dead_reason, dead_error, elements, object
       from step s
      where dead_reason is not null
 ), kept as (
@@ -133,9 +133,12 @@ with step as materialized (
                         - greatest(0, coalesce(extract(epoch from j.snoozed_until - clock_timestamp()), 0) * 1000)::bigint,
            snoozed_until = null,
            -- The job is out of order if the lane has already finished a job that arrived later or has a higher version.
-           -- With `order = "latest"`, arrival order counts only for jobs without a version.
-           out_of_order = j.out_of_order or coalesce(s.done_seq > j.seq and (s.next_first or j.version is null), false)
-                          or coalesce(case when s.raises then s.version else s.lane_version end > j.version, false),
+           -- With `order = "latest"`, arrival order counts only for jobs without a version, and the lane's other jobs
+           -- count only if the ordering key is the object. `newest.rs` compares the jobs of other objects.
+           out_of_order = j.out_of_order or coalesce(
+                              (s.next_first or j.object = 0)
+                              and (s.done_seq > j.seq and (s.next_first or j.version is null)
+                                   or greatest(case when s.raises then s.version end, s.lane_version) > j.version), false),
            ambiguous = j.ambiguous or s.next_tied is true,
            waits_since = null
       from step s
@@ -162,7 +165,9 @@ with step as materialized (
            due = case when s.continues or s.lane_wait is null then l.due
                       when s.unless_more and l.pending - s.leaves::int > 1 then clock_timestamp()
                       else clock_timestamp() + s.lane_wait * interval '1 millisecond' end,
-           version = case when s.raises then s.version else l.version end,
+           version = case when s.raises then greatest(s.version, s.replaced_version, l.version) else l.version end,
+           lacks_version = case when s.raises then s.version is null else l.lacks_version end,
+           assigned_seq = case when s.raises and s.object is not null then s.mark else l.assigned_seq end,
            mark_seq = case when s.raises then s.mark else l.mark_seq end,
            mark_delivery = case when s.raises then s.delivery else l.mark_delivery end,
            -- now() is the transaction's start time. That would be too early if this statement ends a handler's long
@@ -172,6 +177,10 @@ with step as materialized (
      -- Skip steps that only start a lane's first job. The lane's row was just updated when the lane was claimed, and
      -- such a step would change nothing in it.
      where l.ctid = s.lane_at and (s.delivery is not null or not s.continues)
+), marked as materialized (
+    select hookgate.raise_mark(lane, object, subscription, version, mark, delivery, replaced_version)
+      from step
+     where mark is not null and object < 0 and lane is not null
 ), returned as (
     -- Wake the lane's snoozed jobs, and subtract the unused time from `snoozed_ms`. That column counts towards the
     -- job's limit on total snooze time. In a busy lane, a job is woken and snoozed again many times per second. If each
@@ -219,3 +228,5 @@ select *
   -- This full join gives the same rows as a left join, because every payload has a job. A left join might run as a
   -- nested loop, which compares each job with each payload. A full join never does.
   full join payloads p on p.id = r.delivery
+ -- Postgres runs a `select` in `with` only if something reads it.
+ where (select count(*) from marked) >= 0

@@ -9,6 +9,7 @@ use uuid::Uuid;
 
 use super::pick::Queue;
 use super::{ClaimTarget, JobKey, LaneKey, Token, sql};
+use crate::object::{ObjectKey, UNKNOWN};
 
 /// The columns of a job that a worker needs.
 #[derive(Debug, Clone, Default, PartialEq, FromRow)]
@@ -33,8 +34,11 @@ pub struct Job {
     /// of a forward's job.
     pub failing_ms: Option<i64>,
     pub out_of_order: bool,
-    /// Whether another event had the same version, and nothing says which is newer.
+    /// Whether nothing says if this event or another of its object is newer.
     pub ambiguous: bool,
+    /// Only queries for jobs in lanes select it.
+    #[sqlx(default)]
+    pub object: Option<ObjectKey>,
     pub version: Option<i64>,
     /// Whether the job is due, by the database's clock.
     pub is_due: bool,
@@ -58,6 +62,12 @@ impl Job {
     /// A job outside lanes during its first attempt.
     pub fn first_attempt(delivery: Uuid, event: i32) -> Self {
         Self { delivery, event, attempt: 1, is_due: true, ..Self::default() }
+    }
+
+    /// Whether a newer event can make this job unnecessary. It can't if the job's object is unknown, or if the job has
+    /// several events. Then `object` and `version` describe only the first.
+    pub fn is_replaceable(&self) -> bool {
+        self.object != Some(UNKNOWN) && self.elements.as_ref().is_none_or(|events| events.len() == 1)
     }
 
     pub fn key(&self) -> JobKey {
@@ -120,7 +130,7 @@ pub async fn heads(conn: &mut PgConnection, lanes: &[LaneKey], limits: &[i64]) -
           cross join lateral (select done_seq, version from hookgate.lanes where lane = c.lane offset 0) l
           cross join lateral (
                 select j.delivery, j.event, j.subscription, j.run, j.retention, j.lane, j.seq, j.elements, j.due, j.attempt, j.failures,
-                       j.rescues, j.snoozed_ms, j.ambiguous, j.version, j.tenant_key, j.began_by_origin,
+                       j.rescues, j.snoozed_ms, j.ambiguous, j.object, j.version, j.tenant_key, j.began_by_origin,
                        j.due <= clock_timestamp() and j.state <> 'held' and hookgate.is_paused(j.tenant_key) is not true as is_due,
                        -- A job of a stretch gets its message before it starts.
                        (j.out_of_order or l.done_seq > j.seq or l.version > j.version) is true as out_of_order,

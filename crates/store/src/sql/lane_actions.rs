@@ -101,6 +101,8 @@ pub async fn head(conn: &mut PgConnection, lane: &LaneKey, latest: bool) -> sqlx
           order by state <> 'running', coalesce(snoozed_until > clock_timestamp(), false),
                    -- A job that was snoozed or recorded late may stand before the job that has halted the lane.
                    not has_failed and (select state = 'halted' from hookgate.lanes where lane = $1),
+                   -- With `order = \"latest\"`, a higher version may be another object's.
+                   $2 and not has_failed,
                    case when $2 then version end desc nulls last, case when $2 then -seq else seq end, run
           limit 1";
     let found: Option<(uuid::Uuid, i32, i32, i32, bool)> = sql!(query, lane.as_slice(), latest).optional(conn).await?;
@@ -120,9 +122,9 @@ pub async fn mark_dead(conn: &mut PgConnection, lane: &LaneKey, only: Option<Job
          ), buried as (
              insert into hookgate.dead
                     (delivery, event, subscription, run, retention, lane, lane_label, seq, version, attempt, reason, error,
-                     elements)
+                     elements, object)
              select g.delivery, g.event, g.subscription, g.run, g.retention, g.lane, l.label, g.seq, g.version, g.attempt,
-                    $6, $7, g.elements
+                    $6, $7, g.elements, g.object
                from gone g join hookgate.lanes l using (lane)
               order by g.delivery, g.event, g.subscription, g.run
          ), counted as (

@@ -30,6 +30,8 @@ pub struct ClaimedLane {
     pub in_order_to: Option<i64>,
     /// Whether two of its events can have one version.
     pub may_tie: bool,
+    /// Whether the lane compares versions, and its mark or one of its first jobs has no object yet.
+    pub has_unread_objects: bool,
     pub is_debounced: bool,
     pub tenant_key: Option<crate::tenant::TenantKey>,
     /// When the source's `tenant_from` last changed, as a sequence number, or else 0. `None` if it never had one.
@@ -46,7 +48,7 @@ pub enum Sequence {
     BeforeNewest,
     /// Jobs that arrived close together are sorted by the provider's version.
     Sorted,
-    /// Only the newest job runs.
+    /// Only the newest job of each object runs.
     Newest,
 }
 
@@ -85,8 +87,14 @@ pub async fn take(conn: &mut PgConnection, lanes: &[LaneKey], token: Token) -> s
                      where (select true from hookgate.sources where tenant_place is not null limit 1) and tenant_place is not null
                        and id = (select source from hookgate.subscriptions where id = l.subscription)) as tenants_since,
                    (l.pending > 1 or (select true from hookgate.dead d where d.lane = l.lane limit 1) or l.version is not null
-                    and l.version = (select j.version from hookgate.jobs j where j.lane = l.lane order by j.seq limit 1))
+                    and l.version >= (select j.version from hookgate.jobs j where j.lane = l.lane order by j.seq limit 1))
                        is true as may_tie,
+                   case when (select s.ordering = 'latest' or s.routing ?| array['reorder_ms', 'quiet_ms']
+                                from hookgate.routes s where s.id = l.subscription)
+                        then l.mark_seq is distinct from l.assigned_seq
+                             or exists (select from (select object from hookgate.jobs where lane = l.lane order by seq limit 1000) j
+                                         where j.object is null)
+                        else false end as has_unread_objects,
                    (select s.routing ? 'quiet_ms' from hookgate.routes s where s.id = l.subscription) is true as is_debounced"
     );
     sql!(AssertSqlSafe(query), lanes, token.worker, token.n).all(conn).await

@@ -42,6 +42,7 @@ pub mod marks;
 pub mod missing;
 pub mod newest;
 pub mod notices;
+pub mod objects;
 pub mod once;
 pub mod open_calls;
 pub mod ordering_keys;

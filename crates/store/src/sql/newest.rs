@@ -1,9 +1,9 @@
 //! Orders a lane's jobs by event version. Picks the next job for handlers that only need the newest version, and sorts
 //! the queue for handlers that process events in version order.
 //!
-//! A job is newer than another if its (version, `tie_place`, seq) is greater. If either job has no version, only `seq` is
-//! compared, so the later arrival is newer. The caller must have locked the lanes, so that no job is added or removed
-//! meanwhile.
+//! A job is newer than another of the same object if its (version, `tie_place`, seq) is greater. A job without a version
+//! is newer than those that arrived before it, and takes over their highest version. The caller must have locked the
+//! lanes, so that no job is added or removed meanwhile.
 //!
 //! Both happen when a lane is claimed, so that one statement handles all events that have accumulated. On arrival, each
 //! event would have to read its whole lane. Sorting reassigns `seq`, so all other code orders by `seq` alone.
@@ -12,9 +12,9 @@ use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
 use super::bursts::WAITS;
 use super::jobs::Job;
-use super::notices::{KEYLESS, UNDECIDED, UNFINISHED, UNTOLD_TIE};
+use super::notices::{UNDECIDED, UNFINISHED, UNTOLD_TIE};
 use super::{LaneKey, sql};
-use crate::hashes::NO_KEY;
+use crate::object::{UNKNOWN, WHOLE_LANE};
 
 /// The next job of a lane.
 #[derive(Debug, FromRow)]
@@ -23,60 +23,95 @@ pub struct Newest {
     pub job: Job,
     /// The number of seconds until the job is due.
     pub due_in: f64,
-    /// Whether another job with the same version is queued or was already handled.
-    pub is_tied: bool,
+    /// Whether the job can't be ordered against another of its object, which is queued or was already handled.
+    pub is_ambiguous: bool,
+}
+
+/// How many due jobs at the front of a lane compete to run next. Each claim runs one job, so comparing a whole backlog of
+/// different objects would take quadratic time.
+const MAX_COMPETING: i64 = 100;
+
+/// SQL for the jobs at the front of the lane `l`, and all later jobs of the same objects.
+pub(super) fn competing_jobs() -> String {
+    let end = i64::MAX;
+    format!(
+        "select j.*
+           from (select case when l.pending > {MAX_COMPETING} then (
+                             select seq from hookgate.jobs
+                              where lane = l.lane and state <> 'held' and greatest(due, snoozed_until) <= now()
+                              order by seq offset {MAX_COMPETING} - 1 limit 1) end as last
+                 offset 0) front
+          cross join lateral (select array_agg(distinct object) as objects from hookgate.jobs
+                               where lane = l.lane and seq <= front.last and object <> {UNKNOWN}) known
+          cross join lateral (
+                select ctid as job_at, * from hookgate.jobs
+                 where lane = l.lane and object is not null
+                   and seq <= coalesce(case when known.objects is null then front.last end, {end})
+                   and (front.last is null or seq <= front.last or object = any(known.objects))
+                offset 0) j"
+    )
 }
 
 /// Returns each lane's next job, if any, and removes obsolete jobs, all in one statement.
 ///
-/// A job is removed as `stale` if the lane has already processed a job that is at least as new. The lane's *mark*
-/// identifies the newest job that it has processed. Once the newest queued job is due, the older queued jobs are
-/// removed as `superseded`. Each removed job gets a row in `attempts` with that outcome.
+/// The newest job of each object is a candidate, and the first candidate that is due runs. So an object whose job fails
+/// does not hold up the others. When a job is chosen, the older jobs of its object are removed as `superseded`. A job is
+/// removed as `stale` if it is not newer than its object's *mark*, which is the newest job that was handled. Each removed
+/// job gets a row in `attempts` with that outcome.
 ///
-/// A forced replay never supersedes other jobs, and is never stale or superseded itself. If a forced replay is due, it
-/// runs before the newest job, so that the newest version is handled last.
+/// Some jobs are always candidates, and supersede nothing: forced replays, and those that are not
+/// [replaceable](Job::is_replaceable). A forced replay runs first, so that the newest version is handled last.
 pub async fn take(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<Vec<Newest>> {
+    let competing = competing_jobs();
     let query = format!("\
          with every as materialized (
-             select j.*, l.version as mark, {WAITS} as waits,
+             select j.*, l.pending, m.version as mark, m.seq as mark_seq, m.lacks_version, r.is_replaceable, {WAITS} as waits,
                     -- A job that awaits approval has no real due time, so report it as due in an hour.
                     case when j.state = 'held' then 3600
                          else extract(epoch from greatest(j.due, j.snoozed_until) - clock_timestamp()) end::float8 as due_in,
-                    j.run = 0 and l.mark_seq is not null
-                        and case when j.version is not null and l.version is not null
-                                 then (j.version, j.seq) <= (l.version, l.mark_seq) or j.tie is not distinct from 'older'
-                                 else j.seq <= l.mark_seq end as is_stale
+                    r.is_replaceable
+                        and (not hookgate.is_newer(j.version, j.seq, m.version, m.seq, m.lacks_version)
+                             or m.version is not null and j.tie is not distinct from 'older') as is_stale
                from unnest($1::bytea[]) as c(lane)
-               join hookgate.lanes l on l.lane = c.lane
-               join hookgate.jobs j on j.lane = l.lane
+              cross join lateral (select lane, pending from hookgate.lanes where lane = c.lane offset 0) l
+              cross join lateral ({competing}) j
+              cross join lateral (select j.run = 0 and j.object <> {UNKNOWN} and coalesce(cardinality(j.elements), 1) = 1)
+                    as r(is_replaceable)
+               left join lateral hookgate.mark_of(j.lane, j.object, j.subscription) m on true
          ), queued as materialized (
              -- A job that waits on purpose replaces none yet, or an endless stream would never run.
              select * from every where not waits
          ), live as (
-             -- A job without a version supersedes all earlier jobs. So find the last such job, and ignore the jobs
-             -- before it.
-             select q.*, max(q.seq) filter (where q.version is null) over (partition by q.lane) as since
-               from queued q where q.run = 0 and not q.is_stale
-         ), newest as (
-             select distinct on (lane) * from live where since is null or seq >= since
-              order by lane, version desc nulls last, coalesce(tie_place, 0) desc, seq desc
-         ), forced as (
-             select distinct on (lane) * from queued where run > 0 order by lane, due_in > 0, seq, run
-         ), next as (
-             select n.lane, n.delivery, n.event, n.subscription, n.run, n.version, n.due_in from newest n
-              where not exists (select from forced f where f.lane = n.lane and (f.due_in <= 0 or f.due_in < n.due_in))
-                 or n.due_in <= 0 and not exists (select from forced f where f.lane = n.lane and f.due_in <= 0)
+             select q.*,
+                    coalesce(version, greatest(mark, max(coalesce(version, replaced_version)) over so_far)) as known_version,
+                    count(*) filter (where version is null) over so_far as unversioned_so_far,
+                    count(*) over so_far as jobs_so_far,
+                    count(version) over (partition by lane, object, version) > 1 as shares_version
+               from queued q
+              where is_replaceable and not is_stale
+             window so_far as (partition by lane, object order by seq)
+         ), candidate as (
+             (select distinct on (lane, object) * from live
+               order by lane, object, known_version desc nulls last, unversioned_so_far desc, coalesce(tie_place, 0) desc, seq desc)
               union all
-             select f.lane, f.delivery, f.event, f.subscription, f.run, f.version, f.due_in from forced f
-              where f.due_in <= 0
-                 or not exists (select from newest n where n.lane = f.lane and (n.due_in <= 0 or n.due_in <= f.due_in))
+             select *, null, 0, 1, false from queued where not is_replaceable
+         ), next as materialized (
+             select distinct on (lane) *,
+                    (object <> {WHOLE_LANE}
+                     and (version < mark or seq < mark_seq and (version is null or lacks_version))) is true as is_overtaken,
+                    case when version is null then known_version end as inherited_version
+               from candidate
+              order by lane, greatest(due_in, 0), run = 0, seq, run
+         ), noted as (
+             update hookgate.jobs j set out_of_order = j.out_of_order or n.is_overtaken, replaced_version = n.inherited_version
+               from next n
+              where j.ctid = n.job_at and n.due_in <= 0 and (n.is_overtaken or n.inherited_version is not null)
          ), ended as (
              select q.delivery, q.event, q.subscription, q.run, case when q.is_stale then 'stale' else 'superseded' end as as_what,
                     coalesce(q.version = case when q.is_stale then q.mark else n.version end, false) and q.tie is null as is_tied
                from queued q left join next n on n.lane = q.lane
               where q.is_stale
-                 or (q.run = 0 and n.run = 0 and n.due_in <= 0
-                     and (q.delivery, q.event, q.subscription, q.run) <> (n.delivery, n.event, n.subscription, n.run))
+                 or q.is_replaceable and n.is_replaceable and n.due_in <= 0 and q.object = n.object and q.job_at <> n.job_at
          ), gone as (
              delete from hookgate.jobs j using ended e
               where (j.delivery, j.event, j.subscription, j.run) = (e.delivery, e.event, e.subscription, e.run)
@@ -95,12 +130,12 @@ pub async fn take(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<Ve
                  on conflict do nothing
          ), untold as (
              insert into hookgate.notices (kind, about, detail)
-             select distinct on (1, 2) case when is_undecided then '{UNDECIDED}' when l.is_keyless then '{KEYLESS}'
+             select distinct on (1, 2) case when is_undecided then '{UNDECIDED}'
                                             when is_begun then '{UNFINISHED}' else '{UNTOLD_TIE}' end,
                     (select name from hookgate.handlers
                       where id = (select handler from hookgate.subscriptions where id = g.subscription)), delivery
-               from gone g, lateral (select label = '{NO_KEY}' as is_keyless from hookgate.lanes where lane = g.lane offset 0) l
-              where is_undecided or l.is_keyless or is_begun or is_tied and as_what = 'stale' and attempt = 1
+               from gone g
+              where is_undecided or is_begun or is_tied and as_what = 'stale' and attempt = 1
                  on conflict (kind, about) do update set detail = excluded.detail, seen_at = excluded.seen_at
          ), counted as (
              update hookgate.lanes l set pending = l.pending - g.jobs
@@ -108,15 +143,28 @@ pub async fn take(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<Ve
               where l.lane = g.lane
          )
          select q.delivery, q.event, q.subscription, q.run, q.retention, q.lane, q.seq, q.elements, q.due, q.attempt, q.failures, q.rescues,
-                q.snoozed_ms, q.out_of_order, q.ambiguous, q.version, q.tenant_key, q.due_in <= 0 as is_due,
-                case when q.due_in > 0 then least(q.due_in, (select min(due_in) from every w where w.lane = q.lane and w.waits))
-                     else q.due_in end as due_in,
+                q.snoozed_ms, q.out_of_order, q.ambiguous, q.object, q.version, q.tenant_key, q.due_in <= 0 as is_due,
+                case when q.due_in <= 0 then q.due_in
+                     -- The removal of stale jobs has brought others to the front.
+                     when q.pending > {MAX_COMPETING} and q.lane in (select lane from gone) then 0
+                     else least(q.due_in, (select min(due_in) from every w where w.lane = q.lane and w.waits)) end as due_in,
                 (extract(epoch from clock_timestamp() - q.failing_since) * 1000)::bigint as failing_ms,
-                q.tie is null and (coalesce(q.version = q.mark, false)
-                    or (select true from hookgate.dead d where d.lane = q.lane and d.version = q.version and d.run = 0 limit 1) is true
-                    or exists (select from live t where t.lane = q.lane and t.version = q.version and t.seq <> q.seq)) as is_tied
-           from next n
-           join queued q on (q.delivery, q.event, q.subscription, q.run) = (n.delivery, n.event, n.subscription, n.run)");
+                q.object <> {UNKNOWN} and (a.is_tied or a.is_unordered or a.may_be_stale) is true as is_ambiguous
+           from next q
+          cross join lateral (
+                select q.tie is null
+                           and (q.version = q.mark or q.shares_version
+                                or (select true from hookgate.dead d
+                                     where d.lane = q.lane and coalesce(d.object, q.object) = q.object
+                                       and d.version = q.version and d.run = 0 limit 1)) as is_tied,
+                       -- The job or its predecessor has no version. A user's own key without any version goes by arrival.
+                       q.is_replaceable and (q.object <> {WHOLE_LANE} or q.known_version is not null)
+                           and (q.lacks_version or q.unversioned_so_far > 0 and (q.jobs_so_far > 1 or q.mark_seq is not null))
+                           as is_unordered,
+                       -- An earlier release has handled this version or a higher one, and nothing says of which object.
+                       q.mark_seq is null
+                           and q.version <= (select version from hookgate.object_marks where lane = q.lane and object = {UNKNOWN})
+                           as may_be_stale) a");
     sql!(AssertSqlSafe(query), lanes).all(conn).await
 }
 
@@ -124,8 +172,8 @@ pub async fn take(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<Ve
 /// arrive close together, so it need not cover a whole backlog.
 pub(super) const SORTED: i64 = 500;
 
-/// Reorders the jobs of these lanes by version. Those of an unsettled tie stay in order of arrival and are marked as
-/// ambiguous. Only jobs that have a version and have never started are moved.
+/// Reorders the jobs of these lanes by version. Jobs of one object in an unsettled tie stay in order of arrival and are
+/// marked as ambiguous. Only jobs that have a version and have never started are moved.
 pub async fn sort(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<()> {
     let query = "\
          with queued as materialized (
@@ -133,18 +181,22 @@ pub async fn sort(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<()
              -- array, because a self-join would be planned as a slow nested loop.
              select q.*, (array_agg(q.seq) over (partition by q.lane order by q.seq
                               rows between unbounded preceding and unbounded following))
-                         [row_number() over (partition by q.lane order by q.version, q.tie_place, q.seq)] as place,
-                    q.tie is null and (count(*) over (partition by q.lane, q.version) > 1 or q.tie_place is not null
-                                       or q.ambiguous or q.version in (l.version, b.version)) is true as is_tied,
+                         [row_number() over (partition by q.lane order by q.version, coalesce(q.tie_place, 0), q.seq)] as place,
+                    (q.tie is null and q.object <> $3
+                     and (count(*) over (partition by q.lane, q.object, q.version) > 1 or q.tie_place is not null
+                          or q.ambiguous or (q.object, q.version) = any(b.begun)
+                          or q.version <= l.version
+                             and q.version = (select version from hookgate.mark_of(q.lane, q.object, q.subscription))))
+                        is true as is_tied,
                     (q.tie = 'older' or q.version < b.version and q.seq > b.seq) is true as is_overtaken
                from unnest($1::bytea[]) as c(lane)
                join hookgate.lanes l on l.lane = c.lane
               cross join lateral (
-                    select max(version) as version, min(seq) as seq
+                    select max(version) as version, min(seq) as seq, array_agg((object, version)) as begun
                       from (select * from hookgate.jobs where lane = l.lane order by seq limit $2) j
                      where attempt > 0 and snoozed_until is null) b
               cross join lateral (
-                    select j.delivery, j.event, j.subscription, j.run, j.lane, j.seq, j.version, j.ambiguous, j.tie, j.tie_place
+                    select j.delivery, j.event, j.subscription, j.run, j.lane, j.seq, j.object, j.version, j.ambiguous, j.tie, j.tie_place
                       from hookgate.jobs j
                      where j.lane = l.lane and j.run = 0 and j.attempt = 0 and j.state = 'ready' and j.version is not null
                      order by j.seq limit $2) q
@@ -154,5 +206,5 @@ pub async fn sort(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<()
            from queued w
           where (j.delivery, j.event, j.subscription, j.run) = (w.delivery, w.event, w.subscription, w.run)
             and (w.seq <> w.place or w.ambiguous <> w.is_tied or w.is_overtaken and not j.out_of_order)";
-    sql!(query, lanes, SORTED).run(conn).await
+    sql!(query, lanes, SORTED, UNKNOWN).run(conn).await
 }

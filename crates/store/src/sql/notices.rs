@@ -20,8 +20,6 @@ pub const EDITED: &str = "repair.edited";
 pub const ASSUMED: &str = "repair.assumed";
 /// An event that was recorded late became stale, though it may be the newest of its version. The detail is its delivery.
 pub const UNTOLD_TIE: &str = "lane.untold_tie";
-/// An event without a key was skipped for another one without a key. The detail is its delivery.
-pub const KEYLESS: &str = "lane.keyless";
 /// A newer event has replaced a job that was held for a call with an unknown effect. The detail is its delivery.
 pub const UNDECIDED: &str = "lane.undecided";
 /// A newer event has replaced a job that was to be tried again. The detail is its delivery.

@@ -25,7 +25,7 @@ pub struct Leased {
 const LEASED: &str = "
            j.delivery, j.event, j.subscription, j.run, j.retention, j.lane, j.seq, j.elements, j.due, j.attempt, j.failures,
            j.rescues, j.snoozed_ms, (extract(epoch from clock_timestamp() - j.failing_since) * 1000)::bigint as failing_ms,
-           j.out_of_order, j.ambiguous, j.version, j.tenant_key, true as is_due,
+           j.out_of_order, j.ambiguous, j.object, j.version, j.tenant_key, true as is_due,
            coalesce(l.claim, j.claim) as claim, coalesce(j.started_at, now()) as started_at
       from held h
      cross join lateral (select * from hookgate.jobs j

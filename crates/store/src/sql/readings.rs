@@ -24,6 +24,8 @@ pub struct Reading<'a> {
     pub provider: &'a str,
     pub keys: String,
     pub versions: String,
+    /// Whether the source sets `ordering_key`, even to its provider's default.
+    pub has_own_key: bool,
 }
 
 /// Notes the readings that a process has had for the time `age`. Its row in `processes` has their marks already.
@@ -32,10 +34,15 @@ pub async fn note(conn: &mut PgConnection, readings: &[Reading<'_>], age: Durati
          with resumed as (
              update hookgate.readings set ended_at = null, cursor = default
               where has_rival and ended_at is not null and mark = any($2)
+         ), rekeyed as (
+             -- This column is not part of the mark, which earlier releases compute too.
+             update hookgate.readings r set has_own_key = n.has_own_key
+               from unnest($2::bigint[], $7::bool[]) as n(mark, has_own_key)
+              where r.mark = n.mark and r.has_own_key <> n.has_own_key and r.ended_at is null
          )
-         insert into hookgate.readings (began_at, mark, source, provider, keys, versions)
+         insert into hookgate.readings (began_at, mark, source, provider, keys, versions, has_own_key)
          select clock_timestamp() - $1 * interval '1 second', *
-           from unnest($2::bigint[], $3::text[], $4::text[], $5::text[], $6::text[]) order by 2
+           from unnest($2::bigint[], $3::text[], $4::text[], $5::text[], $6::text[], $7::bool[]) order by 2
              on conflict do nothing";
     sql!(query, age.as_secs_f64())
         .bind_column(readings, |reading| reading.mark)
@@ -43,6 +50,7 @@ pub async fn note(conn: &mut PgConnection, readings: &[Reading<'_>], age: Durati
         .bind_column(readings, |reading| reading.provider)
         .bind_column(readings, |reading| reading.keys.as_str())
         .bind_column(readings, |reading| reading.versions.as_str())
+        .bind_column(readings, |reading| reading.has_own_key)
         .run(&mut *conn)
         .await?;
     READINGS.note(conn).await

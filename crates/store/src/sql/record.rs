@@ -99,6 +99,8 @@ pub struct NewJob {
     pub retention: String,
     /// The key and display label of the job's lane, if it has one.
     pub lane: Option<(LaneKey, String)>,
+    /// `None` if the job has no lane, or if its object is left for a worker to read.
+    pub object: Option<crate::object::ObjectKey>,
     pub version: Option<i64>,
     /// The job's events, if the handler processes whole batches. For such a handler, recording creates one job per
     /// delivery and subscription, containing only the new events.
@@ -120,6 +122,7 @@ impl NewJob {
             retention: self.retention.clone(),
             lane: self.lane.as_ref().map(|(lane, _)| *lane),
             elements: self.elements.clone(),
+            object: self.object,
             version: self.version,
             ..Job::first_attempt(self.delivery, self.event)
         }
@@ -159,7 +162,7 @@ pub struct RecordedRows {
 pub const OTHER_IDS: i64 = -2;
 
 /// The most parameters that the statement has.
-const ARGUMENTS: usize = 56;
+const ARGUMENTS: usize = 57;
 /// Approximate size in bytes of the SQL parameters for one delivery and its job, excluding headers and body.
 const REST_OF_A_ROW: usize = 640;
 
@@ -253,10 +256,11 @@ fn query(generation: i64, batch: &NewRows<'_>, offer: Option<&Offer>, needs: Nee
         .bind(places.iter().map(|p| p.map(|p| p.received_at)).bind_iter())
         .bind(places.iter().map(|p| p.map(|p| p.answered_at)).bind_iter())
         .bind(places.iter().map(|p| p.map(|p| p.is_unsure)).bind_iter())
-        // $42
-        .bind(receipts.iter().map(|r| r.by_id.then_some(true)).bind_iter());
+        // $42 and $43
+        .bind(receipts.iter().map(|r| r.by_id.then_some(true)).bind_iter())
+        .bind(jobs.iter().map(|j| j.object).bind_iter());
     if needs.repeats {
-        // $43 to $45
+        // $44 to $46
         query = query
             .bind(receipts.iter().map(|r| r.guard != Guard::Off).bind_iter())
             .bind(receipts.iter().map(|r| r.guard == Guard::Park).bind_iter())

@@ -76,7 +76,7 @@ pub(super) struct Clauses {
 pub(super) const CLAUSES: Clauses = Clauses {
     again: "), checked as materialized (
     select c.*
-      from unnest((select $2::int[]), $4::uuid[], $5::int[], $6::bytea[], $43::bool[], $44::bool[], $45::bool[])
+      from unnest((select $2::int[]), $4::uuid[], $5::int[], $6::bytea[], $44::bool[], $45::bool[], $46::bool[])
            with ordinality as c(source, delivery, event, content, repeatable, held, mistyped, ord)
       join receipt using (delivery, event)
 ), first as (

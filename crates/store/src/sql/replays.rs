@@ -177,7 +177,7 @@ pub async fn queue(conn: &mut PgConnection, jobs: &[Queued<'_>]) -> sqlx::Result
                 job.lane.as_ref().map(|(lane, label)| (format!("\\x{}", hex::encode(lane)), label)).unzip();
             json!({
                 "n": n, "delivery": job.delivery, "event": job.event, "subscription": job.subscription, "run": run,
-                "retention": job.retention, "version": job.version, "lane": lane, "label": label, "seq": seq,
+                "object": job.object, "retention": job.retention, "version": job.version, "lane": lane, "label": label, "seq": seq,
                 "elements": job.elements, "eager": job.eager, "received_at": place.map(|place| place.received_at),
                 "answered_at": place.map(|place| place.answered_at), "is_unsure": place.map(|place| place.is_unsure),
                 "tenant_key": job.tenant_key, "came_at": super::partitions::stamped_at(job.delivery),
@@ -195,7 +195,7 @@ fn queue_sql() -> String {
         select w.*, row_number() over (partition by w.lane order by w.n desc) as from_end
           from jsonb_to_recordset($1) as w(n int, delivery uuid, event int, subscription int, run int, retention text,
                                            version bigint, lane bytea, label text, seq bigint, elements int[], tenant_key bigint,
-                                           came_at timestamptz,
+                                           came_at timestamptz, object bigint,
                                            eager bool, received_at timestamptz, answered_at timestamptz, is_unsure bool)
          where not exists (select from hookgate.jobs j
                             where (j.delivery, j.event, j.subscription, j.run) = (w.delivery, w.event, w.subscription, w.run))
@@ -213,11 +213,11 @@ fn queue_sql() -> String {
         returning lane, next_seq, done_seq
     )
     insert into hookgate.jobs
-           (delivery, event, subscription, run, retention, class, lane, seq, version, elements, tenant_key, out_of_order,
+           (delivery, event, subscription, run, retention, class, lane, seq, object, version, elements, tenant_key, out_of_order,
             due, waits_since, quiet_ms, ambiguous)
     select j.delivery, j.event, j.subscription, j.run, j.retention, 2, j.lane,
            coalesce(j.seq, case when j.lane is not null then {seq} end),
-           j.version, j.elements, j.tenant_key,
+           j.object, j.version, j.elements, j.tenant_key,
            coalesce(l.done_seq > j.seq, j.lane is not null and {out_of_order})
            -- A lane that does not know the event's earlier run, as after a change of `order`, knows no newer one either.
            or j.run > 0 and j.lane is not null

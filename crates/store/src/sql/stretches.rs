@@ -68,9 +68,14 @@ pub async fn leave(conn: &mut PgConnection, lane: &LaneKey, jobs: &[JobKey], die
              select j.*
                from unnest($1::uuid[], $2::int[], $3::int[], $4::int[]) as k(delivery, event, subscription, run)
               cross join lateral (
-                    select j.ctid as job_at, j.seq, j.version from hookgate.jobs j
+                    select j.ctid as job_at, j.delivery, j.subscription, j.seq, j.object, j.version from hookgate.jobs j
                      where (j.delivery, j.event, j.subscription, j.run) = (k.delivery, k.event, k.subscription, k.run)
                     offset 0) j
+         ), marked as materialized (
+             select hookgate.raise_mark($5, object, subscription, version, seq, delivery, null)
+               from leaving
+              where not $6 and object < 0 and version is not null
+                and (select routing ? 'quiet_ms' from hookgate.routes where id = ($3::int[])[1])
          ), remembered as (
              update hookgate.jobs set home = lane where $6 and ctid = any(array(select job_at from leaving))
          )
@@ -79,6 +84,6 @@ pub async fn leave(conn: &mut PgConnection, lane: &LaneKey, jobs: &[JobKey], die
                 done_seq = greatest(done_seq, (select max(seq) from leaving)),
                 version = case when not $6 and (select routing ? 'quiet_ms' from hookgate.routes where id = subscription)
                                then greatest(version, (select max(version) from leaving)) else version end
-          where lane = $5";
+          where lane = $5 and (select count(*) from marked) >= 0";
     sql!(query).bind_jobs(jobs).bind(lane.as_slice()).bind(die).run(conn).await
 }

@@ -112,6 +112,8 @@ pub(super) fn facts(input: &Input) -> String {
         delivery_id: &'i str,
         key: &'i str,
         ordering_key: Option<&'i str>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        object: Option<serde_json::Value>,
         source: &'i str,
         tenant: Option<&'i str>,
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -134,6 +136,7 @@ pub(super) fn facts(input: &Input) -> String {
         delivery_id: &input.delivery_id,
         key: &input.key,
         ordering_key: input.ordering_key.as_deref(),
+        object: input.object.as_ref().map(|it| serde_json::json!({"type": it.kind, "id": it.id, "account": it.account})),
         source: &input.source,
         tenant: input.tenant.as_deref(),
         metadata: input.metadata.as_ref(),

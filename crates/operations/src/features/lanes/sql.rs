@@ -84,16 +84,16 @@ const FROM: &str = "
              union all
             (select f.* from hookgate.jobs f
               where u.ordering = 'latest' and f.lane = l.lane
-              order by f.state = 'running' desc, f.version desc nulls last, f.seq desc limit 1)) j on true
+              order by f.state = 'running' desc, f.failing_since is null, f.version desc nulls last, f.seq desc limit 1)) j on true
       left join lateral (
             select d.delivery from hookgate.dead d
+              -- A job without an object is compared with the whole lane, as the release that made it did.
+              left join lateral hookgate.mark_of(d.lane, coalesce(d.object, 0), d.subscription) m on true
              where u.ordering = 'latest' and d.lane = l.lane
-               and (l.mark_seq is null
-                    or case when d.version is not null and l.version is not null
-                            then (d.version, d.seq) > (l.version, l.mark_seq) else d.seq > l.mark_seq end
-                    or d.version = l.version
+               and (cardinality(d.elements) > 1 or hookgate.is_newer(d.version, d.seq, m.version, m.seq, m.lacks_version)
+                    or d.version = m.version
                    and (select bool_or(a.ambiguous) from hookgate.attempts a
-                         where (a.delivery, a.subscription, a.seq) = (l.mark_delivery, l.subscription, l.mark_seq)))
+                         where (a.delivery, a.subscription, a.seq) = (m.delivery, l.subscription, m.seq)))
              order by d.version desc nulls last, d.seq desc limit 1) n on true
      cross join lateral (
             select case when l.state = 'ready' and l.due > clock_timestamp() and j.failing_since is not null

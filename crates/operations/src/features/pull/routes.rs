@@ -104,6 +104,8 @@ struct ClaimedJob {
     event_id: Option<String>,
     event_type: Option<String>,
     ordering_key: Option<String>,
+    /// The object that the event describes, if its provider defines one.
+    object: Option<JobObject>,
     received_at: Stamp,
     replay: bool,
     #[serde(flatten)]
@@ -119,11 +121,24 @@ struct ClaimedJob {
     encoding: &'static str,
 }
 
+/// The object that an event describes.
+#[derive(Serialize, JsonSchema)]
+struct JobObject {
+    /// The type of the object, such as `invoice`.
+    #[serde(rename = "type")]
+    kind: String,
+    /// The id of the object, which is unique for its type and account.
+    id: String,
+    /// The account or shop that owns the object, if the provider names one.
+    account: Option<String>,
+}
+
 impl ClaimedJob {
     fn of(operator: &Operator, ticket: Ticket, Pulled { delivery, idempotency_key, body }: Pulled) -> Self {
         let about_job = remote::job_headers(&delivery).chain(remote::guard_headers(&delivery));
         let hookgate_headers =
             about_job.chain(remote::around_header(&delivery)).chain(delivery.facts().envelope.headers()).collect();
+        let object = delivery.object().cloned().map(|it| JobObject { kind: it.kind, id: it.id, account: it.account });
         let delivery = delivery.into_facts();
         let provider = operator.settings().configured.provider(&delivery.source, delivery.provider.name);
         let (encoding, body) = match std::str::from_utf8(&body) {
@@ -139,6 +154,7 @@ impl ClaimedJob {
             event_id: delivery.event_id,
             event_type: delivery.event_type,
             ordering_key: delivery.ordering_key,
+            object,
             received_at: Stamp(delivery.received_at),
             replay: delivery.replay,
             envelope: delivery.envelope,

@@ -74,7 +74,7 @@ fn unless_other_ids(first: usize) -> String {
 }
 
 fn statement(needs: Needs) -> String {
-    let (clauses, next_parameter) = if needs.repeats { (repeats::CLAUSES, 46) } else { (Clauses::default(), 43) };
+    let (clauses, next_parameter) = if needs.repeats { (repeats::CLAUSES, 47) } else { (Clauses::default(), 44) };
     let Clauses { again, columns, values, not_held, found } = clauses;
     let tenant_key =
         if needs.tenants { format!("(${next_parameter}::bigint[])[j.ord]") } else { "null::bigint".to_owned() };
@@ -156,15 +156,15 @@ with registry_lock as materialized (
 ), wanted as (
     select j.*, {tenant_key} as tenant_key, {may_start} as may_start
       from unnest((select $24::uuid[]), $25::int[], $26::int[], $27::text[], $28::bytea[], $29::text[], $30::bigint[],
-                  $31::bool[], $32::int[], $33::bool[], $39::timestamptz[], $40::timestamptz[], $41::bool[])
+                  $31::bool[], $32::int[], $33::bool[], $39::timestamptz[], $40::timestamptz[], $41::bool[], $43::bigint[])
            with ordinality as j(delivery, event, subscription, retention, lane, label, version, whole, wait_ms, eager,
-                                received_at, answered_at, is_unsure, ord)
+                                received_at, answered_at, is_unsure, object, ord)
       join receipt using (delivery, event)
      where (select count(*) from delivery) >= 0
        {not_held}
 ), job as (
     select delivery, event, subscription, retention, lane, label, version, null::int[] as elements, wait_ms, eager,
-           received_at, answered_at, is_unsure, ord, tenant_key, may_start
+           received_at, answered_at, is_unsure, object, ord, tenant_key, may_start
       from wanted where not whole
 {whole}
 ), unordered as (
@@ -207,7 +207,7 @@ const WHOLE: &str = "
      union all
     -- A handler that processes whole batches gets one job, at the position of the first new event.
     select delivery, event, subscription, retention, lane, label, version, elements, wait_ms, eager,
-           received_at, answered_at, is_unsure, ord, tenant_key, may_start
+           received_at, answered_at, is_unsure, object, ord, tenant_key, may_start
       from (select w.*, array_agg(event) over (partition by delivery, subscription) as elements,
                    row_number() over (partition by delivery, subscription order by event) as place
               from wanted w where whole) w
@@ -251,10 +251,10 @@ fn in_lanes(times: &str, Claiming { worker, claim, takes_lane, .. }: &Claiming) 
            class = least(l.class, excluded.class)
     returning lane, next_seq, (worker = {worker} and claim = {claim}) is true as is_taken
 ), ordered as (
-    insert into hookgate.jobs (delivery, event, subscription, run, retention, class, lane, seq, version, elements,
+    insert into hookgate.jobs (delivery, event, subscription, run, retention, class, lane, seq, object, version, elements,
                                tenant_key, out_of_order, due, waits_since, quiet_ms, state, attempt, started_at)
     select j.delivery, j.event, j.subscription, 0, j.retention, 0, j.lane,
-           {seq}, j.version, j.elements, j.tenant_key, {out_of_order}, {times}, {start}
+           {seq}, j.object, j.version, j.elements, j.tenant_key, {out_of_order}, {times}, {start}
       -- Every row has a match. A full join is never a nested loop, which would compare every job with every lane.
       from (select * from job where lane is not null) j full join lane l using (lane)
     returning delivery, subscription, seq, attempt"
@@ -275,7 +275,7 @@ mod tests {
         let pool = database.pool().await;
         for [whole, lanes, offer] in (0..8).map(|bits| [1, 2, 4].map(|bit| bits & bit > 0)) {
             let offered = if offer { ", gen_random_uuid(), 1, '{}', '{}', '{}'" } else { "" };
-            let execute = format!("execute recording(-1{}{offered});", ", '{null}'".repeat(44));
+            let execute = format!("execute recording(-1{}{offered});", ", '{null}'".repeat(45));
             let script = format!(
                 "set enable_seqscan = off; set jit = off; prepare recording as {}; {} explain {execute} deallocate recording",
                 text(Needs { repeats: true, endpoints: false, whole, lanes, delays: whole, tenants: false, offer }),
