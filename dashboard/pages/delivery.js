@@ -136,7 +136,7 @@ function handling({ jobs, attempts }, handlers) {
             ` ${made > 0 ? many(made, 'attempt') : 'no finished attempt'}`,
             lane && `, in order with other events of ${lane}`,
             late && ', out of order',
-            job.ambiguous && ', ambiguous: another event has its version',
+            job.ambiguous && ', ambiguous: another event may be newer',
           ),
         ),
         forward && h('div', { class: 'faint' }, 'Destination as configured now: ', destination(forward)),

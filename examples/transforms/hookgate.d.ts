@@ -30,6 +30,8 @@ export interface Event<Body = any> {
   /** The downstream key, which is the same in every attempt. */
   key: string;
   readonly orderingKey: string | null;
+  /** Present if the provider defines the object that the event describes. */
+  readonly object?: { readonly type: string; readonly id: string; readonly account: string | null };
   readonly source: string;
   readonly tenant: string | null;
   /** Present if the source is an endpoint: its metadata at this attempt. */
@@ -38,7 +40,7 @@ export interface Event<Body = any> {
   readonly fetched?: true;
   /** Present if this is a test event, which an operator made up. */
   readonly test?: true;
-  /** Present if another event of the key has the same version, and nothing says which is newer. */
+  /** Present if this event can't be ordered against another of its object. */
   readonly ambiguous?: true;
   /** Present if a later event of the key may have run before this one. */
   readonly outOfOrder?: true;

@@ -102,7 +102,7 @@ options! {
         #[serde(with = "duration")]
         pub block_for: Duration,
         /// `"none"`: events do not wait for each other. `"lane"`: events with one ordering key run one at a time, in
-        /// received order. `"latest"`: only the newest version of a key is handled, and older ones are skipped.
+        /// received order. `"latest"`: only the newest state of an object is handled, and older ones are skipped.
         #[option(default = "none", example = "lane", reload)]
         pub order: Order,
         /// How a lane behaves while its first job fails. `"block"`: it waits for the retry, for at most `block_for`.

@@ -37,7 +37,8 @@ impl Guarding {
             let order = if is_latest { "latest" } else { "lane" };
             let (tenant, key) = (delivery.tenant().unwrap_or_default(), delivery.ordering_key().unwrap_or_default());
             let versions = handler.options.version.as_deref().unwrap_or_default().join("\n");
-            let mut parts = [delivery.source(), &handler.name, tenant, key, order, &versions].map(str::as_bytes).to_vec();
+            let mut parts =
+                [delivery.source(), &handler.name, tenant, key, order, &versions].map(str::as_bytes).to_vec();
 
             // A whole lane keeps the id that earlier releases sent, unless they sent this version in another unit.
             let needs_own_id = job.object != Some(WHOLE_LANE) || job.version != delivery.version();

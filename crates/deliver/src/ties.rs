@@ -36,7 +36,8 @@ pub(super) async fn settle(tx: &mut PgConnection, keys: &DataKeys, lanes: &[Lane
             placed.extend(place(tie, |id| {
                 let stored = rows.get(&id)?.open(keys)?;
                 let headers = headers::decode(&stored.headers);
-                let request = Request { method: &stored.method, url: &stored.target, headers: &headers, body: &stored.body };
+                let request =
+                    Request { method: &stored.method, url: &stored.target, headers: &headers, body: &stored.body };
                 Facts::of(find(&stored.provider)?, &request)
             }));
         }

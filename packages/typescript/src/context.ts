@@ -51,9 +51,11 @@ export class Context<Tx = never> {
   readonly tenant: string | undefined;
   /** The ordering key, if the handler has an `order`. */
   readonly lane: string | undefined;
+  /** The object that the event describes, if its provider defines one. The id is unique for its type and account. */
+  readonly object: { readonly type: string; readonly id: string; readonly account: string | undefined } | undefined;
   /** The number of a forced replay, and otherwise 0. */
   readonly run: number;
-  /** Another event of the key has the same version, so fetch the object. */
+  /** This event can't be ordered against another of its object, so fetch the object. */
   readonly ambiguous: boolean;
   /** A newer event of the key may have run already. Within `tx`, this also reflects what your database has seen. */
   outOfOrder: boolean;
@@ -79,6 +81,8 @@ export class Context<Tx = never> {
     this.source = text(job, 'source') ?? '';
     this.tenant = text(job, 'tenant');
     this.lane = text(job, 'lane');
+    const [type, id] = [text(job, 'object-type'), text(job, 'object-id')];
+    this.object = type && id ? { type, id, account: text(job, 'object-account') } : undefined;
     this.run = Number(text(job, 'run') ?? 0);
     this.ambiguous = text(job, 'ambiguous') === 'true';
     this.outOfOrder = text(job, 'out-of-order') === 'true';

@@ -63,6 +63,7 @@ def test_nothing_is_written_behind_the_newest(scene):
 
     # As after a restore of the gateway's database.
     scene.in_gateway("delete from hookgate.lanes")
+    scene.in_gateway("delete from hookgate.object_marks")
     scene.send("evt_0", "a", created=1)
     scene.decide("confirm", "higher version")
     assert (scene.written(), scene.calls["evt_0"]) == (["evt_2", "evt_2"], [])

@@ -185,10 +185,21 @@ fn deletions(source: &SourceSettings, config: &Settings, found: &mut Findings) {
 }
 
 fn lanes(source: &SourceSettings, config: &Settings, found: &mut Findings) {
-    if !source.provider.ordering_key.is_empty() {
+    if source.provider.objects() != hookgate_providers::Objects::Unknown {
         return;
     }
     let handlers = config.handlers().filter(|handler| handler.from.matches(source.name.as_str()));
+    if !source.provider.ordering_key.is_empty() {
+        for handler in handlers.filter(|it| it.policy.order == Order::Latest && it.policy.ordering_key.is_none()) {
+            found.warning(format!(
+                "`{}.order` is \"latest\", but the provider of `source.{}` defines no objects, so every event runs: set \
+                 `ordering_key` to say which events replace each other",
+                handler.section, source.name
+            ));
+        }
+        return;
+    }
+
     for handler in
         handlers.filter(|handler| handler.policy.order != Order::None && handler.policy.ordering_key.is_none())
     {

@@ -91,8 +91,7 @@ fn others(stored: &Stored, job: &Job, handler: &Handler) -> Vec<NewJob> {
     let indexes = job.elements.iter().flatten().copied().filter(|index| *index != job.event);
     let events: Vec<_> = indexes.map(|index| (index, request_events::nth(stored.batch.as_ref(), index))).collect();
     let pointers: Vec<_> = events.iter().map(|(_, event)| event.and_then(|event| event.pointer.as_deref())).collect();
-    let request =
-        RequestParts::of(stored);
+    let request = RequestParts::of(stored);
     let provider = find(&stored.provider).unwrap_or(&Provider::DEFAULT);
     let placements: Vec<_> = handler.placement.iter().filter(|_| !stored.is_test()).collect();
     let mut placed = request.place(provider, &pointers, &placements).into_iter().flatten();

@@ -39,7 +39,9 @@ pub(super) async fn load(
     let may_run = |lane: &&ClaimedLane| !behind.contains(&lane.lane) && !unread.contains(&lane.lane);
     let claimed = &claimed.iter().filter(may_run).cloned().collect::<Vec<_>>();
     let mut quiet_in = bursts::release(tx, &keys(claimed, |lane| lane.is_debounced), true).await?;
-    let tied = keys(claimed, |lane| (lane.may_tie || lane.has_unread_objects) && matches!(lane.sequence, Sequence::Sorted | Sequence::Newest));
+    let tied = keys(claimed, |lane| {
+        (lane.may_tie || lane.has_unread_objects) && matches!(lane.sequence, Sequence::Sorted | Sequence::Newest)
+    });
     if !tied.is_empty() {
         ties::settle(tx, data_keys, &tied).await?;
     }

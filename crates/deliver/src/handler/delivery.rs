@@ -8,8 +8,8 @@ use chrono::{DateTime, Utc};
 use hookgate_base::fields;
 use hookgate_base::headers::{self, OPERATION};
 use hookgate_config::OUTBOX;
-use hookgate_providers::{Object, Provider};
 use hookgate_providers::fields::Fields;
+use hookgate_providers::{Object, Provider};
 use hookgate_store::envelope::{Envelope, FORM};
 use hookgate_store::registry::RequestParts;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
@@ -127,8 +127,8 @@ impl Delivery {
         self.facts.envelope.fetched
     }
 
-    /// Whether another event of the key has the same version, and nothing says which is newer. Fetch the object's state
-    /// from the provider then.
+    /// Whether this event can't be ordered against another of its object, because their versions are equal or one is
+    /// missing. Fetch the object's state from the provider then.
     pub fn is_ambiguous(&self) -> bool {
         self.facts.envelope.ambiguous
     }

@@ -3,19 +3,42 @@ use serde_json::{Value, json};
 
 use super::*;
 
+/// Puts the event's type where the provider has it.
+fn facts(provider: &str, event_type: &str, body: &Value) -> Option<Facts> {
+    let mut body = body.clone();
+    let mut headers = hookgate_providers::Headers::new();
+    match provider {
+        "stripe" => body["type"] = json!(event_type),
+        "shopify" => headers.push("x-shopify-topic", event_type),
+        "github" => {
+            let (event, action) = event_type.split_once('.').unwrap();
+            headers.push("x-github-event", event);
+            body["action"] = json!(action);
+        }
+        _ => body["event_type"] = json!(event_type),
+    }
+    let body = body.to_string();
+    Facts::of(find(provider)?, &Request { method: "POST", url: "/", headers: &headers, body: body.as_bytes() })
+}
+
+fn empty_tie(is_latest: bool) -> Tie {
+    let (queued, earlier) = Default::default();
+    Tie { lane: [0; 16], subscription: 1, object: -1, version: 1, is_latest, queued, earlier, mark: None }
+}
+
 fn order(provider: &str, events: [(&str, &Value); 2]) -> [bool; 2] {
-    let chains = Chains::of(&events.map(|(event_type, body)| Facts::of(provider, event_type, body)));
+    let chains = Chains::of(&events.map(|(event_type, body)| facts(provider, event_type, body)));
     [chains.is_older(0, 1), chains.is_older(1, 0)]
 }
 
 #[test]
 fn each_provider_has_its_first_and_last_types() {
     let stripe = ["customer.subscription.created", "customer.subscription.paused", "customer.subscription.deleted"];
-    let chargebee = ["subscription_created", "payment_succeeded", "subscription_deleted"];
+    let chargebee = ["subscription_created", "subscription_changed", "subscription_deleted"];
     for (provider, body, [first, between, last]) in [
         ("stripe", json!({"data": {"object": {"id": "sub_1"}}}), stripe),
         ("shopify", json!({"id": 820_982_911_946_154_508_u64}), ["orders/create", "orders/paid", "orders/delete"]),
-        ("github", json!({"issue": {"id": 1}}), ["issues.opened", "issue_comment.deleted", "issues.deleted"]),
+        ("github", json!({"issue": {"id": 1}}), ["issues.opened", "issues.labeled", "issues.deleted"]),
         (
             "paddle",
             json!({"data": {"id": "sub_1"}}),
@@ -66,13 +89,12 @@ proptest! {
             state[field] = (state[field] + step) % 3;
             json!({"data": {"object": {"id": "s", "metadata": {"0": state[0], "1": state[1]}}, "previous_attributes": before}})
         });
-        let (provider, queued, earlier) = Default::default();
-        let mut tie = Tie { lane: [0; 16], subscription: 1, version: 1, provider, is_latest, queued, earlier, mark: None };
+        let mut tie = empty_tie(is_latest);
         let mut is_marked = false;
         for (n, event) in arrivals.into_iter().enumerate() {
             tie.queued.push(Uuid::from_u128(event));
             if waits.get(n) != Some(&true) {
-                let placed = place(&tie, |id| Facts::of("stripe", "a.updated", &bodies[id.as_u128() as usize]));
+                let placed = place(&tie, |id| facts("stripe", "a.updated", &bodies[id.as_u128() as usize]));
                 let runs = placed.into_iter().filter(|it| !is_latest || it.verdict != Some(Verdict::Older));
                 if let Some(Placed { delivery, verdict, .. }) = runs.max_by_key(|it| it.place) {
                     (tie.mark, is_marked) = (Some(delivery), verdict != Some(Verdict::Clear));
@@ -80,7 +102,8 @@ proptest! {
                 tie.earlier.append(&mut tie.queued);
             }
         }
-        prop_assert!(is_marked || tie.mark == Some(Uuid::from_u128(4)));
+        let last = &bodies[tie.mark.unwrap().as_u128() as usize];
+        prop_assert!(is_marked || last["data"]["object"] == bodies[4]["data"]["object"]);
     }
 }
 
@@ -90,4 +113,37 @@ fn an_end_does_not_outrank_another_life_under_the_same_id() {
     assert_eq!(order("stripe", [("coupon.deleted", &coupon), ("coupon.created", &coupon)]), [false; 2]);
     let [first, again] = [1, 2].map(|attempt| json!({"workflow_run": {"id": 7, "run_attempt": attempt}}));
     assert_eq!(order("github", [("workflow_run.completed", &first), ("workflow_run.in_progress", &again)]), [false; 2]);
+}
+
+#[test]
+fn the_invoice_events_of_one_payment_end_on_paid_in_every_order() {
+    let events = [("created", "draft"), ("finalized", "open"), ("paid", "paid"), ("payment_succeeded", "paid")];
+    let facts_of = |id: Uuid| {
+        let (action, status) = events[id.as_u128() as usize];
+        let invoice = json!({"id": "in_1", "object": "invoice", "status": status});
+        facts("stripe", &format!("invoice.{action}"), &json!({"data": {"object": invoice}}))
+    };
+
+    for permutation in 0..24 {
+        let mut tie = empty_tie(true);
+        let (mut left, mut code) = (vec![0, 1, 2, 3], permutation);
+        for size in (1..=4).rev() {
+            let event = Uuid::from_u128(left.remove(code % size));
+            code /= size;
+            tie.queued.push(event);
+            let verdict = place(&tie, facts_of)[0].verdict.expect("no event is ambiguous");
+            if verdict == Verdict::Clear {
+                tie.mark = Some(event);
+            }
+            tie.earlier.append(&mut tie.queued);
+        }
+        assert_eq!(events[tie.mark.unwrap().as_u128() as usize].1, "paid", "permutation {permutation}");
+    }
+}
+
+#[test]
+fn a_deletion_is_not_identical_to_the_state_that_it_repeats() {
+    let coupon = json!({"data": {"object": {"id": "SUMMER"}}});
+    let [updated, deleted] = ["coupon.updated", "coupon.deleted"].map(|it| facts("stripe", it, &coupon).unwrap());
+    assert!(updated.is_identical(&updated) && !updated.is_identical(&deleted));
 }

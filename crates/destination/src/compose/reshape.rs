@@ -69,7 +69,8 @@ pub(super) fn apply(
     };
     // A script that writes its own body decides what leaves the gateway.
     let object = received.object().filter(|_| kind != Body::New).cloned().into();
-    let mut delivery = Delivery::of(DeliveryFacts { body, object, indexes: Vec::new(), ..received.clone().into_facts() });
+    let mut delivery =
+        Delivery::of(DeliveryFacts { body, object, indexes: Vec::new(), ..received.clone().into_facts() });
     if kind == Body::New {
         delivery.facts_mut().ordering_key = None;
         // They are part of a command, which must not run without its `dry_run`.
@@ -89,9 +90,9 @@ pub(super) fn apply(
     for (name, value) in chosen.headers {
         match (name.as_str(), value) {
             ("hookgate-lane", None) => {
- delivery.facts_mut().ordering_key = None;
- delivery.facts_mut().object = None.into();
-}
+                delivery.facts_mut().ordering_key = None;
+                delivery.facts_mut().object = None.into();
+            }
             ("hookgate-path", None) => delivery.facts_mut().envelope.path = None,
             ("hookgate-query", None) => delivery.facts_mut().envelope.query = None,
             ("hookgate-metadata", None) => delivery.facts_mut().envelope.metadata = None,

@@ -1,4 +1,4 @@
-//! Deletes the rows that outlive their payloads: idle lanes, objects, receipts, what guards handlers' effects, and records of
+//! Deletes the rows that outlive their payloads: idle lanes, objects' marks, receipts, what guards handlers' effects, and records of
 //! replays and of secrets' uses.
 
 use std::collections::HashMap;
@@ -10,7 +10,7 @@ use hookgate_store::database::{query, single};
 use hookgate_store::sql::expired::{self, GUARDS};
 use hookgate_store::sql::partitions::{self, first_id_at};
 use hookgate_store::sql::receipts::origins;
-use hookgate_store::sql::{lanes, missing, receipts, replays, restored};
+use hookgate_store::sql::{lanes, missing, objects, receipts, replays, restored};
 use sqlx::PgPool;
 use uuid::Uuid;
 
@@ -43,7 +43,9 @@ impl ExpiredRows {
         sweep.by_pages(pool, "lanes", |conn, (on, rows)| Box::pin(lanes::purge_idle(conn, on, ages, rows))).await?;
 
         let sweep = self.one_of(2, "object_marks");
-        sweep.by_pages(pool, "object_marks", |conn, (on, rows)| Box::pin(objects::purge_marks(conn, on, horizon, rows))).await
+        sweep
+            .by_pages(pool, "object_marks", |conn, (on, rows)| Box::pin(objects::purge_marks(conn, on, horizon, rows)))
+            .await
     }
 
     /// Deletes the records of the command requests that belong to a task.

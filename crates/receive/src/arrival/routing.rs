@@ -40,7 +40,11 @@ impl Arrival {
     }
 
     /// The ordering key, object and version of an event for a subscription. The handler's settings override the source's.
-    pub(super) fn ordering(&self, n: usize, subscription: &Subscription) -> (Option<String>, Option<ObjectKey>, Option<i64>) {
+    pub(super) fn ordering(
+        &self,
+        n: usize,
+        subscription: &Subscription,
+    ) -> (Option<String>, Option<ObjectKey>, Option<i64>) {
         let event = &self.events[n];
         let own = self.placed_for(n, subscription);
         let key = own.ordering_key.as_deref().map(storable_key).or_else(|| event.readable_key.clone());

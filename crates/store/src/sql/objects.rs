@@ -66,7 +66,6 @@ pub async fn unread_marks(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::R
           cross join lateral ({OPTIONS}) o
            left join lateral (select delivery, event from hookgate.attempts
                                where (delivery, subscription, seq) = (l.mark_delivery, l.subscription, l.mark_seq)
-                               -- The events of one batch can have the same `seq` in different lanes. Any of them was handled.
                                  and outcome in ('ok', 'skipped')
                                limit 1) a on true"
     );

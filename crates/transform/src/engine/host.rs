@@ -136,7 +136,10 @@ pub(super) fn facts(input: &Input) -> String {
         delivery_id: &input.delivery_id,
         key: &input.key,
         ordering_key: input.ordering_key.as_deref(),
-        object: input.object.as_ref().map(|it| serde_json::json!({"type": it.kind, "id": it.id, "account": it.account})),
+        object: input
+            .object
+            .as_ref()
+            .map(|it| serde_json::json!({"type": it.kind, "id": it.id, "account": it.account})),
         source: &input.source,
         tenant: input.tenant.as_deref(),
         metadata: input.metadata.as_ref(),

@@ -6,6 +6,7 @@ import json
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, contextmanager
+from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any, Generic, cast
 
@@ -18,6 +19,15 @@ DAY = timedelta(days=1)
 SIBLINGS_WAIT = 20
 
 
+@dataclass(frozen=True)
+class EventObject:
+    """The object that an event describes. The id is unique for its type and account."""
+
+    type: str
+    id: str
+    account: str | None
+
+
 class Facts:
     def __init__(self, attempt: Attempt) -> None:
         self._attempt, job = attempt, attempt.job
@@ -28,10 +38,13 @@ class Facts:
         self.tenant = job.text("tenant") or None
         self.lane = job.text("lane") or None
         """The ordering key, if the handler has an `order`."""
+        described = EventObject(job.text("object-type"), job.text("object-id"), job.text("object-account") or None)
+        self.object = described if described.id else None
+        """The object that the event describes, if its provider defines one."""
         self.run = attempt.run
         """The number of a forced replay, and otherwise 0."""
         self.ambiguous = job.text("ambiguous") == "true"
-        """Another event of the key has the same version, so fetch the object."""
+        """This event can't be ordered against another of its object, so fetch the object."""
         self.headers = job.headers
         """Names are in lower case. Only those that begin with `hookgate-` are signed."""
         self.around: Any = json.loads(job.headers.get("hookgate-around", "null"))

@@ -261,9 +261,9 @@ async fn a_settle_that_would_put_something_older_over_something_newer_is_fenced(
     scene.send("evt_5", "hot", 5).await;
     let running = scene.calls.next().await;
     running.book().await;
-    // While the handler runs, change the lane's row to say that a newer version was already handled. This needs SQL,
+    // While the handler runs, change the object's mark to say that a newer version was already handled. This needs SQL,
     // because no worker could cause this state.
-    let mark = "update hookgate.lanes set version = 9223372036854775807, mark_seq = 1 where state = 'claimed'";
+    let mark = "select hookgate.raise_mark(lane, object, subscription, 6, seq, delivery, null) from hookgate.jobs";
     execute(&scene.pool, mark).await;
     running.succeed();
     eventually("it ends stale", 1, async || {
@@ -276,8 +276,9 @@ async fn a_settle_that_would_put_something_older_over_something_newer_is_fenced(
 
 #[tokio::test]
 async fn events_without_a_version_are_as_new_as_they_come() {
-    let (handler, calls) =
-        crate::support::puppet::puppet(hookgate::on("standard", &["*"]).name("ordered").order(Order::Latest));
+    let (handler, calls) = crate::support::puppet::puppet(
+        hookgate::on("standard", &["*"]).name("ordered").order(Order::Latest).ordering_key(&["json:/type"]),
+    );
     let mut scene = Scene::with(handler, calls, "").await;
     let to = scene.gateway.ingest_addr().unwrap();
     let send = async |id: &str| {

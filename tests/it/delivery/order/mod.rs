@@ -3,6 +3,7 @@
 mod failing_heads;
 mod keys;
 mod latest;
+mod objects;
 mod operators;
 mod tenants;
 mod ties;
@@ -54,7 +55,7 @@ impl Scene {
     pub(super) async fn send(&self, id: &str, key: &str, version: i64) -> uuid::Uuid {
         let body = json!({
             "id": id, "object": "event", "type": "a.b", "created": version,
-            "data": {"object": {"id": key}},
+            "data": {"object": {"id": key, "changed_by": id}},
         });
         let answer = Signed::stripe(body.to_string()).send(self.gateway.ingest_addr().unwrap()).await;
         assert_eq!(answer.status, 202, "{}", answer.text);

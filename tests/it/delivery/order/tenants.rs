@@ -207,12 +207,3 @@ async fn a_tenants_erasure_leaves_an_unhandled_request_that_it_shares() {
     assert_eq!([&plan["deliveries"], &plan["left_unfinished"]], [1, 1]);
     assert!(scene.read("attention").await.to_string().contains("tenant.mixed"));
 }
-
-#[tokio::test]
-async fn status_tells_when_events_without_a_key_replace_each_other() {
-    let mut scene = Scene::new(|it| it.order(Order::Latest)).await;
-    let newer = scene.send_for("a", 2).await;
-    scene.runs(newer).await;
-    scene.ends(scene.send_for("b", 1).await, "stale").await;
-    assert!(scene.read("attention").await.to_string().contains("lane.keyless"));
-}

@@ -14,6 +14,8 @@ mod found;
 #[cfg(test)]
 mod hand_over;
 mod history;
+#[cfg(test)]
+mod objects;
 mod operation;
 mod process;
 mod races;

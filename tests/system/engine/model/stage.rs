@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use hookgate_providers::{Headers, Request, Secret, Unsigned, Verdict, find, sign, verify};
+use hookgate_providers::{Headers, Provider, Request, Secret, Unsigned, Verdict, find, sign, verify};
 use sqlx::postgres::{PgConnectOptions, PgPoolOptions};
 use sqlx::{ConnectOptions, Executor, PgConnection, PgPool};
 use tokio::sync::Semaphore;
@@ -219,13 +219,17 @@ impl Stage {
         subscribers: Subscribers,
         body: usize,
     ) -> Result<Arrival, Violation> {
-        let (stamp, now) = (self.clock.stamp(), chrono::Utc::now().timestamp());
         let (object, kind) = (KEYS[usize::from(key)], subscribers.event_type());
         let body = format!(r#"{{"id":"{id}","type":"{kind}","data":{{"object":{{"id":"{object}"}}}},"body":{body}}}"#);
-        let stripe = find("stripe").ok_or("no such provider")?;
+        self.verified(find("stripe").ok_or("no such provider")?, body)
+    }
+
+    /// Signs and verifies a body. `stripe` may be a variant of that provider.
+    pub(super) fn verified(&self, stripe: &Provider, body: String) -> Result<Arrival, Violation> {
+        let (stamp, now) = (self.clock.stamp(), chrono::Utc::now().timestamp());
         let secret = Secret::new(SECRET).map_err(|error| format!("{error:?}"))?;
         let (headers, url) = (Headers::new(), "http://localhost/in/s");
-        let unsigned = Unsigned { method: "POST", url, headers: &headers, body: body.as_bytes(), id, now };
+        let unsigned = Unsigned { method: "POST", url, headers: &headers, body: body.as_bytes(), id: "", now };
         let headers = sign(stripe, &unsigned, &secret).map_err(|error| format!("{error:?}"))?;
         let request = Request { method: "POST", url, headers: &headers, body: body.as_bytes() };
         let Ok(Verdict::Delivery(verified)) = verify(stripe, &request, &[secret], now) else {
@@ -305,7 +309,7 @@ impl Stage {
                   f as (delete from hookgate.receipts), g as (delete from hookgate.conflicts),
                   h as (delete from hookgate.copies_standard), i as (delete from hookgate.replays),
                   j as (delete from hookgate.audit), k as (delete from hookgate.workers),
-                  l as (delete from hookgate.holds), m as (delete from model_effect)
+                  l as (delete from hookgate.holds), m as (delete from model_effect), n as (delete from hookgate.object_marks)
              select",
         )
         .await

@@ -138,7 +138,9 @@ function kind(value) {
  */
 function isUnchanged(event, name, received) {
   if (name === 'cancel') return !event.cancel;
-  if (name === 'metadata' && name in received.facts) return stringify(event[name]) === stringify(received.facts[name]);
+  if ((name === 'metadata' || name === 'object') && name in received.facts) {
+    return stringify(event[name]) === stringify(received.facts[name]);
+  }
   if (Object.hasOwn(received.facts, name)) return event[name] === received.facts[name];
   if (name === 'text' || name === 'query' || name === 'body') {
     if (!received.given.has(name)) return Object.getOwnPropertyDescriptor(event, name)?.get !== undefined;

@@ -1,0 +1,199 @@
+//! An event replaces only an older state of its own object. The engine's model has provider batches and random histories.
+
+use std::time::Duration;
+
+use hookgate::{Gateway, HandlerError, Named, Order, on};
+use hookgate_store::sql::objects;
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use super::{Scene, outcomes};
+use crate::support::destination::Destination;
+use crate::support::eventually::eventually;
+use crate::support::gateway::{Signed, config, start};
+use crate::support::puppet::puppet;
+use crate::support::work::{execute, unfinished};
+
+/// 2027-01-15T08:00:00Z
+const NOW: i64 = 1_800_000_000;
+
+/// Leaves the database as the release before migration 85 had it.
+const UNDO_MIGRATION: &str = "
+    drop function hookgate.raise_mark, hookgate.passes_mark, hookgate.mark_of, hookgate.is_newer;
+    drop table hookgate.object_marks;
+    alter table hookgate.dead drop object;
+    alter table hookgate.jobs drop object, drop replaced_version;
+    alter table hookgate.lanes drop lacks_version, drop assigned_seq;
+    alter table hookgate.readings drop has_own_key;
+    update hookgate.lanes set version = (select version from hookgate.deliveries where id = mark_delivery);
+    delete from hookgate.migrations where version = 85";
+
+fn latest(handler: Named) -> Named {
+    handler.order(Order::Latest)
+}
+
+/// The objects of all accounts with this id share a lane.
+fn snapshot(account: &str, id: &str, created: impl Into<Option<i64>>) -> Value {
+    let object = json!({"id": id, "object": "coupon", "name": Uuid::new_v4()});
+    json!({"type": "coupon.updated", "account": account, "created": created.into(), "data": {"object": object}})
+}
+
+fn thin(account: &str, id: &str) -> Value {
+    let object = json!({"id": id, "type": "coupon"});
+    json!({"type": "v1.coupon.updated", "context": account, "created": "2027-01-15T08:00:00Z", "related_object": object})
+}
+
+impl Scene {
+    async fn deliver(&self, mut event: Value) -> Uuid {
+        event["id"] = json!(Uuid::new_v4());
+        Signed::stripe(event.to_string()).send(self.gateway.ingest_addr().unwrap()).await.id().parse().unwrap()
+    }
+
+    /// Pauses the handler, and sends these events.
+    async fn queue(&self, events: impl IntoIterator<Item = Value>) -> Vec<Uuid> {
+        self.post("pause", json!({"all": true})).await;
+        let mut queued = Vec::new();
+        for event in events {
+            queued.push(self.deliver(event).await);
+        }
+        queued
+    }
+
+    /// Lets all jobs succeed, and returns the outcomes of these deliveries.
+    async fn drain(&mut self, deliveries: Vec<Uuid>) -> Vec<String> {
+        self.post("resume", json!({"all": true})).await;
+        let (pool, calls) = (&self.pool, &mut self.calls);
+        tokio::select! {
+            _ = eventually("no unfinished job", 0, async || unfinished(pool).await) => {}
+            () = async { loop { calls.next().await.succeed() } } => {}
+        }
+
+        let mut all = Vec::new();
+        for delivery in deliveries {
+            all.push(outcomes(pool, delivery).await.join(" "));
+        }
+        all
+    }
+
+    async fn handle(&mut self, events: impl IntoIterator<Item = Value>) -> Vec<String> {
+        let queued = self.queue(events).await;
+        self.drain(queued).await
+    }
+}
+
+#[tokio::test]
+async fn siblings_and_keyless_events_are_not_compared() {
+    let mut scene = Scene::new(latest).await;
+    let siblings = [("a", 5), ("b", 5), ("a", 4), ("c", 1)].map(|(account, at)| snapshot(account, "x", at));
+    assert_eq!(scene.handle(siblings).await, ["ok", "ok", "superseded", "ok"]);
+    assert_eq!(scene.handle([snapshot("a", "x", 3), snapshot("c", "x", 3)]).await, ["stale", "ok"]);
+
+    let keyless = [2, 2, 1].map(|at| json!({"type": "a.b", "created": at}));
+    assert_eq!(scene.handle(keyless).await, ["ok"; 3]);
+
+    let mut conn = scene.pool.acquire().await.unwrap();
+    assert_eq!(objects::purge_marks(&mut conn, 0..9, Duration::from_secs(3600), 9).await.unwrap(), 0);
+    assert_eq!(objects::purge_marks(&mut conn, 0..9, Duration::ZERO, 9).await.unwrap(), 3);
+}
+
+#[tokio::test]
+async fn a_failing_object_does_not_hold_up_its_siblings_and_its_death_is_listed() {
+    let mut scene = Scene::new(latest).await;
+    let failing = scene.deliver(snapshot("a", "x", 1)).await;
+    scene.calls.next().await.end(HandlerError::because("later").retry_after(Duration::from_secs(300)));
+    let sibling = scene.deliver(snapshot("b", "x", 2)).await;
+    scene.runs(sibling).await;
+    scene.lane_is("ready", 1).await;
+
+    scene.post("jobs/cancel", json!({"handler": "ordered"})).await;
+    assert_eq!(scene.read("lanes?state=unapplied").await["items"][0]["unapplied"], failing.to_string());
+}
+
+#[tokio::test]
+async fn a_users_key_says_what_replaces_what() {
+    let mut scene = Scene::new(|it| latest(it).ordering_key(&["json:/account", "json:/context"])).await;
+    assert_eq!(scene.handle([snapshot("a", "x", 1), thin("a", "y")]).await, ["superseded", "ok"]);
+    assert_eq!(scene.handle([snapshot("a", "z", 2), snapshot("a", "x", NOW + 1)]).await, ["stale", "ok"]);
+}
+
+#[tokio::test]
+async fn an_event_without_a_version_is_ambiguous_and_no_version_is_forgotten() {
+    for key in [&[][..], &["json:/data/object/id"]] {
+        let mut scene = Scene::new(|it| latest(it).ordering_key(key)).await;
+        for (version, outcome) in
+            [(Some(5), "ok"), (None, "ok?"), (Some(1), "stale"), (Some(6), "ok?"), (Some(7), "ok")]
+        {
+            assert_eq!(scene.handle([snapshot("a", "x", version)]).await, [outcome], "{key:?} {version:?}");
+        }
+
+        let together = [Some(5), None, Some(1)].map(|version| snapshot("a", "y", version));
+        assert_eq!(scene.handle(together).await, ["superseded", "ok?", "superseded"]);
+        assert_eq!(scene.handle([snapshot("a", "y", 4)]).await, ["stale"]);
+    }
+}
+
+#[tokio::test]
+async fn only_different_states_of_one_object_tie_in_a_sorted_lane() {
+    let mut scene = Scene::new(|it| it.order(Order::Lane).reorder_window(Duration::from_millis(1))).await;
+    let first = snapshot("a", "x", 5);
+    assert_eq!(scene.handle([first.clone(), snapshot("b", "x", 5)]).await, ["ok", "ok"]);
+    assert_eq!(scene.handle([first, snapshot("b", "x", 5), snapshot("c", "x", 5)]).await, ["ok", "ok?", "ok"]);
+}
+
+#[tokio::test]
+async fn queued_jobs_and_stored_versions_survive_the_migration() {
+    let mut scene = Scene::new(latest).await;
+    scene.handle([snapshot("a", "x", 5), thin("a", "thin"), snapshot("a", "expired", 5)]).await;
+    let queued = [
+        (snapshot("b", "x", 1), "superseded"),
+        (snapshot("b", "x", 2), "ok"),
+        (snapshot("c", "x", 9), "ok"),
+        (snapshot("a", "x", 4), "stale"),
+        (snapshot("a", "thin", NOW - 1), "stale"),
+        (snapshot("a", "thin", NOW + 1), "ok"),
+        (snapshot("a", "expired", 4), "ok?"),
+    ];
+    let (events, expected): (Vec<_>, Vec<_>) = queued.into_iter().unzip();
+    let queued = scene.queue(events).await;
+    scene.gateway.shutdown().await;
+    execute(&scene.pool, UNDO_MIGRATION).await;
+    execute(&scene.pool, "delete from hookgate.deliveries where ordering_key = 'expired' and version = 5").await;
+
+    Gateway::builder().config(config(&scene._database, "")).migrate().await.unwrap();
+    let (handler, calls) = puppet(latest(on("stripe", &["*"]).name("ordered")));
+    let gateway = start(&scene._database, "", vec![handler]).await;
+    assert_eq!(Scene { gateway, calls, ..scene }.drain(queued).await, expected);
+}
+
+#[tokio::test]
+async fn forwards_scripts_and_pull_workers_get_the_object() {
+    let (mut plain, mut scripted) = (Destination::answering(&[]).await, Destination::answering(&[]).await);
+    let more = format!(
+        "transform = 'e => ({{ ...e, body: e.object }})'
+         [[forward]]\nname = 'plain'\nfrom = 'stripe'\nto = '{}'\nsign = 'none'\norder = 'latest'
+         [[pull]]\nname = 'p'\nfrom = 'stripe'",
+        plain.url()
+    );
+    let scene = Scene::forwarding(&scripted.url(), &more).await;
+    scene.deliver(snapshot("a", "x y", 1)).await;
+    let object = json!({"type": "coupon", "id": "x y", "account": "a"});
+
+    let first = plain.next().await;
+    let headers = ["type", "id", "account"].map(|name| first.header(&format!("hookgate-object-{name}")).unwrap());
+    assert_eq!(headers, ["coupon", "x%20y", "a"]);
+
+    let reshaped = scripted.next().await;
+    assert_eq!(serde_json::from_slice::<Value>(&reshaped.body).unwrap(), object);
+    assert_eq!(reshaped.header("hookgate-object-id"), None);
+
+    let (_, claimed) = scene.post("pull/p/claim", json!({"claim": Uuid::now_v7()})).await;
+    assert_eq!(claimed["jobs"][0]["object"], object);
+
+    // The handler packages compare the events that have one `hookgate-lane-id`.
+    for (account, is_compared) in [("a", true), ("b", false)] {
+        scene.deliver(snapshot(account, "x y", 2)).await;
+        assert_eq!(plain.next().await.header("hookgate-lane-id") == first.header("hookgate-lane-id"), is_compared);
+    }
+    scene.deliver(json!({"type": "a.b"})).await;
+    assert_eq!(plain.next().await.header("hookgate-lane-id"), None);
+}
