@@ -59,7 +59,7 @@ impl<'a> RequestParts<'a> {
     pub fn object(&self, provider: &Provider, pointer: Option<&str>) -> Option<Object> {
         let headers = headers::decode(self.headers);
         let request = Request { method: self.method, url: self.target, headers: &headers, body: self.body };
-        aside(Packed::of(&headers, self.body).is_some(), || provider.object_of(&request, pointer))
+        aside(Packed::of(&headers, self.body).is_some(), || provider.objects_at(&request, &[pointer])).pop()?
     }
 
     /// Extracts each event's ordering key and version, once for each set of locations in `placements`. Values that
