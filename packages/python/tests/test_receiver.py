@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 import sqlalchemy as sa
-from hookgate_handler import AsyncReceiver, Permanent, Receiver
+from hookgate_handler import AsyncReceiver, EventObject, Permanent, Receiver
 from hookgate_handler._crypto import derived, step_key
 from hookgate_handler.sqlalchemy import AsyncSQLAlchemyStore, guards_table
 from pydantic import BaseModel
@@ -39,6 +39,15 @@ def test_a_request_passes_only_as_it_was_signed(vector, monkeypatch):
             assert hooks.receive(headers | {name: value}, read).status == 401, name
     monkeypatch.setattr("time.time", lambda: int(headers["webhook-timestamp"]) + 301)
     assert hooks.receive(headers, read).status == 401
+
+
+def test_a_handler_gets_the_object_if_there_is_one() -> None:
+    hooks, got = Receiver(), []
+    hooks.on("*")(lambda event, cx: got.append(cx.object))
+    headers = {"hookgate-object-type": "coupon", "hookgate-object-id": "a%20b", "hookgate-object-account": "acct_1"}
+    hooks.test("a.b", {}, headers=headers)
+    hooks.test("a.b", {})
+    assert got == [EventObject("coupon", "a b", "acct_1"), None]
 
 
 def test_an_event_goes_to_its_closest_handler():

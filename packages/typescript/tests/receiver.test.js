@@ -30,6 +30,15 @@ test('a request passes only as it was signed', async ({ mock }) => {
   }
 });
 
+test('a handler gets the object if there is one', async () => {
+  const got = [];
+  const hooks = receiver().on('*', (_, cx) => got.push(cx.object));
+  const headers = { 'hookgate-object-type': 'coupon', 'hookgate-object-id': 'a%20b', 'hookgate-object-account': 'acct_1' };
+  await hooks.test('a.b', {}, { headers });
+  await hooks.test('a.b', {});
+  assert.deepEqual(got, [{ type: 'coupon', id: 'a b', account: 'acct_1' }, undefined]);
+});
+
 test('an event goes to its closest handler', async () => {
   const [hooks, got] = [receiver(), []];
   for (const pattern of ['*', 'a.b', 'a.*']) hooks.on(pattern, () => got.push(pattern));
