@@ -105,7 +105,7 @@ async fn a_failing_object_does_not_hold_up_its_siblings_and_its_death_is_listed(
     scene.runs(sibling).await;
     scene.lane_is("ready", 1).await;
 
-    scene.post("jobs/cancel", json!({"handler": "ordered"})).await;
+    scene.post("jobs/cancel", json!({"delivery": failing})).await;
     assert_eq!(scene.read("lanes?state=unapplied").await["items"][0]["unapplied"], failing.to_string());
 }
 
