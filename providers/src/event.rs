@@ -115,13 +115,28 @@ pub(crate) fn events(provider: &Provider, view: &View<'_>) -> Result<Vec<Event>,
             elements.map(event).collect()
         }
         None => {
-            let fingerprint = match view.is_multipart_field {
+            // What surrounds the document in these bodies can change between retries.
+            let is_wrapped = view.is_multipart_field || matches!(provider.scheme, scheme::Scheme::AppStore);
+            let fingerprint = match is_wrapped {
                 true => fingerprint::of(&view.document, provider.volatile),
                 false => fingerprint::of(view.request.body, if view.is_form { &[] } else { provider.volatile }),
             };
             Ok(vec![completed(provider, view, event(provider, objects, &plan, None, fingerprint)?)])
         }
     }
+}
+
+/// See [`Provider::objects_at`].
+pub(crate) fn objects_at(provider: &Provider, view: &View<'_>, pointers: &[Option<&str>]) -> Vec<Option<Object>> {
+    let prepared = Pointers::of_events(provider, pointers.iter().any(Option::is_some));
+    let plan = Plan::new(view, &prepared.pointers);
+    let object = |text| {
+        let element = Option::map(text, |text| Element { index: 0, array: "", text });
+        let found = event(provider, &prepared.objects, &plan, element, [0; 32]).ok()?;
+        let found = if element.is_none() { completed(provider, view, found) } else { found };
+        found.object.map(|object| *object)
+    };
+    elements_of(view, pointers).into_iter().map(object).collect()
 }
 
 /// Adds what only a multipart form or the declared character set reveals. See [`View::widened`].

@@ -17,11 +17,6 @@ pub(crate) fn of(text: &[u8], volatile: &[&str]) -> [u8; 32] {
     if volatile.is_empty() {
         return Sha256::of(text);
     }
-    canonical(text, volatile)
-}
-
-/// Like [`of`], but always ignores the white space and key order of JSON.
-pub(crate) fn canonical(text: &[u8], volatile: &[&str]) -> [u8; 32] {
     let document = std::str::from_utf8(json::without_bom(text)).ok();
     match document.and_then(|text| Document::read(text, Keys::Sorted, volatile)) {
         Some(document) => hash(&document),

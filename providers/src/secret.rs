@@ -76,6 +76,11 @@ pub enum SecretError {
     /// The key is not an Ed25519 key: its length is wrong, or it is not on the curve.
     #[error("the key is not an Ed25519 key: whpk_ takes the base64 of 32 bytes, whsk_ of 64 (or a seed of 32)")]
     NotEd25519,
+    /// The secret does not name an app in the App Store.
+    #[error(
+        "write BUNDLE_ID:APPLE_ID, such as com.example.app:1234567890, or BUNDLE_ID:sandbox: Apple signs the notifications of all apps, so hookgate must know which app is yours"
+    )]
+    NotApp,
 }
 
 impl Secret {

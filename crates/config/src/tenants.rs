@@ -23,6 +23,7 @@ fn of_provider(name: &str) -> &'static [&'static str] {
         // In a shared channel, `team_id` may be a workspace that has not installed the app:
         // <https://github.com/slackapi/bolt-python/blob/main/slack_bolt/request/internals.py>
         "slack" => &[
+            "slack:organization",
             "json:/view/app_installed_team_id",
             "json:/authorizations/0/team_id",
             "json:/authorizations/0/enterprise_id",
@@ -81,7 +82,8 @@ impl SourceSettings {
 
     fn signs(&self, place: &Locate) -> bool {
         match place {
-            Locate::Join(_, parts) => parts.iter().all(|part| self.signs(part)),
+            Locate::Join(_, parts) | Locate::First(parts) => parts.iter().all(|part| self.signs(part)),
+            Locate::If(_, value) => self.signs(value),
             Locate::Json(_) | Locate::Form(_) => self.provider.covers.body,
             Locate::Query(_) => self.provider.scheme.signs_url(),
             _ => false,
@@ -148,6 +150,9 @@ mod tests {
             ("slack", r#"{"team_id": "other", "authorizations": [{"team_id": "7"}]}"#),
             ("slack", r#"{"team_id": "other", "authorizations": [{"team_id": null, "enterprise_id": "7"}]}"#),
             ("slack", "command=%2Fgo&team_id=7"),
+            ("slack", "command=%2Fgo&team_id=7&enterprise_id=other&is_enterprise_install=false"),
+            ("slack", "command=%2Fgo&team_id=other&enterprise_id=7&is_enterprise_install=true"),
+            ("slack", r#"{"team": {"id": "other"}, "enterprise": {"id": "7"}, "is_enterprise_install": true}"#),
             ("slack", "payload=%7B%22team%22%3A%7B%22id%22%3A%227%22%7D%7D"),
         ] {
             let source = source(provider, "tenant_from = 'provider'");

@@ -23,7 +23,7 @@ pub(super) const PROVIDER: Provider = Provider {
     id_names: IdNames::Event("https://linear.app/developers/webhooks"),
     volatile: &["/webhookTimestamp"],
     event_type: &[Join(".", &[Json("/type"), Json("/action")]), Json("/type")],
-    ordering_key: &[Json("/data/id")],
+    ordering_key: &[Json("/data/id"), Json("/agentSession/id"), Json("/notification/issueId"), Json("/issueData/id")],
     version: &[Json("/data/updatedAt")],
     ack_deadline: Duration::from_secs(5),
     covers: Coverage { body: true, id: false, event_type: true, time: true },

@@ -3,13 +3,18 @@
 //!
 //! - Add the subscription's verify token to the source's secrets as `verify:TOKEN`.
 //! - The signature covers the raw body, in which Meta escapes slashes and non-ASCII characters.
+//! - The ordering key is the conversation: the business's number or page, and the person or group. An entry with several
+//!   messages has the key of its first.
 
 use std::time::Duration;
 
 use crate::handshake::{Answer, Handshake, Proof, When};
-use crate::locate::Locate::{Header, IfPresent, Join, Json, Query};
+use crate::locate::Condition::OneOf;
+use crate::locate::Locate::{self, Header, If, IfPresent, Join, Json, Query};
 use crate::scheme::{Scheme, Signed};
 use crate::{Coverage, Events, Provider, Sample};
+
+const BUSINESS_NUMBER: Locate = Json("/changes/0/value/metadata/phone_number_id");
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "meta",
@@ -22,7 +27,24 @@ pub(super) const PROVIDER: Provider = Provider {
         Json("/messaging/0/message/mid"),
     ],
     event_type: &[Json("/changes/0/field"), IfPresent("/messaging", "messaging")],
-    ordering_key: &[Json("/changes/0/value/metadata/phone_number_id"), Json("/id")],
+    ordering_key: &[
+        Join("/", &[BUSINESS_NUMBER, Json("/changes/0/value/messages/0/group_id")]),
+        Join("/", &[BUSINESS_NUMBER, Json("/changes/0/value/statuses/0/group_id")]),
+        Join("/", &[BUSINESS_NUMBER, Json("/changes/0/value/groups/0/group_id")]),
+        Join("/", &[BUSINESS_NUMBER, Json("/changes/0/value/contacts/0/wa_id")]),
+        Join("/", &[BUSINESS_NUMBER, Json("/changes/0/value/messages/0/from")]),
+        Join("/", &[BUSINESS_NUMBER, Json("/changes/0/value/statuses/0/recipient_id")]),
+        Join("/", &[BUSINESS_NUMBER, Json("/changes/0/value/message_echoes/0/to")]),
+        Join("/", &[BUSINESS_NUMBER, Json("/changes/0/value/contacts/0/user_id")]),
+        // An echo is a message that the page has sent.
+        If(
+            &OneOf(Json("/messaging/0/message/is_echo"), &["true"]),
+            &Join("/", &[Json("/id"), Json("/messaging/0/recipient/id")]),
+        ),
+        Join("/", &[Json("/id"), Json("/messaging/0/sender/id")]),
+        BUSINESS_NUMBER,
+        Json("/id"),
+    ],
     version: &[Json("/time")],
     events: Events::Each("/entry"),
     handshake: &[Handshake {

@@ -12,9 +12,8 @@
 //! - `created` is in whole seconds, and Stripe says not to order events by it:
 //!   <https://docs.stripe.com/webhooks#event-ordering>. hookgate still uses it as the version, because a snapshot (v1)
 //!   event has no other value that increases.
-//! - Thin (v2) events name their object in `related_object` and write `created` as a date. The version is in seconds
-//!   for snapshot events and in microseconds for thin events. The different units do no harm: versions are compared
-//!   only for the same object, and the two kinds of event never refer to the same object.
+//! - Thin (v2) events name their object in `related_object` and write `created` as a date. Both kinds of event can be
+//!   about the same object, so the object's version is in whole seconds for both.
 
 use std::time::Duration;
 

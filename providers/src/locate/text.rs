@@ -2,10 +2,23 @@
 
 use std::fmt;
 
-use super::Locate;
+use super::Condition::OneOf;
+use super::Locate::{self, First, Form, If, Json};
 use crate::intern;
 
 const PLUS: &str = " + ";
+
+/// The organization that has installed a Slack app for all its workspaces. `tenant_from = "provider"` needs it, and
+/// locations are stored as text, which has no syntax for conditions.
+/// <https://github.com/slackapi/bolt-python/blob/main/slack_bolt/request/internals.py>
+const SLACK_ORGANIZATION: Locate = First(&[
+    If(&OneOf(Json("/authorizations/0/is_enterprise_install"), &["true"]), &Json("/authorizations/0/enterprise_id")),
+    If(
+        &OneOf(Json("/is_enterprise_install"), &["true"]),
+        &First(&[Json("/enterprise/id"), Json("/enterprise_id"), Json("/team/enterprise_id")]),
+    ),
+    If(&OneOf(Form("is_enterprise_install"), &["true"]), &Form("enterprise_id")),
+]);
 
 /// An invalid location. The message says what to write.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -45,6 +58,7 @@ fn one(text: &str) -> Result<Locate, LocateError> {
         "json" => Ok(Locate::Json(intern::text(name))),
         "form" => Ok(Locate::Form(intern::text(name))),
         "query" => Ok(Locate::Query(intern::text(name))),
+        "slack" if name == "organization" => Ok(SLACK_ORGANIZATION),
         _ => Err(LocateError::UnknownKind(text.into())),
     }
 }

@@ -9,7 +9,9 @@ mod rule;
 
 pub(crate) use reader::Reader;
 
-use crate::{Event, Provider, fingerprint, json};
+use crate::pointers::Pointers;
+use crate::view::View;
+use crate::{Event, Provider, Request, decoded, event};
 
 /// The object whose state an event reports.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,7 +30,8 @@ pub struct Object {
     pub rank: Option<u8>,
     /// Whether the event's ordering key names this object, and not a parent.
     pub owns_ordering_key: bool,
-    /// The JSON pointer of the object's state, relative to the event. It is empty if that is the whole event.
+    /// The JSON pointer of the object's state, relative to the event. It is empty if that is the whole event. If
+    /// two events of an object have the same state and rank, their order does not matter.
     pub state_pointer: &'static str,
 }
 
@@ -44,16 +47,6 @@ impl Object {
         let escaped: Vec<String> =
             parts.into_iter().flatten().map(|part| part.replace('%', "%25").replace('/', "%2F")).collect();
         escaped.join("/")
-    }
-
-    /// A hash of the object's state, which ignores white space and key order. If two events of an object have the same
-    /// hash, their order does not matter. `event` is the request's [`crate::document`], or an element of its batch.
-    pub fn state_digest(&self, event: &[u8]) -> Option<[u8; 32]> {
-        let state = match self.state_pointer {
-            "" => event,
-            pointer => json::at(event, pointer)?.as_bytes(),
-        };
-        Some(fingerprint::canonical(state, &[]))
     }
 
     /// The object of a whole request, as its newest event describes it. A batch has an object only if all its events
@@ -92,6 +85,18 @@ impl Provider {
         Reader::new(self).objects()
     }
 
+    /// Reads the objects of a stored request again, without verifying or hashing it. Returns one entry for each of
+    /// `pointers`, which locate the events as in [`Event::pointer`].
+    pub fn objects_at(&self, request: &Request<'_>, pointers: &[Option<&str>]) -> Vec<Option<Object>> {
+        if Pointers::of_events(self, false).objects.objects() == Objects::Unknown {
+            return vec![None; pointers.len()];
+        }
+
+        let plain = Request { body: &decoded(request), ..*request };
+        let view = View::new(self, &plain, self.scheme.family(self.families, request.headers)).for_events(self);
+        event::objects_at(self, &view, pointers)
+    }
+
     /// Describes for people where the objects are found, one rule per entry. The first rule that matches applies.
     pub fn object_rules(&self) -> Vec<String> {
         Reader::new(self).describe()
@@ -99,7 +104,7 @@ impl Provider {
 
     /// Converts an [`Event::version`] to the one unit that [`Object::version`] has. Converting twice changes nothing.
     ///
-    /// Only Stripe and Chargebee mix units: their versions become seconds and milliseconds respectively.
+    /// Three providers mix units. Stripe's versions become seconds, Chargebee's milliseconds and GitHub's microseconds.
     pub fn comparable_version(&self, version: i64) -> i64 {
         Reader::new(self).comparable(version)
     }

@@ -55,10 +55,12 @@ impl Reader {
     }
 
     pub(super) fn comparable(&self, version: i64) -> i64 {
+        let is_in_seconds = (MAX_SECONDS / 1_000..MAX_SECONDS).contains(&version);
         match self.default_version_of {
             // A snapshot event has whole seconds. With its fraction, a thin event would beat a later snapshot event.
             Some("stripe") if version >= MAX_SECONDS => version / 1_000_000,
-            Some("chargebee") if (MAX_SECONDS / 1_000..MAX_SECONDS).contains(&version) => version * 1_000,
+            Some("chargebee") if is_in_seconds => version * 1_000,
+            Some("github") if is_in_seconds => version * 1_000_000,
             _ => version,
         }
     }
@@ -74,6 +76,9 @@ impl Reader {
         for rule in rules.iter().filter(|rule| rule.applies_to(&event_type)) {
             let Some(id) = values.text(&rule.id)? else { continue };
             let Some(kind) = values.text(&rule.kind)? else { continue };
+            if values.first(rule.unless)?.is_some() {
+                continue;
+            }
 
             let rank = rule.rank(&event_type, values)?;
             let version = match rule.version {

@@ -33,6 +33,7 @@ pub(super) enum Version {
 pub(super) struct Rule {
     types: Types,
     except: Types,
+    pub(super) unless: &'static [Locate],
     pub(super) kind: Locate,
     pub(super) id: Locate,
     pub(super) account: &'static [Locate],
@@ -56,6 +57,7 @@ impl Rule {
         Self {
             types: &["*"],
             except: &[],
+            unless: &[],
             kind,
             id,
             account: &[],
@@ -75,6 +77,11 @@ impl Rule {
 
     pub(super) const fn except(self, except: Types) -> Self {
         Self { except, ..self }
+    }
+
+    /// The rule does not apply to an event that has a value at one of these locations.
+    pub(super) const fn unless(self, unless: &'static [Locate]) -> Self {
+        Self { unless, ..self }
     }
 
     pub(super) const fn id(self, id: Locate) -> Self {
@@ -148,6 +155,7 @@ impl Rule {
     pub(super) fn locations(&self) -> Vec<Locate> {
         let mut locations = vec![self.kind, self.id];
         locations.extend(self.account);
+        locations.extend(self.unless);
         locations.extend(self.lifecycle.map(|(at, _)| at));
         if let Version::At(versions) | Version::Latest(versions) = self.version {
             locations.extend(versions);

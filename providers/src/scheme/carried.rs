@@ -8,7 +8,9 @@ impl Scheme {
     /// Whether the header `name` holds this scheme's signature, signature parameters or timestamp.
     pub(crate) fn writes(&self, families: &[&str], name: &str) -> bool {
         match self {
-            Self::Undeclared | Self::AdyenItems | Self::Sns | Self::DropboxSign | Self::VonageSms => false,
+            Self::Undeclared | Self::AdyenItems | Self::Sns | Self::AppStore | Self::DropboxSign | Self::VonageSms => {
+                false
+            }
             Self::Signed(signed) => signed.writes(families, name),
             Self::StandardWebhooks(_) => {
                 let of_family = families.iter().filter_map(|family| name.strip_prefix(family));
@@ -49,7 +51,7 @@ impl Scheme {
     /// Returns where a request carries its signature or token. Signature parameters and timestamps are not included.
     pub(crate) fn vouchers(&self) -> Vec<Locate> {
         match self {
-            Self::Undeclared | Self::AdyenItems | Self::Sns | Self::DropboxSign => Vec::new(),
+            Self::Undeclared | Self::AdyenItems | Self::Sns | Self::AppStore | Self::DropboxSign => Vec::new(),
             Self::Signed(Signed { signature, listing: Listing::AlsoIn(other), .. }) => {
                 vec![*signature, Locate::Header(other)]
             }
@@ -75,7 +77,9 @@ impl Scheme {
     pub(crate) fn check_resigning(&self, secret: &Secret) -> Result<(), SignError> {
         match self {
             Self::Undeclared => Err(SignError::NotSignable),
-            Self::AdyenItems | Self::Sns | Self::DropboxSign | Self::VonageSms => Err(SignError::InBody),
+            Self::AdyenItems | Self::Sns | Self::AppStore | Self::DropboxSign | Self::VonageSms => {
+                Err(SignError::InBody)
+            }
             Self::Jwt(Jwt { at: TokenPlace::Body, .. }) => Err(SignError::InBody),
             Self::Signed(signed) => signed.check_resigning(secret),
             Self::Token(Token { at: Locate::Header(_), .. }) | Self::Basic | Self::Twilio => {

@@ -18,6 +18,7 @@ impl fmt::Display for Scheme {
             Self::Basic => f.write_str("HTTP Basic"),
             Self::Twilio => f.write_str("HMAC-SHA1 in header:x-twilio-signature"),
             Self::AdyenItems => f.write_str("HMAC-SHA256 in each item"),
+            Self::AppStore => f.write_str("ECDSA P-256 in json:/signedPayload"),
             Self::Sns => f.write_str("RSA in json:/Signature"),
             Self::PayPal => f.write_str("RSA-SHA256 in header:paypal-transmission-sig"),
             Self::Ebay => f.write_str("ECDSA P-256 in header:x-ebay-signature"),

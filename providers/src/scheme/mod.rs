@@ -18,6 +18,7 @@
 
 mod adyen;
 mod algorithm;
+mod app_store;
 mod carried;
 mod certificate;
 mod compare;
@@ -106,6 +107,8 @@ pub enum Scheme {
     FirstCarried(&'static [Scheme]),
     /// Several alternative schemes. The request must have a signature for exactly one of them.
     OnlyCarried(&'static [Scheme]),
+    /// The App Store's signed payload, whose certificates lead to Apple's root. The source's secret names the app.
+    AppStore,
 }
 
 /// The current time, and the tolerance that the source configures.
@@ -176,7 +179,7 @@ impl Scheme {
             Self::Token(token) => !matches!(message::at(&token.at, request), Ok(None)),
             Self::Basic => token::carries_basic(request.headers),
             Self::Twilio => has("x-twilio-signature"),
-            Self::AdyenItems | Self::Sns | Self::DropboxSign | Self::VonageSms => true,
+            Self::AdyenItems | Self::Sns | Self::AppStore | Self::DropboxSign | Self::VonageSms => true,
             Self::PayPal => has("paypal-transmission-sig"),
             Self::Ebay => has("x-ebay-signature"),
             Self::FirstCarried(schemes) | Self::OnlyCarried(schemes) => {
@@ -209,6 +212,7 @@ impl Scheme {
             Self::Basic => token::check_basic(request, secrets),
             Self::Twilio => twilio::check(request, secrets),
             Self::AdyenItems => adyen::check(request, secrets),
+            Self::AppStore => app_store::check(request, secrets, clock),
             Self::Sns => return sns::check(request, secrets, clock, keys),
             Self::PayPal => return paypal::check(request, secrets, clock, keys),
             Self::Ebay => return ebay::check(request, secrets, clock, keys),
@@ -229,7 +233,7 @@ impl Scheme {
     /// Signs a request and returns the headers to add to it.
     pub(crate) fn sign(&self, unsigned: &Unsigned<'_>, family: &str, secret: &Secret) -> Result<Headers, SignError> {
         match self {
-            Self::Undeclared | Self::AdyenItems | Self::Sns | Self::DropboxSign | Self::VonageSms => {
+            Self::Undeclared | Self::AdyenItems | Self::Sns | Self::AppStore | Self::DropboxSign | Self::VonageSms => {
                 Err(SignError::NotSignable)
             }
             Self::PayPal => paypal::sign(unsigned, secret),
@@ -257,6 +261,7 @@ impl Scheme {
     pub(crate) fn check_secret(&self, secret: &Secret) -> Result<(), SecretError> {
         match self {
             Self::Undeclared | Self::Token(_) | Self::Twilio | Self::DropboxSign | Self::VonageSms => Ok(()),
+            Self::AppStore => app_store::check_secret(secret),
             Self::Sns => sns::check_secret(secret),
             Self::PayPal => paypal::check_secret(secret),
             Self::Ebay => ebay::check_secret(secret),
@@ -278,6 +283,7 @@ impl Scheme {
     pub(crate) fn document<'r>(&self, request: &Request<'r>) -> Option<Cow<'r, [u8]>> {
         match self {
             Self::Jwt(jwt) => jwt.document(request.body).map(Cow::Owned),
+            Self::AppStore => app_store::document(request.body).map(Cow::Owned),
             Self::DropboxSign => dropbox_sign::document(request).ok().flatten(),
             _ => None,
         }

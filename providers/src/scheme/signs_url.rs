@@ -14,7 +14,7 @@ impl Scheme {
             Self::Twilio => true,
             Self::FirstCarried(schemes) | Self::OnlyCarried(schemes) => schemes.iter().any(Self::signs_url),
             Self::Undeclared | Self::StandardWebhooks(_) | Self::Token(_) | Self::Basic | Self::AdyenItems => false,
-            Self::Sns | Self::PayPal | Self::Ebay | Self::DropboxSign | Self::VonageSms => false,
+            Self::Sns | Self::AppStore | Self::PayPal | Self::Ebay | Self::DropboxSign | Self::VonageSms => false,
         }
     }
 }

@@ -95,6 +95,7 @@ fn secret_form(scheme: &Scheme) -> Option<&'static str> {
         Scheme::StandardWebhooks(_) => Some("whsec_ and base64, as shown"),
         Scheme::Basic => Some("USER:PASSWORD, as given to the provider"),
         Scheme::AdyenItems => Some("hex"),
+        Scheme::AppStore => Some("BUNDLE_ID:APPLE_ID, or BUNDLE_ID:sandbox for the sandbox"),
         Scheme::Sns => Some("the topic's ARN"),
         Scheme::PayPal => Some("the webhook's id, as the developer dashboard shows it"),
         Scheme::Ebay => Some("CLIENT_ID:SECRET, with which its key is fetched"),

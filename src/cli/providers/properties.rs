@@ -2,7 +2,7 @@
 
 use hookgate_config::{show_duration, show_size};
 use hookgate_providers::handshake::{Answer, Handshake, Member, Proof, When};
-use hookgate_providers::{Acknowledgement, Events, IdNames, Locate, Provider};
+use hookgate_providers::{Acknowledgement, Events, IdNames, Locate, Objects, Provider};
 use serde_json::{Value, json};
 
 /// The provider's facts as pairs of label and text, in display order. No label is longer than [`LONGEST_LABEL`].
@@ -23,6 +23,7 @@ pub(super) fn facts(provider: &Provider) -> Vec<(&'static str, String)> {
         ("event type", places(provider.event_type)),
         ("ordering key", places(provider.ordering_key)),
         ("version", places(provider.version)),
+        ("object", objects(provider).to_owned()),
         ("events", events),
         ("methods", provider.accepts().collect::<Vec<_>>().join(", ")),
         ("response", format!("{} within {}", reply(&provider.reply), show_duration(provider.ack_deadline))),
@@ -35,6 +36,7 @@ pub(super) fn facts(provider: &Provider) -> Vec<(&'static str, String)> {
         let places: Vec<_> = provider.volatile.iter().map(|at| format!("json:{at}")).collect();
         facts.push(("volatile", places.join(", ")));
     }
+    facts.extend(provider.object_rules().into_iter().map(|rule| ("object rule", rule)));
     facts.extend(provider.handshake.iter().map(|handshake| ("handshake", self::handshake(handshake))));
     facts.push(("samples", provider.samples.iter().map(|sample| sample.event).collect::<Vec<_>>().join(", ")));
     if !provider.quirks.is_empty() {
@@ -42,6 +44,14 @@ pub(super) fn facts(provider: &Provider) -> Vec<(&'static str, String)> {
     }
     facts.extend(provider.warnings().iter().map(|warning| ("warning", format!("{}: {warning}", warning.as_str()))));
     facts
+}
+
+fn objects(provider: &Provider) -> &'static str {
+    match provider.objects() {
+        Objects::Defined => "by the rules below: an event supersedes only its own object's, and others always run",
+        Objects::OrderingKey => "the ordering key: an event supersedes older ones with the same key",
+        _ => "unknown: the ordering key only sequences events, and none supersedes another",
+    }
 }
 
 fn protects(provider: &Provider) -> String {
@@ -170,6 +180,8 @@ pub(super) fn value(provider: &Provider) -> Value {
         "event_type": all(provider.event_type),
         "ordering_key": all(provider.ordering_key),
         "version": all(provider.version),
+        "supersedes": provider.objects() != Objects::Unknown,
+        "object_rules": provider.object_rules(),
         "events": match provider.events {
             Events::Whole => Value::Null,
             Events::Each(pointer) | Events::EachIn(_, pointer) => pointer.into(),
@@ -211,6 +223,15 @@ mod tests {
                 assert!(!text.contains("Json(") && !text.contains("Header("), "{}: {text}", provider.name);
             }
             assert_eq!(value(provider)["name"], provider.name);
+        }
+    }
+
+    #[test]
+    fn it_is_shown_whether_events_supersede_each_other() {
+        for (name, supersedes) in [("github", true), ("telegram", false)] {
+            let provider = find(name).expect("built in");
+            assert_eq!(value(provider)["supersedes"], supersedes);
+            assert_eq!(facts(provider).iter().any(|(label, _)| *label == "object rule"), supersedes);
         }
     }
 

@@ -33,6 +33,11 @@ Find your provider in the alphabetical list below and go to its section. These p
   event, hookgate assumes 3 days.
 - If a request contains several events, hookgate deduplicates, orders and handles each one separately. The exception is
   a handler that forwards to a URL and is set to send the whole request.
+- Under `order = \"latest\"`, an event supersedes only older events of the same object. Each rule under \"Objects\" lists
+  event types, and where the object's type and id are. An event always runs if no rule applies, or if it holds several
+  objects. If you set `ordering_key`, your key is the object instead.
+- An object may have its own timestamp or status, which is then compared instead of the version that is listed. An event
+  that has an object but none of the listed ordering keys uses the object as its key.
 
 ## Warnings
 
@@ -132,13 +137,14 @@ fn section(page: &mut String, provider: &Provider) {
         fact("Event type", event_type(provider));
     }
     for (label, locations) in [
-        ("Ordering key (identifies the object that the event is about)", provider.ordering_key),
+        ("Ordering key (events with the same key run in sequence)", provider.ordering_key),
         ("Version (increases with each change to the event's object)", provider.version),
     ] {
         if !locations.is_empty() {
             fact(label, first_present(provider, locations));
         }
     }
+    fact("Objects", objects(provider));
     // List unsigned handshakes before signed ones, because hookgate tries them in that order.
     let mut handshakes = provider.handshake.to_vec();
     handshakes.sort_by_key(|handshake| handshake.proof == Proof::Signature);
@@ -167,6 +173,14 @@ fn section(page: &mut String, provider: &Provider) {
     let warnings = provider.warnings().into_iter();
     let warnings: Vec<_> = warnings.map(|warning| format!("`{}`: {}", warning.as_str(), meaning(warning))).collect();
     line(page, &format!("- Warnings:{}", if warnings.is_empty() { " none".to_owned() } else { sub_list(&warnings) }));
+}
+
+fn objects(provider: &Provider) -> String {
+    let rules: Vec<String> = provider.object_rules().iter().map(|rule| format!("`{rule}`")).collect();
+    if rules.is_empty() {
+        return "unknown, so no event supersedes another.".to_owned();
+    }
+    format!("the first of these rules that applies:{}", sub_list(&rules))
 }
 
 fn meaning(warning: Warning) -> &'static str {

@@ -3,7 +3,8 @@
 //! Events that report an action or a difference have no object. Examples are `repository_dispatch`, `gollum` and
 //! `installation_repositories`.
 
-use crate::Locate::{self, First, Header, Join, Json, Lit};
+use crate::Locate::{self, Header, If, Join, Json};
+use crate::locate::Condition::OneOf;
 use crate::object::rule::{Rule, Statuses, object};
 
 const REPOSITORY: Locate = Json("/repository/id");
@@ -27,7 +28,6 @@ pub(super) const RULES: &[Rule] = &[
     resource!("pull_request"),
     resource!("issue").on(&["issues", "issues.*"]),
     resource!("discussion"),
-    // A run that is started again keeps its id, but not within the second in which it has ended.
     resource!("workflow_run").life(&["*.requested"], &["*.completed"]),
     resource!("check_suite").life(&["*.requested"], &[]),
     resource!("release").life(&[], &["*.deleted"]),
@@ -42,6 +42,7 @@ pub(super) const RULES: &[Rule] = &[
         .except(&["*.requested_action", "*.rerequested"])
         .child()
         .latest_of(&[Json("/check_run/completed_at"), Json("/check_run/started_at")])
+        .life(&[], &[])
         .statuses(Json("/check_run/status"), RUN_STATUSES),
     resource!("issue_comment", "comment").child(),
     resource!("commit_comment", "comment").child(),
@@ -51,6 +52,7 @@ pub(super) const RULES: &[Rule] = &[
     resource!("pull_request_review_thread", "thread")
         .child()
         .id(Json("/thread/node_id"))
+        .state("")
         .version(&[Json("/updated_at")]),
     Rule::new(Header("x-github-event"), Json("/alert/number"))
         .on(&[
@@ -62,16 +64,12 @@ pub(super) const RULES: &[Rule] = &[
         .account(&[REPOSITORY])
         .child()
         .state("/alert")
-        .version(&[Json("/alert/updated_at")])
+        .version(&[Json("/alert/updated_at"), If(&OneOf(Json("/action"), &["created"]), &Json("/alert/created_at"))])
         .life(&["*.created", "*.create"], &[]),
     resource!("deployment").child(),
-    // Each status has its own id, and the newest is the status of its deployment or commit.
-    resource!("deployment_status").child().id(Json("/deployment/id")).life(&[], &[]),
-    Rule::new(Lit("status"), Join(":", &[Json("/sha"), Json("/context")]))
-        .on(&["status"])
-        .account(&[REPOSITORY])
-        .child()
-        .version(&[Json("/updated_at")]),
+    resource!("deployment_status").child(),
+    object("status", "/id").on(&["status"]).child().version(&[Json("/updated_at")]),
+    Rule::new(Json("/ref_type"), Json("/ref")).on(&["create", "delete"]).account(&[REPOSITORY]),
     resource!("branch_protection_rule", "rule").child(),
     resource!("deploy_key", "key").child(),
     resource!("label").child(),
@@ -101,7 +99,7 @@ pub(super) const RULES: &[Rule] = &[
         .on(&["organization.member_added", "organization.member_removed"]),
     relation(Json("/definition/property_name"))
         .on(&["custom_property.*"])
-        .account(&[First(&[Json("/organization/id"), Json("/enterprise/id")])]),
+        .account(&[Json("/organization/id"), Json("/enterprise/id")]),
     relation(Json("/marketplace_purchase/account/id"))
         .on(&["marketplace_purchase.*"])
         .except(&["marketplace_purchase.pending_*"]),

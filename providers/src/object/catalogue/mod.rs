@@ -1,7 +1,12 @@
 //! The objects of the built-in providers.
 
+mod chargebee;
 mod github;
+mod gitlab;
+mod meta;
+mod others;
 mod shopify;
+mod slack;
 mod stripe;
 
 use super::rule::Rule;
@@ -9,9 +14,13 @@ use super::rule::Rule;
 /// The rules of a provider, of which the first that applies is used.
 pub(super) fn rules(provider: &str) -> &'static [Rule] {
     match provider {
+        "chargebee" => chargebee::RULES,
         "github" => github::RULES,
+        "gitlab" => gitlab::RULES,
+        "meta" => meta::RULES,
         "shopify" => shopify::RULES,
+        "slack" => slack::RULES,
         "stripe" => stripe::RULES,
-        _ => &[],
+        _ => others::RULES.iter().find(|(name, _)| *name == provider).map_or(&[], |(_, rules)| rules),
     }
 }

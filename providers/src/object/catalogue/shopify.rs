@@ -1,7 +1,7 @@
 //! Shopify's objects: <https://shopify.dev/docs/api/webhooks>
 //!
 //! An object's type is the first part of the topic, because a deletion has nothing but an id. Privacy requests such as
-//! `customers/redact` have no object: each must be carried out.
+//! `customers/redact` have no object: each must be carried out. Nor have topics that list only what has changed.
 
 use crate::Locate::{self, Before, Family, First, Join, Json};
 use crate::object::rule::Rule;
@@ -14,7 +14,7 @@ const fn resource(id: Locate) -> Rule {
 
 pub(super) const RULES: &[Rule] = &[
     resource(Family("resource-id")),
-    resource(Json("/token")).on(&["checkouts/*"]),
+    resource(First(&[Json("/id"), Json("/token")])).on(&["checkouts/*"]),
     resource(Join(":", &[Json("/inventory_item_id"), Json("/location_id")])).on(&["inventory_levels/*"]),
     resource(Json("/app_subscription/admin_graphql_api_id")).on(&["app_subscriptions/update"]),
     resource(Json("/app_purchase_one_time/admin_graphql_api_id")).on(&["app_purchases_one_time/*"]),
@@ -23,9 +23,15 @@ pub(super) const RULES: &[Rule] = &[
     resource(Json("/scheduled_product_listing/product_id")).on(&["scheduled_product_listings/*"]),
     resource(Json("/customer_id")).on(&["customers_email_marketing_consent/*"]),
     resource(Json("/locale")).on(&["locales/*"]),
-    resource(Json("/fulfillment_order/id")).on(&["fulfillment_orders/*"]).except(&["*/split"]),
+    resource(Json("/fulfillment_order/id")).on(&["fulfillment_orders/*"]).except(&["*/split", "*_submitted"]),
     resource(Join(":", &[Json("/subscription_contract_id"), Json("/cycle_index")]))
         .on(&["subscription_billing_cycle*"])
         .life(&[], &[]),
-    resource(First(&[Json("/id"), Json("/admin_graphql_api_id")])).except(&["*/redact", "*/data_request"]),
+    resource(First(&[Json("/id"), Json("/admin_graphql_api_id")])).except(&[
+        "*/redact",
+        "*/data_request",
+        "*/dispose",
+        "discounts/redeemcode_*",
+        "returns/update",
+    ]),
 ];

@@ -15,15 +15,15 @@ pub use key_set::Unverified;
 /// A token whose signature has not been verified.
 pub struct Token<'t> {
     /// What the signature covers.
-    pub(super) signed: &'t str,
-    pub(super) header: Map<String, Value>,
+    pub(crate) signed: &'t str,
+    pub(crate) header: Map<String, Value>,
     /// What the token says.
     pub claims: Map<String, Value>,
-    pub(super) signature: Vec<u8>,
+    pub(crate) signature: Vec<u8>,
 }
 
 impl<'t> Token<'t> {
-    pub(super) fn parse(text: &'t str) -> Option<Self> {
+    pub(crate) fn parse(text: &'t str) -> Option<Self> {
         Self::read(text, |part| BASE64_URL_SAFE_NO_PAD.decode(part).ok())
     }
 
@@ -50,7 +50,7 @@ impl<'t> Token<'t> {
         Ok(format!("{signed}.{signature}"))
     }
 
-    pub(super) fn in_header(&self, name: &str) -> Option<&str> {
+    pub(crate) fn in_header(&self, name: &str) -> Option<&str> {
         self.header.get(name)?.as_str()
     }
 }
