@@ -105,7 +105,7 @@ impl Batch {
     fn send(&self, elements: &[&str]) -> Vec<Event> {
         let provider = self.provider();
         let secret = secret(provider, "right");
-        let text = crate::secrets::secret_for(provider, "right").unwrap();
+        let text = crate::signed::secret_for(provider, "right").unwrap();
         let signed = |element: &&str| element.replace("HMAC", &item_hmac(element, &text));
         let body = [self.around.0, &elements.iter().map(signed).collect::<Vec<_>>().join(","), self.around.1].concat();
         let query: String = form_urlencoded::byte_serialize(text.as_bytes()).collect();

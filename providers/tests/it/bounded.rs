@@ -5,6 +5,7 @@ use allocation_counter::measure;
 use hookgate_providers::{ALL, Events, Headers, Keys, Refused, Request, Secret, Unsigned, explain, sign, verify};
 
 use crate::signed::{NOW, Signed};
+use crate::sweep;
 
 /// The body size, which is large enough to reveal quadratic memory use.
 const SIZE: usize = 8 << 10;
@@ -40,9 +41,9 @@ fn bodies() -> Vec<(&'static str, String)> {
 
 #[test]
 fn no_body_costs_more_memory_than_a_multiple_of_its_size() {
-    for (what, body) in bodies() {
+    for (index, (what, body)) in bodies().into_iter().enumerate() {
         for content_type in ["application/json", "application/x-www-form-urlencoded"] {
-            for provider in ALL {
+            for provider in sweep::share(ALL, 14, index) {
                 let secret = Secret::new("name:whsec_MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIz").unwrap();
                 let url = "https://example.com/in/x?token=name%3Awhsec_MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIz";
                 let mut headers: Headers = [("content-type", content_type)].into_iter().collect();
@@ -63,12 +64,13 @@ fn no_body_costs_more_memory_than_a_multiple_of_its_size() {
 
 #[test]
 fn many_headers_and_long_ones_cost_no_more_than_their_size() {
-    for signed in Signed::every() {
+    let padding: Headers = (0..500).map(|index| (format!("x-{index}"), "1")).collect();
+    for (index, signed) in Signed::swept().enumerate() {
         for (name, value) in signed.authenticating() {
-            for piece in [&b" "[..], b",", b"a=b,", b"v1,AAAA ", b"=", b"\xff"] {
+            for piece in sweep::share([&b" "[..], b",", b"a=b,", b"v1,AAAA ", b"=", b"\xff"], 6, index) {
                 let long = [value, &piece.repeat(8_192 / piece.len())].concat();
                 let mut headers = signed.with(name, Some(&long));
-                (0..500).for_each(|index| headers.push(&format!("x-{index}"), "1"));
+                headers.extend(padding.iter());
                 let cost = measure(|| drop(signed.judge_headers(&headers)));
                 let bound = FACTOR * (signed.body.len() as u64 + 20_000);
                 assert!(cost.bytes_total <= bound, "{} {name}: {} of {bound}", signed.name(), cost.bytes_total);

@@ -6,7 +6,6 @@ use std::io::Write;
 use allocation_counter::measure;
 use flate2::Compression;
 use flate2::write::{DeflateEncoder, GzEncoder, ZlibEncoder};
-use hookgate_providers::coding::MAX_DECODED;
 use hookgate_providers::{
     Coding, Event, Headers, Provider, Reject, Request, Secret, SignedForm, Unsigned, Verdict, find, resign, sign,
     verify,
@@ -184,7 +183,8 @@ fn a_body_is_weighed_up_to_a_limit() {
 
 #[test]
 fn a_strangers_body_is_not_opened_to_tell_that_he_is_one() {
-    let large = Compressed::new(SignedForm::Received, gzip(&vec![b' '; MAX_DECODED]));
+    // Sixteen times the memory that is allowed below.
+    let large = Compressed::new(SignedForm::Received, gzip(&vec![b' '; 1 << 20]));
     let cost = measure(|| assert_eq!(large.judge(&large.provider, "another"), Err(Reject::SignatureMismatch)));
     assert!(cost.bytes_total < 1 << 16, "{}", cost.bytes_total);
 }

@@ -3,6 +3,7 @@
 use hookgate_providers::{ALL, IdNames, Locate, Provider, Reject, Scheme, Verdict};
 
 use crate::signed::{ID, NOW, Signed, event, secret};
+use crate::sweep;
 
 #[test]
 fn a_signed_sample_is_accepted_and_its_id_type_key_and_version_are_found() {
@@ -53,7 +54,7 @@ fn each_provider_with_versions_has_a_sample_that_shows_one() {
 #[test]
 fn any_changed_missing_or_extra_byte_of_the_body_is_refused() {
     for signed in Signed::every().iter().filter(|signed| signed.provider.covers.body) {
-        for index in (0..signed.body.len()).step_by(signed.stride()) {
+        for index in sweep::share((0..signed.body.len()).step_by(signed.stride()), 13, 0) {
             let mut body = signed.body.clone();
             body[index] ^= 1;
             assert!(signed.judge_body(&body).is_err(), "{}: byte {index}", signed.name());
@@ -69,7 +70,7 @@ fn any_changed_missing_or_extra_byte_of_the_body_is_refused() {
 fn any_changed_or_missing_byte_of_an_authenticating_header_is_refused() {
     for signed in Signed::every() {
         for (name, value) in signed.authenticating() {
-            for index in (0..value.len()).step_by(signed.stride()) {
+            for index in sweep::share((0..value.len()).step_by(signed.stride()), 5, 0) {
                 for bit in [0x01, 0x20, 0x80] {
                     let mut changed = value.to_vec();
                     changed[index] ^= bit;
@@ -265,7 +266,8 @@ fn every_provider_can_be_signed_but_those_that_sign_inside_the_body_or_url() {
     assert_eq!(unsignable, UNSIGNABLE.map(|(name, _)| name));
 }
 
-const UNSIGNABLE: [(&str, &str); 10] = [
+const UNSIGNABLE: [(&str, &str); 11] = [
+    ("app-store", "the body holds a token, made with a key only Apple has"),
     ("aws-sns", "the signature is a member of the JSON document, made with a key only Amazon has"),
     ("braintree", "the signature is a field of the form"),
     ("dialpad", "the body is the token"),

@@ -91,7 +91,7 @@ fn a_changed_association_in_hubspot_is_recognised_and_is_about_its_first_object(
 /// <https://docs.discord.com/developers/events/webhook-events>
 #[test]
 fn the_events_of_a_discord_entitlement_have_one_lane() {
-    let secret = crate::secrets::secret_for(find("discord").unwrap(), "right").unwrap();
+    let secret = crate::signed::secret_for(find("discord").unwrap(), "right").unwrap();
     let entitlement = |kind: &str, time: &str| {
         let body = format!(
             r#"{{"version":1,"application_id":"1","type":1,"event":{{"type":"{kind}","timestamp":"{time}",

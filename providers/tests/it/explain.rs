@@ -6,6 +6,7 @@ use hookgate_providers::{
 };
 
 use crate::signed::{NOW, Signed};
+use crate::sweep;
 
 pub(crate) const URL: &str = "https://hooks.example.com/in/source?a=1&b=x%20y";
 
@@ -283,17 +284,25 @@ fn what_is_not_refused_or_cannot_be_judged_is_said() {
 /// Every refusal gets an explanation, even if the secret is malformed or belongs to another of the provider's schemes.
 #[test]
 fn of_whatever_is_refused_something_is_said() {
-    for signed in Signed::every() {
-        let provider = signed.provider;
-        for text in ["x", "\x04\0", "verify:token", "NAME:", "{}", "-----BEGIN"] {
-            for (headers, body) in
-                [(&signed.headers, &signed.body[..]), (&Headers::new(), b"{}"), (&Headers::new(), b"")]
-            {
-                let secrets = vec![Secret::new(text).unwrap()];
-                let (method, url) = ("POST", URL.to_owned());
-                let case =
-                    Case { provider, method, url, headers: headers.clone(), body: body.into(), secrets, now: NOW };
-                assert!(!case.all().is_empty(), "{}: {text:?}", provider.name);
+    let no_headers = Headers::new();
+    for (index, signed) in Signed::swept().enumerate() {
+        let mut requests = vec![(&signed.headers, &signed.body[..])];
+        if signed.is_first() {
+            requests.extend([(&no_headers, &b"{}"[..]), (&no_headers, b"")]);
+        }
+        for text in sweep::share(["x", "\x04\0", "verify:token", "NAME:", "{}", "-----BEGIN"], 6, index) {
+            for &(headers, body) in &requests {
+                let refused = Refused {
+                    provider: signed.provider,
+                    request: Request { method: "POST", url: URL, headers, body },
+                    secrets: &[Secret::new(text).unwrap()],
+                    retired: &[],
+                    keys: &Keys::new(),
+                    // A finding about another provider must not be the only one.
+                    others: &[],
+                    now: NOW,
+                };
+                assert!(!explain(&refused).is_empty(), "{}: {text:?}", signed.provider.name);
             }
         }
     }

@@ -3,11 +3,14 @@
 use hookgate_providers::{ALL, BodyChange, Finding, Headers, Keys, Refused, Request, Secret, SecretReading, explain};
 
 use crate::signed::{NOW, Signed, secret};
+use crate::sweep;
 
 impl Signed {
     fn first(&self, headers: &Headers, body: &[u8], secrets: &[Secret], retired: &[Secret], now: i64) -> Finding {
         let request = Request { method: "POST", url: &self.url, headers, body };
-        explain(&Refused { provider: self.provider, request, secrets, retired, keys: &Keys::new(), others: ALL, now })
+        // Trying every other provider takes most of the time of an explanation.
+        let others = if sweep::is_exhaustive() { ALL } else { &[] };
+        explain(&Refused { provider: self.provider, request, secrets, retired, keys: &Keys::new(), others, now })
             .remove(0)
     }
 
@@ -23,7 +26,7 @@ impl Signed {
 
 #[test]
 fn for_every_provider_an_old_secret_is_recognised() {
-    for signed in Signed::every() {
+    for signed in Signed::swept().filter(|signed| signed.is_cheap() || sweep::is_exhaustive()) {
         let live = [secret(signed.provider, "other")];
         let found = signed.first(&signed.headers, &signed.body, &live, signed.own(), NOW);
         assert_eq!(found, Finding::RetiredSecret { index: 0 }, "{}", signed.name());
@@ -32,7 +35,7 @@ fn for_every_provider_an_old_secret_is_recognised() {
 
 #[test]
 fn for_every_provider_a_secret_that_is_just_wrong_is_called_wrong() {
-    for signed in Signed::every().iter().filter(|signed| signed.is_cheap()) {
+    for signed in Signed::swept().filter(|signed| signed.is_cheap()) {
         let live = [secret(signed.provider, "other"), secret(signed.provider, "another")];
         let found = signed.first(&signed.headers, &signed.body, &live, &[], NOW);
         assert!(matches!(found, Finding::WrongSecret { tried: 2, .. }), "{}: {found:?}", signed.name());
@@ -41,7 +44,7 @@ fn for_every_provider_a_secret_that_is_just_wrong_is_called_wrong() {
 
 #[test]
 fn for_every_provider_that_signs_a_time_a_wrong_clock_is_measured() {
-    for signed in Signed::every().iter().filter(|signed| signed.tolerance().is_some() && signed.is_cheap()) {
+    for signed in Signed::swept().filter(|signed| signed.tolerance().is_some() && signed.is_cheap()) {
         let (old, ahead) = signed.tolerance().unwrap();
         for age in [old + 1, old + 100_000, -ahead - 1, -90_000_000] {
             let found = signed.first(&signed.headers, &signed.body, signed.own(), &[], NOW + age);
@@ -52,7 +55,7 @@ fn for_every_provider_that_signs_a_time_a_wrong_clock_is_measured() {
 
 #[test]
 fn for_every_provider_a_missing_header_is_named() {
-    for signed in Signed::every() {
+    for signed in Signed::swept() {
         for (name, _) in signed.authenticating() {
             let found = signed.first(&signed.with(name, None), &signed.body, signed.own(), &[], NOW);
             match &found {
@@ -73,7 +76,7 @@ fn for_every_provider_a_missing_header_is_named() {
 
 #[test]
 fn for_every_provider_a_repeated_header_is_named() {
-    for signed in Signed::every().iter().filter(|signed| !signed.is_one_of_many_lines()) {
+    for signed in Signed::swept().filter(|signed| !signed.is_one_of_many_lines()) {
         for (name, value) in signed.authenticating() {
             let mut headers = signed.headers.clone();
             headers.push(name, value);
@@ -86,7 +89,7 @@ fn for_every_provider_a_repeated_header_is_named() {
 
 #[test]
 fn for_every_provider_with_shared_keys_a_shortened_signature_is_recognised() {
-    for signed in Signed::every().iter().filter(|signed| signed.is_cheap()) {
+    for signed in Signed::swept().filter(|signed| signed.is_cheap()) {
         let Some((name, value)) = signed.authenticating().into_iter().max_by_key(|(_, value)| value.len()) else {
             continue;
         };
@@ -98,7 +101,7 @@ fn for_every_provider_with_shared_keys_a_shortened_signature_is_recognised() {
 
 #[test]
 fn for_every_provider_that_signs_the_body_a_line_break_more_or_less_is_recognised() {
-    for signed in Signed::every().iter().filter(|signed| signed.provider.covers.body && signed.is_cheap()) {
+    for signed in Signed::swept().filter(|signed| signed.provider.covers.body && signed.is_cheap()) {
         let longer = [&signed.body, &b"\n"[..]].concat();
         let found = signed.first(&signed.headers, &longer, signed.own(), &[], NOW);
         assert_eq!(found, Finding::Body(BodyChange::NewlineAdded), "{}", signed.name());
@@ -107,8 +110,8 @@ fn for_every_provider_that_signs_the_body_a_line_break_more_or_less_is_recognise
 
 #[test]
 fn for_every_provider_with_shared_keys_a_line_break_behind_the_secret_is_recognised() {
-    for signed in Signed::every().iter().filter(|signed| signed.is_cheap()) {
-        let secret = crate::secrets::secret_for(signed.provider, "right").unwrap();
+    for signed in Signed::swept().filter(|signed| signed.is_cheap()) {
+        let secret = crate::signed::secret_for(signed.provider, "right").unwrap();
         let live = [Secret::new(format!("{secret}\n")).unwrap()];
         let found = signed.first(&signed.headers, &signed.body, &live, &[], NOW);
         let expected = Finding::Secret { index: 0, reading: SecretReading::WithoutNewline };
@@ -122,7 +125,7 @@ fn for_every_provider_that_signs_the_url_another_url_is_told_of() {
     // Skip google-pubsub. Its token's audience is normally compared with the URL, but the test secret sets a fixed
     // audience, so the URL does not matter. `provider_keys.rs` tests a changed URL for this provider.
     let signs_url = |signed: &&Signed| signed.provider.scheme.signs_url() && signed.provider.name != "google-pubsub";
-    for signed in Signed::every().iter().filter(signs_url) {
+    for signed in Signed::swept().filter(signs_url) {
         let url = "https://hooks.example.com/api/elsewhere";
         let request = Request { method: "POST", url, headers: &signed.headers, body: &signed.body };
         let refused = Refused {

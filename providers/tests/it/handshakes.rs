@@ -3,8 +3,8 @@
 use hookgate_providers::{Headers, Reject, Request, Secret, Unsigned, Verdict, sign, verify};
 
 use crate::request::{judge, provider, signed};
-use crate::secrets::secret_for;
 use crate::signed::NOW;
+use crate::signed::secret_for;
 
 #[test]
 fn a_signed_ping_or_challenge_is_answered_and_an_unsigned_one_is_not() {

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may fail here")]
 
+mod app_store;
 mod batches;
 mod batches_of_providers;
 mod bounded;
@@ -19,15 +20,18 @@ mod hostile;
 mod identities;
 mod libraries;
 mod multipart;
+mod objects;
 mod offers;
 mod provider_keys;
 mod repeated_keys;
 mod request;
 mod resigned;
 mod rotation;
+mod schemas;
 mod scheme;
 mod signatures;
 mod signed;
+mod sweep;
 mod tampering;
 mod todays_requests;
 mod tries;

@@ -46,13 +46,12 @@ impl Signed {
     /// sample, and larger for its other samples, which are signed the same way. It is also larger for public-key
     /// signatures, which are slow in unoptimised builds.
     pub(crate) fn stride(&self) -> usize {
-        let is_first = self.provider.samples.first().is_some_and(|first| first.event == self.sample.event);
         match self.first_scheme() {
             Scheme::Signed(signed) if matches!(signed.algorithm, Algorithm::PublicKey(_)) => 97,
             Scheme::PayPal | Scheme::Ebay => 97,
             Scheme::Jwt(jwt) if jwt.signer != Signer::Secrets => 97,
             Scheme::Jwt(_) => 7,
-            _ if !is_first => 11,
+            _ if !self.is_first() => 11,
             _ => 1,
         }
     }

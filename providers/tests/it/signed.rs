@@ -1,12 +1,13 @@
 //! Builds signed requests from every provider's sample events, for use in other tests.
 
-use std::sync::LazyLock;
+use std::collections::HashMap;
+use std::sync::{LazyLock, Mutex};
 
 use hookgate_providers::{
     ALL, Event, Headers, Provider, Reject, Request, Sample, Secret, SignError, Unsigned, Verdict, sign, verify,
 };
 
-use crate::secrets::secret_for;
+use crate::{secrets, sweep};
 
 pub(crate) const NOW: i64 = 1_764_500_000;
 pub(crate) const ID: &str = "5b6f0d6e-77aa-4d6e-9d1f-0c7e6f6a2b11";
@@ -31,6 +32,15 @@ impl Signed {
             samples.filter_map(|(provider, sample)| Signed::new(provider, sample, "right")).collect()
         });
         &EVERY
+    }
+
+    /// The samples for a slow test: the first of each provider, or all in an exhaustive run.
+    pub(crate) fn swept() -> impl Iterator<Item = &'static Self> {
+        Self::every().iter().filter(|signed| sweep::is_exhaustive() || signed.is_first())
+    }
+
+    pub(crate) fn is_first(&self) -> bool {
+        self.provider.samples.first().is_some_and(|first| first.event == self.sample.event)
     }
 
     pub(crate) fn new(provider: &'static Provider, sample: &'static Sample, seed: &str) -> Option<Self> {
@@ -127,6 +137,15 @@ pub(crate) fn event(verdict: Result<Verdict, Reject>) -> Option<Event> {
         Ok(Verdict::Delivery(verified)) => verified.into_events().into_iter().next(),
         _ => None,
     }
+}
+
+/// Remembers each secret, because finding its format takes several signatures.
+pub(crate) fn secret_for(provider: &Provider, seed: &str) -> Option<String> {
+    type Secrets = HashMap<(&'static str, String), Option<String>>;
+    static KNOWN: LazyLock<Mutex<Secrets>> = LazyLock::new(Mutex::default);
+
+    let mut known = KNOWN.lock().unwrap();
+    known.entry((provider.name, seed.to_owned())).or_insert_with(|| secrets::secret_for(provider, seed)).clone()
 }
 
 /// Generates a test secret in this provider's format from `seed`.

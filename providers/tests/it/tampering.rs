@@ -60,7 +60,7 @@ const NAMES_UNUSED: &[(&str, &str)] = &[];
 #[test]
 fn any_changed_byte_of_a_shared_secret_makes_it_another() {
     for signed in Signed::every().iter().filter(|signed| signed.stride() == 1) {
-        let text = crate::secrets::secret_for(signed.provider, "right").unwrap().into_bytes();
+        let text = crate::signed::secret_for(signed.provider, "right").unwrap().into_bytes();
         let name_unused = NAMES_UNUSED.iter().any(|(name, _)| *name == signed.provider.name);
         let start = text.iter().position(|byte| *byte == b':' && name_unused).map_or(0, |colon| colon + 1);
         for index in start..text.len() {

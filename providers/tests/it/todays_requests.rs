@@ -7,8 +7,8 @@ use hmac::{Hmac, KeyInit, Mac};
 use hookgate_providers::{Event, Headers, Reject, Request, Secret, Unsigned, Verdict, find, sign, verify};
 
 use crate::facts::{event, event_of};
-use crate::secrets::secret_for;
 use crate::signed::NOW;
+use crate::signed::secret_for;
 
 const URL: &str = "https://hooks.example.com/in/source";
 const RSA: &str = include_str!("../keys/rsa_1.pem");

@@ -6,7 +6,7 @@ use hookgate_providers::{Event, Locate, Provider, Request, Secret, Unsigned, Ver
 use sha1::{Digest, Sha1};
 use sha2::Sha256;
 
-use crate::secrets::secret_for;
+use crate::signed::secret_for;
 use crate::signed::{ID, NOW};
 
 /// A sample event, and the header and body values that its provider changes in a retry. Each entry in `headers` and

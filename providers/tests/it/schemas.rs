@@ -1,0 +1,122 @@
+//! Checks the object of every event type in eight providers' schemas. See `tests/schemas/README.md`.
+
+use hookgate_providers::Object;
+use serde_json::Value;
+
+use crate::objects::events;
+
+/// What `objects.txt` says about an event type.
+struct Label {
+    /// The fields that identify the object, or `None` if the event has no object.
+    ids: Option<Vec<String>>,
+    has_version: bool,
+}
+
+/// An event type, with placeholders for its ids and times.
+struct Outline<'a> {
+    provider: &'a str,
+    name: &'a str,
+    body: Value,
+}
+
+impl Outline<'_> {
+    fn label(&self, lines: &[(&str, &str)]) -> Label {
+        let matches = |pattern: &&str| match pattern.strip_suffix('*') {
+            Some(start) => self.name.starts_with(start),
+            None => self.name == *pattern,
+        };
+        let (pattern, label) =
+            lines.iter().find_map(|(patterns, label)| Some((patterns.split(' ').find(matches)?, *label))).unwrap();
+
+        let resource = pattern.trim_end_matches(['*', '.', '_']);
+        let has = |flag: &str| label.split(' ').any(|word| word == flag);
+        let pointers = label.split(' ').filter(|word| word.starts_with('/'));
+        let ids: Vec<String> = pointers.map(|pointer| pointer.replace("{}", resource)).collect();
+        let lacks_id = has("optional") && ids.iter().any(|id| self.body.pointer(id).is_none());
+        Label { ids: (!has("none") && !lacks_id).then_some(ids), has_version: !has("unversioned") }
+    }
+
+    /// The object of this event at `second`. Ids are 1, except where `is_changed` accepts their pointer.
+    fn object(&self, second: i64, is_changed: &dyn Fn(&str) -> bool) -> Option<Object> {
+        let mut body = self.body.clone();
+        fill(&mut body, "", second, is_changed);
+
+        let time = date(second);
+        let headers = [
+            ("x-github-event", self.name.split('.').next().unwrap()),
+            ("x-shopify-topic", self.name),
+            ("x-shopify-triggered-at", time.as_str()),
+        ];
+        Object::of_request(&events(self.provider, &headers, &body))
+    }
+
+    fn check(&self, label: &Label) -> Result<(), String> {
+        let (older, ids) = match (self.object(1, &|_| false), &label.ids) {
+            (None, None) => return Ok(()),
+            (Some(object), Some(ids)) => (object, ids),
+            (found, expected) => return Err(format!("expected {expected:?}, found {found:?}")),
+        };
+
+        for id in ids {
+            let sibling = self.object(1, &|pointer| pointer == id).unwrap();
+            if sibling.key() == older.key() {
+                return Err(format!("objects that differ in {id} replace each other"));
+            }
+        }
+
+        let newer = self.object(2, &|pointer| !ids.iter().any(|id| id == pointer)).unwrap();
+        if newer.key() != older.key() {
+            return Err(format!("one object has the keys {} and {}", older.key(), newer.key()));
+        }
+        match (older.version, newer.version) {
+            (Some(older), Some(newer)) if label.has_version && older < newer => Ok(()),
+            (None, None) if !label.has_version => Ok(()),
+            versions => Err(format!("unexpected versions {versions:?}")),
+        }
+    }
+}
+
+fn date(second: i64) -> String {
+    format!("2026-01-01T00:00:{second:02}Z")
+}
+
+fn fill(value: &mut Value, pointer: &str, second: i64, is_changed: &dyn Fn(&str) -> bool) {
+    let unix_time = 1_767_225_600 + second;
+    match value {
+        Value::Object(fields) => {
+            for (name, field) in fields {
+                fill(field, &format!("{pointer}/{name}"), second, is_changed);
+            }
+        }
+        Value::Array(items) => fill(&mut items[0], &format!("{pointer}/0"), second, is_changed),
+        _ => match value.as_str() {
+            Some("ID") => *value = if is_changed(pointer) { "2" } else { "1" }.into(),
+            Some("DATE") => *value = date(second).into(),
+            Some("SECONDS") => *value = unix_time.into(),
+            Some("MILLISECONDS") => *value = (unix_time * 1_000).into(),
+            Some("DECIMAL") => *value = format!("{unix_time}.000100").into(),
+            _ => {}
+        },
+    }
+}
+
+#[test]
+fn every_event_type_keeps_different_objects_apart_and_orders_the_states_of_one() {
+    let (mut checked, mut failures) = (0, Vec::new());
+    for section in include_str!("../schemas/objects.txt").split("\n[").skip(1) {
+        let (provider, labels) = section.split_once(']').unwrap();
+        let labels: Vec<(&str, &str)> = labels.lines().filter_map(|line| line.split_once(" =")).collect();
+        let file = format!("{}/tests/schemas/{provider}.tsv", env!("CARGO_MANIFEST_DIR"));
+
+        for line in std::fs::read_to_string(file).unwrap().lines() {
+            let (name, body) = line.split_once('\t').unwrap();
+            let outline = Outline { provider, name, body: serde_json::from_str(body).unwrap() };
+            if let Err(why) = outline.check(&outline.label(&labels)) {
+                failures.push(format!("{provider} {name}: {why}"));
+            }
+            checked += 1;
+        }
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+    assert!(checked > 1_600, "only {checked} event types were found");
+}
