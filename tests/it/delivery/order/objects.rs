@@ -32,15 +32,15 @@ fn latest(handler: Named) -> Named {
     handler.order(Order::Latest)
 }
 
-/// The objects of all accounts with this id share a lane.
-fn snapshot(account: &str, id: &str, created: impl Into<Option<i64>>) -> Value {
-    let object = json!({"id": id, "object": "coupon", "name": Uuid::new_v4()});
-    json!({"type": "coupon.updated", "account": account, "created": created.into(), "data": {"object": object}})
+/// The objects of all types with this id share a lane.
+fn snapshot(kind: &str, id: &str, created: impl Into<Option<i64>>) -> Value {
+    let object = json!({"id": id, "object": kind, "name": Uuid::new_v4()});
+    json!({"type": "a.updated", "account": "acct", "created": created.into(), "data": {"object": object}})
 }
 
-fn thin(account: &str, id: &str) -> Value {
-    let object = json!({"id": id, "type": "coupon"});
-    json!({"type": "v1.coupon.updated", "context": account, "created": "2027-01-15T08:00:00Z", "related_object": object})
+fn thin(kind: &str, id: &str) -> Value {
+    let object = json!({"id": id, "type": kind});
+    json!({"type": "v1.a.updated", "context": "acct", "created": "2027-01-15T08:00:00Z", "related_object": object})
 }
 
 impl Scene {
@@ -84,9 +84,10 @@ impl Scene {
 #[tokio::test]
 async fn siblings_and_keyless_events_are_not_compared() {
     let mut scene = Scene::new(latest).await;
-    let siblings = [("a", 5), ("b", 5), ("a", 4), ("c", 1)].map(|(account, at)| snapshot(account, "x", at));
+    let siblings = [("a", 5), ("b", 5), ("a", 4), ("c", 1)].map(|(kind, at)| snapshot(kind, "x", at));
     assert_eq!(scene.handle(siblings).await, ["ok", "ok", "superseded", "ok"]);
     assert_eq!(scene.handle([snapshot("a", "x", 3), snapshot("c", "x", 3)]).await, ["stale", "ok"]);
+    scene.lane_is("idle", 0).await;
 
     let keyless = [2, 2, 1].map(|at| json!({"type": "a.b", "created": at}));
     assert_eq!(scene.handle(keyless).await, ["ok"; 3]);
@@ -157,7 +158,7 @@ async fn queued_jobs_and_stored_versions_survive_the_migration() {
     let queued = scene.queue(events).await;
     scene.gateway.shutdown().await;
     execute(&scene.pool, UNDO_MIGRATION).await;
-    execute(&scene.pool, "delete from hookgate.deliveries where ordering_key = 'expired' and version = 5").await;
+    execute(&scene.pool, "delete from hookgate.deliveries where ordering_key = 'acct/expired' and version = 5").await;
 
     Gateway::builder().config(config(&scene._database, "")).migrate().await.unwrap();
     let (handler, calls) = puppet(latest(on("stripe", &["*"]).name("ordered")));
@@ -176,11 +177,11 @@ async fn forwards_scripts_and_pull_workers_get_the_object() {
     );
     let scene = Scene::forwarding(&scripted.url(), &more).await;
     scene.deliver(snapshot("a", "x y", 1)).await;
-    let object = json!({"type": "coupon", "id": "x y", "account": "a"});
+    let object = json!({"type": "a", "id": "x y", "account": "acct"});
 
     let first = plain.next().await;
     let headers = ["type", "id", "account"].map(|name| first.header(&format!("hookgate-object-{name}")).unwrap());
-    assert_eq!(headers, ["coupon", "x%20y", "a"]);
+    assert_eq!(headers, ["a", "x%20y", "acct"]);
 
     let reshaped = scripted.next().await;
     assert_eq!(serde_json::from_slice::<Value>(&reshaped.body).unwrap(), object);
@@ -190,8 +191,8 @@ async fn forwards_scripts_and_pull_workers_get_the_object() {
     assert_eq!(claimed["jobs"][0]["object"], object);
 
     // The handler packages compare the events that have one `hookgate-lane-id`.
-    for (account, is_compared) in [("a", true), ("b", false)] {
-        scene.deliver(snapshot(account, "x y", 2)).await;
+    for (kind, is_compared) in [("a", true), ("b", false)] {
+        scene.deliver(snapshot(kind, "x y", 2)).await;
         assert_eq!(plain.next().await.header("hookgate-lane-id") == first.header("hookgate-lane-id"), is_compared);
     }
     scene.deliver(json!({"type": "a.b"})).await;

@@ -32,8 +32,8 @@ const LOST: &str = "the newest state never reached the handler";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Object {
-    /// Stripe's ordering key is the id, so the objects of all accounts with this id share a lane.
-    Known { id: u8, account: u8 },
+    /// Stripe's ordering key is the id, so the objects of all types with this id share a lane.
+    Known { id: u8, kind: u8 },
     /// The event has no key. It counts as an object of its own.
     Keyless(i64),
 }
@@ -89,9 +89,9 @@ fn handler() -> Handler {
 
 fn event(&(object, version): &(Object, i64)) -> Value {
     let mut event = json!({"id": format!("evt_{version}"), "type": "a.b", "created": version, "data": {"object": {}}});
-    if let Object::Known { id, account } = object {
+    if let Object::Known { id, kind } = object {
         event["data"]["object"]["id"] = json!(format!("id_{id}"));
-        event["account"] = json!(format!("acct_{account}"));
+        event["data"]["object"]["object"] = json!(format!("type_{kind}"));
     }
     event
 }
@@ -106,8 +106,8 @@ impl World<'_> {
         if self.sometimes(Traffic::Keyless) {
             return (Object::Keyless(version), version);
         }
-        let account = if self.sometimes(Traffic::Siblings) { self.random.random_range(1..3) } else { 0 };
-        (Object::Known { id: self.random.random_range(0..3), account }, version)
+        let kind = if self.sometimes(Traffic::Siblings) { self.random.random_range(1..3) } else { 0 };
+        (Object::Known { id: self.random.random_range(0..3), kind }, version)
     }
 
     async fn send(&mut self) -> Result<(), Violation> {
