@@ -33,7 +33,7 @@ pub(super) const PROVIDER: Provider = Provider {
     samples: &[Sample {
         event: "workitem.updated",
         headers: &[("content-type", "application/json")],
-        body: r#"{"createdDate":"{{now_rfc3339}}","resource":{"id":"{{object}}"},"eventType":"workitem.updated","subscriptionId":"x","notificationId":"{{id}}"}"#,
+        body: r#"{"createdDate":"{{now_rfc3339}}","resource":{"revision":{"id":"{{object}}"},"id":"{{object}}"},"eventType":"workitem.updated","subscriptionId":"x","notificationId":"{{id}}"}"#,
         object: "obj_7Yk2Nn5",
     }],
     ..super::BUILT_IN

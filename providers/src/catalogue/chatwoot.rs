@@ -26,7 +26,7 @@ pub(super) const PROVIDER: Provider = Provider {
     samples: &[Sample {
         event: "message_created",
         headers: &[("content-type", "application/json")],
-        body: r#"{"created_at":"{{now_rfc3339}}","conversation":{"id":"{{object}}"},"event":"message_created"}"#,
+        body: r#"{"id":{{number}},"created_at":"{{now_rfc3339}}","conversation":{"id":"{{object}}"},"event":"message_created"}"#,
         object: "obj_7Yk2Nn5",
     }],
     ..super::BUILT_IN

@@ -26,7 +26,7 @@ pub(super) const PROVIDER: Provider = Provider {
     samples: &[Sample {
         event: "payment_captured",
         headers: &[("content-type", "application/json")],
-        body: r#"{"created_on":"{{now_rfc3339}}","data":{"id":"{{object}}"},"type":"payment_captured","id":"{{id}}"}"#,
+        body: r#"{"created_on":"{{now_rfc3339}}","data":{"action_id":"act_7yk2nn5","id":"{{object}}"},"type":"payment_captured","id":"{{id}}"}"#,
         object: "pay_7yk2nn5",
     }],
     ..super::BUILT_IN

@@ -19,7 +19,7 @@ pub(super) const PROVIDER: Provider = Provider {
     samples: &[Sample {
         event: "",
         headers: &[("content-type", "application/json")],
-        body: r#"{"push_data":{"pushed_at":{{now}}},"repository":{"repo_name":"{{object}}"}}"#,
+        body: r#"{"push_data":{"tag":"latest","pushed_at":{{now}}},"repository":{"repo_name":"{{object}}"}}"#,
         object: "obj_7Yk2Nn5",
     }],
     ..super::BUILT_IN

@@ -31,7 +31,7 @@ pub(super) const PROVIDER: Provider = Provider {
     samples: &[Sample {
         event: "charge.completed",
         headers: &[("content-type", "application/json")],
-        body: r#"{"timestamp":"{{now}}123","data":{"tx_ref":"{{object}}"},"event":"charge.completed","webhook_id":"{{id}}"}"#,
+        body: r#"{"timestamp":"{{now}}123","data":{"id":118027,"tx_ref":"{{object}}"},"event":"charge.completed","webhook_id":"{{id}}"}"#,
         object: "obj_7Yk2Nn5",
     }],
     ..super::BUILT_IN

@@ -29,7 +29,7 @@ pub(super) const PROVIDER: Provider = Provider {
     samples: &[Sample {
         event: "activity.sent",
         headers: &[("content-type", "application/json")],
-        body: r#"{"created_at":"{{now_rfc3339}}","data":{"email":{"message":{"id":"{{object}}"}},"id":"{{id}}"},"type":"activity.sent"}"#,
+        body: r#"{"created_at":"{{now_rfc3339}}","data":{"email":{"id":"{{object}}","message":{"id":"{{object}}"}},"id":"{{id}}"},"type":"activity.sent"}"#,
         object: "obj_7Yk2Nn5",
     }],
     ..super::BUILT_IN

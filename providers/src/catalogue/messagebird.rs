@@ -54,7 +54,7 @@ pub(super) const PROVIDER: Provider = Provider {
     samples: &[Sample {
         event: "message.created",
         headers: &[("content-type", "application/json")],
-        body: r#"{"message":{"updatedDatetime":"{{now_rfc3339}}"},"conversation":{"id":"{{object}}"},"type":"message.created","id":"{{id}}"}"#,
+        body: r#"{"message":{"id":"{{id}}","updatedDatetime":"{{now_rfc3339}}"},"conversation":{"id":"{{object}}"},"type":"message.created","id":"{{id}}"}"#,
         object: "obj_7Yk2Nn5",
     }],
     ..super::BUILT_IN

@@ -182,8 +182,8 @@ fn a_key_that_the_user_chose_is_the_object_even_if_it_repeats_the_default() {
     }
 }
 
-/// These providers' samples are all of event types that have no object.
-const WITHOUT_SAMPLE: &[&str] = &[];
+/// These providers' samples are all of event types that have no object, or an unreadable token in Dialpad's case.
+const WITHOUT_SAMPLE: &[&str] = &["coinbase-cdp", "dialpad", "discord", "meta", "webflow"];
 
 #[test]
 fn a_provider_with_rules_has_a_sample_with_an_object_which_can_be_read_again() {

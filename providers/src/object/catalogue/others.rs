@@ -33,7 +33,7 @@ const HUBSPOT_TYPE: Locate = First(&[Json("/objectTypeId"), Before(".", &Json("/
 
 const GITEA: &[Rule] = &[
     object("comment", "/comment/id").child().version(&[Json("/comment/updated_at")]),
-    object("pull_request", "/pull_request/id").on(&["pull_request"]).state("/pull_request"),
+    object("pull_request", "/pull_request/id").on(&["pull_request", "issues"]).state("/pull_request"),
     object("issue", "/issue/id").on(&["issues"]).state("/issue"),
     object("ref", "/ref").on(&["push"]).account(&[Json("/repository/id")]),
 ];
@@ -385,7 +385,7 @@ pub(super) const RULES: &[(&str, &[Rule])] = &[
     ),
     (
         "mux",
-        &[typed(Json("/object/type"), "/object/id").except(&[
+        &[typed(First(&[Json("/object/type"), Lit("object")]), "/object/id").except(&[
             "video.asset.track.*",
             "video.asset.static_rendition.*",
             "video.live_stream.simulcast_target.*",
@@ -443,7 +443,7 @@ pub(super) const RULES: &[(&str, &[Rule])] = &[
         ])],
     ),
     ("pusher", &[object("channel", "/channel").on(&["channel_occupied", "channel_vacated"])]),
-    ("pylon", &[typed(EVENT_TYPE, "/data/id")]),
+    ("pylon", &[typed(EVENT_TYPE, "/data/id"), object("issue", "/issue_id").on(&["issue.*"])]),
     ("qonto", &[DATA]),
     (
         "quickbooks",
