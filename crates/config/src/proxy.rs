@@ -59,8 +59,8 @@ settings! {
         /// credential or an account.
         #[option(example = ["header:authorization", "cookie:session"])]
         credentials: Option<Vec<Credential>>,
-        /// Whether a caller's credentials can change between two tries, as tokens that expire do. A request with
-        /// a used key under other credentials then gets 409. With `false`, it is another caller's, and is sent.
+        /// Whether a caller's credentials can change between two tries, as tokens that expire do. A repeat of
+        /// a request with other credentials then gets 409. With `false`, it is another caller's, and is sent.
         #[option(default = true)]
         credentials_rotate: bool,
         /// How long the API may take to answer. A repeat waits this long for the first request.

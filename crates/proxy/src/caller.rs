@@ -44,6 +44,8 @@ pub(super) struct Caller {
     pub(super) host: String,
     /// With a JWT, all of the credentials that its renewal leaves the same.
     pub(super) holder: Option<String>,
+    /// Whether any credential is something other than a fixed API key.
+    pub(super) has_token: bool,
 }
 
 impl Caller {
@@ -133,6 +135,7 @@ impl Caller {
             cut: forms.iter().map(|form| if accounts.contains(form) { Vec::new() } else { form.clone() }).collect(),
             hash: hash(found.iter().copied()),
             holder,
+            has_token: !found.iter().all(is_api_key),
             forms: forms.into(),
             secrets,
             parameters,
@@ -142,6 +145,11 @@ impl Caller {
             host: description::host(parts),
         }
     }
+}
+
+/// A bearer token does not count, because nothing shows whether it is an API key or will expire.
+fn is_api_key((place, name, value): &Part<'_>) -> bool {
+    *place != b'c' && (name.to_ascii_lowercase().ends_with(b"key") || value.starts_with(b"Basic "))
 }
 
 /// A hash of the credentials that last, or else of the cookies that look like a login.

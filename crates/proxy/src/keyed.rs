@@ -173,7 +173,8 @@ fn prepare<'a>(
     let asked = parts.extensions.get::<AskApproval>();
     let caller = Caller::of(settings, parts);
     let description = caller.description(parts, proxy.name.as_str());
-    let Caller { hash, forms, cut, anchor, secrets, parameters, names, is_guessed, account, host, holder } = caller;
+    let has_token = caller.has_token;
+    let Caller { hash, forms, cut, anchor, secrets, parameters, names, is_guessed, account, host, holder, .. } = caller;
     let former = Caller::formerly(settings, parts).map_or((hash.clone(), forms.clone()), |it| (it.hash, it.forms));
     let method = message::meant_method(parts);
     // A derived key has its operation in it.
@@ -194,6 +195,7 @@ fn prepare<'a>(
         unknown: (settings.credentials.is_none() || is_guessed)
             .then(|| UnknownHeaders::of(settings, &parts.headers, &key)),
         holder,
+        has_token,
         rotates: settings.credentials_rotate || is_guessed,
         content: content.clone(),
         keep_for: applied.keep_keys,

@@ -40,6 +40,8 @@ pub struct Request {
     pub anchor: Option<String>,
     /// Whether other credentials may be the same caller's.
     pub rotates: bool,
+    /// Whether one of the credentials is of a kind that expires, such as a bearer token or a cookie.
+    pub has_token: bool,
     pub key: String,
     /// Whether the caller can't choose the key. A corrected request may then take it from one that the API refused.
     pub is_derived: bool,
@@ -109,6 +111,19 @@ impl Request {
         key_id(&self.former.0, &self.proxy, &self.key)
     }
 
+    /// What identifies the caller when the key has been used with other credentials. `None` if nothing does.
+    fn anchor(&self, is_random: bool) -> Option<&String> {
+        if !self.rotates {
+            return self.anchor.as_ref().filter(|anchor| is_random || !anchor.is_empty());
+        }
+        // A refreshed token is far more likely than two callers who chose the same random key.
+        if is_random && self.has_token {
+            return None;
+        }
+        let lasting = self.anchor.as_ref().filter(|anchor| !anchor.is_empty());
+        Some(lasting.or(self.holder.as_ref()).unwrap_or(&self.caller))
+    }
+
     pub(super) fn claim(&self, keys: &DataKeys, guards_seen: Option<Uuid>) -> Result<Claim, TooLarge> {
         let id = self.id();
         let content = hex::encode(self.fingerprint);
@@ -125,7 +140,6 @@ impl Request {
         };
         let body = self.is_held.then(|| stored::seal(keys, id, &stored::masked(&self.content, &self.secrets)));
         let is_random = !self.is_derived && looks_random(&self.key);
-        let anchor = self.anchor.as_ref().filter(|anchor| !self.rotates && (is_random || !anchor.is_empty()));
         Ok(Claim {
             id,
             spare: key_id(&own.to_string(), &context.to_string(), &scope.to_string()),
@@ -141,7 +155,7 @@ impl Request {
             passed_as: hashed("passed", &self.passed_as),
             is_random,
             headers: self.unknown.as_ref().filter(|_| !is_random).map(UnknownHeaders::stored),
-            anchor: anchor.map(|anchor| key_id(anchor, &self.proxy, &self.key)),
+            anchor: self.anchor(is_random).map(|anchor| key_id(anchor, &self.proxy, &self.key)),
             owner: Uuid::new_v4(),
             keep_for: self.keep_for.map(seconds),
             fingerprint: self.fingerprint,

@@ -13,12 +13,10 @@ async fn the_same_request_under_other_credentials_is_neither_sent_nor_answered()
         rig.sent(request("a=old", "0"), 201, "first").await;
         rig.unsent(request("a=new", "1")).await.assert_problem(409, "other-caller");
         assert_eq!(rig.unsent(request("a=old", "2")).await.said(), (201, "first"));
-        // Only another account shows that this is not the same caller, with a new token and a new time in its body.
-        let other = request("a=other", "0").body("{}");
-        match name {
-            "stripe-account" | "x-forwarded-client-cert" => assert_eq!(rig.sent(other, 201, "own").await.status, 201),
-            _ => rig.unsent(other).await.assert_problem(409, "other-caller"),
-        }
+        let other = || request("a=other", "0").body("{}");
+        assert_eq!(rig.sent(other(), 201, "own").await.said(), (201, "own"));
+        assert_eq!(rig.unsent(other()).await.said(), (201, "own"));
+        rig.unsent(request("a=refreshed", "1").body("{}")).await.assert_problem(409, "other-caller");
     }
     let request =
         |token: &str| rig.post(&format!("/charges?a=1&access_token={token}"), "{}").header("idempotency-key", "k");
@@ -94,5 +92,17 @@ async fn a_header_that_may_name_a_try_is_reported_unless_credentials_are_listed(
         let url = format!("http://{}/api/v1/attention", rig.gateway.operator_addr().unwrap());
         let findings = crate::support::gateway::client().get(url).send().await.unwrap().text().await.unwrap();
         assert_eq!(findings.contains("proxy.other_headers") && findings.contains("x-flow"), is_reported, "{findings}");
+    }
+}
+
+#[tokio::test]
+async fn customers_with_listed_api_keys_can_use_the_same_key_for_different_requests() {
+    let rig = Rig::start("credentials = ['header:x-api-key']").await;
+    for key in ["order-1001", "8f14e45f-ceea-467f-a8cb-1f3a7c0de9b2"] {
+        let order = |customer: &'static str| rig.charge(key).header("x-api-key", customer).body(customer);
+        rig.sent(order("ann"), 500, "").await;
+        rig.sent(order("bob"), 201, "chair").await;
+        assert_eq!(rig.unsent(order("bob")).await.said(), (201, "chair"));
+        rig.unsent(order("ann")).await.assert_problem(409, "uncertain");
     }
 }
