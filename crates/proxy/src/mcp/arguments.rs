@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_means_what_it_does_in_ecma_262() {
+    fn a_pattern_means_what_it_does_in_ecma_262_unless_it_has_rust_syntax() {
         let long = format!("{}!", "a".repeat(10_000));
         for (pattern, fits, unfit) in [
             (r"^A-\d+$", "A-1001", "A-１００１"),
@@ -270,6 +270,15 @@ mod tests {
             ("^a.$", "ab", "a\r"),
             ("^[a&&b]$", "&", "c"),
             ("^.{1,10000}$", "a", &long),
+            (r"^[[\]]\d$", "[1", "[１"),
+            ("^[[:alpha:]]+$", "Order", "a]"),
+            ("^[_[:^digit:]]+$", "a_", "1"),
+            ("(?s)^a.b$", "a\nb", "ab"),
+            ("^(?is:a.)b$", "A\nb", "A\nB"),
+            ("(?m)^b$", "a\nb", "ab"),
+            ("(?x)^a b$ # comment", "ab", "a b"),
+            ("^[a-z&&[^aeiou]]$", "b", "a"),
+            (r"\A(?P<name>\pL+)\x{21}\z", "é!", "1!"),
             // An engine that backtracks would never finish.
             ("^(a+)+$", "aa", &long),
         ] {
